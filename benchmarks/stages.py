@@ -37,6 +37,7 @@ from orch.broker.proxy import BrokerProxy
 from orch.broker.queues import LeaderQueues
 from orch.broker.session import FencedBroker
 from orch.lifecycle.fake_nodes import FakeNodes
+from orch.model.method import Method
 from orch.raft.core import RaftCore
 from orch.requests import Operation
 from orch.state import store
@@ -48,7 +49,13 @@ from orch.watch import clients
 CLIENTS: Final = 16
 STAGES: Final[dict[str, tuple[tuple[Any, str], ...]]] = {
     "server: prepare jobs": ((Operation, "execute"),),
-    "server: encode and decode messages": ((server, "pack"), (server, "unpack")),
+    "receivers: decode and encode messages": ((Method, "decode_request"), (Method, "encode_response")),
+    "callers: encode and decode messages": (
+        (Method, "encode_request"),
+        (Method, "decode_response"),
+        (server, "pack"),
+        (server, "unpack"),
+    ),
     "server: encode and decode log entries": ((replica, "encode_command"), (large_entries, "decode_command")),
     "server: raft and log": (
         *((RaftCore, name) for name in ("ready", "advance", "propose")),
@@ -64,9 +71,8 @@ STAGES: Final[dict[str, tuple[tuple[Any, str], ...]]] = {
     "server: serve nodes": ((fake_node_endpoint.FakeNodeEndpoint, "_respond"), (clients, "update_allocs")),
     "broker": ((FencedBroker, "sync"),),
     "scheduler: evaluate": ((scheduler, "_measured"),),
-    "scheduler: messages and view": ((scheduler.Scheduler, "_learn"), (scheduler, "_in_columns"), (scheduler, "pack")),
+    "scheduler: view and columns": ((scheduler.Scheduler, "_learn"), (scheduler, "_in_columns")),
     "fake nodes": (
-        *((fake_nodes, name) for name in ("pack", "unpack")),
         (fake_nodes.FakeNodeAgent, "_learn"),
         (FakeNodes, "reports"),
     ),

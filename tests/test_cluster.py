@@ -104,7 +104,7 @@ def site(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Site:
     monkeypatch.setattr(supervisor, "hosts", site.hosts)
     monkeypatch.setattr(supervisor, "actor_names", lambda: ())
     monkeypatch.setattr(supervisor, "ensure_actor", lambda name, _, __, config: site.started.update({name: config}))
-    monkeypatch.setattr(readiness, "ask_actor", lambda *_: {"leader": 1, "trouble": "", "is_open": True})
+    monkeypatch.setattr(readiness, "call_actor", lambda *_: {"leader": 1, "trouble": "", "is_open": True})
     for module in ("orch.agent.survey", "orch.cluster.inventory"):  # never look at this machine's own data
         monkeypatch.setattr(f"{module}.DEFAULT_DATA_DIR", str(tmp_path / "default"))
     return site
@@ -296,7 +296,7 @@ def test_up_waits_for_a_server_that_reads_a_large_state(monkeypatch: pytest.Monk
     responses = [*[GetTimeoutError("busy")] * 10, ready | {"leader": 0}, ready]
     now = 0.0
 
-    def ask(name: str, method: str) -> object:
+    def ask(*_: object) -> object:
         nonlocal now
         now += 10.0
         response = responses.pop(0)
@@ -304,7 +304,7 @@ def test_up_waits_for_a_server_that_reads_a_large_state(monkeypatch: pytest.Monk
             raise response
         return response
 
-    monkeypatch.setattr(readiness, "ask_actor", ask)
+    monkeypatch.setattr(readiness, "call_actor", ask)
     monkeypatch.setattr(readiness, "time", SimpleNamespace(monotonic=lambda: now, sleep=lambda _: None))
     readiness.wait_for_servers(("server-1",), lambda _: None)
     assert not responses

@@ -14,17 +14,14 @@ import os
 from collections.abc import Callable
 from typing import Final, final
 
-from msgspec import msgpack
-
 from orch.actors.clock import Ids
-from orch.broker.protocol import SYNC, Sync
+from orch.actors.protocols import to_any, to_broker
+from orch.actors.rpc.dispatch import Dispatcher
+from orch.broker.protocol import Sync, Synced
 from orch.broker.session import FencedBroker
-from orch.model.errors import NotFound
 
 IDLE_SECONDS: Final = 30.0
 """A session without a call for this long belongs to a former leader, and is freed."""
-
-_REQUESTS: Final = msgpack.Decoder(Sync)
 
 
 def broker_name(server_id: int) -> str:
@@ -34,22 +31,24 @@ def broker_name(server_id: int) -> str:
 
 @final
 class Broker:
-    """Serves the leader's `broker.sync` calls, and reports its statistics to `ping`."""
+    """Serves `protocols/to_broker.py`."""
 
     def __init__(self, ids: Callable[[], str] | None = None) -> None:
         self._core = FencedBroker(ids or Ids())
         self._expiry: asyncio.TimerHandle | None = None
+        self._dispatcher = Dispatcher("broker", [to_broker.SYNC.bind(self._sync), to_any.PING.bind(self._status)])
 
     async def handle(self, method: str, payload: bytes) -> bytes:
-        """Serve an RPC. Raises: NotHeld for a session that is not the open one."""
+        """Serve an RPC."""
+        return await self._dispatcher.handle(method, payload)
+
+    def _sync(self, request: Sync) -> Synced:
+        response = self._core.sync(request)
+        if self._expiry is not None:
+            self._expiry.cancel()
+        self._expiry = asyncio.get_running_loop().call_later(IDLE_SECONDS, self._core.close)
+        return response
+
+    def _status(self, _: None) -> to_any.Status:
         core = self._core
-        if method == SYNC:
-            response = core.sync(_REQUESTS.decode(payload))
-            if self._expiry is not None:
-                self._expiry.cancel()
-            self._expiry = asyncio.get_running_loop().call_later(IDLE_SECONDS, core.close)
-            return msgpack.encode(response)
-        if method == "ping":
-            facts = {"term": core.session[0], "is_active": core.is_active, "deliveries": core.granted}
-            return msgpack.encode({"pid": os.getpid(), **facts})
-        raise NotFound(f"unknown broker RPC method {method!r}")
+        return {"pid": os.getpid(), "term": core.session[0], "is_active": core.is_active, "deliveries": core.granted}

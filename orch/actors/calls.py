@@ -11,24 +11,33 @@ import itertools
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final, Protocol, final
+from typing import Final, final
 
 from msgspec.structs import replace
 
 from orch.actors.consensus.replica import Replica
+from orch.actors.messages import CallRequest
+from orch.actors.rpc.router import Router
 from orch.actors.rpc.transport import NoActor
-from orch.model.calls import CALLS_KEY, LOG_PREFIX, MAX_CALLS, ROUND_KEY, Exchange, LogEntry, Outcome, OutcomePage
+from orch.model.calls import (
+    CALLS_KEY,
+    LOG_PREFIX,
+    MAX_CALLS,
+    ROUND_KEY,
+    Grant,
+    LogEntry,
+    Outcome,
+    OutcomePage,
+)
 from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, DataLost, DiskFull, NoLeader, NotFound, OrchError, Unavailable
 from orch.model.job import Job
-from orch.model.record import Record
+from orch.model.method import Method, R
 from orch.model.stored import JobKey, Owner
 from orch.rundata.core.chunks import INLINE_BYTES
 from orch.rundata.server.store import RunDataStore
-from orch.state.snapshot import Snapshot
 from orch.watch.calls import CallQueue, Standing, standing
 
-METHOD: Final = "calls"
 CALL_SECONDS: Final = 45.0
 PAGE_BYTES: Final = 4 << 20
 INLINE_CALL_BYTES: Final = 256
@@ -36,27 +45,6 @@ INLINE_CALL_BYTES: Final = 256
 LOAD_AT_ONCE: Final = 50
 IDLE_SECONDS: Final = 600.0
 """How long the leader keeps an unused log in memory."""
-
-
-class CallRequest(Record):
-    """A worker's exchange, or else a read: the outcomes after `cursor`, waiting up to `wait` seconds for some."""
-
-    job: JobKey = ("", "")
-    exchange: Exchange | None = None
-    cursor: str = ""
-    wait: float = 0.0
-    counts_only: bool = False
-
-
-class Host(Protocol):
-    """The server that call logs belong to."""
-
-    id: int
-    replica: Replica
-
-    def state(self) -> Snapshot: ...
-
-    async def ask_server(self, server_id: int, method: str, payload: bytes = b"", *, timeout: float = 2.0) -> bytes: ...
 
 
 @dataclass
@@ -99,19 +87,20 @@ def _number(job: Job, key: str) -> int | None:
 class CallLogs:
     """One server's part; only the leader's has logs."""
 
-    def __init__(self, server: Host, store: RunDataStore) -> None:
-        self._server = server
+    def __init__(self, replica: Replica, rpc: Router, store: RunDataStore) -> None:
+        self._replica = replica
+        self._rpc = rpc
         self._store = store
         self._logs: dict[tuple[Owner, int], _Log] = {}
         self._counter = itertools.count()
 
-    async def ask(self, request: CallRequest) -> bytes:
-        """Have the leader serve a request; returns a packed `Grant` or `OutcomePage`. Raises: OrchError."""
-        replica = self._server.replica
+    async def ask(self, method: Method[CallRequest, R], request: CallRequest) -> R:
+        """Have the leader serve a request. Raises: OrchError."""
+        replica = self._replica
         await replica.read_barrier()
         if not (leader := replica.leader):
             raise NoLeader
-        call = asyncio.ensure_future(self._server.ask_server(leader, METHOD, pack(request), timeout=CALL_SECONDS))
+        call = asyncio.ensure_future(self._rpc.call_server(leader, method, request, timeout=CALL_SECONDS))
         loss = asyncio.ensure_future(replica.loss_of(leader))
         try:
             await asyncio.wait((call, loss), return_when=asyncio.FIRST_COMPLETED)
@@ -124,20 +113,20 @@ class CallLogs:
             call.cancel()
             loss.cancel()
 
-    async def serve(self, request: CallRequest) -> bytes:
+    async def serve(self, request: CallRequest) -> Grant | OutcomePage:
         """On the leader."""
         log, job = await self._open(request.job)
         if request.exchange is None:
-            return pack(await self._page(log, request))
+            return await self._page(log, request)
         async with log.lock:
             workers = sum(group.count for group in job.task_groups)
             if (entry := log.queue.decide(request.exchange, workers, self._standing)) is not None:
                 await self._append(log, replace(entry, previous=log.head))
             grant = log.queue.grant(request.exchange.worker, self._standing)
-        await self._server.replica.read_barrier()
+        await self._replica.read_barrier()
         if self._term() != log.term:
             raise NoLeader
-        return pack(grant)
+        return grant
 
     async def run(self) -> None:
         """Trim until cancelled."""
@@ -147,22 +136,22 @@ class CallLogs:
 
     def trim(self) -> None:
         """Drop the logs of earlier terms, and those that are unused."""
-        term, oldest = self._server.replica.core.status().term, time.monotonic() - IDLE_SECONDS
+        term, oldest = self._replica.core.status().term, time.monotonic() - IDLE_SECONDS
         self._logs = {
             key: log for key, log in self._logs.items() if log.term == term and (log.used > oldest or log.lock.locked())
         }
 
     def _term(self) -> int:
-        if not self._server.replica.is_leader:
+        if not self._replica.is_leader:
             raise NoLeader
-        return self._server.replica.core.status().term
+        return self._replica.core.status().term
 
     def _standing(self, worker: str) -> Standing:
-        return standing(self._server.state().alloc(worker))
+        return standing(self._replica.store.snapshot().alloc(worker))
 
     async def _open(self, key: JobKey) -> tuple[_Log, Job]:
         owner = await self._store.owner(key)
-        if (job := self._server.state().job(*key)) is None:
+        if (job := self._replica.store.snapshot().job(*key)) is None:
             raise NotFound("job not found")
         if (total := _number(job, CALLS_KEY)) is None or total > MAX_CALLS:
             raise BadRequest(f"job {job.id!r} does not run an @orch.function, so it has no calls")
@@ -178,7 +167,7 @@ class CallLogs:
         return log, job
 
     async def _load(self, log: _Log) -> None:
-        names = (record.name for record in self._server.state().data_records(log.owner))
+        names = (record.name for record in self._replica.store.snapshot().data_records(log.owner))
         name = max((name for name in names if name.startswith(LOG_PREFIX)), default="")
         chain = []
         while name:

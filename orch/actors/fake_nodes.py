@@ -17,12 +17,13 @@ from msgspec.structs import replace
 
 from orch.actors.clock import Clock
 from orch.actors.messages import FakeNodeCall, FakeNodeWork, PollNode, RegisterNode, ReportAllocs
+from orch.actors.protocols import to_any, to_fake_nodes, to_server
+from orch.actors.rpc.dispatch import Dispatcher
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.tasks import end_tasks
 from orch.lifecycle.fake_nodes import FakeNodes
 from orch.model.alloc import RUNNING, Allocation
 from orch.model.blocks import from_blocks
-from orch.model.codec import pack, unpack
 from orch.model.errors import NotFound, OrchError
 from orch.model.job_history import FAKE_ATTRIBUTE
 from orch.model.node import AGENT_ATTRIBUTE, Node
@@ -60,6 +61,8 @@ class FakeNodeAgent:
         self._changed = asyncio.Event()
         self._tasks: tuple[asyncio.Task[None], ...] = ()
         self.started = self.ended = 0
+        silence = to_fake_nodes.SILENCE.bind(lambda _: self.close())
+        self._dispatcher = Dispatcher("node", [silence, to_any.PING.bind(self._status)])
 
     def start(self) -> None:
         """Register all nodes, then send their heartbeats and run their allocations."""
@@ -73,14 +76,20 @@ class FakeNodeAgent:
         await end_tasks(self._tasks)
 
     async def handle(self, method: str, payload: bytes) -> bytes:
-        """`ping` returns a few statistics; `fleet.silence` stops all heartbeats."""
-        if method == "fleet.silence":
-            await self.close()
-            return b""
-        if method == "ping":
-            facts = {"pid": os.getpid(), "nodes": len(self._nodes), "absent": len(self._absent)}
-            return pack({**facts, "allocs": len(self._played), "started": self.started, "ended": self.ended})
-        raise NotFound(f"{self._name} runs fake nodes, which do not support {method!r}")
+        """Serve a message of `protocols/to_fake_nodes.py`."""
+        if method not in self._dispatcher.bindings:
+            raise NotFound(f"{self._name} runs fake nodes, which do not support {method!r}")
+        return await self._dispatcher.handle(method, payload)
+
+    def _status(self, _: None) -> to_any.Status:
+        return {
+            "pid": os.getpid(),
+            "nodes": len(self._nodes),
+            "absent": len(self._absent),
+            "allocs": len(self._played),
+            "started": self.started,
+            "ended": self.ended,
+        }
 
     # --- calls to the servers -----------------------------------------------------------------------------------------
 
@@ -96,8 +105,7 @@ class FakeNodeAgent:
                 await asyncio.sleep(RETRY_SECONDS)
 
     async def _call(self, call: FakeNodeCall) -> FakeNodeWork:
-        response = await self._servers.call("fleet.sync", pack(call), timeout=30.0 + call.wait_ms / 1000)
-        return unpack(response, FakeNodeWork)
+        return await self._servers.call(to_server.SYNC_FAKE_NODES, call, timeout=30.0 + call.wait_ms / 1000)
 
     async def _register(self) -> None:
         """Register the unregistered nodes, in batches."""
@@ -176,5 +184,5 @@ class FakeNodeAgent:
             )
             for node_id, allocs in by_node.items()
         )
-        call = pack(FakeNodeCall(agent=self._name, reports=said))
-        await self._servers.call_until("fleet.sync", call, within=300.0, timeout=30.0)
+        call = FakeNodeCall(agent=self._name, reports=said)
+        await self._servers.call_until(to_server.SYNC_FAKE_NODES, call, within=300.0, timeout=30.0)

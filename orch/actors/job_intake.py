@@ -8,10 +8,12 @@ for an invalid or large job, the leader validates the job itself.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Any, Final, final
 
+from orch.actors.protocols import to_server
+from orch.actors.rpc.router import Router
 from orch.model.codec import pack, unpack
 from orch.model.errors import OrchError
 from orch.model.job import Job
@@ -22,7 +24,6 @@ from orch.spec.faults import Fault
 from orch.spec.prepare import PreparedJob, prepare
 from orch.spec.settings import ServerSettings
 
-VALIDATE: Final = "job.validate"
 BUSY_ENTRIES: Final = 4
 """A leader with this many writes in flight is busy. For a single job, the call costs more than it saves."""
 CALL_SECONDS: Final = 0.5
@@ -61,8 +62,8 @@ def checked_job(validated: bytes, document: object, settings: ServerSettings) ->
 class Delegation:
     """The leader's calls to the followers that validate jobs (stateful)."""
 
-    def __init__(self, call: Callable[..., Awaitable[bytes]]) -> None:
-        self._call = call
+    def __init__(self, rpc: Router) -> None:
+        self._rpc = rpc
         self._paused_until: dict[int, float] = {}
 
     async def validate(self, document: Any, followers: Sequence[int]) -> bytes:
@@ -72,7 +73,7 @@ class Delegation:
         if follower is None or is_heavy(document):
             return b""
         try:
-            return await self._call(follower, VALIDATE, pack(document), timeout=CALL_SECONDS)
+            return await self._rpc.call_server(follower, to_server.VALIDATE_JOB, document, timeout=CALL_SECONDS)
         except OrchError:
             self._paused_until[follower] = clock() + PAUSE_SECONDS
             return b""

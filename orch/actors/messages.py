@@ -1,18 +1,21 @@
-"""The messages between actors, other than the model's records. Method names are those of `server.Server`."""
+"""The requests and responses of `protocols/`, other than the model's records."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NotRequired, TypedDict
+from typing import NamedTuple, NotRequired, TypedDict
 
 from orch.model.alloc import Allocation
 from orch.model.blocks import AllocBlock
 from orch.model.bundle import EvalBundle, NodeAllocs, ViewDelta
+from orch.model.calls import Exchange
 from orch.model.evaluation import Evaluation, Plan, PlanResult
 from orch.model.node import Node
 from orch.model.record import Record
 from orch.model.run_data import NodeCache
 from orch.model.service import ServiceRegistration
+from orch.model.shares import Owner
+from orch.model.stored import JobKey
 
 
 class Forwarded(Record):
@@ -350,3 +353,75 @@ class LogsRequest(TypedDict):
     follow: bool
     plain: bool
     with_spool: NotRequired[bool]
+
+
+class SnapshotChunk(Record):
+    """A chunk of a snapshot file, which `total` and `checksum` identify.
+
+    The last chunk also carries the Raft message that offers the snapshot. The response is the offset at which the
+    receiver wants to continue.
+    """
+
+    sender: int
+    total: int
+    checksum: int
+    offset: int
+    data: bytes
+    message: bytes = b""
+
+
+class CallRequest(Record):
+    """A worker's exchange, or else a read: the outcomes after `cursor`, waiting up to `wait` seconds for some."""
+
+    job: JobKey = ("", "")
+    exchange: Exchange | None = None
+    cursor: str = ""
+    wait: float = 0.0
+    counts_only: bool = False
+
+
+class LeaderStatus(Record):
+    """The part of the federation's status that only the leader knows."""
+
+    error: str = ""
+    conflicts: tuple[str, ...] = ()
+    retained: tuple[str, ...] = ()
+    pending_joins: tuple[tuple[str, str], ...] = ()
+
+
+class EncryptedCall(Record):
+    """A call whose response the server encrypts for the holder of the private key of `public_key`."""
+
+    method: str
+    payload: bytes
+    public_key: bytes
+
+
+class EncryptedReply(Record):
+    """The server's ephemeral public key, and the encrypted response."""
+
+    public_key: bytes
+    ciphertext: bytes
+
+
+class OpenTunnel(NamedTuple):
+    """A node connects to an entry point of a server's HTTP API."""
+
+    entry_point: str
+    public_key: bytes
+    owner: Owner = Owner()
+
+
+class OpenedTunnel(NamedTuple):
+    """`server` is the actor that takes the tunnel's other calls."""
+
+    server: str
+    tunnel_id: str
+    public_key: bytes
+
+
+class TunnelData(NamedTuple):
+    """Names a tunnel. Only a write has `data`, which is encrypted."""
+
+    tunnel_id: str
+    data: bytes = b""

@@ -14,8 +14,10 @@ from msgspec.structs import replace
 
 from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
+from orch.actors.protocols import to_server
 from orch.actors.regions import uploads
 from orch.actors.regions.wire import Reply
+from orch.actors.rpc.router import Router
 from orch.actors.tasks import drop_tasks
 from orch.actors.telemetry import RESTART_SECONDS
 from orch.model import evaluation as evals
@@ -64,6 +66,7 @@ class Owner(Protocol):
     operation_settings: Settings
     clock: Clock
     replica: Replica
+    rpc: Router
     run_data: RunDataStore
 
     @property
@@ -74,8 +77,6 @@ class Owner(Protocol):
     def context(self) -> Context: ...
 
     async def execute(self, request: Operation[R], *, request_id: str = "") -> R: ...
-
-    async def handle(self, method: str, payload: bytes) -> bytes: ...
 
 
 @final
@@ -214,7 +215,7 @@ class Multiregion:
         if operation in uploads.OPERATIONS:
             return await uploads.receive_upload(server.run_data, operation, message)
         if operation in (offers.PROBE, offers.OFFER):
-            return unpack(await server.handle("overflow.measure", pack(replace(message, goal=operation))), Report)
+            return await server.rpc.call(to_server.MEASURE_OVERFLOW, replace(message, goal=operation))
         return await server.execute(region_operation(operation, message), request_id=request_id)
 
     async def measure(self, message: Message) -> Report:

@@ -7,7 +7,6 @@ import logging
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -22,12 +21,12 @@ from orch.actors.host.task_rpc import ServersForTasks
 from orch.actors.messages import (
     LeaveHost,
     LeaveNode,
-    NodeWork,
     PollNode,
     RegisterNode,
     ReportAllocs,
     ReportCaches,
 )
+from orch.actors.protocols import to_server
 from orch.actors.rpc.ordering import OrderedWrites
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.tunnels import TunnelListeners
@@ -219,7 +218,9 @@ class NodeAgent:
             allocs=tuple(replace(one, allocated_resources=None, metrics=None) for one in allocs),  # servers have these
             after_restore=after_restore,
         )
-        await self._writes.send(request, partial(self._servers.call_until, "node.report", within=REPORT_SECONDS))
+        await self._writes.send(
+            request, lambda stamped: self._servers.call_until(to_server.REPORT_ALLOCS, stamped, within=REPORT_SECONDS)
+        )
 
     # --- registration and polling -------------------------------------------------------------------------------------
 
@@ -260,7 +261,7 @@ class NodeAgent:
         node = node if self.health is None else self.health.added_to(node)
         is_back = self.client.has_left and self._was_eligible is None
         request = RegisterNode(node=node, epoch=self._epoch, is_back=is_back)
-        index = await self._writes.send(request, partial(self._servers.call, "node.register"))
+        index = await self._writes.send(request, lambda stamped: self._servers.call(to_server.REGISTER_NODE, stamped))
         if self.health is not None:
             self.health.reported(node)
             self.health.start()
@@ -344,13 +345,12 @@ class NodeAgent:
         )
         self._ttl_ms = 0  # do not block again until a server has responded
         try:
-            response = await self._servers.call("node.poll", pack(request), timeout=wait_ms / 1000 + self._grace)
+            work = await self._servers.call(to_server.POLL_NODE, request, timeout=wait_ms / 1000 + self._grace)
         except Timeout as error:
             log.info("trying another server: %s", error)
             self._grace = min(2 * self._grace, WAIT_MS / 1000)
             await asyncio.sleep(RETRY_SECONDS)
             return
-        work = unpack(response, NodeWork)
         self._ttl_ms, self._grace = work.ttl_ms, RESPONSE_GRACE
         self._has_polled = True
         self.client.heard_from_servers()
@@ -381,7 +381,7 @@ class NodeAgent:
             request = LeaveNode(
                 node_id=self.client.node_id, secret_id=self.client.secret_id, epoch=self._epoch, how=how
             )
-            self._was_eligible = unpack(await self._servers.call("node.leave", pack(request)), bool)
+            self._was_eligible = await self._servers.call(to_server.LEAVE_NODE, request)
             await asyncio.to_thread(self.client.note_leaving, self._was_eligible)  # the drain may be interrupted
         deadline = self._loop.time() + LEAVE_SECONDS
         while left := self.client.count_unfinished(with_system=not how.ignore_system_jobs):
@@ -401,7 +401,7 @@ class NodeAgent:
         ):
             await asyncio.sleep(POLL_SECONDS)
         try:
-            return unpack(await self._servers.call("history.flush", pack(self.client.node_id)), bool)
+            return await self._servers.call(to_server.FLUSH_HISTORY, self.client.node_id)
         except OrchError:
             return False
 

@@ -31,7 +31,6 @@ from orch.actors.leadership.scheduler_liveness import HEARTBEAT_SECONDS
 from orch.actors.messages import (
     Dequeue,
     EndDelivery,
-    LivenessCall,
     LoadView,
     PlanResponse,
     Proposal,
@@ -41,13 +40,15 @@ from orch.actors.messages import (
     ViewChanges,
     Work,
 )
+from orch.actors.protocols import to_any, to_scheduler, to_server
+from orch.actors.rpc.dispatch import Dispatcher
 from orch.actors.rpc.leader_route import LeaderRoute
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.transport import NoActor
 from orch.actors.tasks import drop_tasks, end_tasks
 from orch.model.blocks import from_blocks, to_blocks
 from orch.model.bundle import EvalBundle
-from orch.model.codec import pack, unpack
+from orch.model.codec import unpack
 from orch.model.errors import NotHeld, OrchError, SystemFailure, UserError
 from orch.model.evaluation import Plan, PlanResult
 from orch.model.job import BATCH, SERVICE, SYSBATCH, SYSTEM
@@ -110,6 +111,8 @@ class Scheduler:
         self._is_over = asyncio.Event()
         self._under_way: set[asyncio.Task[None]] = set()
         self._tasks: tuple[asyncio.Task[None], ...] = ()
+        liveness = to_scheduler.LIVENESS.bind(lambda call: self._lives_on(call.run))
+        self._dispatcher = Dispatcher("scheduler", [liveness, to_any.PING.bind(self._status)])
 
     def start(self) -> None:
         """Start dequeuing evaluations."""
@@ -121,11 +124,17 @@ class Scheduler:
         await end_tasks((*self._tasks, *self._under_way))
 
     async def handle(self, method: str, payload: bytes) -> bytes:
-        """Respond to `ping` with statistics, and to `lifeline` with whether this run is alive."""
-        if method == "lifeline":
-            return pack(await self._lives_on(unpack(payload, LivenessCall).run))
-        facts = {"name": self._name, "pid": os.getpid(), "view_index": self._view.index}
-        return pack({**facts, "evaluations": self._done, "refused_plans": self._rejected})
+        """Serve a message of `protocols/to_scheduler.py`."""
+        return await self._dispatcher.handle(method, payload)
+
+    def _status(self, _: None) -> to_any.Status:
+        return {
+            "name": self._name,
+            "pid": os.getpid(),
+            "view_index": self._view.index,
+            "evaluations": self._done,
+            "refused_plans": self._rejected,
+        }
 
     async def _lives_on(self, run: str) -> bool:
         """Whether `run` is the current run and is still alive after the liveness interval."""
@@ -164,10 +173,9 @@ class Scheduler:
             run=self._life,
             open=tuple(self.open),
         )
-        return self._learn(await self._servers.call("eval.dequeue", pack(request), timeout=WAIT_MS / 1000 + 5))
+        return self._learn(await self._servers.call(to_server.DEQUEUE, request, timeout=WAIT_MS / 1000 + 5))
 
-    def _learn(self, response: bytes) -> Work:
-        work = unpack(response, Work)
+    def _learn(self, work: Work) -> Work:
         try:
             _catch_up(work, into=self._view)
         except ViewDrift as error:
@@ -182,11 +190,11 @@ class Scheduler:
         Raises: NotHeld when the leader changed meanwhile.
         """
         view, numbers = ClusterView(), count()
-        _catch_up(unpack(await self._ask_part(next(numbers)), Work), into=view)
+        _catch_up(await self._ask_part(next(numbers)), into=view)
         coming = deque(self._ask_part(next(numbers)) for _ in range(PARTS_AHEAD))
         try:
             while not view.index:
-                part = unpack(await coming.popleft(), Work)
+                part = await coming.popleft()
                 coming.append(self._ask_part(next(numbers)))
                 await asyncio.sleep(0)  # send the request before this part is applied
                 _catch_up(part, into=view)
@@ -199,9 +207,9 @@ class Scheduler:
         gc.collect()
         gc.freeze()  # the view is long-lived, so the garbage collector need not scan it repeatedly
 
-    def _ask_part(self, number: int) -> asyncio.Task[bytes]:
+    def _ask_part(self, number: int) -> asyncio.Task[Work]:
         request = LoadView(run=self._life, number=number)
-        return asyncio.create_task(self._servers.call("eval.view", pack(request), timeout=PLAN_SECONDS))
+        return asyncio.create_task(self._servers.call(to_server.LOAD_VIEW, request, timeout=PLAN_SECONDS))
 
     # --- evaluations ----------------------------------------------------------------------------------------------
 
@@ -293,8 +301,7 @@ class Scheduler:
     async def _ask_leader(self, proposals: Iterable[Proposal]) -> tuple[PlanResponse, ...]:
         """Submit plans, with their allocations as columns."""
         request = SubmitPlans(proposals=tuple(map(_in_columns, proposals)))
-        response = await self._servers.call("plan.submit", pack(request), timeout=PLAN_SECONDS)
-        responses = unpack(response, tuple[PlanResponse, ...])
+        responses = await self._servers.call(to_server.SUBMIT_PLANS, request, timeout=PLAN_SECONDS)
         self._rejected += sum(bool(one.refusal or (one.result and one.result.refresh_index)) for one in responses)
         return responses
 
@@ -315,7 +322,7 @@ class Scheduler:
             index=index,
             view_index=self._view.index,
         )
-        work = self._learn(await self._servers.call("eval.refresh", pack(request)))
+        work = self._learn(await self._servers.call(to_server.REFRESH, request))
         if not self._view.index:
             raise ViewDrift("the view of the cluster was discarded and must be reloaded")
         return work.bundles[0]
@@ -338,7 +345,7 @@ class Scheduler:
     async def _give_back(self, bundle: EvalBundle) -> None:
         try:
             await self._servers.call(
-                "eval.end", pack(EndDelivery(eval_id=bundle.eval.id, token=bundle.token, ok=False))
+                to_server.END_DELIVERY, EndDelivery(eval_id=bundle.eval.id, token=bundle.token, ok=False)
             )
         except OrchError as error:
             log.info("evaluation %s will be redelivered: %s", bundle.eval.id, error)
@@ -374,7 +381,7 @@ class Scheduler:
                     return
 
     async def _write(self, update: UpdateEvals) -> None:
-        await self._servers.call("eval.update", pack(update))
+        await self._servers.call(to_server.UPDATE_EVALS, update)
 
     async def _commit(self, bundle: EvalBundle, plan: Plan) -> Committed:
         """Submit a plan; after a partial rejection, catch up with the leader's state."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final, final
 
 from msgspec.structs import replace
@@ -15,8 +15,10 @@ from orch.acl.workload_identity import alloc_on_node, workload_claims
 from orch.actors.clock import Clock, Ids
 from orch.actors.consensus.replica import Replica
 from orch.actors.messages import ReadVariables, SignIdentity
+from orch.actors.protocols import to_server
 from orch.model.command_secrets import RootKeyUpsert
 from orch.model.errors import Forbidden, SystemFailure
+from orch.model.method import Binding
 from orch.model.security import RootKey, StoredVariable
 from orch.model.values import SECOND
 from orch.state.snapshot import Snapshot
@@ -125,7 +127,7 @@ class Secrets:
         entry = {
             "request_id": self._ids(), "kind": "secret-read", "outcome": "denied" if version is None else "success",
             "status": 403 if version is None else 200, "accessor": f"alloc:{request.alloc_id}",
-            "remote": f"node:{request.node_id}", "method": "RPC", "route": "variable.read",
+            "remote": f"node:{request.node_id}", "method": "RPC", "route": to_server.READ_VARIABLES.name,
             "object": {"namespace": request.namespace, "path": request.path, "task": request.task},
         }  # fmt: skip
         self.audit.write(self._clock.now(), entry)
@@ -135,14 +137,24 @@ class Secrets:
         claims = {"nomad_allocation_id": request.alloc_id, "nomad_task": request.task}
         return principal_of_claims(state, claims).acl
 
-    async def answer(self, request: ReadVariables | SignIdentity, replica: Replica) -> object:
-        """Serve a task, which may start before a follower has its allocation or a new cluster has its first key."""
-        if replica.store.snapshot().alloc(request.alloc_id) is None:
-            await replica.read_barrier()
-        if isinstance(request, ReadVariables):
+    def bindings(self, replica: Replica) -> Iterator[Binding]:
+        """Serve tasks, which may start before a follower has their allocation or a new cluster has its first key."""
+
+        async def catch_up(alloc_id: str) -> None:
+            if replica.store.snapshot().alloc(alloc_id) is None:
+                await replica.read_barrier()
+
+        async def read(request: ReadVariables) -> dict[str, str] | list[str] | StoredVariable | None:
+            await catch_up(request.alloc_id)
             return self.read(request, replica.store.snapshot())
-        await self.key(replica)
-        return self.sign(request, replica.store.snapshot())
+
+        async def sign(request: SignIdentity) -> str:
+            await catch_up(request.alloc_id)
+            await self.key(replica)
+            return self.sign(request, replica.store.snapshot())
+
+        yield to_server.READ_VARIABLES.bind(read)
+        yield to_server.SIGN_IDENTITY.bind(sign)
 
     def sign(self, request: SignIdentity, state: Snapshot) -> str:
         """Sign a task's or service's workload identity. Raises: Forbidden for another node's allocation, NotFound."""

@@ -17,11 +17,11 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Any, ClassVar, Final
 
+from orch.actors.protocols.to_any import DESCRIBE, PING, Description
 from orch.actors.rpc.batching import Sessions
+from orch.actors.rpc.dispatch import Dispatcher
 from orch.actors.rpc.transport import LIVENESS_METHOD, RAY_NAMESPACE, Receiver, liveness_response, respond_in_envelope
-from orch.model.codec import pack
 from orch.model.errors import OrchError, SystemFailure
-from orch.model.record import Record
 
 log: Final = logging.getLogger("orch.actors")
 
@@ -34,14 +34,6 @@ MAX_CALLS: Final = 100_000
 """Concurrent Ray calls per actor; most wait for a long poll."""
 
 END_SECONDS: Final = 10.0
-DESCRIBE: Final = "shell.describe"
-
-
-class Description(Record):
-    """How an actor was started."""
-
-    version: str = ""
-    config: bytes = b""
 
 
 def version() -> str:
@@ -103,8 +95,8 @@ class Waiting:
 
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Report the reason."""
-        if method == "ping":
-            return pack({"pid": os.getpid(), "leader": 0, "is_open": False, "trouble": self._error})
+        if method == PING.name:
+            return PING.encode_response({"pid": os.getpid(), "leader": 0, "is_open": False, "trouble": self._error})
         raise SystemFailure(self._error)
 
 
@@ -126,7 +118,8 @@ class Shell:
         module, _, function = entry.partition(":")
         self._make: Callable[[bytes], Receiver] = getattr(importlib.import_module(module), function)
         self._config = config
-        self._description = Description(version=version(), config=config)
+        description = Description(version=version(), config=config)
+        self._dispatcher = Dispatcher("shell", [DESCRIBE.bind(lambda _: description)])
         self._receiver: Receiver = Waiting("the actor has not started yet")
         self._sessions = Sessions(self.handle)
         self._start()
@@ -146,8 +139,8 @@ class Shell:
 
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Handle one message; the result or the error is returned as bytes."""
-        if method == DESCRIBE:
-            return await respond_in_envelope(_Constant(self._description), method, payload)
+        if method == DESCRIBE.name:
+            return await respond_in_envelope(self._dispatcher, method, payload)
         return await respond_in_envelope(self._receiver, method, payload)
 
     async def pulse(self) -> bytes:
@@ -183,14 +176,6 @@ _ROLES: Final[dict[str, type[Shell]]] = {
     "scheduler": OrchScheduler,
     "node": OrchNode,
 }
-
-
-class _Constant:
-    def __init__(self, result: Record) -> None:
-        self._result = result
-
-    async def handle(self, method: str, payload: bytes) -> bytes:
-        return pack(self._result)
 
 
 @cache

@@ -10,6 +10,7 @@ can also take over Ray's own connections, which only Ray's TLS prevents (docs/se
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import count
 from typing import Final, final
 
@@ -19,29 +20,13 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from orch.actors.messages import EncryptedCall, EncryptedReply
 from orch.model.errors import BadRequest, SystemFailure
-from orch.model.record import Record
+from orch.model.method import Method, Q, R
 
-ENCRYPTED: Final = "encrypted"
-"""The RPC method that takes an `EncryptedCall`."""
 KEY_BYTES: Final = 32
 NONCE_BYTES: Final = 12
 LABEL: Final = b"orch transit 1"
-
-
-class EncryptedCall(Record):
-    """A call whose response the server encrypts for the holder of the private key of `public_key`."""
-
-    method: str
-    payload: bytes
-    public_key: bytes
-
-
-class EncryptedReply(Record):
-    """The server's ephemeral public key, and the encrypted response."""
-
-    public_key: bytes
-    ciphertext: bytes
 
 
 @final
@@ -101,3 +86,10 @@ def encrypt_reply(call: EncryptedCall, response: bytes) -> EncryptedReply:
 def decrypt_reply(exchange: KeyExchange, reply: EncryptedReply) -> bytes:
     """The response to a call that carried the exchange's public key. Raises: SystemFailure."""
     return exchange.node_channel(reply.public_key).decrypt(reply.ciphertext)
+
+
+def encrypted_call(method: Method[Q, R], request: Q) -> tuple[EncryptedCall, Callable[[EncryptedReply], R]]:
+    """The envelope of a secret message, and the only function that can read the reply."""
+    exchange = KeyExchange()
+    call = EncryptedCall(method=method.name, payload=method.encode_request(request), public_key=exchange.public_key)
+    return call, lambda reply: method.decode_response(decrypt_reply(exchange, reply))

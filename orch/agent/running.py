@@ -5,22 +5,41 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from orch.actors.protocols.to_any import DESCRIBE, Description
 from orch.actors.rpc.transport import RAY_NAMESPACE, open_envelope
-from orch.actors.supervisor import DESCRIBE, Description
 from orch.model.codec import unpack
 from orch.model.errors import OrchError
+from orch.model.method import Method, Q, R
 
 DESCRIBE_SECONDS: Final = 30.0
 
 
+def start_call(name: str, method: Method[Q, Any], request: Q) -> Any:
+    """Ray's reference to the envelope of an actor's response. Raises: ValueError if the actor does not exist."""
+    return _start(name, method.name, method.encode_request(request))
+
+
+def call_actor(name: str, method: Method[Q, R], request: Q, *, timeout: float = 10.0) -> R:
+    """Call an actor without an event loop."""
+    return method.decode_response(_wait(start_call(name, method, request), timeout))
+
+
 def ask_actor(name: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> Any:
-    """Call an actor without an event loop; the result is plain data."""
+    """`call_actor` as release 0.1.0 offered it: the request is encoded, and the result is plain data."""
+    result = _wait(_start(name, method, payload), timeout)
+    return unpack(result, Any) if result else None
+
+
+def _start(name: str, method: str, payload: bytes) -> Any:
     import ray
 
-    actor = ray.get_actor(f"orch-{name}", namespace=RAY_NAMESPACE)
-    envelope: Any = ray.get(actor.handle.remote(method, payload), timeout=timeout)
-    result = open_envelope(envelope)
-    return unpack(result, Any) if result else None
+    return ray.get_actor(f"orch-{name}", namespace=RAY_NAMESPACE).handle.remote(method, payload)
+
+
+def _wait(reference: Any, timeout: float) -> bytes:
+    import ray
+
+    return open_envelope(ray.get(reference, timeout=timeout))
 
 
 def describe(names: Iterable[str], *, timeout: float = DESCRIBE_SECONDS) -> dict[str, Description]:
@@ -30,13 +49,13 @@ def describe(names: Iterable[str], *, timeout: float = DESCRIBE_SECONDS) -> dict
     pending: dict[Any, str] = {}
     for name in names:
         try:
-            pending[ray.get_actor(f"orch-{name}", namespace=RAY_NAMESPACE).handle.remote(DESCRIBE, b"")] = name
+            pending[start_call(name, DESCRIBE, None)] = name
         except ValueError:  # it has stopped meanwhile
             continue
     found = {}
     for reference in ray.wait(list(pending), num_returns=len(pending), timeout=timeout)[0] if pending else ():
         try:
-            found[pending[reference]] = unpack(open_envelope(ray.get(reference)), Description)
+            found[pending[reference]] = DESCRIBE.decode_response(open_envelope(ray.get(reference)))
         except OrchError:
             found[pending[reference]] = Description()
         except ray.exceptions.RayError:

@@ -5,15 +5,11 @@ Only tickets and tokens travel. The leader adds the job and its allocations when
 
 from __future__ import annotations
 
-from typing import Final
-
 import msgspec
 
 from orch.broker.deliveries import DeliveryPolicy, Redelivery
 from orch.broker.stats import QueueSizes
 from orch.broker.ticket import Ticket
-
-SYNC: Final = "broker.sync"
 
 Session = tuple[int, int]
 """The leader's Raft term, and the number of times that this leader has rebuilt a broker."""

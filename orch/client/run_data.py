@@ -7,9 +7,10 @@ from typing import cast, final
 import msgspec
 
 from orch.client.sync_client import Client
+from orch.model.method import Method, Q, R
 from orch.model.stored import Content, JobKey
 from orch.rundata.core import protocol
-from orch.rundata.core.protocol import Method, Q, R, Transfer
+from orch.rundata.core.protocol import Transfer
 from orch.rundata.remote import Remote, Retry
 
 
@@ -44,10 +45,10 @@ class _Routes:
             if not request.stored:
                 return cast(R, b"".join(self._client.read(path, **self._params)))
             self._client.request("PUT", path, request.stored, self._params)
-            return method.response()
+            return cast(R, protocol.Done())
         path = f"/v1/run-data/{method.name.removeprefix(protocol.PREFIX)}"
         if method.for_leader:
             reply = self._client.request("PUT", path, msgspec.json.encode(request), self._params)
         else:
             reply = self._client.request("GET", path, None, self._params)
-        return msgspec.convert(reply.data or {}, method.response)
+        return cast(R, msgspec.convert(reply.data or {}, method.response))

@@ -9,7 +9,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.actors import supervisor
-from orch.agent.running import ask_actor
+from orch.actors.protocols import to_any
+from orch.agent.running import call_actor
 from orch.agent.settings import FakeNodeSettings
 from orch.cluster.startup import log
 from orch.model.codec import pack
@@ -35,7 +36,7 @@ def start_fake_nodes(
         names.append(part.actor)
         first += size
     tenths = 0
-    while absent := sum(ask_actor(name, "ping", timeout=120.0)["absent"] for name in names):
+    while absent := sum(call_actor(name, to_any.PING, None, timeout=120.0)["absent"] for name in names):
         if tenths != (tenths := (nodes.size - absent) * 10 // nodes.size):
             progress(f"{nodes.size - absent} of {nodes.size} fake nodes are registered")
         time.sleep(0.1)

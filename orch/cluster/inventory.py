@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from orch.actors import supervisor
-from orch.actors.supervisor import Description, Host
+from orch.actors.protocols.to_any import Description
+from orch.actors.supervisor import Host
 from orch.agent import running
 from orch.agent.config.layers import to_settings
 from orch.agent.settings import DEFAULT_DATA_DIR, ClusterSettings, NodeSettings, ServerSettings

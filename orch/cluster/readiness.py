@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Callable, Sequence
+from typing import Final
 
+from orch.actors.protocols.to_any import PING, Status
 from orch.agent.host_calls import last_line
-from orch.agent.running import ask_actor
+from orch.agent.running import call_actor
 from orch.model.errors import OrchError, SystemFailure, UserError
 
 READY_SECONDS: Final = 60.0
@@ -25,19 +26,19 @@ NODE_SECONDS: Final = 120.0
 POLL_SECONDS: Final = 0.05
 
 
-def ping(name: str) -> Mapping[str, Any]:
+def ping(name: str) -> Status:
     """An actor's status; empty if it does not respond yet."""
     import ray
 
     try:
-        return dict(ask_actor(name, "ping"))
+        return call_actor(name, PING, None)
     except (ray.exceptions.GetTimeoutError, ray.exceptions.ActorUnavailableError):
         return {}
     except (ray.exceptions.RayError, OrchError, ValueError) as error:
         return {"trouble": last_line(error)}
 
 
-def is_working(name: str, status: Mapping[str, Any], *, needs_leader: bool = True) -> bool:
+def is_working(name: str, status: Status, *, needs_leader: bool = True) -> bool:
     """Whether a server serves the API and follows a leader, or a node has registered."""
     if not status or status.get("trouble"):
         return False
@@ -89,10 +90,10 @@ def wait_for_servers(servers: tuple[str, ...], progress: Callable[[str], None]) 
     problems: dict[str, str] = {}
     failing_since, deadline = math.inf, begun + READY_SECONDS
     while time.monotonic() < deadline:
-        responses: dict[str, Any] = {}
+        responses: dict[str, Status] = {}
         for name in servers:
             try:
-                responses[name] = ask_actor(name, "ping")
+                responses[name] = call_actor(name, PING, None)
                 problems[name] = responses[name]["trouble"]
             except ray.exceptions.GetTimeoutError:
                 deadline = min(time.monotonic() + READY_SECONDS, begun + LOADING_SECONDS)

@@ -31,13 +31,13 @@ from orch.interfaces.drivers import (
 )
 from orch.lifecycle.restart import ExitResult
 from orch.model.csi import VolumeGrant
+from orch.model.method import Method, Q, R
 from orch.model.node import NodeCPU, NodeNetwork, Processors
 from orch.model.resources import AllocatedNetwork
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 from orch.model.shares import OverShare, Owner
 from orch.raft.messages import Entry, HardState, SnapshotMeta
-from orch.rundata.core.protocol import Method, Q, R
 
 __all__ = [
     "Consul",

@@ -85,7 +85,8 @@ class _RecentForms:
 _forms: Final = _RecentForms()
 
 
-def _to_bytes(value: Any) -> Any:
+def encode_hook(value: Any) -> Any:
+    """The MessagePack form of a document or a packed value."""
     if type(value) is PackedStates:
         return msgspec.Raw(value.encoded())
     if type(value) is PackedMetric or not isinstance(value, Job) or not (groups := value.task_groups):
@@ -96,7 +97,7 @@ def _to_bytes(value: Any) -> Any:
     return plain
 
 
-def _from_bytes(kind: type, value: Any) -> Any:
+def decode_hook(kind: type, value: Any) -> Any:
     """Decode a document from another orch process without validation."""
     if not issubclass(kind, Document):
         return _from_plain(kind, value)
@@ -129,7 +130,7 @@ def _groups_with(form: bytes) -> list[_DecodedGroups]:
     return []
 
 
-_encoder: Final = msgspec.msgpack.Encoder(enc_hook=_to_bytes)
+_encoder: Final = msgspec.msgpack.Encoder(enc_hook=encode_hook)
 _items: Final[msgspec.msgpack.Decoder[Any]] = msgspec.msgpack.Decoder(list[msgspec.Raw] | dict[str, msgspec.Raw])
 _decoders: Final[dict[Any, msgspec.msgpack.Decoder[Any]]] = {}
 
@@ -143,7 +144,7 @@ def unpack(data: bytes, kind: type[T]) -> T:
     """The inverse of `pack` for a known type."""
     decoder = _decoders.get(kind)
     if decoder is None:
-        decoder = _decoders[kind] = msgspec.msgpack.Decoder(kind, dec_hook=_from_bytes)
+        decoder = _decoders[kind] = msgspec.msgpack.Decoder(kind, dec_hook=decode_hook)
     result: T = decoder.decode(data)
     return result
 

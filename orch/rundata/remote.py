@@ -11,10 +11,11 @@ from contextlib import suppress
 from typing import Final, Protocol, Self, TypeVar, final
 
 from orch.model.errors import StorageError, SystemFailure
+from orch.model.method import Method, Q, R
 from orch.model.stored import DataRecord, JobKey
 from orch.rundata.bucket import Bucket
 from orch.rundata.core import chunks, protocol
-from orch.rundata.core.protocol import JobData, Method, Q, R, Scope, Transfer
+from orch.rundata.core.protocol import JobData, Scope, Transfer
 from orch.rundata.wire import Address, Header, Link, Unreachable
 
 log: Final = logging.getLogger("orch.rundata")

@@ -55,7 +55,7 @@ class World:
             start_background(server)
 
     def keeper(self):
-        return self.parts.server.history_calls["history.flush"].__self__
+        return self.parts.server.rpc.dispatcher.find("history.flush").handler.__self__
 
     def submit(self, job):
         self.client.put("/v1/jobs", {"Job": job}, namespace=job.get("Namespace"))

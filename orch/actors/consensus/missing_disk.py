@@ -14,8 +14,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.actors.consensus.server_status import ServerFacts
+from orch.actors.protocols import to_any, to_server
 from orch.actors.rpc.transport import Receiver
-from orch.model.codec import pack
 from orch.model.errors import StorageError, SystemFailure
 
 log: Final = logging.getLogger("orch.server")
@@ -46,10 +46,10 @@ class MissingDisk:
         """Serve the calls that need no log."""
         if self._server is not None:
             return await self._server.handle(method, payload)
-        if method == "server.facts":
-            return pack(self._facts)
-        if method == "ping":
-            return pack(
+        if method == to_server.FACTS.name:
+            return to_server.FACTS.encode_response(self._facts)
+        if method == to_any.PING.name:
+            return to_any.PING.encode_response(
                 {
                     "id": self._facts.id,
                     "pid": os.getpid(),

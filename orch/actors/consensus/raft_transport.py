@@ -17,11 +17,11 @@ from typing import Final
 import google_crc32c
 from msgspec.structs import replace
 
-from orch.actors.rpc.transport import Peers
+from orch.actors.messages import SnapshotChunk
+from orch.actors.protocols import to_server
+from orch.actors.rpc.transport import Peers, send
 from orch.actors.tasks import end_tasks
-from orch.model.codec import pack, unpack
 from orch.model.errors import OrchError, StorageError
-from orch.model.record import Record
 from orch.raft.messages import LOCAL_KINDS, Message, MessageKind, Snapshot, SnapshotMeta, decode_message, encode_message
 
 log: Final = logging.getLogger("orch.links")
@@ -42,21 +42,6 @@ _REQUESTS: Final = frozenset({MessageKind.APPEND, MessageKind.HEARTBEAT, Message
 _REPLIES: Final = frozenset(
     {MessageKind.APPEND_REPLY, MessageKind.HEARTBEAT_REPLY, MessageKind.VOTE_REPLY, MessageKind.PRE_VOTE_REPLY}
 )
-
-
-class SnapshotChunk(Record):
-    """A chunk of a snapshot file, which `total` and `checksum` identify.
-
-    The last chunk also carries the Raft message that offers the snapshot. The response is the offset at which the
-    receiver wants to continue.
-    """
-
-    sender: int
-    total: int
-    checksum: int
-    offset: int
-    data: bytes
-    message: bytes = b""
 
 
 @dataclass(slots=True, eq=False)
@@ -170,18 +155,18 @@ class RaftTransport:
             peer.senders += 1
             self._run(self._drain(server, peer))
 
-    async def serve(self, payload: bytes) -> bytes:
+    async def serve(self, batch: list[bytes]) -> list[bytes] | None:
         """Process the messages of a peer's call. The response carries the next acknowledgements for that peer."""
-        messages = read_batch(payload)
+        messages = read_batch(batch)
         self.step(messages)
         if not (requests := sum([message.kind in _REQUESTS for message in messages])):
-            return b""
+            return None
         held = self._by_id[messages[0].sender].held
         held.append(response := _Held(requests))
         timer = asyncio.get_running_loop().call_later(HOLD_SECONDS, response.is_ready.set)
         try:
             await response.is_ready.wait()
-            return pack(response.replies)
+            return response.replies
         finally:
             timer.cancel()
             held.remove(response)
@@ -202,7 +187,7 @@ class RaftTransport:
         while queue and peer.is_due:
             batch = list(map(encode_message, peer.take()))
             try:
-                response = await self._peers.call(self._address(server), "raft", pack(batch), timeout=CALL_SECONDS)
+                response = await send(self._peers, self._address(server), to_server.RAFT, batch, timeout=CALL_SECONDS)
                 if response and (replies := read_batch(response)):
                     self.step(replies)
             except Exception as error:  # whatever happened to the peer, this sender must keep running
@@ -242,15 +227,14 @@ class RaftTransport:
                 data=data[offset : offset + CHUNK_BYTES],
                 message=encode_message(message) if is_last else b"",
             )
-            response = await self._peers.call(self._address(message.to), "raft.snapshot", pack(chunk), timeout=30.0)
-            offset = unpack(response, int)
+            offset = await send(self._peers, self._address(message.to), to_server.SEND_SNAPSHOT, chunk, timeout=30.0)
             if offset >= len(data):
                 return
 
 
-def read_batch(payload: bytes) -> tuple[Message, ...]:
+def read_batch(batch: list[bytes]) -> tuple[Message, ...]:
     """The messages of one call or response, except those that no other server may send."""
-    messages = (decode_message(item) for item in unpack(payload, tuple[bytes, ...]))
+    messages = map(decode_message, batch)
     return tuple(message for message in messages if message.kind not in LOCAL_KINDS)
 
 

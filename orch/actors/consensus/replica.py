@@ -261,9 +261,9 @@ class Replica:
             self._heard_leader = time.monotonic()
         self._work.set()
 
-    async def serve(self, payload: bytes) -> bytes:
+    async def serve(self, batch: list[bytes]) -> list[bytes] | None:
         """Serve another server's call with Raft messages; the response carries this server's acknowledgements."""
-        return await self._links.serve(payload)
+        return await self._links.serve(batch)
 
     def wake(self) -> None:
         """Wake the loop after a direct call to the Raft core."""

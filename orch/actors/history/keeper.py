@@ -14,10 +14,11 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from orch.actors.calls import CallRequest
 from orch.actors.history.checkpoints import checkpoint_bytes, drop_checkpoints
 from orch.actors.history.losses import record_losses
 from orch.actors.history.pieces import NODE_SECONDS, pieces_of
+from orch.actors.messages import CallRequest
+from orch.actors.protocols import to_server
 from orch.actors.server import Server
 from orch.model.alloc import RUNNING, Allocation
 from orch.model.calls import CALLS_KEY, Outcome, OutcomePage
@@ -97,7 +98,7 @@ class HistoryKeeper:
         self._error = ""
         self._was_low = False
         server.observe(self._observe)
-        server.history_calls["history.flush"] = self._serve_flush
+        server.rpc.dispatcher.add([to_server.FLUSH_HISTORY.bind(self.flush)])
 
     def _observe(self, _: int, events: Iterable[Event]) -> None:
         if not self._server.replica.is_leader:
@@ -138,9 +139,6 @@ class HistoryKeeper:
             log.warning("cannot store job history, and will try again: %s", error)
         self._error = str(error)
 
-    async def _serve_flush(self, payload: bytes) -> bytes:
-        return pack(await self.flush(unpack(payload, str)))
-
     async def flush(self, node_id: str) -> bool:
         """Wait a limited time until a node's logs are stored, or without a node, all that belongs to finished jobs.
 
@@ -148,8 +146,8 @@ class HistoryKeeper:
         """
         server, deadline = self._server, time.monotonic() + (NODE_FLUSH_SECONDS if node_id else FLUSH_SECONDS)
         if not server.replica.is_leader:
-            asked = server.ask_server(server.replica.leader, "history.flush", pack(node_id), timeout=FLUSH_SECONDS + 5)
-            return unpack(await asked, bool)
+            leader = server.replica.leader
+            return await server.rpc.call_server(leader, to_server.FLUSH_HISTORY, node_id, timeout=FLUSH_SECONDS + 5)
 
         def is_unfinished() -> bool:
             if node_id:
@@ -274,7 +272,7 @@ class HistoryKeeper:
 
         async def read(cursor: str = "", *, counts_only: bool = False) -> OutcomePage:
             request = CallRequest(job=(job.namespace, job.id), cursor=cursor, counts_only=counts_only)
-            return unpack(await self._server.call_logs.serve(request), OutcomePage)
+            return await self._server.rpc.call(to_server.READ_OUTCOMES, request)
 
         failures: dict[int, Outcome] = {}
         try:

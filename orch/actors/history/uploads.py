@@ -10,8 +10,8 @@ from typing import Final, final
 from orch.actors.history.archived import ArchivedJob, Recalls
 from orch.actors.history.losses import record_losses
 from orch.actors.history.pieces import NodeUnreachable, pieces_of
+from orch.actors.protocols import to_server
 from orch.actors.server import Server
-from orch.model.codec import pack, unpack
 from orch.model.command_history import HistoryUpdate
 from orch.model.errors import DataLost, NoLeader, OrchError
 from orch.model.job_history import (
@@ -56,7 +56,7 @@ async def archive_failure(server: Server) -> ArchiveFailure:
         return ArchiveFailure()
     if not server.replica.leader:
         raise NoLeader
-    return unpack(await server.ask_server(server.replica.leader, "history.archive"), ArchiveFailure)
+    return await server.rpc.call_server(server.replica.leader, to_server.ARCHIVE_FAILURE, None)
 
 
 @final
@@ -71,27 +71,26 @@ class Uploader:
         """Whether the archive has failed in this round."""
         self._failed_rounds = 0
         server.run_data.recall = Recalls(server).recall
-        server.history_calls |= {"history.archive": self._serve_failure, "history.spool": self._serve_spool}
+        server.rpc.dispatcher.add(
+            [to_server.ARCHIVE_FAILURE.bind(lambda _: self._failure), to_server.REPORT_SPOOL.bind(self._serve_spool)]
+        )
 
-    async def _serve_failure(self, _: bytes) -> bytes:
-        return pack(self._failure)
-
-    async def _serve_spool(self, payload: bytes) -> bytes:
+    async def _serve_spool(self, report: SpoolReport) -> SpoolVerdict:
         """Tell a node what it must keep, and record what its full disk has cost."""
-        server, report = self._server, unpack(payload, SpoolReport)
+        server = self._server
         await server.replica.read_barrier()
         state, has_archive = server.state(), self._pieces.archive is not None
         needed = needed_entries(state, report.entries, has_archive=has_archive)
         is_held = report.wants_to_park and has_archive and archive_awaits_node(state, report.node_id)
         dropped = {at for at in needed if report.entries[at].is_dropped}
         if dropped and not server.replica.is_leader:
-            return await server.ask_server(server.replica.leader, "history.spool", payload)
+            return await server.rpc.call_server(server.replica.leader, to_server.REPORT_SPOOL, report)
         if dropped:
             node = state.node(report.node_id)
             reason = f"the disk of node {node.name if node else report.node_id} was nearly full"
             keys = dict.fromkeys(report.entries[at].key for at in dropped)
             await record_losses(server, [(key, reason) for key in keys], HistoryUpdate())
-        return pack(SpoolVerdict(needed=needed - dropped, may_park=not is_held))
+        return SpoolVerdict(needed=needed - dropped, may_park=not is_held)
 
     def _set_failure(self, error: str) -> None:
         if error and error != self._failure.error:

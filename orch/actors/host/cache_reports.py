@@ -10,8 +10,8 @@ from typing import Final, Protocol, final
 from msgspec.structs import replace
 
 from orch.actors.messages import ReportCaches
+from orch.actors.protocols import to_server
 from orch.actors.rpc.server_pool import Servers
-from orch.model.codec import pack, unpack
 from orch.model.errors import OrchError
 from orch.model.run_data import CacheOrders, NodeCache
 from orch.runtime.workers import containing
@@ -60,8 +60,7 @@ class CacheReports:
                 found = tuple(replace(one, has_grown=one.size > before.get(one.name, 0)) for one in found)
             orders = CacheOrders()
             if found or self._sizes:
-                response = await self._servers.call("node.caches", pack(replace(self._proof, caches=found)))
-                orders = unpack(response, CacheOrders)
+                orders = await self._servers.call(to_server.REPORT_CACHES, replace(self._proof, caches=found))
             self._sizes = {one.name: one.size for one in found}
             if orders == CacheOrders():
                 return

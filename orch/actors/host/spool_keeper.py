@@ -6,9 +6,9 @@ import asyncio
 from contextlib import suppress
 from typing import Final, final
 
+from orch.actors.protocols import to_server
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.transport import NoActor
-from orch.model.codec import pack, unpack
 from orch.model.errors import NotFound, OrchError
 from orch.model.job_history import SpoolReport, SpoolVerdict
 from orch.runtime.client import Client
@@ -55,4 +55,4 @@ class SpoolKeeper:
             return isinstance(error, NotFound) and not isinstance(error, NoActor)  # the server keeps no history
 
     async def _ask(self, report: SpoolReport) -> SpoolVerdict:
-        return unpack(await self._servers.call("history.spool", pack(report)), SpoolVerdict)
+        return await self._servers.call(to_server.REPORT_SPOOL, report)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
-from functools import partial
 from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
@@ -15,22 +14,24 @@ from orch.actors.messages import (
     ClaimVolume,
     FindAlloc,
     FindServices,
+    NodeResponse,
     ReadVariables,
     ReportAllocs,
     SignIdentity,
 )
+from orch.actors.protocols import to_server
 from orch.actors.rpc.ordering import OrderedWrites
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.streams import Parts
 from orch.actors.rpc.tunnels import TASKS, TunnelListeners
-from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, KeyExchange, decrypt_reply
+from orch.actors.transit import encrypted_call
 from orch.model.codec import pack, unpack
 from orch.model.csi import VolumeGrant
 from orch.model.errors import NotFound
+from orch.model.method import Method, Q, R
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 from orch.model.shares import OverShare, Owner
-from orch.rundata.core.protocol import Method, Q, R
 
 T = TypeVar("T")
 
@@ -69,30 +70,20 @@ class ServersForTasks:
 
     def services(self, namespace: str, name: str) -> tuple[ServiceRegistration, ...]:
         """Running instances of a service."""
-        request = pack(FindServices(namespace=namespace, name=name))
-        response = self._run(self._servers.call_until("catalog.services", request, within=TRY_SECONDS))
-        return unpack(response, tuple[ServiceRegistration, ...])
+        return self._call(to_server.FIND_SERVICES, FindServices(namespace=namespace, name=name))
 
     def variable(self, namespace: str, path: str, alloc_id: str, task: str) -> Mapping[str, str] | None:
         """A variable's items; None if the variable does not exist."""
-        found: Mapping[str, str] | None = self._read(
-            dict[str, str] | None, alloc_id=alloc_id, task=task, namespace=namespace, path=path
-        )
-        return found
+        return self._call(to_server.VARIABLE_ITEMS, self._read_request(alloc_id, task, namespace, path=path))
 
     def variable_metadata(self, namespace: str, path: str, alloc_id: str, task: str) -> StoredVariable | None:
         """A variable's indexes and times; None if the variable does not exist."""
-        found: StoredVariable | None = self._read(
-            StoredVariable | None, alloc_id=alloc_id, task=task, namespace=namespace, path=path, only_metadata=True
-        )
-        return found
+        request = self._read_request(alloc_id, task, namespace, path=path)
+        return self._call(to_server.VARIABLE_METADATA, replace(request, only_metadata=True))
 
     def variables(self, namespace: str, prefix: str, alloc_id: str, task: str) -> tuple[str, ...]:
         """The paths of the variables with this prefix."""
-        found: tuple[str, ...] = self._read(
-            tuple[str, ...], alloc_id=alloc_id, task=task, namespace=namespace, prefix=prefix
-        )
-        return found
+        return tuple(self._call(to_server.VARIABLE_PATHS, self._read_request(alloc_id, task, namespace, prefix=prefix)))
 
     def has_ended(self, alloc_id: str) -> bool:
         """Whether an allocation of any node is terminal on that node, or garbage-collected."""
@@ -118,22 +109,20 @@ class ServersForTasks:
         request = SignIdentity(
             node_id=self._proof.node_id, secret_id=self._proof.secret_id, alloc_id=alloc_id, task=task, name=name
         )
-        return unpack(self._call_encrypted("identity.sign", pack(request)), str)
+        return self._call(to_server.SIGN_IDENTITY, request)
 
     def claim_volume(self, alloc_id: str, name: str) -> VolumeGrant:
         """Claim a CSI volume for an allocation. Attaching the volume may take long."""
         request = ClaimVolume(
             node_id=self._proof.node_id, secret_id=self._proof.secret_id, alloc_id=alloc_id, name=name
         )
-        response = self._call_encrypted("volume.claim", pack(request), within=CLAIM_SECONDS, timeout=CLAIM_SECONDS)
-        return unpack(response, VolumeGrant)
+        return self._call(to_server.CLAIM_VOLUME, request, within=CLAIM_SECONDS, timeout=CLAIM_SECONDS)
 
     def ask_store(self, method: Method[Q, R], request: Q, /) -> R:
         """Send a control message to the run data store."""
         if method.is_secret:
-            return unpack(self._call_encrypted(method.name, pack(request)), method.response)
-        work = self._servers.call_until(method.name, pack(request), within=BLOB_SECONDS, timeout=BLOB_SECONDS / 2)
-        return unpack(self._run(work), method.response)
+            return self._call(method, request)
+        return self._call(method, request, within=BLOB_SECONDS, timeout=BLOB_SECONDS / 2)
 
     def answer_api(
         self, listener: socket.socket, owner: Owner, tell: Callable[[OverShare], None]
@@ -147,22 +136,30 @@ class ServersForTasks:
 
         return close
 
-    def _read(self, kind: Any, **what: Any) -> Any:
-        request = ReadVariables(node_id=self._proof.node_id, secret_id=self._proof.secret_id, **what)
-        return unpack(self._call_encrypted("variable.read", pack(request)), kind)
+    def _read_request(
+        self, alloc_id: str, task: str, namespace: str, *, path: str = "", prefix: str = ""
+    ) -> ReadVariables:
+        return ReadVariables(
+            node_id=self._proof.node_id,
+            secret_id=self._proof.secret_id,
+            alloc_id=alloc_id,
+            task=task,
+            namespace=namespace,
+            path=path,
+            prefix=prefix,
+        )
 
-    def _call_encrypted(
-        self, method: str, payload: bytes, *, within: float = TRY_SECONDS, timeout: float = READ_SECONDS
-    ) -> bytes:
-        """Make a call whose response holds secrets: the server encrypts it for a key that only this call has."""
-        exchange = KeyExchange()
-        call = pack(EncryptedCall(method=method, payload=payload, public_key=exchange.public_key))
-        reply = self._run(self._servers.call_until(ENCRYPTED, call, within=within, timeout=timeout))
-        return decrypt_reply(exchange, unpack(reply, EncryptedReply))
+    def _call(
+        self, method: Method[Q, R], request: Q, *, within: float = TRY_SECONDS, timeout: float = READ_SECONDS
+    ) -> R:
+        """Call any server, with retries."""
+        if method.is_secret:
+            call, decrypt = encrypted_call(method, request)
+            return decrypt(self._call(to_server.ENCRYPTED, call, within=within, timeout=timeout))
+        return self._run(self._servers.call_until(method, request, within=within, timeout=timeout))
 
     def _place_of(self, alloc_id: str) -> AllocPlace:
-        request = pack(FindAlloc(alloc_id=alloc_id))
-        return unpack(self._run(self._servers.call_until("catalog.alloc", request, within=TRY_SECONDS)), AllocPlace)
+        return self._call(to_server.FIND_ALLOC, FindAlloc(alloc_id=alloc_id))
 
     def _ask(self, agent: str, method: str, kind: type[T], **arguments: Any) -> T:
         """Make one call to the agent of another node."""
@@ -170,7 +167,9 @@ class ServersForTasks:
         return unpack(self._run(work), kind)
 
     def _report(self, **parts: Any) -> None:
-        call = partial(self._servers.call_until, "node.report", within=TRY_SECONDS)
+        async def call(stamped: ReportAllocs) -> NodeResponse:
+            return await self._servers.call_until(to_server.REPORT_ALLOCS, stamped, within=TRY_SECONDS)
+
         self._run(self._writes.send(replace(self._proof, **parts), call))
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:

@@ -16,12 +16,12 @@ import logging
 from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
-from msgspec import msgpack
-
 from orch.actors.broker import Broker
 from orch.actors.leadership.watchdog import Watchdog
-from orch.actors.rpc.transport import NoActor, Peers
-from orch.broker.protocol import SYNC, Credit, Synced
+from orch.actors.protocols import to_any
+from orch.actors.protocols.to_broker import SYNC
+from orch.actors.rpc.transport import NoActor, Peers, send
+from orch.broker.protocol import Credit
 from orch.broker.proxy import BrokerProxy, Given
 from orch.model.backoff import Backoff
 from orch.model.errors import NoLeader, OrchError, Timeout
@@ -38,8 +38,6 @@ LINGER: Final = 50 * MILLISECOND
 PROBE_SECONDS: Final = 1.0
 """The first interval between two probes of an actor that failed. It doubles up to `LONGEST_PROBE_SECONDS`."""
 LONGEST_PROBE_SECONDS: Final = 8.0
-
-_RESPONSES: Final = msgpack.Decoder(Synced)
 
 
 class _Waiter(NamedTuple):
@@ -190,11 +188,11 @@ class BrokerLink:
         request = self._proxy.request(tuple(waiter.credit for waiter in self._waiters.values()), now=self._now())
         is_complete = self._proxy.is_current
         if self._fallback is None:
-            response = await self._peers.call(self._actor, SYNC, msgpack.encode(request), timeout=SYNC_SECONDS)
+            response = await send(self._peers, self._actor, SYNC, request, timeout=SYNC_SECONDS)
         else:
-            response = await self._fallback.handle(SYNC, msgpack.encode(request))
+            response = SYNC.decode_response(await self._fallback.handle(SYNC.name, SYNC.encode_request(request)))
         waiting = {waiter.credit.holder: name for name, waiter in self._waiters.items() if not waiter.given.done()}
-        granted = self._proxy.receive(request.session, _RESPONSES.decode(response), waiting, now=self._now())
+        granted = self._proxy.receive(request.session, response, waiting, now=self._now())
         for holder, given in granted.items():
             self._respond(waiting[holder], given)
             self._busy_until[waiting[holder]] = self._now() + LINGER
@@ -239,10 +237,10 @@ class BrokerLink:
     async def _is_usable(self) -> bool:
         """Whether the actor responds and would accept this leader. An actor that hangs is restarted."""
         try:
-            status = msgpack.decode(await self._peers.call(self._actor, "ping", timeout=SYNC_SECONDS))
+            status = await send(self._peers, self._actor, to_any.PING, None, timeout=SYNC_SECONDS)
         except OrchError as error:
             if isinstance(error, Timeout):
-                self._hangs.suspect(self._actor, method="ping")  # its event loop may hang while its process lives
+                self._hangs.suspect(self._actor, to_any.PING)  # its event loop may hang while its process lives
             return False
         return bool(status.get("term", 0) <= self._proxy.session[0] and not status.get("trouble"))
 

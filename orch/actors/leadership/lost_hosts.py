@@ -14,7 +14,8 @@ from contextlib import nullcontext
 from typing import Final, final
 
 from orch.actors.leadership.watchdog import Guard
-from orch.actors.rpc.transport import LIVENESS_METHOD, NoActor, Peers
+from orch.actors.protocols import to_any
+from orch.actors.rpc.transport import NoActor, Peers, send
 from orch.model.errors import OrchError, Timeout
 from orch.model.node import AGENT_ATTRIBUTE, DOWN
 from orch.state.snapshot import Snapshot
@@ -74,7 +75,7 @@ class LostHosts:
 
     async def _responds(self, agent: str) -> bool:
         try:
-            await self._peers.call(agent, LIVENESS_METHOD, timeout=PROBE_SECONDS)
+            await send(self._peers, agent, to_any.PULSE, None, timeout=PROBE_SECONDS)
         except OrchError as error:
             return not isinstance(error, NoActor | Timeout)
         return True

@@ -16,6 +16,7 @@ from orch.actors.clock import Clock, Ids
 from orch.actors.consensus.replica import Replica
 from orch.actors.leadership.rejections import PlanRejections
 from orch.actors.messages import LeaveNode, NodeResponse, NodeWork, PollNode, RegisterNode, ReportAllocs
+from orch.actors.protocols import to_server
 from orch.actors.rpc.ordering import WriteOrder
 from orch.model.alloc import PENDING, Allocation
 from orch.model.bundle import NodeAllocs
@@ -208,7 +209,7 @@ class NodeEndpoint:
                 changes = clients.update_allocs(snapshot, request.node_id, request.allocs, now=now, ids=self._ids)
             except UserError as error:
                 rejected[request.node_id] = str(error)
-                self._rejections.note("node.report", error)
+                self._rejections.note(to_server.REPORT_ALLOCS.name, error)
                 continue
             self._note_strange(request, changes)
             updates += changes
@@ -263,7 +264,7 @@ class NodeEndpoint:
         strange = len(request.allocs) - sum(len(update.alloc) for update in taken)
         if strange:
             text = f"node {request.node_id} reports {strange} allocation(s) that are not placed on it"
-            self._rejections.count("node.report", "ForeignAllocation", text, strange)
+            self._rejections.count(to_server.REPORT_ALLOCS.name, "ForeignAllocation", text, strange)
 
     # --- helpers ---------------------------------------------------------------------------------------------------
 

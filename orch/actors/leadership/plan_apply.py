@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from orch.actors.consensus.replica import Applied, Replica
 from orch.actors.leadership.rejections import PlanRejections
 from orch.actors.messages import PlanResponse, Proposal, SubmitPlans
+from orch.actors.protocols import to_server
 from orch.broker.apply import plan_command
 from orch.broker.deliveries import Deliveries
 from orch.broker.inflight_plans import InflightPlans
@@ -106,7 +107,7 @@ class PlanApplier:
         plan = _plan_of(proposal)
         if self._broker.outstanding(plan.eval_id) != plan.eval_token:
             text = f"evaluation {plan.eval_id} has been dequeued by another scheduler"
-            self._rejection_log.count("plan.submit", "StaleToken", text)
+            self._rejection_log.count(to_server.SUBMIT_PLANS.name, "StaleToken", text)
             return PlanResponse(refusal=text, is_held=False)
         self._broker.pause_timer(plan.eval_id, plan.eval_token)
         response: ApiResponse = asyncio.get_running_loop().create_future()
@@ -118,7 +119,7 @@ class PlanApplier:
         except SystemFailure:
             raise
         except OrchError as error:
-            self._rejection_log.note("plan.submit", error)
+            self._rejection_log.note(to_server.SUBMIT_PLANS.name, error)
             found = PlanResponse(refusal=str(error))
         finally:
             self._replica.telemetry.since("nomad.nomad.plan.submit", began)

@@ -14,9 +14,9 @@ from typing import Final, final
 
 from orch.actors.leadership.watchdog import Watchdog, is_responsive
 from orch.actors.messages import LivenessCall
-from orch.actors.rpc.transport import Peers
+from orch.actors.protocols import to_scheduler
+from orch.actors.rpc.transport import Peers, send
 from orch.actors.tasks import end_tasks
-from orch.model.codec import pack, unpack
 
 log: Final = logging.getLogger("orch.leader")
 
@@ -111,11 +111,12 @@ class SchedulerLiveness:
         """Whether the run is alive. A call that fails at once is retried, because Ray rejects calls to a restarted
         actor until all callers know of the restart.
         """
-        clock, request = asyncio.get_running_loop().time, pack(LivenessCall(run=run))
+        clock = asyncio.get_running_loop().time
+        request = LivenessCall(run=run)
         for _ in range(2):
             asked = clock()
             try:
-                return unpack(await self._peers.call(scheduler, "lifeline", request, timeout=TIMEOUT_SECONDS), bool)
+                return await send(self._peers, scheduler, to_scheduler.LIVENESS, request, timeout=TIMEOUT_SECONDS)
             except Exception as error:  # whatever failed, the run is no longer watched
                 log.info("the liveness check of %s stopped: %s", scheduler, error)
             if clock() - asked > AGAIN_SECONDS:

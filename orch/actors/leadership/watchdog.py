@@ -6,10 +6,12 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
-from typing import Final, final
+from typing import Any, Final, final
 
-from orch.actors.rpc.transport import LIVENESS_METHOD, Peers
+from orch.actors.protocols import to_any
+from orch.actors.rpc.transport import Peers, send
 from orch.model.errors import Timeout
+from orch.model.method import Method
 
 log: Final = logging.getLogger("orch.leader")
 
@@ -20,12 +22,12 @@ Guard = Callable[[], AbstractContextManager[None]]
 """Makes a context that logs and counts an exception, and suppresses it."""
 
 
-async def is_responsive(peers: Peers, actor: str, within: float, method: str = LIVENESS_METHOD) -> bool:
+async def is_responsive(peers: Peers, actor: str, within: float, method: Method[None, Any] = to_any.PULSE) -> bool:
     """False if the actor's process hangs. A busy process responds, and an exited process does not count as hung."""
     clock = asyncio.get_running_loop().time
     asked = clock()
     try:
-        await peers.call(actor, method, timeout=within)
+        await send(peers, actor, method, None, timeout=within)
     except Timeout:
         return clock() < asked + 0.99 * within  # under uvloop, which Ray uses if it is installed, timers fire early
     except Exception:
@@ -43,7 +45,7 @@ class Watchdog:
         self.guard = guard
         self._suspects: dict[str, asyncio.Task[None]] = {}
 
-    def suspect(self, actor: str, method: str = LIVENESS_METHOD) -> None:
+    def suspect(self, actor: str, method: Method[None, Any] = to_any.PULSE) -> None:
         """An actor is unreachable: restart it if it does not respond to `method`, by default the liveness check."""
         if actor not in self._suspects:
             self._suspects[actor] = task = asyncio.create_task(self._check(actor, method))
@@ -54,13 +56,13 @@ class Watchdog:
         for task in self._suspects.values():
             task.cancel()
 
-    async def _check(self, actor: str, method: str) -> None:
+    async def _check(self, actor: str, method: Method[None, Any]) -> None:
         with self.guard():  # the next suspicion starts a new check
             if await self._hangs(actor, method):
                 log.warning("%s is unresponsive; restarting it", actor)
                 await self._peers.restart(actor)
 
-    async def _hangs(self, actor: str, method: str) -> bool:
+    async def _hangs(self, actor: str, method: Method[None, Any]) -> bool:
         """Whether the process fails to respond although its host is reachable before and after. Behind a partition the
         process may be healthy, and a restart would hurt the peers that still reach it.
         """

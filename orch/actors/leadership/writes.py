@@ -6,7 +6,6 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from typing import final
 
-from msgspec import Raw
 from msgspec.structs import replace
 
 from orch.actors import large_writes
@@ -17,6 +16,7 @@ from orch.actors.messages import Ask
 from orch.model.codec import together
 from orch.model.command_base import IdempotencyRecord
 from orch.model.errors import NoLeader
+from orch.model.method import Packed
 from orch.requests import Context
 from orch.requests.stored import recorded_response
 
@@ -29,20 +29,20 @@ class Writes:
         self._context = context
         self._locks = KeyedLock()
 
-    async def decide(self, message: Ask, replica: Replica) -> Raw:
+    async def decide(self, message: Ask, replica: Replica) -> Packed:
         """Decide on the current state and write the result. A repeated request gets its recorded response."""
         request = await large_writes.request_of(message)
         subject = request.subject()
         async with self._locks.take(subject) if any(subject) else nullcontext():
             if (known := replica.store.snapshot().receipt(message.request_id)) is not None:
-                return Raw(recorded_response(known))
+                return Packed(recorded_response(known))
             context = await large_writes.with_checked_job(
                 request, replica.store.snapshot(), self._context(), message.validated
             )
             await settle(replica, request.guarded_object())
             commands, respond = request.execute(replica.store.snapshot(), context)
             if not commands:
-                return Raw(request.pack_response(respond(replica.store.snapshot().index)))
+                return Packed(request.pack_response(respond(replica.store.snapshot().index)))
             await large_writes.encode_ahead(request, commands)
             if replica.core.status().successor:
                 raise NoLeader  # leadership is being transferred, so the request is retried with the next leader
@@ -51,4 +51,4 @@ class Writes:
             await replica.propose(replace(together(commands), receipt=record))
             # this write's record, or a concurrent duplicate's if the request was in flight twice
             written = replica.store.snapshot().receipt(message.request_id)
-            return Raw(response if written is None else recorded_response(written))
+            return Packed(response if written is None else recorded_response(written))

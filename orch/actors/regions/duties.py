@@ -12,6 +12,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, final
 
+from orch.actors.messages import LeaderStatus
 from orch.actors.regions.gossip import Peer
 from orch.actors.regions.interface import LocalRegion
 from orch.actors.regions.joining import retry_join
@@ -21,7 +22,6 @@ from orch.actors.telemetry import Telemetry
 from orch.federation import membership
 from orch.model.errors import OrchError
 from orch.model.federation import Region, ReplicationStop
-from orch.model.record import Record
 from orch.options.server import RETRY_JOIN
 from orch.state.apply_federation import federation_state
 
@@ -33,15 +33,6 @@ IDLE_SECONDS: Final = 1.0
 PUBLISH_SECONDS: Final = 2.0
 
 Job = Callable[[], Coroutine[Any, Any, None]]
-
-
-class LeaderStatus(Record):
-    """The part of the federation's status that only the leader knows."""
-
-    error: str = ""
-    conflicts: tuple[str, ...] = ()
-    retained: tuple[str, ...] = ()
-    pending_joins: tuple[tuple[str, str], ...] = ()
 
 
 @final

@@ -12,12 +12,12 @@ from contextlib import suppress
 from itertools import count
 from typing import Final, final
 
+from orch.actors.protocols import to_server
 from orch.actors.rpc.server_pool import Servers
-from orch.model.codec import pack, unpack
+from orch.actors.rpc.transport import send
 from orch.model.errors import NotFound, OrchError, SystemFailure, Timeout
+from orch.model.method import Method, Q, R
 
-WATCH_LEADER: Final = "leader.watch"
-"""Takes the leader's ID as the caller knows it. Returns the server's own view when that differs, or after a wait."""
 WATCH_SECONDS: Final = 5.0
 WATCH_TIMEOUT: Final = WATCH_SECONDS + 2.0
 RETRY_SECONDS: Final = 0.5
@@ -36,16 +36,16 @@ class LeaderRoute:
         self.leader = 0
         """The leader's ID according to the last witness; 0 if none is known."""
 
-    async def call(self, method: str, payload: bytes, *, timeout: float = 10.0) -> bytes:
+    async def call(self, method: Method[Q, R], request: Q, *, timeout: float = 10.0) -> R:
         """One attempt. Raises: the server's error; Timeout, with an unknown outcome, when the leader changes."""
         leader, clock = self.leader, asyncio.get_running_loop().time
         if not leader or clock() < self._detour_until:
-            return await self._servers.call(method, payload, timeout=timeout)
+            return await self._servers.call(method, request, timeout=timeout)
         try:
             async with asyncio.timeout(None) as scope:
                 self._open.add(scope)
                 try:
-                    return await self._servers.peers.call(f"server-{leader}", method, payload, timeout=timeout)
+                    return await send(self._servers.peers, f"server-{leader}", method, request, timeout=timeout)
                 finally:
                     self._open.discard(scope)
         except TimeoutError:
@@ -67,8 +67,8 @@ class LeaderRoute:
         """Return when the witness is the leader, or has known no leader for a whole wait and so may be cut off."""
         while witness != f"server-{self.leader}":
             known = self.leader
-            response = await self._servers.peers.call(witness, WATCH_LEADER, pack(known), timeout=WATCH_TIMEOUT)
-            self._set_leader(unpack(response, int))
+            leader = await send(self._servers.peers, witness, to_server.WATCH_LEADER, known, timeout=WATCH_TIMEOUT)
+            self._set_leader(leader)
             if self.leader:
                 self._servers.prefer(witness)
             elif not known:

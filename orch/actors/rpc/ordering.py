@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from itertools import count
-from typing import final
+from typing import TypeVar, final
 
 from msgspec.structs import replace
 
 from orch.actors.messages import NodeResponse, RegisterNode, ReportAllocs, Stamp
-from orch.model.codec import pack, unpack
+
+W = TypeVar("W", RegisterNode, ReportAllocs)
 
 
 @final
@@ -26,13 +27,13 @@ class OrderedWrites:
         self._numbers = count(1)
         self._open: set[int] = set()
 
-    async def send(self, request: RegisterNode | ReportAllocs, call: Callable[[bytes], Awaitable[bytes]]) -> int:
+    async def send(self, request: W, call: Callable[[W], Awaitable[NodeResponse]]) -> int:
         """Make the call with a stamped request, and return the write's index. Raises: the call's error."""
         while True:
             stamp = Stamp(leader=self._leader, number=next(self._numbers), concurrent=frozenset(self._open))
             self._open.add(stamp.number)
             try:
-                response = unpack(await call(pack(replace(request, stamp=stamp))), NodeResponse)
+                response = await call(replace(request, stamp=stamp))
             finally:
                 self._open.remove(stamp.number)
             if not response.rejected_by:

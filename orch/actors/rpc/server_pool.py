@@ -7,8 +7,9 @@ import random
 from contextlib import suppress
 from typing import Final
 
-from orch.actors.rpc.transport import NoActor, Peers
+from orch.actors.rpc.transport import NoActor, Peers, send
 from orch.model.errors import NoLeader, SystemFailure, Timeout
+from orch.model.method import Method, Q, R
 
 PAUSE: Final = 0.1
 """Seconds before trying the next server after a failure. The backoff grows to ten times this value."""
@@ -34,7 +35,7 @@ class Servers:
         """Try this server first."""
         self._names.sort(key=lambda other: other != name)
 
-    async def call(self, method: str, payload: bytes, *, timeout: float = 10.0) -> bytes:
+    async def call(self, method: Method[Q, R], request: Q, *, timeout: float = 10.0) -> R:
         """One attempt at one server.
 
         After a failure, later calls use the next server. Once all servers have failed in a row, the list of servers is
@@ -44,7 +45,7 @@ class Servers:
         """
         name = self._names[0]
         try:
-            response = await self.peers.call(name, method, payload, timeout=timeout)
+            response = await send(self.peers, name, method, request, timeout=timeout)
         except (SystemFailure, NoActor):  # also a server that runs but cannot open its disk
             self._names.sort(key=lambda other: other == name)  # by name: concurrent calls fail on the same server
             self._failed.add(name)
@@ -60,7 +61,7 @@ class Servers:
             self._has_met = True
         return response
 
-    async def call_until(self, method: str, payload: bytes, *, within: float, timeout: float = 10.0) -> bytes:
+    async def call_until(self, method: Method[Q, R], request: Q, *, within: float, timeout: float = 10.0) -> R:
         """Retry an idempotent call until it succeeds, for at most `within` seconds.
 
         Raises: NoLeader or Timeout from the last attempt; any other error at once.
@@ -69,7 +70,7 @@ class Servers:
         deadline, pause = loop.time() + within, PAUSE
         while True:
             try:
-                return await self.call(method, payload, timeout=min(timeout, max(deadline - loop.time(), 0.1)))
+                return await self.call(method, request, timeout=min(timeout, max(deadline - loop.time(), 0.1)))
             except (NoLeader, Timeout):
                 if loop.time() + pause > deadline:
                     raise

@@ -15,10 +15,12 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from orch.actors import ray_internals
+from orch.actors.protocols import to_any
 from orch.actors.rpc.batching import Link
 from orch.actors.rpc.reconnect import Reconnector
 from orch.model.codec import pack, unpack
 from orch.model.errors import JobFileError, NotFound, OrchError, Problem, Timeout, error_named
+from orch.model.method import Method, Q, R
 
 log: Final = logging.getLogger("orch.transport")
 
@@ -28,9 +30,7 @@ _BAD: Final = b"-"
 MAX_CALL_SECONDS: Final = 330.0
 """Maximum call timeout; it covers the longest blocking query (5 minutes plus jitter)."""
 
-LIVENESS_METHOD: Final = "pulse"
-"""The liveness check method, which an actor's process serves however busy the actor is."""
-
+LIVENESS_METHOD: Final = to_any.PULSE.name
 HEAD_THREADS: Final = 4
 """Maximum concurrent queries to Ray's head. Each may block for a minute while the head is unreachable."""
 HEAD_SECONDS: Final = 10.0
@@ -72,6 +72,13 @@ class Peers(Protocol):
 
     async def restart(self, target: str) -> None:
         """Restart a hung actor in a new process, if possible."""
+
+
+async def send(peers: Peers, target: str, method: Method[Q, R], request: Q, *, timeout: float = 10.0) -> R:
+    """Call an actor with a declared message. Raises: as `Peers.call`."""
+    return method.decode_response(
+        await peers.call(target, method.name, method.encode_request(request), timeout=timeout)
+    )
 
 
 class LocalPeers:
@@ -241,7 +248,7 @@ class RayPeers:
     async def _greet(self, target: str) -> None:
         """Make a first call: a handle gets its actor's address from the head only then."""
         with suppress(OrchError):
-            await self.call(target, "ping", timeout=HEAD_SECONDS)
+            await self.call(target, to_any.PING.name, timeout=HEAD_SECONDS)
 
     async def servers(self) -> tuple[str, ...]:
         try:

@@ -10,15 +10,18 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, final
+from typing import Any, Final, NamedTuple, Protocol, final
 
+from orch.actors.messages import OpenedTunnel, OpenTunnel, TunnelData
+from orch.actors.protocols import to_server
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.streams import Parts
+from orch.actors.rpc.transport import send
 from orch.actors.transit import Channel, KeyExchange
-from orch.model.codec import pack, unpack
 from orch.model.errors import NoLeader, NotFound, OrchError
+from orch.model.method import Binding, Method, R
 from orch.model.shares import (
     OverShare,
     Owner,
@@ -40,12 +43,6 @@ IDLE_SECONDS: Final = 60.0
 """A connection is closed after this time without a read from its node."""
 OPEN_SECONDS: Final = 20.0
 ACCEPT_RETRY_SECONDS: Final = 0.1
-
-
-class _Open(NamedTuple):
-    entry_point: str
-    node_key: bytes
-    owner: Owner = Owner()
 
 
 @dataclass
@@ -72,27 +69,30 @@ class TunnelEnds:
         """Whether the API is running."""
         return bool(self.entry_points)
 
-    async def handle(self, method: str, payload: bytes) -> bytes:
-        """Serve a node's tunnel call. Raises: NotFound when the connection is closed."""
-        if method == "tunnel.open":
-            request = unpack(payload, _Open)
-            exchange = KeyExchange()
-            tunnel_id = await self._open(request, exchange.server_channel(request.node_key))
-            return pack((self._server, tunnel_id, exchange.public_key))
-        tunnel_id, data = unpack(payload, tuple[str, bytes])
-        if method == "tunnel.close":
-            self._close(tunnel_id)
-            return b""
+    def bindings(self) -> Iterator[Binding]:
+        """The handlers of the nodes' tunnel calls."""
+        yield to_server.OPEN_TUNNEL.bind(self._connect)
+        yield to_server.READ_TUNNEL.bind(lambda request: self._read(request.tunnel_id, self._find(request.tunnel_id)))
+        yield to_server.WRITE_TUNNEL.bind(self._write)
+        yield to_server.CLOSE_TUNNEL.bind(lambda request: self._close(request.tunnel_id))
+
+    async def _connect(self, request: OpenTunnel) -> OpenedTunnel:
+        exchange = KeyExchange()
+        tunnel_id = await self._open(request, exchange.server_channel(request.public_key))
+        return OpenedTunnel(self._server, tunnel_id, exchange.public_key)
+
+    def _find(self, tunnel_id: str) -> _Tunnel:
         tunnel = self._tunnels.get(tunnel_id)
         if tunnel is None:
             raise NotFound("the connection is closed")
-        if method == "tunnel.write":
-            tunnel.writer.write(tunnel.channel.decrypt(data))
-            await tunnel.writer.drain()
-            return b""
-        return pack(await self._read(tunnel_id, tunnel))
+        return tunnel
 
-    async def _open(self, request: _Open, channel: Channel) -> str:
+    async def _write(self, request: TunnelData) -> None:
+        tunnel = self._find(request.tunnel_id)
+        tunnel.writer.write(tunnel.channel.decrypt(request.data))
+        await tunnel.writer.drain()
+
+    async def _open(self, request: OpenTunnel, channel: Channel) -> str:
         if request.entry_point not in self.entry_points:
             raise NoLeader("the API of this server is not listening: try another server")
         self._next += 1
@@ -218,18 +218,18 @@ class TunnelListeners:
         try:
             self._slots.take(task, owner)
             exchange = KeyExchange()
-            request = pack(_Open(source.entry_point, exchange.public_key, owner))
-            response = await self._servers.call_until("tunnel.open", request, within=OPEN_SECONDS)
-            server, tunnel_id, server_key = unpack(response, tuple[str, str, bytes])
+            request = OpenTunnel(source.entry_point, exchange.public_key, owner)
+            opened = await self._servers.call_until(to_server.OPEN_TUNNEL, request, within=OPEN_SECONDS)
+            tunnel_id = opened.tunnel_id
 
-            async def ask(method: str, data: bytes = b"") -> bytes:
-                request = pack((tunnel_id, data))
-                return await self._servers.peers.call(server, method, request, timeout=READ_SECONDS + 10)
+            async def ask(method: Method[TunnelData, R], data: bytes = b"") -> R:
+                request = TunnelData(tunnel_id, data)
+                return await send(self._servers.peers, opened.server, method, request, timeout=READ_SECONDS + 10)
 
             try:
-                await _relay(reader, writer, ask, exchange.node_channel(server_key))
+                await _relay(reader, writer, ask, exchange.node_channel(opened.public_key))
             finally:
-                await asyncio.shield(ask("tunnel.close"))
+                await asyncio.shield(ask(to_server.CLOSE_TUNNEL))
         except OverShare as reason:
             source.tell(reason)
             if not tunnel_id:  # the status promises that nothing was executed
@@ -247,18 +247,22 @@ def _rejection(reason: OverShare) -> bytes:
     return b"HTTP/1.1 429 Too Many Requests\r\n%b\r\n\r\n%b" % (headers, body)
 
 
-async def _relay(
-    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, ask: Callable[..., Awaitable[bytes]], channel: Channel
-) -> None:
+class _Ask(Protocol):
+    """Calls the server of one tunnel."""
+
+    async def __call__(self, method: Method[TunnelData, R], data: bytes = b"") -> R: ...
+
+
+async def _relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, ask: _Ask, channel: Channel) -> None:
     """Relay bytes in both directions until one side closes."""
 
     async def up() -> None:
         while data := await reader.read(PIECE):
-            await ask("tunnel.write", channel.encrypt(data))
+            await ask(to_server.WRITE_TUNNEL, channel.encrypt(data))
 
     async def down() -> None:
         while True:
-            parts = unpack(await ask("tunnel.read"), Parts)
+            parts = await ask(to_server.READ_TUNNEL)
             for part in parts.parts:
                 writer.write(channel.decrypt(part))
             await writer.drain()

@@ -9,15 +9,15 @@ import msgspec
 from aiohttp import web
 from msgspec.structs import replace
 
-from orch.actors.calls import CallRequest
+from orch.actors.messages import CallRequest
+from orch.actors.protocols import to_server
 from orch.actors.server import Server
 from orch.api.endpoints.history import collected_blob, collected_blobs, collected_calls
 from orch.api.server.permissions import DELETE_BLOBS, OWN_JOB, READ_BLOBS, READ_SOME_QUOTA, WRITE_BLOB, may_read_upload
 from orch.api.server.query import Query
 from orch.api.server.request_body import MAX_BODY, TooLarge
 from orch.api.server.routes import call, raw
-from orch.model.calls import LOG_PREFIX, MAX_BATCH, Exchange, Grant, OutcomePage
-from orch.model.codec import unpack
+from orch.model.calls import LOG_PREFIX, MAX_BATCH, Exchange
 from orch.model.errors import BadRequest, NotFound, OrchError
 from orch.model.job_history import DIRECTORY
 from orch.model.run_data import ARCHIVE_PREFIXES
@@ -139,8 +139,8 @@ async def exchange_calls(server: Server, query: Query) -> Any:
         exchange = msgspec.json.decode(query.body or b"", type=Exchange)
     except msgspec.DecodeError as error:
         raise BadRequest(f"the body is not an exchange of calls: {error}") from None
-    response = await server.call_logs.ask(CallRequest(job=job_of(query), exchange=exchange))
-    return msgspec.to_builtins(unpack(response, Grant))
+    grant = await server.call_logs.ask(to_server.EXCHANGE_CALLS, CallRequest(job=job_of(query), exchange=exchange))
+    return msgspec.to_builtins(grant)
 
 
 @call("/v1/calls", methods=("GET",), needs=READ_BLOBS)
@@ -157,7 +157,7 @@ async def read_outcomes(server: Server, query: Query) -> Any:
         wait=min(query.wait / SECOND, MAX_WAIT_SECONDS) if query.text("wait") else 0.0,
         counts_only=query.flag("counts_only"),
     )
-    return msgspec.to_builtins(unpack(await server.call_logs.ask(request), OutcomePage))
+    return msgspec.to_builtins(await server.call_logs.ask(to_server.READ_OUTCOMES, request))
 
 
 @call("/v1/usage/storage", methods=("GET",), needs=READ_SOME_QUOTA, gives=dict[str, int], params={"caches": bool})

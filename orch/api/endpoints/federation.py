@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from orch.actors.messages import MembershipChange
+from orch.actors.messages import LeaderStatus, MembershipChange
+from orch.actors.protocols import to_server
 from orch.actors.regions import joining
-from orch.actors.regions.duties import LeaderStatus
 from orch.actors.regions.wire import HELLO_PATH
 from orch.actors.server import Server
 from orch.api.encoding.wire import rfc3339
@@ -16,7 +16,6 @@ from orch.api.server.query import FALSE, TRUE, Query
 from orch.api.server.routes import call
 from orch.client import objects
 from orch.federation import membership
-from orch.model.codec import unpack
 from orch.model.errors import BadRequest, NoLeader, OrchError, UserError
 from orch.model.federation import PROTOCOL, Region
 from orch.model.record import Record
@@ -113,7 +112,7 @@ async def status(server: Server, query: Query) -> Any:
     try:
         if not server.replica.leader:
             raise NoLeader
-        leader = unpack(await server.ask_server(server.replica.leader, "regions.status"), LeaderStatus)
+        leader = await server.rpc.call_server(server.replica.leader, to_server.FEDERATION_STATUS, None)
     except OrchError as error:
         leader = LeaderStatus(error=str(error))
     lag = known.duties.lag()

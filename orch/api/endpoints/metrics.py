@@ -20,6 +20,7 @@ from prometheus_client import Metric, generate_latest
 from prometheus_client.registry import Collector
 
 from orch.actors.messages import LeaderOperation
+from orch.actors.protocols import to_server
 from orch.actors.server import Server
 from orch.actors.telemetry import QUANTILES, Measure
 from orch.api.encoding.large import Deferred
@@ -35,7 +36,6 @@ from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
 from orch.client import objects
-from orch.model.codec import pack, unpack
 from orch.model.errors import NoLeader, OrchError, Timeout
 from orch.model.node import READY, Node
 from orch.state.steps import Steps
@@ -78,7 +78,7 @@ async def server_metrics(server: Server, *, connections: int = 0, with_leader: b
     found = list(federation_measures(server.regions))
     if server.replica.is_leader or with_leader:
         with suppress(NoLeader, Timeout):  # a scrape during an election must still show the rest
-            found += unpack(await server.handle("leader.operate", pack(LeaderOperation(what="metrics"))), list[Measure])
+            found += await server.rpc.call(to_server.LEADER_METRICS, LeaderOperation(what="metrics"))
             found += autopilot_measures(await server.group_health())
             labelled += await in_time_slices(
                 _labelled(cluster_measures(server.replica.store.lasting(), server.clock.now()), host)

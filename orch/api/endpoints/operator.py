@@ -11,6 +11,7 @@ from typing import IO, Any, Final
 import msgspec
 from aiohttp import web
 
+from orch.actors.protocols import to_server
 from orch.actors.server import Server
 from orch.api.backup import pack_snapshot
 from orch.api.encoding.wire import full
@@ -21,7 +22,6 @@ from orch.api.server.query import Query
 from orch.api.server.request_body import chunks
 from orch.api.server.routes import ApiResponse, Found, ask, call, raw, read
 from orch.client import objects
-from orch.model.codec import pack
 from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, UserError
 from orch.model.evaluation import SchedulerConfig
 from orch.model.stored import Owner
@@ -123,7 +123,7 @@ async def _receive_snapshot(request: web.Request, file: IO[bytes]) -> Snapshot:
 async def collect_garbage(server: Server, query: Query) -> None:
     """Run garbage collection now, once history has the jobs that have just finished."""
     with suppress(OrchError):
-        await server.handle("history.flush", pack(""))
+        await server.rpc.call(to_server.FLUSH_HISTORY, "")
     await call_leader(server, "gc")
 
 

@@ -12,6 +12,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from orch.actors.messages import LeaderOperation
+from orch.actors.protocols import to_server
 from orch.actors.server import Server
 from orch.api.encoding.responses import GUESSED
 from orch.api.encoding.wire import full
@@ -21,7 +22,7 @@ from orch.api.server.permissions import OPEN, PUBLIC, on_variable
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, ApiResponse, Found, call, read
 from orch.client import objects
-from orch.model.codec import pack, unpack
+from orch.model.codec import unpack
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.record import Record
 from orch.model.security import StoredVariable, VariableLock
@@ -222,8 +223,8 @@ async def _renew(server: Server, query: Query, held: StoredVariable) -> Any:
     if found.lock.id != held.lock.id:
         raise Conflict("the variable is locked: send its lock ID, or wait for the release")
     try:
-        await server.handle(
-            "leader.operate", pack(LeaderOperation(what="renew", lock=(held.namespace, held.path, held.lock.id)))
+        await server.rpc.call(
+            to_server.OPERATE, LeaderOperation(what="renew", lock=(held.namespace, held.path, held.lock.id))
         )
     except Conflict as error:
         raise Conflict("the lock has expired or was released: acquire the lock again") from error

@@ -6,8 +6,8 @@ import asyncio
 
 from orch.actors.consensus.server_status import LeaderFacts, ServerFacts
 from orch.actors.messages import LeaderOperation
+from orch.actors.protocols import to_server
 from orch.actors.server import Server
-from orch.model.codec import pack, unpack
 from orch.model.errors import NoLeader
 from orch.model.federation import Region
 
@@ -51,7 +51,7 @@ async def leader_address(server: Server) -> str:
 
 async def call_leader(server: Server, what: str) -> LeaderFacts | None:
     """Send the leader a request that is not a write. Raises: NoLeader, or the leader's error."""
-    return unpack(await server.handle("leader.operate", pack(LeaderOperation(what=what))), LeaderFacts | None)  # type: ignore[arg-type]  # a union is a type for msgspec
+    return await server.rpc.call(to_server.LEADER_FACTS, LeaderOperation(what=what))
 
 
 def full_name(facts: ServerFacts) -> str:

@@ -2,32 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final, Generic, TypeVar
+from typing import Final
 
+from orch.model.method import Method
 from orch.model.record import Record
 from orch.model.stored import Chunk, ChunkKey, DataRecord, Generation, JobKey, Owner, Part
-
-Q = TypeVar("Q")
-R = TypeVar("R")
 
 PREFIX: Final = "store."
 MAX_BATCH: Final = 2048
 """The most chunks that one message asks about."""
 FULL_BYTES: Final = 8 << 20
 """With less room, a disk rejects chunks."""
-
-
-@dataclass(frozen=True)
-class Method(Generic[Q, R]):
-    """A follower forwards a message that is `for_leader`. The response to a message that `is_secret` is encrypted."""
-
-    name: str
-    request: type[Q]
-    response: type[R]
-    for_leader: bool = False
-    is_secret: bool = False
 
 
 class Done(Record):

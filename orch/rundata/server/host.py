@@ -9,8 +9,8 @@ from typing import Any, Final, Protocol, TypeVar, final
 
 from orch.model.command import Command
 from orch.model.errors import Unavailable
+from orch.model.method import Method, Q, R
 from orch.raft.messages import ConfState
-from orch.rundata.core.protocol import Method, Q, R
 from orch.state.snapshot import Snapshot
 
 T = TypeVar("T")

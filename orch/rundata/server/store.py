@@ -4,23 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, final
 
 from msgspec.structs import replace
 
-from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, CopiesPending, DataLost, NotFound, Unavailable
 from orch.model.job_history import OUTPUTS_EVICTED, JobHistory
+from orch.model.method import Binding, Method, Q, R
 from orch.model.run_data import ARCHIVE_PREFIXES
 from orch.model.stored import INPUT_NAME, ChunkKey, DataRecord, JobKey, Owner, is_restorable
 from orch.options.server import RUN_DATA_PORT
 from orch.raft.messages import Change
 from orch.rundata.core import blobs, protocol, rules
 from orch.rundata.core.cuts import Coordinator
-from orch.rundata.core.protocol import Done, JobData, Method, Q, R, Scope
+from orch.rundata.core.protocol import Done, JobData, Scope
 from orch.rundata.server.archives import Archives
 from orch.rundata.server.commits import Commits
 from orch.rundata.server.contents import Contents
@@ -56,43 +56,31 @@ class RunDataStore:
         self.spawn = workers.spawn
         self.recall: Callable[[JobHistory], Awaitable[None]] | None = None
         """Set by job history: copies a collected job's evicted generations back, or says that they are gone."""
-        self._handlers: dict[str, tuple[Method[Any, Any], Callable[[Any], Awaitable[Any]]]] = {}
-        self._on(protocol.DESCRIBE, self._describe)
-        self._on(protocol.RESERVE, self._commits.reserve)
-        self._on(protocol.COMMIT, self._commits.commit)
-        self._on(protocol.CUT, self._cut)
-        self._on(protocol.DISCARD, self._commits.discard)
-        self._on(protocol.ACCESS, self._access)
-        self._on(protocol.LOCATE, self._locate)
-        self._on(protocol.PUT, self._put)
-        self._on(protocol.GET, self._get)
-        self._on(protocol.COPY, lambda copy: workers.on_thread(self.copies.own_copy, copy.chunk, copy.stored))
-        self._on(protocol.SURVEY, self.copies.lacking)
-        self._on(protocol.STATUS, self._status)
-        self._on(protocol.OLD_DIGESTS, self._migration.digests)
+        self._handlers = {method.name: handler for method, handler in self.bindings()}
 
-    def _on(self, method: Method[Q, R], handler: Callable[[Q], Awaitable[R]]) -> None:
-        self._handlers[method.name] = (method, handler)
-
-    def leader_handlers(self) -> dict[str, tuple[type, Callable[[Any], Awaitable[Any]]]]:
-        """The request type and the handler of each message that the server brings to the leader."""
-        return {
-            name: (method.request, handler) for name, (method, handler) in self._handlers.items() if method.for_leader
-        }
+    def bindings(self) -> Iterator[Binding]:
+        """The handlers of the control messages. All of them are asynchronous."""
+        workers = self._workers
+        yield protocol.DESCRIBE.bind(self._describe)
+        yield protocol.RESERVE.bind(self._commits.reserve)
+        yield protocol.COMMIT.bind(self._commits.commit)
+        yield protocol.CUT.bind(self._cut)
+        yield protocol.DISCARD.bind(self._commits.discard)
+        yield protocol.ACCESS.bind(self._access)
+        yield protocol.LOCATE.bind(self._locate)
+        yield protocol.PUT.bind(self._put)
+        yield protocol.GET.bind(self._get)
+        yield protocol.COPY.bind(lambda copy: workers.on_thread(self.copies.own_copy, copy.chunk, copy.stored))
+        yield protocol.SURVEY.bind(self.copies.lacking)
+        yield protocol.STATUS.bind(self._status)
+        yield protocol.OLD_DIGESTS.bind(self._migration.digests)
 
     async def ask(self, method: Method[Q, R], request: Q) -> R:
         """Serve a control message, here or on the leader."""
         if method.for_leader:
             return await self._host.call_leader(method, request)
-        response: R = await self._handlers[method.name][1](request)
+        response: R = await self._handlers[method.name](request)
         return response
-
-    async def handle(self, name: str, payload: bytes, *, is_encrypted: bool = False) -> bytes:
-        """`ask` for a packed message."""
-        if name not in self._handlers or (self._handlers[name][0].is_secret and not is_encrypted):
-            raise NotFound(f"unknown server RPC method {name!r}")
-        method = self._handlers[name][0]
-        return pack(await self.ask(method, unpack(payload, method.request)))
 
     def start(self) -> None:
         self._workers.start()

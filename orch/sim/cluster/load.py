@@ -13,6 +13,7 @@ from random import Random
 from typing import Any, Final, Literal, final
 
 from orch.actors.messages import Ask
+from orch.actors.protocols import to_server
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.server import Server
 from orch.model.codec import pack, unpack
@@ -101,7 +102,7 @@ class Users:
 
     async def _ask(self, servers: Servers, operation: str, **arguments: Any) -> Any:
         request = Ask(operation=operation, arguments=pack(arguments))
-        return unpack(await servers.call("ask", pack(request), timeout=REQUEST_TIMEOUT), Any)
+        return unpack(await servers.call(to_server.EXECUTE, request, timeout=REQUEST_TIMEOUT), Any)
 
     # --- jobs -------------------------------------------------------------------------------------------------------
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final, final
 
+from orch.actors.protocols import to_server
 from orch.actors.rpc.transport import MAX_CALL_SECONDS, NoActor, Peers, Receiver, open_envelope, respond_in_envelope
 from orch.model.errors import OrchError, Timeout
 from orch.sim.loop import Process, VirtualLoop
@@ -87,7 +88,7 @@ class Network:
         expiry = self._loop.call_later(min(timeout, MAX_CALL_SECONDS), _expire, response, target, method, timeout)
         link = (host, target)
         # Computation takes no virtual time, so planning time is added to the plan's latency.
-        thought = self._rng.random() * self._thinking if method == "plan.submit" else 0.0
+        thought = self._rng.random() * self._thinking if method == to_server.SUBMIT_PLANS.name else 0.0
         sent = self._loop.time() + thought + self.delay()
         arrival = self._arrivals[link] = max(sent, self._arrivals.get(link, 0.0))
         self._loop.call_at(arrival, self._arrive, host, target, method, payload, response, context=NOBODY)

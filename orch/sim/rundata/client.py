@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from random import Random
 from typing import Final, final
 
-from orch.model.codec import unpack
 from orch.model.errors import DataLost, NotFound
+from orch.model.method import Method, Q, R
 from orch.model.stored import DataRecord, is_restorable
 from orch.rundata.bucket import Bucket
 from orch.rundata.core import chunks, protocol
-from orch.rundata.core.protocol import Method, Q, R, Transfer
+from orch.rundata.core.protocol import Transfer
 from orch.sim.checkers import Violation
 from orch.sim.rundata.checkers import NAMESPACE, NOTHING, Checkers, age_of
 from orch.sim.rundata.servers import Servers
@@ -34,7 +34,7 @@ class Client:
 
     async def ask(self, method: Method[Q, R], request: Q) -> R:
         """Send a control message to any server."""
-        return unpack(await self.servers.call(method.name, request), method.response)
+        return await self.servers.call(method, request)
 
     def draw_contents(self) -> dict[bytes, bytes]:
         """Some chunks, by digest."""

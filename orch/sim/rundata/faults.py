@@ -10,8 +10,9 @@ from random import Random
 from typing import Final, NamedTuple, final
 
 from orch.actors.messages import Ask, MembershipChange
+from orch.actors.protocols import to_server
 from orch.api.backup import pack_parts
-from orch.model.codec import pack, unpack
+from orch.model.codec import pack
 from orch.model.errors import OrchError, SystemFailure
 from orch.requests.system import RestoreSnapshot, UploadSnapshotPart
 from orch.sim.rundata.checkers import Age, Checkers, is_intact
@@ -102,7 +103,7 @@ class Nemesis:
         """The affected server; 0 if the change is rejected or its outcome is unknown."""
         for _ in range(tries):
             with suppress(OrchError):
-                return unpack(await self._servers.call("group.change", request), int)
+                return await self._servers.call(to_server.CHANGE_GROUP, request)
             await asyncio.sleep(1.0)
         return 0
 
@@ -201,7 +202,7 @@ class Nemesis:
             request = Ask(operation=operation.NAME, arguments=pack(operation), request_id=upload + operation.NAME)
             while True:
                 with suppress(SystemFailure):
-                    await self._servers.call("ask", request)
+                    await self._servers.call(to_server.EXECUTE, request)
                     break
                 await asyncio.sleep(1.0)
 

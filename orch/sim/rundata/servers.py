@@ -13,13 +13,13 @@ from typing import Any, final
 from orch.actors.clock import Sources
 from orch.actors.consensus.missing_disk import MissingDisk
 from orch.actors.consensus.server_status import ServerFacts
-from orch.actors.rpc.transport import NoActor
+from orch.actors.rpc.transport import NoActor, send
 from orch.actors.server import Server
 from orch.agent.disks import DiskLost, prepare
 from orch.agent.server import open_server
 from orch.agent.settings import ServerSettings
-from orch.model.codec import pack
 from orch.model.errors import Unavailable
+from orch.model.method import Method, Q, R
 from orch.model.stored import Chunk
 from orch.options.server import RUN_DATA_DELETION_DELAY, RUN_DATA_URL
 from orch.rundata.disk import ChunkDirectory
@@ -86,11 +86,12 @@ class Servers:
         leaders = [server for server in self.running.values() if server.replica.is_leader]
         return max(leaders, key=lambda server: server.replica.core.status().term, default=None)
 
-    async def call(self, method: str, request: object) -> bytes:
+    async def call(self, method: Method[Q, R], request: Q) -> R:
         """Ask any server, without an order among calls. Raises: OrchError."""
         target = f"server-{self._rng.choice(tuple(self.hosts))}"
         try:
-            return await self.network.call(f"client-{self._rng.randrange(8)}", target, method, pack(request), 3.0)
+            peers = self.network.seen_from(f"client-{self._rng.randrange(8)}")
+            return await send(peers, target, method, request, timeout=3.0)
         except NoActor as error:
             raise Unavailable(str(error)) from None
 

@@ -9,7 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from orch.actors.consensus import raft_transport
-from orch.actors.consensus.raft_transport import CHUNK_BYTES, IncomingSnapshots, RaftTransport, SnapshotChunk
+from orch.actors.consensus.raft_transport import CHUNK_BYTES, IncomingSnapshots, RaftTransport
+from orch.actors.messages import SnapshotChunk
+from orch.actors.protocols import to_server
+from orch.actors.rpc.dispatch import respond
 from orch.actors.rpc.transport import LocalPeers
 from orch.model.codec import pack, unpack
 from orch.model.errors import Timeout
@@ -113,7 +116,7 @@ class Pair:
 
         async def handle(method: str, payload: bytes) -> bytes:
             self.calls.append(server)
-            return await transport.serve(payload)
+            return await respond(to_server.RAFT.bind(transport.serve), payload)
 
         self.peers.add(str(server), SimpleNamespace(handle=handle))
         return transport

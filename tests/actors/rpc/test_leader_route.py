@@ -6,16 +6,16 @@ from contextlib import asynccontextmanager
 import pytest
 
 from orch.actors.messages import Nothing
+from orch.actors.protocols import to_server
 from orch.actors.rpc.leader_route import LeaderRoute
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.tasks import end_tasks
-from orch.model.codec import pack
 from orch.model.errors import Timeout
 from tests.support.cluster import local_cluster, until
 from tests.support.wait import TIMEOUT
 
 NAMES = ("server-1", "server-2", "server-3")
-REQUEST = ("group.health", pack(Nothing()))
+REQUEST = (to_server.GROUP_HEALTH, Nothing())
 
 
 class Recorder:
@@ -49,7 +49,7 @@ async def test_calls_skip_the_followers_until_the_leader_is_unreachable(tmp_path
     async with routed(tmp_path) as (cluster, route, recorders):
         leader = route.leader
         await route.call(*REQUEST)
-        assert [number for number, seen in recorders.items() if REQUEST[0] in seen.methods] == [leader]
+        assert [number for number, seen in recorders.items() if REQUEST[0].name in seen.methods] == [leader]
 
         await until(lambda: route._servers.names[0] != f"server-{leader}")
         cluster.peers.cut.add(("scheduler", f"server-{leader}"))

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from orch.actors.messages import NodeResponse, ReportAllocs
 from orch.actors.rpc.ordering import OrderedWrites, WriteOrder
-from orch.model.codec import pack, unpack
 from orch.model.service import ServiceRegistration
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, shell_task
@@ -66,13 +65,12 @@ async def test_late_copies_restore_no_service_and_no_old_node_record(tmp_path, m
 async def test_concurrent_writes_may_overtake_each_other_and_a_new_agent_counts_from_the_start():
     order, verdicts, overtaken = WriteOrder("leader"), [], asyncio.Event()
 
-    async def leader(payload, *, is_slow=False):
+    async def leader(request, *, is_slow=False):
         if is_slow:
             await overtaken.wait()
-        request = unpack(payload, ReportAllocs)
         verdicts.append(order.admit("n", request.epoch, request.stamp))
         overtaken.set()
-        return pack(NodeResponse() if verdicts[-1] else order.rejection)
+        return NodeResponse() if verdicts[-1] else order.rejection
 
     for epoch in (1, 2):
         writes, request = OrderedWrites(), ReportAllocs(node_id="n", secret_id="", epoch=epoch)

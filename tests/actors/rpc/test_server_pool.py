@@ -9,6 +9,9 @@ from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.transport import LocalPeers
 from orch.actors.supervisor import Waiting
 from orch.model.errors import NotFound, SystemFailure
+from orch.model.method import Method, Packed
+
+PROBE = Method("probe", None, Packed)
 
 
 class Working:
@@ -24,8 +27,8 @@ async def test_calls_fail_over_from_a_server_with_a_damaged_disk():
         ("server-2", "server-1"), peers.seen_from("node"), rng=random.Random(1)
     )  # this seed swaps the two
     with pytest.raises(SystemFailure, match="damaged"):
-        await servers.call("node.register", b"")
-    assert await servers.call("node.register", b"") == b"ok"
+        await servers.call(PROBE, None)
+    assert await servers.call(PROBE, None) == b"ok"
 
 
 class Failing:
@@ -49,7 +52,7 @@ async def test_concurrent_failures_of_one_server_never_lead_back_to_that_server(
     peers, servers = pool_with_first(Working())
     lost, *healthy = servers.names
     peers.cut.add(("node", lost))
-    await asyncio.gather(*(servers.call("node.poll", b"", timeout=0) for _ in range(calls)), return_exceptions=True)
+    await asyncio.gather(*(servers.call(PROBE, None, timeout=0) for _ in range(calls)), return_exceptions=True)
     assert servers.names == (*healthy, lost)
 
 
@@ -57,7 +60,7 @@ async def test_a_missing_object_is_no_reason_to_leave_a_server():
     _, servers = pool_with_first(Failing(NotFound("no such blob")))
     before = servers.names
     with pytest.raises(NotFound):
-        await servers.call("run_data.get", b"")
+        await servers.call(PROBE, None)
     assert servers.names == before
 
 
@@ -67,5 +70,5 @@ async def test_new_servers_are_found_once_all_known_servers_have_failed():
     for name in servers.names:
         peers.remove(name)
         with pytest.raises(NotFound):
-            await servers.call("node.poll", b"")
-    assert await servers.call("node.poll", b"") == b"ok"
+            await servers.call(PROBE, None)
+    assert await servers.call(PROBE, None) == b"ok"

@@ -2,10 +2,10 @@
 
 import pytest
 
-from orch.actors.calls import CallLogs, CallRequest
+from orch.actors.calls import CallLogs
+from orch.actors.messages import CallRequest
 from orch.model.alloc import Allocation
-from orch.model.calls import CALLS_KEY, Exchange, Grant, Outcome, OutcomePage
-from orch.model.codec import unpack
+from orch.model.calls import CALLS_KEY, Exchange, Outcome
 from orch.model.errors import BadRequest, DiskFull, NoLeader, Timeout
 from orch.watch.calls import standing
 from tests.rundata.store.world import flip, noise
@@ -24,10 +24,10 @@ class Run:
 
     def exchange(self, worker, *finished, head=b"value"):
         outcomes = tuple(Outcome(call=call, head=head) for call in finished)
-        return unpack(self.serve(exchange=Exchange(worker=worker, outcomes=outcomes, want=1)), Grant).calls
+        return self.serve(exchange=Exchange(worker=worker, outcomes=outcomes, want=1)).calls
 
     def page(self, cursor=""):
-        return unpack(self.serve(cursor=cursor), OutcomePage)
+        return self.serve(cursor=cursor)
 
 
 @pytest.fixture(autouse=True)

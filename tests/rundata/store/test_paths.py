@@ -41,6 +41,7 @@ def forbid_control_transfers(world):
     for server in world.parts.servers.values():
         for method in (protocol.PUT, protocol.GET, protocol.COPY):
             del server.run_data._handlers[method.name]
+            del server.rpc.dispatcher.bindings[method.name]
 
 
 def test_no_large_chunk_travels_in_a_message_of_the_event_loop(three):

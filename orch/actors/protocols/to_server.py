@@ -1,0 +1,99 @@
+"""The messages that a server serves. Any server accepts each message, and forwards those that are `for_leader`.
+
+A server also serves the messages of its run data store. Lower layers send those, so `rundata/core/protocol.py` declares
+them.
+"""
+
+from typing import Any, Final
+
+from orch.actors import messages
+from orch.actors.consensus.server_status import GroupHealth, LeaderFacts, ServerFacts
+from orch.actors.recent_log import LogLine, ReadLog
+from orch.actors.rpc.streams import Parts
+from orch.actors.telemetry import Measure
+from orch.model.calls import Grant, OutcomePage
+from orch.model.csi import VolumeGrant
+from orch.model.job_history import ArchiveFailure, SpoolReport, SpoolVerdict
+from orch.model.method import Method, Packed
+from orch.model.run_data import CacheOrders, CacheSum
+from orch.model.security import StoredVariable
+from orch.model.service import ServiceRegistration
+from orch.requests.multiregion.messages import Message, Report
+
+# --- from schedulers -------------------------------------------------------------------------------------------------
+
+DEQUEUE: Final = Method("eval.dequeue", messages.Dequeue, messages.Work, for_leader=True)
+REFRESH: Final = Method("eval.refresh", messages.Refresh, messages.Work, for_leader=True)
+LOAD_VIEW: Final = Method("eval.view", messages.LoadView, messages.Work, for_leader=True)
+UPDATE_EVALS: Final = Method("eval.update", messages.UpdateEvals, None, for_leader=True)
+END_DELIVERY: Final = Method("eval.end", messages.EndDelivery, None, for_leader=True)
+SUBMIT_PLANS: Final = Method("plan.submit", messages.SubmitPlans, tuple[messages.PlanResponse, ...], for_leader=True)
+WATCH_LEADER: Final = Method("leader.watch", int, int)
+"""Takes the leader's ID as the caller knows it. Returns the server's own view when that differs, or after a wait."""
+
+# --- from node agents ------------------------------------------------------------------------------------------------
+
+REGISTER_NODE: Final = Method("node.register", messages.RegisterNode, messages.NodeResponse, for_leader=True)
+POLL_NODE: Final = Method("node.poll", messages.PollNode, messages.NodeWork, for_leader=True)
+REPORT_ALLOCS: Final = Method("node.report", messages.ReportAllocs, messages.NodeResponse, for_leader=True)
+REPORT_CACHES: Final = Method("node.caches", messages.ReportCaches, CacheOrders, for_leader=True)
+LEAVE_NODE: Final = Method("node.leave", messages.LeaveNode, bool, for_leader=True)
+SYNC_FAKE_NODES: Final = Method("fleet.sync", messages.FakeNodeCall, messages.FakeNodeWork, for_leader=True)
+REPORT_SPOOL: Final = Method("history.spool", SpoolReport, SpoolVerdict)
+FLUSH_HISTORY: Final = Method("history.flush", str, bool)
+"""Takes a node's ID, or "" for all finished jobs. Returns whether some of that history is still to be stored."""
+
+# --- from node agents, for their tasks -------------------------------------------------------------------------------
+
+FIND_SERVICES: Final = Method("catalog.services", messages.FindServices, tuple[ServiceRegistration, ...])
+FIND_ALLOC: Final = Method("catalog.alloc", messages.FindAlloc, messages.AllocPlace)
+SIGN_IDENTITY: Final = Method("identity.sign", messages.SignIdentity, str, is_secret=True)
+CLAIM_VOLUME: Final = Method("volume.claim", messages.ClaimVolume, VolumeGrant, for_leader=True, is_secret=True)
+READ_VARIABLES: Final = Method(
+    "variable.read", messages.ReadVariables, dict[str, str] | StoredVariable | list[str] | None, is_secret=True
+)
+VARIABLE_ITEMS: Final = READ_VARIABLES.narrowed(dict[str, str] | None)
+VARIABLE_METADATA: Final = READ_VARIABLES.narrowed(StoredVariable | None)
+VARIABLE_PATHS: Final = READ_VARIABLES.narrowed(list[str])
+
+OPEN_TUNNEL: Final = Method("tunnel.open", messages.OpenTunnel, messages.OpenedTunnel)
+READ_TUNNEL: Final = Method("tunnel.read", messages.TunnelData, Parts)
+WRITE_TUNNEL: Final = Method("tunnel.write", messages.TunnelData, None, omits_none=True)
+CLOSE_TUNNEL: Final = Method("tunnel.close", messages.TunnelData, None, omits_none=True)
+
+# --- from servers, for their HTTP API --------------------------------------------------------------------------------
+
+EXECUTE: Final = Method("ask", messages.Ask, Packed, for_leader=True)
+"""A write. Its operation (`requests/base.py`) declares the type of the response."""
+OPERATE: Final = Method(
+    "leader.operate", messages.LeaderOperation, LeaderFacts | tuple[Measure, ...] | None, for_leader=True
+)
+LEADER_FACTS: Final = OPERATE.narrowed(LeaderFacts | None)
+LEADER_METRICS: Final = OPERATE.narrowed(tuple[Measure, ...])
+CALLS: Final = Method("calls", messages.CallRequest, Grant | OutcomePage)
+"""Only the leader serves the calls of function runs, and the sender finds the leader."""
+EXCHANGE_CALLS: Final = CALLS.narrowed(Grant)
+READ_OUTCOMES: Final = CALLS.narrowed(OutcomePage)
+CHANGE_GROUP: Final = Method("group.change", messages.MembershipChange, int, for_leader=True)
+"""Returns the ID of the affected server."""
+GROUP_HEALTH: Final = Method("group.health", messages.Nothing, GroupHealth, for_leader=True)
+CACHED_BYTES: Final = Method("caches.usage", CacheSum, dict[str, int], for_leader=True)
+"""Returns what the nodes cache for each namespace."""
+MEASURE_OVERFLOW: Final = Method("overflow.measure", Message, Report, for_leader=True)
+VALIDATE_JOB: Final = Method("job.validate", Any, Packed)
+"""Takes a job document. Returns the result of `job_intake.validate`."""
+FACTS: Final = Method("server.facts", None, ServerFacts)
+READ_LOG: Final = Method("server.log", ReadLog, tuple[LogLine, ...])
+FEDERATION_STATUS: Final = Method("regions.status", None, messages.LeaderStatus)
+ARCHIVE_FAILURE: Final = Method("history.archive", None, ArchiveFailure)
+
+# --- from servers, for Raft ------------------------------------------------------------------------------------------
+
+RAFT: Final = Method("raft", list[bytes], list[bytes] | None, omits_none=True)
+"""Encoded Raft messages in both directions: the response has the acknowledgements and votes."""
+SEND_SNAPSHOT: Final = Method("raft.snapshot", messages.SnapshotChunk, int)
+
+# --- envelopes of other messages -------------------------------------------------------------------------------------
+
+FORWARD: Final = Method("forward", messages.Forwarded, Packed)
+ENCRYPTED: Final = Method("encrypted", messages.EncryptedCall, messages.EncryptedReply)
