@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from orch.actors.rpc.transport import RayPeers, Receiver
+from orch.actors.rpc.transport import RayPeers, Receiver, send
 from orch.agent.settings import ClusterSettings, FakeNodeSettings, NodeSettings, SchedulerSettings, ServerSettings
 from orch.model.codec import unpack
 from orch.model.errors import OrchError, UserError
@@ -139,8 +139,10 @@ async def listen(server: Server, settings: ServerSettings) -> None:
 
 async def _is_given_up(settings: ServerSettings) -> bool:
     """Ask this host's node agent to release the port; returns whether the agent held it."""
+    from orch.actors.protocols import to_node
+
     try:
-        return unpack(await RayPeers().call(f"node-{settings.host}", "api.give_up", timeout=5), bool)
+        return await send(RayPeers(), f"node-{settings.host}", to_node.RELEASE_API_PORT, None, timeout=5)
     except OrchError:
         return False
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple, NotRequired, TypedDict
+from typing import NamedTuple
 
 from orch.model.alloc import Allocation
 from orch.model.blocks import AllocBlock
@@ -340,19 +340,6 @@ class SignIdentity(Record):
     alloc_id: str
     task: str
     name: str
-
-
-class LogsRequest(TypedDict):
-    """The log `kind` of a task. `plain`: without frames. `with_spool`: also from the files kept for history."""
-
-    alloc_id: str
-    task: str
-    kind: str
-    offset: int
-    origin: str
-    follow: bool
-    plain: bool
-    with_spool: NotRequired[bool]
 
 
 class SnapshotChunk(Record):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final, Protocol
 
@@ -26,7 +26,8 @@ from orch.actors.messages import (
     ReportAllocs,
     ReportCaches,
 )
-from orch.actors.protocols import to_server
+from orch.actors.protocols import to_any, to_node, to_server
+from orch.actors.rpc.dispatch import Dispatcher
 from orch.actors.rpc.ordering import OrderedWrites
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.tunnels import TunnelListeners
@@ -34,8 +35,9 @@ from orch.actors.tasks import end_tasks
 from orch.interfaces import Device
 from orch.model.alloc import FAILED, Allocation
 from orch.model.bundle import NodeAllocs
-from orch.model.codec import pack, to_json, unpack
+from orch.model.codec import to_json
 from orch.model.errors import Conflict, NotFound, OrchError, SystemFailure, Timeout
+from orch.model.method import Binding
 from orch.model.node import AGENT_ATTRIBUTE, PARKED_ATTRIBUTE, Node, RayUsage
 from orch.model.record import Record
 from orch.runtime.client import Client
@@ -130,6 +132,7 @@ class NodeAgent:
         self.client = client
         self._lock = lock
         self._endpoint = HostEndpoint(client, self._host_changed, self._ray_devices)
+        self._dispatcher = Dispatcher("node", self._bindings())
         self._spool = SpoolKeeper(self._servers, client)
         self._spooling = asyncio.create_task(self._check_spool())
         self._changes.add(self._spooling)
@@ -440,21 +443,21 @@ class NodeAgent:
     # --- messages ------------------------------------------------------------------------------------------------
 
     async def handle(self, method: str, payload: bytes) -> bytes:
-        """Handle an RPC to this host."""
-        if method == "node.stop_tasks":
-            await self.close(stop_tasks=True)
-            return b""
-        if method == "node.close_ledger":
-            await self._close_ledger()
-            return b""
-        if method == "node.ray_holders":
-            found = await asyncio.to_thread(self.ledger.holders, self.client.devices) if self.ledger else ()
-            return pack([to_json(one) for one in found])
-        if method == "node.leave":
-            return pack(await self.leave(unpack(payload, LeaveHost)))
-        if method == "api.give_up":
-            return pack(self._port is not None and await self._port.give_up())
-        if method == "ping":
-            status = {"node_id": self.client.node_id, "pid": os.getpid(), "epoch": self._epoch}
-            return pack({**status, "is_ready": self._has_polled})
-        return await self._endpoint.handle(method, payload)
+        """Serve a message of `protocols/to_node.py`."""
+        return await self._dispatcher.handle(method, payload)
+
+    def _bindings(self) -> Iterator[Binding]:
+        yield to_any.PING.bind(self._status)
+        yield to_node.LEAVE.bind(self.leave)
+        yield to_node.STOP_TASKS.bind(lambda _: self.close(stop_tasks=True))
+        yield to_node.CLOSE_LEDGER.bind(lambda _: self._close_ledger())
+        yield to_node.RELEASE_API_PORT.bind(lambda _: self._port.give_up() if self._port else False)
+        yield to_node.RAY_HOLDERS.bind(self._ray_holders)
+        yield from self._endpoint.bindings()
+
+    def _status(self, _: None) -> to_any.Status:
+        return {"node_id": self.client.node_id, "pid": os.getpid(), "epoch": self._epoch, "is_ready": self._has_polled}
+
+    async def _ray_holders(self, _: to_node.OfHost) -> list[to_node.Json]:
+        holders = await asyncio.to_thread(self.ledger.holders, self.client.devices) if self.ledger else ()
+        return [to_json(holder) for holder in holders]

@@ -13,6 +13,7 @@ from typing import Final
 
 from orch.actors import supervisor
 from orch.actors.messages import LeaveHost
+from orch.actors.protocols import to_node
 from orch.actors.supervisor import Host
 from orch.actors.telemetry import Telemetry
 from orch.agent import ray_launcher
@@ -22,10 +23,10 @@ from orch.agent.host_calls import on_hosts
 from orch.agent.ledger.attach import asks_for_parking
 from orch.agent.ledger.autoscaler import watch_ray
 from orch.agent.ray_errors import is_outage, log_retry
-from orch.agent.running import ask_actor, describe
+from orch.agent.running import call_actor, describe
 from orch.agent.settings import ClusterSettings, NodeSettings
 from orch.agent.stored import remember_data_dir
-from orch.model.codec import pack, unpack
+from orch.model.codec import unpack
 from orch.model.errors import Timeout
 from orch.model.node import AGENT_ATTRIBUTE, Node
 from orch.model.values import SECOND
@@ -174,7 +175,7 @@ class HostWatcher:
         if not report.runs_node:
             if running:
                 log.warning("host %s is disabled: draining it and stopping its node agent", host.label)
-                while ask_actor(name, "node.leave", pack(DRAIN), timeout=ray_launcher.STOP_SECONDS):
+                while call_actor(name, to_node.LEAVE, DRAIN, timeout=ray_launcher.STOP_SECONDS):
                     continue
                 supervisor.end_actor(name)
             return

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 
 from orch.actors import supervisor
 from orch.actors.broker import broker_name
-from orch.actors.rpc.transport import RAY_NAMESPACE, open_envelope
+from orch.actors.protocols import to_node
+from orch.actors.rpc.transport import open_envelope
 from orch.actors.server_options import is_tls_on
 from orch.actors.supervisor import Host
 from orch.agent import disks
@@ -22,6 +23,7 @@ from orch.agent.config.layers import flag, from_settings, to_settings
 from orch.agent.host_calls import last_line, node_dir, on_hosts, server_dir
 from orch.agent.host_checks import check_host
 from orch.agent.private_paths import named_by
+from orch.agent.running import start_call
 from orch.agent.settings import ClusterSettings, NodeSettings, SchedulerSettings, ServerSettings
 from orch.agent.stored import read_settings, remember_data_dir, write_settings
 from orch.agent.survey import Report, survey
@@ -144,9 +146,7 @@ def stop_tasks_of(agent: str) -> str:
     response: Any = None
     while time.monotonic() < deadline:
         try:
-            response = response or ray.get_actor(f"orch-{agent}", namespace=RAY_NAMESPACE).handle.remote(
-                "node.stop_tasks", b""
-            )
+            response = response or start_call(agent, to_node.STOP_TASKS, None)
             open_envelope(ray.get(response, timeout=POLL_SECONDS))
             return ""
         except ray.exceptions.GetTimeoutError:

@@ -7,12 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 from orch.actors import supervisor
 from orch.actors.messages import LeaveHost
+from orch.actors.protocols import to_node
 from orch.agent.ledger.attach import close_ledgers
 from orch.agent.ledger.groups import remove_stale
 from orch.agent.ray_launcher import STOP_SECONDS, host_named, stop_tasks_of
-from orch.agent.running import ask_actor
+from orch.agent.running import call_actor
 from orch.cluster.startup import log
-from orch.model.codec import pack
 from orch.model.errors import NotFound
 
 
@@ -44,7 +44,7 @@ def leave(label: str, how: LeaveHost, *, progress: Callable[[str], None] = log.i
     if agent not in supervisor.actor_names():
         raise NotFound(f"no orch agent runs on {host.label}: it has left already, or `orch up` never ran")
     reported = 0
-    while left := ask_actor(agent, "node.leave", pack(how), timeout=STOP_SECONDS):
+    while left := call_actor(agent, to_node.LEAVE, how, timeout=STOP_SECONDS):
         if left != reported:
             progress(f"{left} allocation(s) still run on {host.label}")
         reported = left

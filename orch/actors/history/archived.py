@@ -15,6 +15,7 @@ from functools import partial
 from typing import Final, TypeVar, final
 
 from orch.actors.history.pieces import pieces_of
+from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.model.codec import pack, unpack
 from orch.model.errors import DataLost, NotFound, Unavailable
@@ -92,8 +93,8 @@ class ArchivedJob:
 
     async def put_log(self, node_id: str, tail: LogTail) -> bool:
         """Have the node send a whole log to the store, and copy the log from there. False if the node lacks the log."""
-        wanted = {"space": self._space, "alloc_id": tail.alloc_id, "task": tail.task, "kind": tail.kind}
-        content = await self._pieces.ask_node(node_id, "host.send_log", Content, wanted, SEND_SECONDS)
+        wanted = to_node.SendLog(space=self._space, alloc_id=tail.alloc_id, task=tail.task, kind=tail.kind)
+        content = await self._pieces.call_node(node_id, to_node.SEND_LOG, wanted, SEND_SECONDS)
         if content is None:
             return False
         record = DataRecord(name=f"log-{self._server.ids()}", content=content)  # not in the index, so soon deleted
@@ -188,9 +189,9 @@ async def _recall_from_node(server: Server, row: JobHistory) -> None:
     pieces = pieces_of(server)
 
     async def read(name: str) -> bytes | None:
-        return await pieces.ask_node(row.outputs_kept_on, "host.blob", bytes, {"key": row.key, "name": name})
+        return await pieces.call_node(row.outputs_kept_on, to_node.READ_BLOB, to_node.OfBlob(key=row.key, name=name))
 
-    names = await pieces.ask_node(row.outputs_kept_on, "host.blob_names", list[str], {"key": row.key})
+    names = await pieces.call_node(row.outputs_kept_on, to_node.LIST_BLOBS, to_node.OfJob(key=row.key))
     await server.run_data.archives.convert(row.key, names or (), read)
 
 

@@ -18,11 +18,11 @@ from orch.actors.history.checkpoints import checkpoint_bytes, drop_checkpoints
 from orch.actors.history.losses import record_losses
 from orch.actors.history.pieces import NODE_SECONDS, pieces_of
 from orch.actors.messages import CallRequest
-from orch.actors.protocols import to_server
+from orch.actors.protocols import to_node, to_server
 from orch.actors.server import Server
 from orch.model.alloc import RUNNING, Allocation
 from orch.model.calls import CALLS_KEY, Outcome, OutcomePage
-from orch.model.codec import pack, unpack
+from orch.model.codec import pack
 from orch.model.command import Event
 from orch.model.command_history import HistoryUpdate
 from orch.model.errors import DataLost, DiskFull, OrchError, UserError
@@ -37,7 +37,6 @@ from orch.model.job_history import (
     HistoryKey,
     HistoryPiece,
     JobHistory,
-    LogTail,
 )
 from orch.model.shares import service_order
 from orch.state import job_history as index
@@ -346,9 +345,8 @@ class HistoryKeeper:
             self._server.replica.telemetry.fault("history", is_logged=True)
 
     async def _store_logs(self, node_id: str, allocs: list[Allocation], limit: int) -> None:
-        request = pack({"alloc_ids": [one.id for one in allocs], "limit": limit, "namespace": allocs[0].namespace})
-        response = await self._server.ask_node(node_id, "host.tails", request, timeout=NODE_SECONDS)
-        tails = unpack(response, dict[str, list[LogTail]])
+        request = to_node.LogTails(alloc_ids=[alloc.id for alloc in allocs], limit=limit, namespace=allocs[0].namespace)
+        tails = await self._server.rpc.call_node(node_id, to_node.LOG_TAILS, request, timeout=NODE_SECONDS)
         groups: dict[tuple[HistoryKey, bool], list[str]] = {}
         for alloc in allocs:
             if alloc.id in tails:  # or else the node has removed the allocation

@@ -8,16 +8,17 @@ import time
 import weakref
 import zlib
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar, final
 
-from orch.actors.rpc.streams import Parts
+from orch.actors.protocols import to_node
 from orch.actors.rpc.transport import NoActor
 from orch.actors.server import Server
 from orch.model.codec import pack, unpack
 from orch.model.errors import DataLost, NotFound, OrchError, StorageError, SystemFailure
 from orch.model.job_history import DIRECTORY, FinalRecord, HistoryPiece, JobHistory, LogTail, piece_name
+from orch.model.method import Method, Q, R
 from orch.model.node import DOWN
 from orch.options.server import (
     ARCHIVE_MAX_PENDING_MB,
@@ -90,22 +91,24 @@ class Pieces:
         """The piece as the servers or a node store it; None if neither does. Raises: DataLost, SystemFailure."""
         await self._server.run_data.catch_up()
         data = await self._server.run_data.read((row.namespace, DIRECTORY, 0), piece.name) if piece.size else None
-        return data or await self.ask_node(piece.kept_on, "host.blob", bytes, {"key": row.key, "name": piece.name})
+        return data or await self.call_node(
+            piece.kept_on, to_node.READ_BLOB, to_node.OfBlob(key=row.key, name=piece.name)
+        )
 
     def check_reachable(self, node_id: str) -> None:
         """Raises: NodeUnreachable if the node is down."""
         if (node := self._server.state().node(node_id)) is not None and node.status == DOWN:
             raise NodeUnreachable(f"node {node.name} is down, and has history that waits for the archive")
 
-    async def ask_node(
-        self, node_id: str, method: str, kind: type[T], arguments: Mapping[str, object], timeout: float = NODE_SECONDS
-    ) -> T | None:
+    async def call_node(
+        self, node_id: str, method: Method[Q, R], request: Q, timeout: float = NODE_SECONDS
+    ) -> R | None:
         """None if the node is gone for good, or lacks what is asked for. Raises: NodeUnreachable, StorageError."""
         if self._server.state().node(node_id) is None:
             return None
         self.check_reachable(node_id)
         try:
-            return unpack(await self._server.ask_node(node_id, method, pack(arguments), timeout=timeout), kind)
+            return await self._server.rpc.call_node(node_id, method, request, timeout=timeout)
         except StorageError:
             raise
         except OrchError as error:
@@ -118,24 +121,31 @@ class Pieces:
         self, node_id: str, tail: LogTail, offset: int = 0, origin: str = "start"
     ) -> AsyncIterator[AsyncIterator[bytes] | None]:
         """A log from its node, in parts; None if the node no longer has the log. Raises: SystemFailure."""
-        wanted = {"alloc_id": tail.alloc_id, "task": tail.task, "kind": tail.kind, "offset": offset, "origin": origin}
-        wanted |= {"follow": False, "plain": True, "with_spool": True}
-        flow = await self.ask_node(node_id, "host.logs", str, wanted)
+        wanted = to_node.LogsRequest(
+            alloc_id=tail.alloc_id,
+            task=tail.task,
+            kind=tail.kind,
+            offset=offset,
+            origin=origin,
+            follow=False,
+            plain=True,
+            with_spool=True,
+        )
+        flow = await self.call_node(node_id, to_node.OPEN_LOGS, wanted)
 
-        async def content() -> AsyncIterator[bytes]:
+        async def content(request: to_node.ReadStream) -> AsyncIterator[bytes]:
             while True:
-                request = pack({"flow": flow, "wait": 10.0})
-                parts = unpack(await self._server.ask_node(node_id, "host.read", request), Parts)
+                parts = await self._server.rpc.call_node(node_id, to_node.READ_STREAM, request)
                 yield b"".join(parts.parts)
                 if parts.is_over:
                     return
 
         try:
-            yield None if flow is None else content()
+            yield None if flow is None else content(to_node.ReadStream(flow=flow, wait=10.0))
         finally:
             if flow is not None:
                 with suppress(OrchError):
-                    await self._server.ask_node(node_id, "host.close", pack({"flow": flow}))
+                    await self._server.rpc.call_node(node_id, to_node.CLOSE_STREAM, to_node.OfStream(flow=flow))
 
     async def read(self, row: JobHistory, piece: HistoryPiece, kind: type[T]) -> T | None:
         """The content of a piece; None if it was evicted. Raises: DataLost, SystemFailure."""

@@ -1,28 +1,28 @@
-"""The node's RPC endpoint for servers: files, logs, statistics, and operator actions on allocations.
-
-Methods are named `host.SOMETHING`; requests and responses are plain data in MessagePack.
-"""
+"""The node's RPC endpoint for servers: files, logs, statistics, and operator actions on allocations."""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, final
+from typing import Any, Final, TypeVar, final
 
 from orch.actors.host import streams
 from orch.actors.host.forwards import Forwards
 from orch.actors.host.tails import log_tails, send_log
-from orch.actors.recent_log import ReadLog, read_log
+from orch.actors.protocols import to_node
+from orch.actors.recent_log import read_log
 from orch.actors.rpc.streams import Flow, Streams
 from orch.interfaces import ExecSession
-from orch.model.codec import pack, to_json, unpack
+from orch.model.codec import to_json
 from orch.model.errors import NotFound, SystemFailure
+from orch.model.method import Binding, Method, R
 from orch.model.shares import (
     NO_NAMESPACE,
     OverShare,
 )
+from orch.model.values import DEFAULT_NAMESPACE
 from orch.pools.threads import SharedThreads
 from orch.runtime import giving_way, usage_history
 from orch.runtime.client import Client
@@ -31,60 +31,12 @@ from orch.runtime.fs.volume_plugins import HostVolumeRequest
 from orch.runtime.operations import Operations
 from orch.runtime.workers import fault
 
-Arguments = Mapping[str, Any]
+Q = TypeVar("Q", bound=Mapping[str, object])
+A = TypeVar("A", bound=to_node.OfAlloc)
 
 WORKERS: Final = 16
 LONGEST_WAIT: Final = 30.0
 """Seconds that a reader may wait for a stream's data in one call."""
-
-CALLS: Final[Mapping[str, Callable[[Operations, Client, Arguments], Any]]] = {
-    "host.stats": lambda does, client, a: does.host_stats(),
-    "host.metadata": lambda does, client, a: does.metadata(),
-    "host.collect": lambda does, client, a: does.collect(a.get("alloc_id", "")),
-    "host.usage": lambda does, client, a: does.alloc_stats(a["alloc_id"]),
-    "host.checks": lambda does, client, a: does.checks(a["alloc_id"]),
-    "host.signal": lambda does, client, a: does.signal(a["alloc_id"], a["signal"], a["task"]),
-    "host.restart": lambda does, client, a: does.restart(a["alloc_id"], a["task"], all_tasks=a["all_tasks"]),
-    "host.ls": lambda does, client, a: [to_json(one) for one in client.files(a["alloc_id"]).list(a["path"])],
-    "host.stat": lambda does, client, a: to_json(client.files(a["alloc_id"]).stat(a["path"])),
-    "host.csi": lambda does, client, a: client.storage.ask(a["plugin"], a["method"], a["request"]),
-    "host.release_volume": lambda does, client, a: does.release_volume(a["alloc_id"], a["namespace"], a["volume_id"]),
-    "host.expand_volume": lambda does, client, a: client.storage_volumes.expand(
-        a["alloc_id"], a["namespace"], a["volume_id"], a["least"]
-    ),
-    "host.tails": lambda does, client, a: log_tails(client, a["alloc_ids"], a["limit"]),
-    "host.send_log": lambda does, client, a: send_log(client, a["space"], a["alloc_id"], a["task"], a["kind"]),
-    "host.blob_names": lambda does, client, a: Spool(client.data_dir).blob_names(a["key"]),
-    "host.blob": lambda does, client, a: Spool(client.data_dir).blob(a["key"], a["name"]),
-    "host.measure": lambda does, client, a: does.metrics(),
-    "host.history": lambda does, client, a: [to_json(point) for point in does.history.of_host()],
-    "host.alloc_history": lambda does, client, a: does.alloc_history(a["alloc_id"]),
-    "host.idle_gpus": lambda does, client, a: does.history.idle_gpus(),
-}
-"""Requests with a single response."""
-
-VOLUME_FIELDS: Final = ("name", "plugin", "parameters", "namespace", "node_pool", "capacity_min", "capacity_max")
-"""The fields of a request to create a host volume."""
-
-CHANGES: Final[Mapping[str, Callable[[Operations, Client, Arguments], Any]]] = {
-    "host.change_metadata": lambda does, client, a: does.change_metadata(a["meta"]),
-    "host.create_volume": lambda does, client, a: client.volumes.create(
-        HostVolumeRequest(
-            id=a["volume_id"], node_id=client.node_id, **{name: a[name] for name in VOLUME_FIELDS if name in a}
-        )
-    ),
-    "host.register_volume": lambda does, client, a: client.volumes.register(a["volume_id"], a["name"], a["path"]),
-    "host.delete_volume": lambda does, client, a: client.volumes.delete(a["volume_id"]),
-}
-"""Requests that change the node's fingerprint, so that the node must register again."""
-
-STREAMS: Final[Mapping[str, Callable[[Client, Arguments], Flow]]] = {
-    "host.logs": streams.logs,
-    "host.file": streams.file,
-    "host.content": streams.content,
-    "host.snapshot": streams.snapshot,
-}
-"""Requests that return a stream ID, for `host.read` and `host.close`."""
 
 
 @final
@@ -123,36 +75,95 @@ class HostEndpoint:
         self._forwards.close()
         self._workers.shutdown(wait=False, cancel_futures=True)
 
-    async def handle(self, method: str, payload: bytes) -> bytes:
-        """Serve one request. Raises: OrchError."""
-        if method == "host.log":
-            return pack(await read_log(unpack(payload, ReadLog)))
-        arguments = unpack(payload, dict[str, Any])
-        if method.startswith("forward."):
-            return pack(await self._forwards.handle(method, arguments))
-        namespace = arguments.get("namespace") or self._client.owner(arguments.get("alloc_id", "")).namespace
-        if method in CALLS:
-            return pack(await self._work(namespace, CALLS[method], self._operations, self._client, arguments))
-        if method in STREAMS:
-            return pack(await self._open(arguments, lambda: STREAMS[method](self._client, arguments)))
-        if method in CHANGES:
-            response = await self._work(namespace, CHANGES[method], self._operations, self._client, arguments)
+    def bindings(self) -> Iterator[Binding]:
+        """The handlers of the servers' requests."""
+        client = self._client
+        operations = self._operations
+        blocking = self._blocking
+        yield to_node.READ_LOG.bind(read_log)
+
+        yield blocking(to_node.HOST_STATS, lambda _: operations.host_stats())
+        yield blocking(to_node.HOST_HISTORY, lambda _: [to_json(point) for point in operations.history.of_host()])
+        yield blocking(to_node.METRICS, lambda _: operations.metrics())
+        yield blocking(to_node.IDLE_GPUS, lambda _: operations.history.idle_gpus())
+        yield blocking(to_node.METADATA, lambda _: operations.metadata())
+        yield self._changing(to_node.CHANGE_METADATA, lambda request: operations.change_metadata(request["meta"]))
+
+        yield blocking(to_node.ALLOC_STATS, lambda request: operations.alloc_stats(**request))
+        yield blocking(to_node.ALLOC_HISTORY, lambda request: operations.alloc_history(**request))
+        yield blocking(to_node.CHECKS, lambda request: operations.checks(**request))
+        yield blocking(to_node.SIGNAL, lambda request: operations.signal(**request))
+        yield blocking(to_node.RESTART, lambda request: operations.restart(**request))
+        yield blocking(to_node.COLLECT, lambda request: operations.collect(**request))
+        yield blocking(to_node.LIST_FILES, self._list_files)
+        yield blocking(to_node.STAT_FILE, lambda file: to_json(client.files(file["alloc_id"]).stat(file["path"])))
+
+        yield self._streaming(to_node.OPEN_LOGS, streams.logs)
+        yield self._streaming(to_node.OPEN_FILE, streams.file)
+        yield self._streaming(to_node.OPEN_CONTENT, streams.content)
+        yield self._streaming(to_node.OPEN_SNAPSHOT, streams.snapshot)
+        yield to_node.OPEN_EXEC.bind(self._exec)
+        yield to_node.READ_STREAM.bind(
+            lambda read: self._flows.flow(read["flow"]).take(min(read["wait"], LONGEST_WAIT))
+        )
+        yield to_node.WRITE_STREAM.bind(lambda request: self._write(request["flow"], request["text"]))
+        yield to_node.CLOSE_STREAM.bind(self._close_stream)
+        yield from self._forwards.bindings()
+
+        yield self._changing(to_node.CREATE_VOLUME, self._create_volume)
+        yield self._changing(to_node.REGISTER_VOLUME, lambda request: client.volumes.register(**request))
+        yield self._changing(to_node.DELETE_VOLUME, lambda request: client.volumes.delete(**request))
+        yield blocking(
+            to_node.CALL_PLUGIN, lambda call: client.storage.ask(call["plugin"], call["method"], call["request"])
+        )
+        yield blocking(to_node.RELEASE_VOLUME, lambda request: operations.release_volume(**request))
+        yield blocking(to_node.EXPAND_VOLUME, lambda request: client.storage_volumes.expand(**request))
+
+        yield blocking(to_node.LOG_TAILS, lambda request: log_tails(client, request["alloc_ids"], request["limit"]))
+        yield blocking(to_node.SEND_LOG, lambda request: send_log(client, **request))
+        yield blocking(to_node.LIST_BLOBS, lambda request: Spool(client.data_dir).blob_names(**request))
+        yield blocking(to_node.READ_BLOB, lambda request: Spool(client.data_dir).blob(**request))
+
+    def _blocking(self, method: Method[Q, R], handler: Callable[[Q], R]) -> Binding:
+        """Run the handler on a worker thread."""
+        return method.bind(lambda request: self._work(self._namespace_of(request), handler, request))
+
+    def _changing(self, method: Method[Q, R], handler: Callable[[Q], R]) -> Binding:
+        """As `_blocking`, for a request that changes the node's fingerprint, so that the node must register again."""
+
+        async def serve(request: Q) -> R:
+            response: R = await self._work(self._namespace_of(request), handler, request)
             self._changed()
-            return pack(response)
-        match method:
-            case "host.exec":
-                return pack(await self._exec(arguments))
-            case "host.read":
-                wait = min(arguments["wait"], LONGEST_WAIT)
-                return pack(await self._flows.flow(arguments["flow"]).take(wait))
-            case "host.write":
-                self._write(arguments["flow"], arguments["text"])
-                return pack(None)
-            case "host.close":
-                self._sessions.pop(arguments["flow"], None)
-                self._flows.close(arguments["flow"])
-                return pack(None)
-        raise NotFound(f"unknown node RPC method {method!r}")
+            return response
+
+        return method.bind(serve)
+
+    def _streaming(self, method: Method[A, str], source: Callable[[Client, A], Flow]) -> Binding:
+        return method.bind(lambda request: self._open(request, lambda: source(self._client, request)))
+
+    def _namespace_of(self, request: Mapping[str, Any]) -> str:
+        return request.get("namespace") or self._client.owner(request.get("alloc_id", "")).namespace
+
+    def _list_files(self, request: to_node.OfFile) -> list[to_node.Json]:
+        return [to_json(file) for file in self._client.files(request["alloc_id"]).list(request["path"])]
+
+    def _create_volume(self, request: to_node.CreateVolume) -> str:
+        volume = HostVolumeRequest(
+            id=request["volume_id"],
+            node_id=self._client.node_id,
+            name=request["name"],
+            plugin=request["plugin"],
+            parameters=request.get("parameters", {}),
+            namespace=request.get("namespace", DEFAULT_NAMESPACE),
+            node_pool=request.get("node_pool", ""),
+            capacity_min=request.get("capacity_min", 0),
+            capacity_max=request.get("capacity_max", 0),
+        )
+        return self._client.volumes.create(volume)
+
+    def _close_stream(self, request: to_node.OfStream) -> None:
+        self._sessions.pop(request["flow"], None)
+        self._flows.close(request["flow"])
 
     async def _work(self, namespace: str, function: Callable[..., Any], *arguments: Any) -> Any:
         try:
@@ -161,14 +172,14 @@ class HostEndpoint:
             raise SystemFailure("the agent of this node is stopping") from None
         return await work
 
-    async def _open(self, arguments: Arguments, flow: Callable[[], Flow]) -> str:
+    async def _open(self, arguments: to_node.OfAlloc, flow: Callable[[], Flow]) -> str:
         def tell(reason: OverShare) -> None:
             with suppress(NotFound):
                 giving_way.tell(self._client.runner(arguments["alloc_id"]), reason)
 
         return await self._flows.open(flow, self._client.owner(arguments["alloc_id"]), tell)
 
-    async def _exec(self, arguments: Arguments) -> str:
+    async def _exec(self, arguments: to_node.Exec) -> str:
         started: list[ExecSession] = []
 
         def begin() -> Flow:

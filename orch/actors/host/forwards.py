@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
-from typing import Any, Final, final
+from typing import Final, final
 
+from orch.actors.protocols import to_node
 from orch.model.errors import Conflict, NotFound, SystemFailure
+from orch.model.method import Binding, R
 from orch.model.shares import (
     OverShare,
     Pool,
@@ -37,7 +39,7 @@ class _Connection:
 
 @final
 class Forwards:
-    """The forwarded connections of one host, by ID. Methods are named `forward.SOMETHING`."""
+    """The forwarded connections of one host, by ID."""
 
     def __init__(self, client: Client, threads: SharedThreads) -> None:
         self._threads = threads
@@ -50,17 +52,22 @@ class Forwards:
         for key in list(self._connections):
             self._drop(key)
 
-    async def handle(self, method: str, arguments: Mapping[str, Any]) -> str | bytes | bool | None:
-        """Serve one request. Raises: OrchError."""
-        if method == "forward.open":
-            return await self._open(arguments["alloc_id"], arguments["label"])
-        if method == "forward.close":
-            self._drop(arguments["key"])
-            return None
-        connection = self._touch(arguments["key"])
+    def bindings(self) -> Iterator[Binding]:
+        """The handlers of the servers' requests."""
+        yield to_node.OPEN_FORWARD.bind(lambda request: self._open(**request))
+        yield to_node.READ_FORWARD.bind(lambda request: self._transfer(request["key"], _read))
+        yield to_node.WRITE_FORWARD.bind(
+            lambda request: self._transfer(request["key"], lambda connection: _write(connection, request["data"]))
+        )
+        yield to_node.HALF_CLOSE_FORWARD.bind(lambda request: self._transfer(request["key"], _half_close))
+        yield to_node.KEEP_FORWARD.bind(lambda request: bool(self._touch(request["key"])))
+        yield to_node.CLOSE_FORWARD.bind(lambda request: self._drop(request["key"]))
+
+    async def _transfer(self, key: str, step: Callable[[_Connection], Awaitable[R]]) -> R | None:
+        connection = self._touch(key)
         try:
             async with asyncio.timeout(WAIT):
-                return await _transfer(connection, method, arguments)
+                return await step(connection)
         except TimeoutError as error:
             if error.errno is None:
                 return None
@@ -110,19 +117,17 @@ class Forwards:
             connection.writer.close() if connection.has_eof else reset(connection.writer)
 
 
-async def _transfer(connection: _Connection, method: str, arguments: Mapping[str, Any]) -> bytes | bool:
-    """`read` gives b"" at the end of the stream. `write` returns when the task has taken most of the data."""
-    match method:
-        case "forward.read":
-            return await connection.reader.read(CHUNK)
-        case "forward.write":
-            connection.writer.write(arguments["data"])
-            await connection.writer.drain()
-        case "forward.eof":
-            connection.has_eof = True
-            connection.writer.write_eof()
-        case "forward.keep":
-            pass
-        case _:
-            raise NotFound(f"unknown node RPC method {method!r}")
+async def _read(connection: _Connection) -> bytes:
+    return await connection.reader.read(CHUNK)
+
+
+async def _write(connection: _Connection, data: bytes) -> bool:
+    connection.writer.write(data)
+    await connection.writer.drain()
+    return True
+
+
+async def _half_close(connection: _Connection) -> bool:
+    connection.has_eof = True
+    connection.writer.write_eof()
     return True

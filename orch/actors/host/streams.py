@@ -6,12 +6,13 @@ import json
 import os
 import threading
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
 from orch.actors.host.tails import spooled_tasks
+from orch.actors.protocols import to_node
 from orch.actors.rpc.streams import Flow
 from orch.interfaces import ExecSession
 from orch.model.errors import BadRequest, DriverError, NotFound, SystemFailure
@@ -26,18 +27,21 @@ NOT_STARTED: Final = "cannot run "
 """The prefix of a supervisor's error for a program that does not exist."""
 
 
-def logs(client: Client, arguments: Mapping[str, Any]) -> Flow:
-    """Output of a task. The arguments are a `messages.LogsRequest`."""
+def logs(client: Client, arguments: to_node.LogsRequest) -> Flow:
+    """Output of a task."""
     alloc_id, task, kind = arguments["alloc_id"], arguments["task"], arguments["kind"]
-    start = {"offset": arguments["offset"], "origin": arguments["origin"]}
+    offset = arguments["offset"]
+    origin = arguments["origin"]
     if arguments.get("with_spool") and spooled_tasks(client, alloc_id):
         spool = Spool(client.data_dir)
-        pieces = _whole(spool.logs(alloc_id, task, kind, **start), lambda: bool(spool.tasks(alloc_id)))
+        pieces = _whole(
+            spool.logs(alloc_id, task, kind, offset=offset, origin=origin), lambda: bool(spool.tasks(alloc_id))
+        )
     else:
         runner = client.runner(alloc_id)
         if runner.is_finished and not runner.folders.root.exists():
             raise NotFound(f'the node has removed the files of allocation "{runner.alloc.id}"')
-        pieces = client.logs(alloc_id, task, kind, **start, follow=arguments["follow"])
+        pieces = client.logs(alloc_id, task, kind, offset=offset, origin=origin, follow=arguments["follow"])
         if not arguments["follow"]:
             pieces = _whole(pieces, lambda: not spooled_tasks(client, alloc_id))
     return Flow(_plain(pieces) if arguments["plain"] else _framed(pieces))
@@ -50,8 +54,8 @@ def _whole(pieces: Iterator[Piece], is_in_place: Callable[[], bool]) -> Iterator
         raise SystemFailure("the node has moved the log during the read; try again")
 
 
-def file(client: Client, arguments: Mapping[str, Any]) -> Flow:
-    """Stream a file in frames. Arguments: `alloc_id`, `path`, `offset`, `origin`, `follow`."""
+def file(client: Client, arguments: to_node.FollowFile) -> Flow:
+    """Stream a file in frames."""
     files = client.files(arguments["alloc_id"])
     pieces = follow_file(
         files,
@@ -63,8 +67,8 @@ def file(client: Client, arguments: Mapping[str, Any]) -> Flow:
     return Flow(_framed(pieces))
 
 
-def content(client: Client, arguments: Mapping[str, Any]) -> Flow:
-    """A file's raw content, or a range of it. Arguments: `alloc_id`, `path`, `offset`, `limit`."""
+def content(client: Client, arguments: to_node.FileRange) -> Flow:
+    """A file's raw content, or a range of it."""
     return Flow(client.files(arguments["alloc_id"]).read(arguments["path"], arguments["offset"], arguments["limit"]))
 
 
@@ -84,8 +88,8 @@ def _framed(pieces: Iterator[Piece]) -> Iterator[bytes]:
 # --- ephemeral disk migration ----------------------------------------------------------------------------------------
 
 
-def snapshot(client: Client, arguments: Mapping[str, Any]) -> Flow:
-    """An allocation's ephemeral disk as a tar archive. Arguments: `alloc_id`."""
+def snapshot(client: Client, arguments: to_node.OfAlloc) -> Flow:
+    """An allocation's ephemeral disk as a tar archive."""
     runner = client.runner(arguments["alloc_id"])
     root = runner.folders.root
     return Flow(_tar(root, migrated_directories(runner.tasks)))
@@ -109,11 +113,8 @@ def _tar(root: Path, directories: tuple[str, ...]) -> Iterator[bytes]:
 # --- exec ------------------------------------------------------------------------------------------------------------
 
 
-def command(client: Client, arguments: Mapping[str, Any]) -> tuple[Flow, ExecSession]:
-    """Run a command in a task; each part of the stream is one WebSocket message.
-
-    Arguments: `alloc_id`, `task`, `command`, `tty`.
-    """
+def command(client: Client, arguments: to_node.Exec) -> tuple[Flow, ExecSession]:
+    """Run a command in a task; each part of the stream is one WebSocket message."""
     session = Operations(client).exec(
         arguments["alloc_id"], arguments["task"], arguments["command"], tty=arguments["tty"]
     )

@@ -19,13 +19,12 @@ from orch.actors.messages import (
     ReportAllocs,
     SignIdentity,
 )
-from orch.actors.protocols import to_server
+from orch.actors.protocols import to_node, to_server
 from orch.actors.rpc.ordering import OrderedWrites
 from orch.actors.rpc.server_pool import Servers
-from orch.actors.rpc.streams import Parts
+from orch.actors.rpc.transport import send
 from orch.actors.rpc.tunnels import TASKS, TunnelListeners
 from orch.actors.transit import encrypted_call
-from orch.model.codec import pack, unpack
 from orch.model.csi import VolumeGrant
 from orch.model.errors import NotFound
 from orch.model.method import Method, Q, R
@@ -94,15 +93,15 @@ class ServersForTasks:
         agent = self._place_of(alloc_id).agent
         if not agent:
             raise NotFound("the node of the previous allocation is unknown")
-        flow = self._ask(agent, "host.snapshot", str, alloc_id=alloc_id)
+        flow = self._ask(agent, to_node.OPEN_SNAPSHOT, to_node.OfAlloc(alloc_id=alloc_id))
         try:
             while True:
-                parts = self._ask(agent, "host.read", Parts, flow=flow, wait=READ_SECONDS)
+                parts = self._ask(agent, to_node.READ_STREAM, to_node.ReadStream(flow=flow, wait=READ_SECONDS))
                 yield from parts.parts
                 if parts.is_over:
                     return
         finally:
-            self._ask(agent, "host.close", Any, flow=flow)
+            self._ask(agent, to_node.CLOSE_STREAM, to_node.OfStream(flow=flow))
 
     def identity(self, alloc_id: str, task: str, name: str) -> str:
         """A workload identity token for the task."""
@@ -161,10 +160,9 @@ class ServersForTasks:
     def _place_of(self, alloc_id: str) -> AllocPlace:
         return self._call(to_server.FIND_ALLOC, FindAlloc(alloc_id=alloc_id))
 
-    def _ask(self, agent: str, method: str, kind: type[T], **arguments: Any) -> T:
+    def _ask(self, agent: str, method: Method[Q, R], request: Q) -> R:
         """Make one call to the agent of another node."""
-        work = self._servers.peers.call(agent, method, pack(arguments), timeout=READ_SECONDS + TRY_SECONDS)
-        return unpack(self._run(work), kind)
+        return self._run(send(self._servers.peers, agent, method, request, timeout=READ_SECONDS + TRY_SECONDS))
 
     def _report(self, **parts: Any) -> None:
         async def call(stamped: ReportAllocs) -> NodeResponse:

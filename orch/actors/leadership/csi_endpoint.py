@@ -10,20 +10,22 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress
-from typing import Any, Final, final
+from typing import Final, final
 
 from orch.actors.consensus.replica import Replica
 from orch.actors.leadership.keyed_lock import KeyedLock
 from orch.actors.messages import ClaimVolume
+from orch.actors.protocols import to_node
+from orch.actors.rpc.transport import Peers, send
 from orch.model import csi
 from orch.model.alloc import Allocation
 from orch.model.backoff import Backoff
-from orch.model.codec import pack, unpack
 from orch.model.command import Event
 from orch.model.command_csi import CSIVolumeClaim
 from orch.model.csi import Message, VolumeGrant
 from orch.model.errors import Forbidden, NotFound, OrchError, SystemFailure
-from orch.model.node import Node
+from orch.model.method import Method, Q, R
+from orch.model.node import AGENT_ATTRIBUTE, Node
 from orch.model.volume import CSIClaim, CSIVolume, VolumeRequest
 from orch.requests import Subject
 from orch.watch import volume_claims, volumes
@@ -38,8 +40,6 @@ POLL_SECONDS: Final = 5.0
 PAUSE: Final = 0.5
 LONGEST_PAUSE: Final = 30.0
 
-Call = Callable[[Node, str, bytes, float], Any]
-"""Calls a node agent, with a timeout in seconds."""
 VolumeKey = tuple[str, str]
 
 
@@ -47,9 +47,9 @@ VolumeKey = tuple[str, str]
 class CSIEndpoint:
     """Grants and releases volume claims during one leadership term."""
 
-    def __init__(self, replica: Replica, call: Call, *, now: Callable[[], int]) -> None:
+    def __init__(self, replica: Replica, peers: Peers, *, now: Callable[[], int]) -> None:
         self._replica = replica
-        self._call = call
+        self._peers = peers
         self._now = now
         self._locks = KeyedLock()
         self._held: set[str] = set()
@@ -133,15 +133,14 @@ class CSIEndpoint:
         found = volumes.controller(self._replica.store.snapshot(), volume.plugin_id)
         if found is None:
             raise SystemFailure(f'no healthy controller of the plugin "{volume.plugin_id}" runs')
-        about = {"plugin": volume.plugin_id, "method": call, "request": request}
-        response: Message = await self._ask(found[0], "host.csi", about)
-        return response
+        about = to_node.PluginCall(plugin=volume.plugin_id, method=call, request=request)
+        return await self._ask(found[0], to_node.CALL_PLUGIN, about)
 
-    async def _ask(self, node_id: str, method: str, arguments: Message) -> Any:
+    async def _ask(self, node_id: str, method: Method[Q, R], request: Q) -> R:
         node = self._replica.store.snapshot().node(node_id)
         if node is None:
             raise SystemFailure(f"node {node_id} no longer exists")
-        return unpack(await self._call(node, method, pack(arguments), CALL_SECONDS), Any)
+        return await send(self._peers, node.attributes[AGENT_ATTRIBUTE], method, request, timeout=CALL_SECONDS)
 
     # --- releasing claims ---------------------------------------------------------------------------------------------
 
@@ -206,8 +205,8 @@ class CSIEndpoint:
     async def _execute(self, step: Step) -> None:
         volume, claim = step.volume, step.claim
         if step.what == "take down":
-            about = {"alloc_id": claim.allocation_id, "namespace": volume.namespace, "volume_id": volume.id}
-            await self._ask(claim.node_id, "host.release_volume", about)
+            about = to_node.OfClaim(alloc_id=claim.allocation_id, namespace=volume.namespace, volume_id=volume.id)
+            await self._ask(claim.node_id, to_node.RELEASE_VOLUME, about)
         elif step.what == "detach":
             request = csi.detach_volume(volume, claim.external_node_id)
             await self._ask_controller(volume, "ControllerUnpublishVolume", request)

@@ -112,13 +112,7 @@ class Leader:
         self._feed = ViewFeed()
         self._views: dict[str, _Loading] = {}
         """The views that schedulers are loading, by scheduler run."""
-        self.volumes = CSIEndpoint(
-            replica,
-            lambda node, method, payload, timeout: peers.call(
-                node.attributes[AGENT_ATTRIBUTE], method, payload, timeout=timeout
-            ),
-            now=clock.now,
-        )
+        self.volumes = CSIEndpoint(replica, peers, now=clock.now)
         self._is_over = False
         self._heartbeats_paused_until = 0
         self._changed = asyncio.Event()

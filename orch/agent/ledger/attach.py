@@ -11,10 +11,11 @@ from math import inf
 from typing import TYPE_CHECKING, Any, Final
 
 from orch.actors import supervisor
-from orch.actors.rpc.transport import RAY_NAMESPACE
+from orch.actors.protocols import to_node
 from orch.agent.ledger import groups
 from orch.agent.ledger.keeper import CLOSE_TIMEOUT, Keeper, remove_groups
 from orch.agent.ledger.scaling import Scaling, ScalingCache
+from orch.agent.running import start_call
 from orch.options.node import RAY_IDLE_TIMEOUT, RAY_LEDGER
 
 if TYPE_CHECKING:
@@ -64,8 +65,6 @@ def close_ledgers(agents: Sequence[str]) -> None:
     calls: list[Any] = []
     for agent in agents:
         with suppress(ValueError):  # the actor is gone
-            calls.append(
-                ray.get_actor(f"orch-{agent}", namespace=RAY_NAMESPACE).handle.remote("node.close_ledger", b"")
-            )
+            calls.append(start_call(agent, to_node.CLOSE_LEDGER, None))
     if calls:
         ray.wait(calls, num_returns=len(calls), timeout=CLOSE_TIMEOUT + 1)

@@ -14,6 +14,7 @@ from typing import Final, TypedDict
 
 from aiohttp import WSCloseCode, WSMsgType, web
 
+from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.encoding.json_text import read_json
 from orch.api.encoding.numbers import bool_param
@@ -114,7 +115,7 @@ async def _session(
         if not arguments["task"]:
             raise BadRequest("pass the task's name as the parameter task")
         node_id = node_of_alloc(server, alloc_id)
-        async with opened(server, node_id, "host.exec", alloc_id=alloc_id, **arguments) as flow:
+        async with opened(server, node_id, to_node.OPEN_EXEC, to_node.Exec(alloc_id=alloc_id, **arguments)) as flow:
             await _talk(server, node_id, flow, socket)
     except ConnectionError:
         return socket
@@ -142,7 +143,7 @@ async def _talk(server: Server, node_id: str, flow: str, socket: web.WebSocketRe
     async def listen() -> None:
         async for message in socket:
             if message.type is WSMsgType.TEXT and json.loads(message.data or "{}"):
-                await ask_host(server, node_id, "host.write", flow=flow, text=message.data)
+                await ask_host(server, node_id, to_node.WRITE_STREAM, to_node.WriteStream(flow=flow, text=message.data))
 
     async def speak() -> None:
         async for part in parts_of(server, node_id, flow):

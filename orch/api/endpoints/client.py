@@ -5,12 +5,11 @@ to the node.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from typing import Any, Final
 
 from aiohttp import web
 
-from orch.actors.messages import LogsRequest
+from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.encoding.numbers import bool_param, int_param
 from orch.api.encoding.responses import TEXT, json_response, text_response
@@ -50,7 +49,11 @@ async def files(server: Server, query: Query, request: web.Request) -> web.Strea
         case "stat":
             if not query.text("path"):
                 raise BadRequest("pass the file's path as the parameter path")
-            return json_response(request, await ask_alloc(server, alloc_id, "host.stat", path=query.text("path")), {})
+            return json_response(
+                request,
+                await ask_alloc(server, to_node.STAT_FILE, to_node.OfFile(alloc_id=alloc_id, path=query.text("path"))),
+                {},
+            )
         case "cat" | "readat":
             return await _content(server, query, request)
         case "stream":
@@ -69,7 +72,9 @@ async def files(server: Server, query: Query, request: web.Request) -> web.Strea
 )
 async def list_files(server: Server, query: Query) -> Any:
     """List a directory of an allocation."""
-    return await ask_alloc(server, query.path["alloc_id"], "host.ls", path=query.text("path", "/"))
+    return await ask_alloc(
+        server, to_node.LIST_FILES, to_node.OfFile(alloc_id=query.path["alloc_id"], path=query.text("path", "/"))
+    )
 
 
 async def _content(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
@@ -84,8 +89,8 @@ async def _content(server: Server, query: Query, request: web.Request) -> web.St
         limit = int_param(query, "limit")
     node_id = node_of_alloc(server, alloc_id)
     whole = None if limit <= 0 else limit
-    wanted = {"alloc_id": alloc_id, "path": query.text("path"), "offset": offset, "limit": whole}
-    async with opened(server, node_id, "host.content", **wanted) as flow:
+    wanted = to_node.FileRange(alloc_id=alloc_id, path=query.text("path"), offset=offset, limit=whole)
+    async with opened(server, node_id, to_node.OPEN_CONTENT, wanted) as flow:
         sender: Sender | None = None
         try:
             async for part in parts_of(server, node_id, flow):
@@ -113,7 +118,7 @@ async def _follow_file(server: Server, query: Query, request: web.Request) -> we
     if not query.text("path"):
         raise BadRequest("pass the file's path as the parameter path")
     offset = int_param(query, "offset", status=500)
-    wanted = {
+    wanted: to_node.FollowFile = {
         "alloc_id": alloc_id,
         "path": query.text("path"),
         "offset": offset,
@@ -124,7 +129,7 @@ async def _follow_file(server: Server, query: Query, request: web.Request) -> we
         raise Rejected(f"the offset cannot be negative, but is {offset}")
     node_id = node_of_alloc(server, alloc_id)
     try:
-        return await relay(server, request, node_id, "host.file", {"Content-Type": TEXT}, **wanted)
+        return await relay(server, request, node_id, to_node.OPEN_FILE, wanted, {"Content-Type": TEXT})
     except UserError as error:
         raise BadRequest(str(error)) from error
 
@@ -145,7 +150,7 @@ async def _logs(server: Server, query: Query, request: web.Request) -> web.Strea
     if query.text("type") not in ("stdout", "stderr"):
         raise BadRequest('set the parameter type to "stdout" or "stderr"')
     offset = int_param(query, "offset")
-    wanted: LogsRequest = {
+    wanted: to_node.LogsRequest = {
         "alloc_id": alloc_id,
         "task": query.text("task"),
         "kind": query.text("type"),
@@ -162,7 +167,7 @@ async def _logs(server: Server, query: Query, request: web.Request) -> web.Strea
         return stored
     wanted["with_spool"] = bool(state.table_index(HISTORY))  # the spool is a part of history
     try:
-        return await relay(server, request, node_of_alloc(server, alloc_id), "host.logs", headers, **wanted)
+        return await relay(server, request, node_of_alloc(server, alloc_id), to_node.OPEN_LOGS, wanted, headers)
     except (NotFound, SystemFailure):
         if is_gone or (stored := await stored_logs(server, query, request, headers, wanted)) is None:
             raise
@@ -213,7 +218,9 @@ async def restart(server: Server, query: Query) -> Any:
     alloc = server.state().alloc(alloc_id)
     if alloc is not None and alloc.is_terminal:  # its node may have garbage-collected it
         raise Rejected("the allocation has stopped, so its tasks cannot restart")
-    await ask_alloc(server, alloc_id, "host.restart", task=wanted.task_name, all_tasks=wanted.all_tasks)
+    await ask_alloc(
+        server, to_node.RESTART, to_node.Restart(alloc_id=alloc_id, task=wanted.task_name, all_tasks=wanted.all_tasks)
+    )
     return ApiResponse(DONE, indexed=False)
 
 
@@ -230,7 +237,11 @@ async def signal(server: Server, query: Query) -> Any:
         raise BadRequest("the request needs a JSON body")
     wanted = query.read(SignalRequest)
     await check_first(server, query, ALLOCATION, query.path["alloc_id"])
-    await ask_alloc(server, query.path["alloc_id"], "host.signal", task=wanted.task, signal=wanted.signal or "SIGINT")
+    await ask_alloc(
+        server,
+        to_node.SIGNAL,
+        to_node.Signal(alloc_id=query.path["alloc_id"], task=wanted.task, signal=wanted.signal or "SIGINT"),
+    )
     return ApiResponse(DONE, indexed=False)
 
 
@@ -258,7 +269,7 @@ async def pause(server: Server, query: Query) -> Any:
 )
 async def usage(server: Server, query: Query) -> Any:
     """An allocation's resource usage."""
-    return await ask_alloc(server, query.path["alloc_id"], "host.usage")
+    return await ask_alloc(server, to_node.ALLOC_STATS, to_node.OfAlloc(alloc_id=query.path["alloc_id"]))
 
 
 @raw(
@@ -270,8 +281,8 @@ async def usage(server: Server, query: Query) -> Any:
 )
 async def checks(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """The latest result of each health check; null if there are no results."""
-    found: Mapping[str, Any] = await ask_alloc(server, query.path["alloc_id"], "host.checks")
-    shown = {check_id: {"Status": "pending", "Output": "", **check} for check_id, check in found.items()}
+    results = await ask_alloc(server, to_node.CHECKS, to_node.OfAlloc(alloc_id=query.path["alloc_id"]))
+    shown = {check_id: {"Status": "pending", "Output": "", **check} for check_id, check in results.items()}
     return json_response(request, shown or None, {})
 
 
@@ -283,7 +294,8 @@ async def checks(server: Server, query: Query, request: web.Request) -> web.Stre
 )
 async def collect_alloc(server: Server, query: Query) -> None:
     """Garbage-collect a terminal allocation on its node."""
-    await ask_alloc(server, query.path["alloc_id"], "host.collect")
+    alloc_id = query.path["alloc_id"]
+    await ask_host(server, node_of_alloc(server, alloc_id), to_node.COLLECT, to_node.Collect(alloc_id=alloc_id))
 
 
 @raw("GET", "/v1/client/allocation/{alloc_id}/snapshot", needs=of_alloc("read-fs"), gives=bytes)
@@ -293,7 +305,14 @@ async def snapshot(server: Server, query: Query, request: web.Request) -> web.St
     if server.state().alloc(alloc_id) is None:
         raise Rejected("allocation not found: check the ID; finished allocations are garbage-collected")
     headers = {"Content-Type": "application/octet-stream"}
-    return await relay(server, request, node_of_alloc(server, alloc_id), "host.snapshot", headers, alloc_id=alloc_id)
+    return await relay(
+        server,
+        request,
+        node_of_alloc(server, alloc_id),
+        to_node.OPEN_SNAPSHOT,
+        to_node.OfAlloc(alloc_id=alloc_id),
+        headers,
+    )
 
 
 @call("/v1/client/allocation/{rest:.*}", methods=ANY_METHOD, needs=PUBLIC)
@@ -318,19 +337,19 @@ METADATA_KEY: Final = re.compile(r"[^\W\d][\w-]*(\.[^\W\d][\w-]*)*")
 @call("/v1/client/stats", methods=("GET", "OPTIONS"), needs=NODE_READ, gives=objects.HostStats, params={"node_id": str})
 async def stats(server: Server, query: Query) -> Any:
     """A host's resource usage."""
-    return await ask_host(server, chosen_node(server, query, unknown=NotFound), "host.stats")
+    return await ask_host(server, chosen_node(server, query, unknown=NotFound), to_node.HOST_STATS, to_node.OfHost())
 
 
 @call("/v1/client/gc", methods=("GET", "PUT", "POST"), needs=NODE_WRITE, gives=None, params={"node_id": str})
 async def collect(server: Server, query: Query) -> None:
     """Garbage-collect all terminal allocations on a node."""
-    await ask_host(server, chosen_node(server, query), "host.collect")
+    await ask_host(server, chosen_node(server, query), to_node.COLLECT, to_node.Collect())
 
 
 @call("/v1/client/metadata", methods=("GET",), needs=NODE_READ, gives=objects.NodeMetaResponse, params={"node_id": str})
 async def metadata(server: Server, query: Query) -> Any:
     """A node's metadata: static, dynamic, and both merged."""
-    return await ask_host(server, chosen_node(server, query), "host.metadata")
+    return await ask_host(server, chosen_node(server, query), to_node.METADATA, to_node.OfHost())
 
 
 @call(
@@ -356,7 +375,10 @@ async def change_metadata(server: Server, query: Query) -> Any:
                 f'the metadata key "{key}" is invalid: use names of letters, digits, "_" and "-", joined by dots'
             )
     return await ask_host(
-        server, chosen_node(server, query, wanted.node_id), "host.change_metadata", meta=wanted.meta or {}
+        server,
+        chosen_node(server, query, wanted.node_id),
+        to_node.CHANGE_METADATA,
+        to_node.ChangeMetadata(meta=wanted.meta or {}),
     )
 
 

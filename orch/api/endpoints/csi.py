@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.encoding.wire import full
 from orch.api.endpoints.csi_plugins import alloc_stubs, ask_plugin, paging
@@ -206,8 +207,10 @@ async def _as_wanted(server: Server, volume: CSIVolume) -> CSIVolume:
     )
     capacity = response.get("capacity_bytes", volume.requested_capacity_min)
     for claim in claims_of(known) if response.get("node_expansion_required") else ():
-        about = {"alloc_id": claim.allocation_id, "namespace": volume.namespace, "volume_id": volume.id}
-        await ask_host(server, claim.node_id, "host.expand_volume", **about, least=capacity)
+        about = to_node.ExpandVolume(
+            alloc_id=claim.allocation_id, namespace=volume.namespace, volume_id=volume.id, least=capacity
+        )
+        await ask_host(server, claim.node_id, to_node.EXPAND_VOLUME, about)
     return replace(volume, capacity=capacity)
 
 

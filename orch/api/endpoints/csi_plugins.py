@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, Literal
 
+from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
@@ -14,7 +15,6 @@ from orch.api.server.query import Query
 from orch.api.server.routes import Found, read
 from orch.client import objects
 from orch.model import csi
-from orch.model.codec import pack, unpack
 from orch.model.volume import CSIPlugin
 from orch.requests.csi import (
     find_controller,
@@ -27,10 +27,10 @@ PLUGIN_SECONDS: Final = 120.0
 
 async def ask_plugin(server: Server, plugin_id: str, method: str, request: csi.Message, ability: str = "") -> Any:
     """Call a controller of the plugin. Raises: Rejected for a user's error, SystemFailure."""
-    about = {"plugin": plugin_id, "method": method, "request": request}
+    about = to_node.PluginCall(plugin=plugin_id, method=method, request=request)
     with as_rejection():
         node = find_controller(server.state(), plugin_id, ability)
-        return unpack(await server.ask_node(node, "host.csi", pack(about), timeout=PLUGIN_SECONDS), Any)
+        return await server.rpc.call_node(node, to_node.CALL_PLUGIN, about, timeout=PLUGIN_SECONDS)
 
 
 def paging(query: Query) -> csi.Message:

@@ -12,7 +12,7 @@ from aiohttp import web
 from orch.actors.history.archived import ArchivedJob
 from orch.actors.history.pieces import EVICTED, pieces_of
 from orch.actors.history.uploads import archive_failure
-from orch.actors.messages import LogsRequest
+from orch.actors.protocols.to_node import LogsRequest
 from orch.actors.server import Server
 from orch.api.server.history import last_state
 from orch.api.server.node_proxy import Sender

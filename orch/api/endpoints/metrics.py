@@ -20,7 +20,7 @@ from prometheus_client import Metric, generate_latest
 from prometheus_client.registry import Collector
 
 from orch.actors.messages import LeaderOperation
-from orch.actors.protocols import to_server
+from orch.actors.protocols import to_node, to_server
 from orch.actors.server import Server
 from orch.actors.telemetry import QUANTILES, Measure
 from orch.api.encoding.large import Deferred
@@ -117,7 +117,7 @@ async def _of_node(server: Server, node: Node) -> list[Measure]:
     if node.status == READY:
         with suppress(OrchError, TimeoutError):
             async with asyncio.timeout(NODE_SECONDS):
-                measured = await ask_host(server, node.id, "host.measure")
+                measured = await ask_host(server, node.id, to_node.METRICS, to_node.OfHost())
     return list(node_measures(server.state(), node, measured))
 
 

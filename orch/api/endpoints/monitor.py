@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from orch.actors.protocols import to_node, to_server
 from orch.actors.recent_log import LEVELS, LONGEST_WAIT, LogLine, ReadLog
 from orch.actors.server import Server
 from orch.api.encoding.numbers import bool_param
@@ -19,10 +20,9 @@ from orch.api.server.node_proxy import Sender
 from orch.api.server.permissions import AGENT_READ
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
-from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, NotFound, OrchError
 
-Ask = Callable[[bytes], Awaitable[bytes]]
+Ask = Callable[[ReadLog], Awaitable[tuple[LogLine, ...]]]
 
 PARAMS: Final = {"plain": str, "log_level": str, "log_json": str, "node_id": str, "server_id": str}
 SHOWN: Final = {logging.WARNING: "WARN", logging.CRITICAL: "ERROR"}
@@ -54,7 +54,7 @@ async def _send(server: Server, query: Query, request: web.Request, *, follows: 
     plain = bool_param(query, "plain")
     shown = _as_json if bool_param(query, "log_json") else _as_text
     ask = await _whose(server, query)
-    lines = await _read(ask, ReadLog(level=level))
+    lines = await ask(ReadLog(level=level))
     sender = Sender(request, {"Content-Type": "text/plain" if plain else "application/json"})
     await sender.begin()
     last = 0
@@ -66,7 +66,7 @@ async def _send(server: Server, query: Query, request: web.Request, *, follows: 
             if not follows:
                 break
             last = lines[-1].number if lines else last
-            lines = await _read(ask, ReadLog(after=last, level=level, wait=LONGEST_WAIT if plain else 1.0))
+            lines = await ask(ReadLog(after=last, level=level, wait=LONGEST_WAIT if plain else 1.0))
     except OrchError as error:
         await sender.send(f"the log stream ended: {error}\n".encode() if plain else b"")
     return await sender.end()
@@ -80,7 +80,7 @@ async def _whose(server: Server, query: Query) -> Ask:
     if node_id:
         if server.state().node(node_id) is None:
             raise NotFound(f"Unknown node {node_id}")
-        return lambda payload: server.ask_node(node_id, "host.log", payload, timeout=LONGEST_WAIT + SPARE_SECONDS)
+        return lambda read: server.rpc.call_node(node_id, to_node.READ_LOG, read, timeout=LONGEST_WAIT + SPARE_SECONDS)
     server_id = server.id
     if wanted:
         known = await members(server)
@@ -91,11 +91,9 @@ async def _whose(server: Server, query: Query) -> Ask:
             names = ", ".join(full_name(one) for one in known)
             raise NotFound(f"server {wanted} not found: the servers are {names}")
         server_id = found
-    return lambda payload: server.ask_server(server_id, "server.log", payload, timeout=LONGEST_WAIT + SPARE_SECONDS)
-
-
-async def _read(ask: Ask, wanted: ReadLog) -> tuple[LogLine, ...]:
-    return unpack(await ask(pack(wanted)), tuple[LogLine, ...])
+    return lambda read: server.rpc.call_server(
+        server_id, to_server.READ_LOG, read, timeout=LONGEST_WAIT + SPARE_SECONDS
+    )
 
 
 def _frame(text: bytes) -> bytes:

@@ -7,12 +7,12 @@ normally; any other end means that the connection broke. A connection that canno
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from functools import partial
+from dataclasses import dataclass
 from typing import Any, Final
 
 from aiohttp import WSCloseCode, WSMsgType, web
 
+from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.actors.tasks import end_tasks
 from orch.api.server.node_proxy import READ_WAIT, ask_host, node_of_alloc
@@ -21,12 +21,27 @@ from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import raw
 from orch.model.alloc import Allocation
 from orch.model.errors import BadRequest, Conflict, NotFound, OrchError
+from orch.model.method import Method, R
 
 MAX_MESSAGE: Final = 1 << 20
 MAX_REASON: Final = 123
 """The longest close reason of a websocket, in bytes."""
 
-Ask = Callable[..., Awaitable[Any]]
+
+@dataclass(frozen=True, slots=True)
+class _Forward:
+    """An open connection on a node."""
+
+    server: Server
+    node_id: str
+    key: str
+
+    async def ask(self, method: Method[to_node.OfForward, R]) -> R:
+        return await ask_host(self.server, self.node_id, method, to_node.OfForward(key=self.key))
+
+    async def write(self, data: bytes) -> bool | None:
+        request = to_node.WriteForward(key=self.key, data=data)
+        return await ask_host(self.server, self.node_id, to_node.WRITE_FORWARD, request)
 
 
 @raw("GET", "/v1/client/allocation/{alloc_id}/port-forward", needs=of_alloc("alloc-port-forward"))
@@ -36,8 +51,8 @@ async def forward_port(server: Server, query: Query, request: web.Request) -> we
     node_id = node_of_alloc(server, alloc_id)
     if (alloc := server.state().alloc(alloc_id)) is not None:
         _check(alloc, label)
-    key = await ask_host(server, node_id, "forward.open", alloc_id=alloc_id, label=label)
-    ask = partial(ask_host, server, node_id, key=key)
+    key = await ask_host(server, node_id, to_node.OPEN_FORWARD, to_node.OfPort(alloc_id=alloc_id, label=label))
+    forward = _Forward(server, node_id, key)
     try:
         # Checked last: another region's gateway repeats a rejected handshake as a plain request, for the error's text.
         if request.headers.get("Upgrade", "").lower() != "websocket":
@@ -45,10 +60,10 @@ async def forward_port(server: Server, query: Query, request: web.Request) -> we
         # No heartbeat: a peer that waits for a slow reader cannot answer a ping.
         socket = web.WebSocketResponse(max_msg_size=MAX_MESSAGE, compress=False)
         await socket.prepare(request)
-        await _relay(ask, socket)
+        await _relay(forward, socket)
         return socket
     finally:
-        closing = asyncio.ensure_future(ask("forward.close"))
+        closing = asyncio.ensure_future(forward.ask(to_node.CLOSE_FORWARD))
         closing.add_done_callback(lambda done: done.cancelled() or done.exception())
 
 
@@ -60,11 +75,11 @@ def _check(alloc: Allocation, label: str) -> None:
         raise Conflict(f"the allocation is {alloc.client_status}, not running")
 
 
-async def _relay(ask: Ask, socket: web.WebSocketResponse) -> None:
+async def _relay(forward: _Forward, socket: web.WebSocketResponse) -> None:
     sent = asyncio.Event()
-    directions = [asyncio.create_task(_download(ask, socket)), asyncio.create_task(sent.wait())]
+    directions = [asyncio.create_task(_download(forward, socket)), asyncio.create_task(sent.wait())]
     both = asyncio.gather(*directions)
-    others = [asyncio.create_task(_upload(ask, socket, sent)), asyncio.create_task(_keep(ask))]
+    others = [asyncio.create_task(_upload(forward, socket, sent)), asyncio.create_task(_keep(forward))]
     code, reason = WSCloseCode.OK, b""
     try:
         watched: list[asyncio.Future[Any]] = [both, *others]
@@ -78,29 +93,29 @@ async def _relay(ask: Ask, socket: web.WebSocketResponse) -> None:
     await socket.close(code=code, message=reason)
 
 
-async def _download(ask: Ask, socket: web.WebSocketResponse) -> None:
-    while (data := await ask("forward.read")) != b"":
+async def _download(forward: _Forward, socket: web.WebSocketResponse) -> None:
+    while (data := await forward.ask(to_node.READ_FORWARD)) != b"":
         if data is not None:
             await socket.send_bytes(data)
     await socket.send_str("eof")
 
 
-async def _upload(ask: Ask, socket: web.WebSocketResponse, sent: asyncio.Event) -> None:
+async def _upload(forward: _Forward, socket: web.WebSocketResponse, sent: asyncio.Event) -> None:
     """Runs until the client has left."""
     async for message in socket:
         if sent.is_set() or not (message.type is WSMsgType.BINARY or message.data == "eof"):
             raise BadRequest(f"send binary messages below {MAX_MESSAGE} bytes, and at most one text message eof, last")
         if message.type is WSMsgType.BINARY:
             data = message.data
-            while not await ask("forward.write", data=data):
+            while not await forward.write(data):
                 data = b""
         else:
-            await ask("forward.eof")
+            await forward.ask(to_node.HALF_CLOSE_FORWARD)
             sent.set()
 
 
-async def _keep(ask: Ask) -> None:
+async def _keep(forward: _Forward) -> None:
     """Tell the node that the connection is in use, also while neither side reads."""
     while True:
         await asyncio.sleep(READ_WAIT)
-        await ask("forward.keep")
+        await forward.ask(to_node.KEEP_FORWARD)

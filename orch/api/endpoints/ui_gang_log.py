@@ -10,6 +10,7 @@ from typing import Final
 
 from aiohttp import web
 
+from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.server.node_proxy import Sender, opened, parts_of
 from orch.api.server.permissions import spaces
@@ -42,9 +43,17 @@ async def gang_log(server: Server, query: Query, request: web.Request) -> web.St
     lines: asyncio.Queue[dict[str, str]] = asyncio.Queue(MAX_STREAMS)
 
     async def follow(alloc: Allocation) -> None:
-        wanted = {"alloc_id": alloc.id, "task": log_task(state, alloc), "kind": kind, "offset": tail, "origin": "end"}
+        wanted = to_node.LogsRequest(
+            alloc_id=alloc.id,
+            task=log_task(state, alloc),
+            kind=kind,
+            offset=tail,
+            origin="end",
+            follow=True,
+            plain=True,
+        )
         try:
-            async with opened(server, alloc.node_id, "host.logs", **wanted, follow=True, plain=True) as flow:
+            async with opened(server, alloc.node_id, to_node.OPEN_LOGS, wanted) as flow:
                 async for part in parts_of(server, alloc.node_id, flow):
                     await lines.put({"ID": alloc.id, "Data": base64.b64encode(part).decode()})
         except OrchError as error:

@@ -9,6 +9,7 @@ from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from orch.actors import ray_report
+from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.encoding.wire import full
 from orch.api.server.lists import in_time_slices
@@ -35,13 +36,13 @@ _idle_rounds: Final[WeakKeyDictionary[Server, tuple[float, IdleCards]]] = WeakKe
 @call("/v1/ui/usage/allocation/{alloc_id}", methods=("GET",), needs=of_alloc("read-job"))
 async def alloc_usage(server: Server, query: Query) -> Any:
     """The recent resource usage of an allocation."""
-    return await ask_alloc(server, query.path["alloc_id"], "host.alloc_history")
+    return await ask_alloc(server, to_node.ALLOC_HISTORY, to_node.OfAlloc(alloc_id=query.path["alloc_id"]))
 
 
 @call("/v1/ui/usage/node", methods=("GET",), needs=NODE_READ)
 async def node_usage(server: Server, query: Query) -> Any:
     """The recent resource usage of the host with the `node_id`."""
-    return await ask_host(server, chosen_node(server, query, unknown=NotFound), "host.history")
+    return await ask_host(server, chosen_node(server, query, unknown=NotFound), to_node.HOST_HISTORY, to_node.OfHost())
 
 
 @call("/v1/ui/gpu-totals", methods=("GET",), needs=NODE_READ)
@@ -58,7 +59,7 @@ async def _idle_cards(server: Server) -> IdleCards:
     async def ask(node_id: str) -> list[str] | None:
         with suppress(OrchError, TimeoutError):
             async with asyncio.timeout(RESPONSE_SECONDS):
-                return list(await ask_host(server, node_id, "host.idle_gpus"))
+                return await ask_host(server, node_id, to_node.IDLE_GPUS, to_node.OfHost())
         return None
 
     cached = _idle_rounds.get(server)
@@ -74,7 +75,7 @@ async def _idle_cards(server: Server) -> IdleCards:
 @call("/v1/ui/ray/holders", methods=("GET",), needs=NODE_READ)
 async def ray_holders(server: Server, query: Query) -> Any:
     """Ray's actors and tasks on the GPUs of the node with the `node_id`."""
-    return await ask_host(server, chosen_node(server, query, unknown=NotFound), "node.ray_holders")
+    return await ask_host(server, chosen_node(server, query, unknown=NotFound), to_node.RAY_HOLDERS, to_node.OfHost())
 
 
 @call("/v1/ui/ray", methods=("GET",), needs=NODE_READ)

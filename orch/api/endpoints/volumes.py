@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
@@ -148,15 +149,17 @@ async def create(server: Server, query: Query) -> Any:
         path = await ask_host(
             server,
             node.id,
-            "host.create_volume",
-            volume_id=volume.id,
-            name=volume.name,
-            plugin=volume.plugin_id,
-            parameters=dict(volume.parameters),
-            namespace=volume.namespace,
-            node_pool=node.node_pool,
-            capacity_min=volume.requested_capacity_min_bytes,
-            capacity_max=volume.requested_capacity_max_bytes,
+            to_node.CREATE_VOLUME,
+            to_node.CreateVolume(
+                volume_id=volume.id,
+                name=volume.name,
+                plugin=volume.plugin_id,
+                parameters=dict(volume.parameters),
+                namespace=volume.namespace,
+                node_pool=node.node_pool,
+                capacity_min=volume.requested_capacity_min_bytes,
+                capacity_max=volume.requested_capacity_max_bytes,
+            ),
         )
     except OrchError as error:
         raise Rejected(f"the node cannot create the volume: {error}") from error
@@ -177,9 +180,9 @@ async def register(server: Server, query: Query) -> Any:
     volume = _wanted(server, query, "host-volume-register")
     with as_rejection():
         check_registration(server.state(), volume)
-    wanted = {"volume_id": volume.id, "name": volume.name, "path": volume.host_path}
+    wanted = to_node.RegisterVolume(volume_id=volume.id, name=volume.name, path=volume.host_path)
     try:
-        await ask_host(server, volume.node_id, "host.register_volume", **wanted)
+        await ask_host(server, volume.node_id, to_node.REGISTER_VOLUME, wanted)
     except OrchError as error:
         raise Rejected(f"the node cannot register the volume: {error}") from error
     return _registered(await ask(server, RegisterHostVolume(volume)))
@@ -204,7 +207,7 @@ async def delete(server: Server, query: Query) -> WriteResponse:
         check_unused(state, volume)
     await check_first(server, query, HOST_VOLUME, volume_id, volume.namespace)
     try:
-        await ask_host(server, volume.node_id, "host.delete_volume", volume_id=volume_id)
+        await ask_host(server, volume.node_id, to_node.DELETE_VOLUME, to_node.OfVolume(volume_id=volume_id))
     except OrchError:
         if not query.flag("force"):
             raise

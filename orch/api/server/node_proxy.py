@@ -8,22 +8,24 @@ import socket
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Mapping
 from contextlib import asynccontextmanager
-from typing import Any, Final
+from typing import Final, TypeVar
 
 from aiohttp import web
 
-from orch.actors.rpc.streams import Parts
+from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.encoding.responses import FAST, GZIP
 from orch.api.server.connection_limits import Passing
 from orch.api.server.query import Query, Rejected
-from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, NotFound, OrchError, UserError
+from orch.model.method import Method, Q, R
 from orch.model.shares import (
     CLOSED_EVENT,
     OverShare,
 )
 from orch.state.prefixes import ID_LENGTH
+
+A = TypeVar("A", bound=to_node.OfAlloc)
 
 READ_WAIT: Final = 20.0
 """Seconds that one call to a node waits for more data of a stream."""
@@ -32,10 +34,9 @@ WRITE_SECONDS: Final = 30.0
 HOSTNAME: Final = "unique.hostname"
 
 
-async def ask_host(server: Server, node_id: str, method: str, **arguments: Any) -> Any:
+async def ask_host(server: Server, node_id: str, method: Method[Q, R], request: Q) -> R:
     """Call a node's agent. Raises: the agent's error, NotFound when the agent is gone."""
-    response = await server.ask_node(node_id, method, pack(arguments), timeout=READ_WAIT + 10)
-    return unpack(response, Any)
+    return await server.rpc.call_node(node_id, method, request, timeout=READ_WAIT + 10)
 
 
 def node_of_alloc(server: Server, alloc_id: str) -> str:
@@ -50,9 +51,9 @@ def node_of_alloc(server: Server, alloc_id: str) -> str:
     return alloc.node_id
 
 
-async def ask_alloc(server: Server, alloc_id: str, method: str, **arguments: Any) -> Any:
+async def ask_alloc(server: Server, method: Method[A, R], request: A) -> R:
     """Call the node of an allocation."""
-    return await ask_host(server, node_of_alloc(server, alloc_id), method, alloc_id=alloc_id, **arguments)
+    return await ask_host(server, node_of_alloc(server, request["alloc_id"]), method, request)
 
 
 def chosen_node(server: Server, query: Query, named: str = "", *, unknown: type[UserError] = Rejected) -> str:
@@ -72,22 +73,20 @@ def chosen_node(server: Server, query: Query, named: str = "", *, unknown: type[
 
 
 @asynccontextmanager
-async def opened(server: Server, node_id: str, method: str, **arguments: Any) -> AsyncIterator[str]:
+async def opened(server: Server, node_id: str, method: Method[Q, str], wanted: Q) -> AsyncIterator[str]:
     """Open a node's stream for the duration of the block, and yield its ID."""
-    flow = await ask_host(server, node_id, method, **arguments)
+    flow = await ask_host(server, node_id, method, wanted)
     try:
         yield flow
     finally:
-        closing = asyncio.ensure_future(ask_host(server, node_id, "host.close", flow=flow))
+        closing = asyncio.ensure_future(ask_host(server, node_id, to_node.CLOSE_STREAM, to_node.OfStream(flow=flow)))
         closing.add_done_callback(lambda done: done.cancelled() or done.exception())
 
 
 async def parts_of(server: Server, node_id: str, flow: str) -> AsyncIterator[bytes]:
     """The data of a stream until it finishes. Raises: the OrchError that stopped the stream."""
     while True:
-        request = pack({"flow": flow, "wait": READ_WAIT})
-        response = await server.ask_node(node_id, "host.read", request, timeout=READ_WAIT + 10)
-        parts = unpack(response, Parts)
+        parts = await ask_host(server, node_id, to_node.READ_STREAM, to_node.ReadStream(flow=flow, wait=READ_WAIT))
         for part in parts.parts:
             yield part
         if parts.is_over:
@@ -169,20 +168,20 @@ class Sender:
 
 
 async def relay(
-    server: Server, request: web.Request, node_id: str, method: str, headers: Mapping[str, str], **arguments: Any
+    server: Server, request: web.Request, node_id: str, method: Method[A, str], wanted: A, headers: Mapping[str, str]
 ) -> web.StreamResponse:
     """Relay a node's stream. Raises: OrchError when the stream cannot start."""
-    async with opened(server, node_id, method, **arguments) as flow:
+    async with opened(server, node_id, method, wanted) as flow:
         sender = Sender(request, headers)
         await sender.begin()
         try:
             async for part in parts_of(server, node_id, flow):
                 await sender.send(part)
         except OverShare as reason:
-            if "follow" in arguments and not arguments.get("plain"):  # the response consists of frames
+            if "follow" in wanted and not wanted.get("plain"):  # the response consists of frames
                 await sender.send(json.dumps({"FileEvent": f"{CLOSED_EVENT}{reason}"}).encode())
             return sender.abort()
         except OrchError:
-            if not arguments.get("follow"):  # a followed file has no end that the client could miss
+            if not wanted.get("follow"):  # a followed file has no end that the client could miss
                 return sender.abort()
         return await sender.end()
