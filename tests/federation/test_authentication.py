@@ -10,9 +10,7 @@ from typing import Any
 
 import pytest
 
-from orch.actors.regions.gossip import Gossip
-from orch.actors.regions.joining import JoinRequest
-from orch.actors.regions.replicator import FeedRequest
+from orch.actors.protocols.to_region import FeedRequest, Gossip, JoinRequest
 from orch.actors.regions.service import _Collector
 from orch.actors.regions.wire import Frame, HTTPRequest, Open
 from orch.actors.server import Server

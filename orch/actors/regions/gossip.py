@@ -8,14 +8,14 @@ import time
 from collections import deque
 from typing import Final, final
 
+from orch.actors.protocols import to_region
+from orch.actors.protocols.to_region import Gossip
 from orch.actors.regions.interface import LocalRegion
 from orch.actors.regions.wire import Caller
 from orch.federation import membership
 from orch.federation.replication import KINDS
-from orch.model.codec import pack, unpack
 from orch.model.errors import OrchError, UserError
 from orch.model.federation import Region
-from orch.model.record import Record
 from orch.state.apply_federation import federation_state
 
 log: Final = logging.getLogger("orch.regions")
@@ -27,24 +27,14 @@ DIAGNOSIS_SECONDS: Final = 10.0
 MAX_SAMPLES: Final = 600
 
 
-class Gossip(Record):
-    """The sender's records, and in a response also the state of the sender's region."""
-
-    regions: tuple[Region, ...] = ()
-    alive: tuple[int, ...] = ()
-    leader: int = 0
-    index: int = 0
-    """The index of the last write to a replicated table."""
-
-
-async def respond(regions: LocalRegion, caller: Caller, payload: bytes) -> Gossip:
+async def respond(regions: LocalRegion, caller: Caller, theirs: Gossip) -> Gossip:
     """Merge another region's records. A region that was removed is told only that. Raises: Forbidden."""
     state = regions.server.state()
     record = state.rows("regions").get(caller.region)
     if record is not None and (record.has_left or record.key_hash != membership.key_hash(caller.key)):
         return Gossip(regions=(membership.removed(record),))
     regions.authenticate(caller)
-    await regions.merge(unpack(payload, Gossip).regions, was_unverified=regions.is_unverified)
+    await regions.merge(theirs.regions, was_unverified=regions.is_unverified)
     state = regions.server.state()
     return Gossip(
         regions=tuple(state.rows("regions").values()),
@@ -104,7 +94,7 @@ class Peer:
         regions, started = self._regions, time.monotonic()
         was_unverified = regions.is_unverified
         ours = Gossip(regions=tuple(regions.server.state().rows("regions").values()))
-        theirs = unpack(await regions.call(self.name, "gossip", pack(ours), timeout=TIMEOUT_SECONDS), Gossip)
+        theirs = await regions.call(self.name, to_region.GOSSIP, ours, timeout=TIMEOUT_SECONDS)
         if self.error:
             log.info('region "%s" is reachable again', self.name)
         self.last, self.last_contact, self.error, self.cause = theirs, regions.server.clock.now(), "", ""

@@ -12,6 +12,7 @@ from orch.actors.consensus.server_status import ServerFacts
 from orch.actors.regions.links import Links
 from orch.actors.regions.wire import Caller, Stream
 from orch.model.federation import Region, RegionServer
+from orch.model.method import Method, Q
 from orch.requests import Settings
 from orch.requests.base import Operation, R
 from orch.state.snapshot import Snapshot
@@ -65,6 +66,6 @@ class LocalRegion(Protocol):
 
     async def own_servers(self) -> tuple[RegionServer, ...]: ...
 
-    async def open(self, region: str, service: str, payload: bytes, *, timeout: float | None = None) -> Stream: ...
+    async def open(self, region: str, method: Method[Q, R], request: Q, *, timeout: float | None = None) -> Stream: ...
 
-    async def call(self, region: str, service: str, payload: bytes, *, timeout: float) -> bytes: ...
+    async def call(self, region: str, method: Method[Q, R], request: Q, *, timeout: float) -> R: ...

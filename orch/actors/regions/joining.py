@@ -5,22 +5,24 @@ from __future__ import annotations
 import asyncio
 import logging
 import uuid
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, suppress
 from typing import Final
 
 from msgspec.structs import replace
 
 from orch.acl.principals import is_on, principal_of_secret
+from orch.actors.protocols import to_region
+from orch.actors.protocols.to_region import JoinRequest
 from orch.actors.regions.interface import LocalRegion
 from orch.actors.regions.probe import parse_address
 from orch.actors.regions.wire import Broken, Caller, Hello, Open
 from orch.federation import membership
 from orch.federation.joining import Offer, agree, offer_of
 from orch.model.backoff import Backoff
-from orch.model.codec import pack, unpack
 from orch.model.errors import Conflict, Forbidden, OrchError, Timeout, UserError
 from orch.model.federation import PROTOCOL, Region, RegionUnreachable
-from orch.model.record import Record
+from orch.model.method import Binding, Method, R
 from orch.options.server import REPLICATION_TOKEN
 from orch.requests.federation import CreateRegionKey
 from orch.state.apply_federation import federation_state
@@ -28,20 +30,13 @@ from orch.storage.audit_log import outcome_of
 
 log: Final = logging.getLogger("orch.regions")
 
-STEPS: Final = ("offer", "commit")
+STEPS: Final = (to_region.OFFER.name, to_region.COMMIT.name)
 """The steps of a join that the target authorizes, and records in its audit log."""
 CONNECT_SECONDS: Final = 10.0
 STEP_SECONDS: Final = 30.0
 SETTLE_SECONDS: Final = 5.0
 """How long a join waits for the first replication, so that the operator's next command sees the result."""
 FIRST_RETRY_SECONDS, LAST_RETRY_SECONDS = 0.5, 15.0
-
-
-class JoinRequest(Record):
-    """The initiator's offer without its objects, and an ACL token of the target region."""
-
-    offer: Offer
-    token: str = ""
 
 
 async def join(regions: LocalRegion, address: str, token: str) -> tuple[str, ...]:
@@ -57,16 +52,16 @@ async def join(regions: LocalRegion, address: str, token: str) -> tuple[str, ...
     was_unverified = regions.is_unverified
     with regions.joining():
         request = JoinRequest(offer=await _offer(regions, with_objects=False), token=token)
-        theirs = unpack(await _call(regions, hello.region, address, "offer", request), Offer)
+        theirs = await _call(regions, hello.region, address, to_region.OFFER, request)
         await _check_reachable(regions, theirs.own)
         agreement = agree(await _offer(regions, with_objects=bool(regions.authoritative_option)), theirs)
         await _create_key(regions)
         request = JoinRequest(offer=await _offer(regions, with_objects=False), token=token)
-        records = unpack(await _call(regions, hello.region, address, "commit", request), tuple[Region, ...])
+        records = await _call(regions, hello.region, address, to_region.COMMIT, request)
         await regions.merge(records, was_unverified=was_unverified)
         log.info('joined region "%s" at %s', hello.region, address)
         with suppress(OrchError):  # the join is complete
-            await asyncio.gather(settle(regions), _call(regions, hello.region, address, "settle", request))
+            await asyncio.gather(settle(regions), _call(regions, hello.region, address, to_region.SETTLE, request))
         await regions.spread()  # the other side's members know this region by now
     return agreement.warnings
 
@@ -80,7 +75,9 @@ def _same_name(hello: Hello, address: str, cluster_id: str) -> Conflict:
     )
 
 
-async def _call(regions: LocalRegion, region: str, address: str, service: str, request: JoinRequest) -> bytes:
+async def _call(
+    regions: LocalRegion, region: str, address: str, method: Method[JoinRequest, R], request: JoinRequest
+) -> R:
     try:
         channel = await regions.links.connect(region, (address,), CONNECT_SECONDS)
     except RegionUnreachable:
@@ -91,11 +88,16 @@ async def _call(regions: LocalRegion, region: str, address: str, service: str, r
         )
         raise UserError(f'region "{region}" rejected the connection: {reason}') from None
     first = Open(
-        protocol=PROTOCOL, region=regions.name, target=region, service=service, key=regions.key, payload=pack(request)
+        protocol=PROTOCOL,
+        region=regions.name,
+        target=region,
+        service=method.name,
+        key=regions.key,
+        payload=method.encode_request(request),
     )
     try:
         with closing(await channel.open(first, STEP_SECONDS)) as stream:
-            return (await stream.receive()).data
+            return method.decode_response((await stream.receive()).data)
     except Broken as error:
         raise Timeout(f'region "{region}" did not respond ({error}): repeat the join') from error
 
@@ -130,14 +132,27 @@ async def _create_key(regions: LocalRegion) -> None:
         await regions.server.replica.read_barrier()
 
 
-async def respond(regions: LocalRegion, caller: Caller, service: str, payload: bytes) -> bytes:
-    """The target's side of the steps `offer`, `commit` and `settle`. Raises: OrchError."""
-    request = unpack(payload, JoinRequest)
+def bindings(regions: LocalRegion, caller: Caller) -> Iterator[Binding]:
+    """The target's side of the steps of a join."""
+    yield to_region.OFFER.bind(lambda request: _audited(regions, caller, to_region.OFFER, request, _respond_to_offer))
+    yield to_region.COMMIT.bind(lambda request: _audited(regions, caller, to_region.COMMIT, request, _commit))
+    yield to_region.SETTLE.bind(lambda _: _settle_for(regions, caller))
+
+
+async def _settle_for(regions: LocalRegion, caller: Caller) -> None:
     await regions.server.replica.read_barrier()
-    if service not in STEPS:
-        regions.authenticate(caller)
-        await settle(regions)
-        return b""
+    regions.authenticate(caller)
+    await settle(regions)
+
+
+async def _audited(
+    regions: LocalRegion,
+    caller: Caller,
+    method: Method[JoinRequest, R],
+    request: JoinRequest,
+    step: Callable[[LocalRegion, Offer], Awaitable[R]],
+) -> R:
+    await regions.server.replica.read_barrier()
     accessor, status = "", None
     try:
         if request.offer.own.name != caller.region:
@@ -146,33 +161,33 @@ async def respond(regions: LocalRegion, caller: Caller, service: str, payload: b
         if regions.server.audit is not None:
             regions.server.audit.check_writable()
         with regions.joining():
-            response = await (_respond_to_offer if service == "offer" else _commit)(regions, request.offer)
+            response = await step(regions, request.offer)
         status = 200
         return response
     except OrchError as error:
         status = error.status
         raise
     finally:
-        record(regions, caller.region, service, status, accessor)
+        record(regions, caller.region, method.name, status, accessor)
 
 
-async def _respond_to_offer(regions: LocalRegion, theirs: Offer) -> bytes:
+async def _respond_to_offer(regions: LocalRegion, theirs: Offer) -> Offer:
     was_unverified = regions.is_unverified
     await _check_reachable(regions, theirs.own)
     ours = await _offer(regions, with_objects=bool(regions.authoritative_option or theirs.authoritative))
     if was_unverified and not ours.is_unverified:  # the offer would contain the new token
         _authorize(regions, "")
-    return pack(ours)
+    return ours
 
 
-async def _commit(regions: LocalRegion, theirs: Offer) -> bytes:
+async def _commit(regions: LocalRegion, theirs: Offer) -> tuple[Region, ...]:
     was_unverified = regions.is_unverified
     await _create_key(regions)
     ours = replace(await _offer(regions, with_objects=False), authoritative="")
     records = agree(ours, replace(theirs, authoritative="")).regions  # the initiator compared the objects
     await regions.merge(records, was_unverified=was_unverified)
     log.info('region "%s" joined', theirs.own.name)
-    return pack(records)
+    return records
 
 
 def _authorize(regions: LocalRegion, token: str) -> str:

@@ -9,15 +9,15 @@ from contextlib import closing
 from typing import Final, final
 
 from orch.acl.principals import is_on
+from orch.actors.protocols import to_region
+from orch.actors.protocols.to_region import FeedRequest, Update
 from orch.actors.regions.interface import LocalRegion
 from orch.actors.regions.wire import RESULT, Caller, Frame, Stream
 from orch.federation import replication
 from orch.federation.joining import conflict_report
 from orch.federation.replication import KINDS, Objects
-from orch.model.codec import pack, unpack
 from orch.model.errors import Conflict, OrchError, Timeout
-from orch.model.federation import Region, TableChange
-from orch.model.record import Record
+from orch.model.federation import Region
 from orch.state.apply_federation import federation_state
 
 log: Final = logging.getLogger("orch.regions")
@@ -32,23 +32,9 @@ RECHECK_SECONDS: Final = 5.0
 """How often objects that could not be deleted, and conflicts, are checked again."""
 
 
-class FeedRequest(Record):
-    """A follower's subscription."""
-
-    source_id: str
-    has_acl: bool = False
-
-
-class Update(Record):
-    """The changes since the previous update of the stream. The first update has all objects."""
-
-    index: int
-    changes: tuple[TableChange, ...] = ()
-
-
-async def feed(regions: LocalRegion, caller: Caller, payload: bytes, stream: Stream) -> None:
+async def feed(regions: LocalRegion, caller: Caller, request: FeedRequest, stream: Stream) -> None:
     """Send this region's replicated objects and their changes, until the stream closes. Raises: OrchError."""
-    server, request = regions.server, unpack(payload, FeedRequest)
+    server = regions.server
     if is_on(server.settings) and not request.has_acl:
         raise Conflict(f'ACLs are enabled in region "{regions.name}": enable ACLs in region "{caller.region}" too')
     sent: Objects = {}
@@ -65,7 +51,7 @@ async def feed(regions: LocalRegion, caller: Caller, payload: bytes, stream: Str
         index = state.table_index(*KINDS)
         update = Update(index=index, changes=replication.changes_between(sent, fresh))
         sent = {**sent, **fresh}
-        await stream.send(Frame(kind=RESULT, data=pack(update)))
+        await stream.send(Frame(kind=RESULT, data=to_region.FEED.encode_response(update)))
         due = time.monotonic() + HEARTBEAT_SECONDS
         while server.state().table_index(*KINDS) == index and (remaining := due - time.monotonic()) > 0:
             await server.replica.changed(remaining)
@@ -100,7 +86,7 @@ class Replicator:
         objects: Objects = {}
         checked: tuple[int, int] | None = None
         due = 0.0
-        with closing(await regions.open(self._source.name, "feed", pack(request))) as stream:
+        with closing(await regions.open(self._source.name, to_region.FEED, request)) as stream:
             while True:
                 update = await self._next(stream)
                 objects = replication.updated(objects, update.changes, regions.name)
@@ -114,7 +100,7 @@ class Replicator:
     async def _next(self, stream: Stream) -> Update:
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
-                return unpack((await stream.receive()).data, Update)
+                return to_region.FEED.decode_response((await stream.receive()).data)
         except TimeoutError:
             raise Timeout(f"the replication feed sent nothing for {TIMEOUT_SECONDS:g} s") from None
 

@@ -14,17 +14,19 @@ from urllib.parse import quote, urlencode
 import msgspec
 from msgspec.structs import replace
 
+from orch.actors.protocols import to_region
 from orch.actors.regions import gossip, joining, replicator
 from orch.actors.regions.duties import Duties
 from orch.actors.regions.interface import Owner
 from orch.actors.regions.links import CONNECT_SECONDS, Links
 from orch.actors.regions.probe import check_protocol
 from orch.actors.regions.wire import DATA, HEAD, RESULT, Broken, Caller, Frame, HTTPRequest, Open, Reply, Stream
+from orch.actors.rpc.dispatch import respond
 from orch.actors.server_options import is_tls_on
 from orch.federation import membership
-from orch.model.codec import pack, unpack
 from orch.model.errors import Forbidden, NoLeader, NotFound, Timeout
 from orch.model.federation import PROTOCOL, Region, RegionServer, RegionUnreachable, UnknownRegion
+from orch.model.method import Binding, Method, Packed, Q, R
 from orch.options.server import AUTHORITATIVE_REGION
 from orch.raft.membership import members
 from orch.requests.federation import MergeRegions, is_unverified
@@ -131,7 +133,7 @@ class Regions:
 
     # --- calls to other regions --------------------------------------------------------------------------------------
 
-    async def open(self, region: str, service: str, payload: bytes, *, timeout: float | None = None) -> Stream:
+    async def open(self, region: str, method: Method[Q, R], request: Q, *, timeout: float | None = None) -> Stream:
         """Start a stream to a server of another region. Raises: UnknownRegion, RegionUnreachable, Broken."""
         record, peer = self.peers().get(region), self.duties.peers.get(region)
         if record is None:
@@ -145,14 +147,17 @@ class Regions:
             if peer is not None and peer.cause:
                 raise RegionUnreachable(f'region "{region}" is unreachable: {peer.cause}') from error
             raise
-        first = Open(protocol=PROTOCOL, region=self.name, target=region, service=service, key=self.key, payload=payload)
+        payload = method.encode_request(request)
+        first = Open(
+            protocol=PROTOCOL, region=self.name, target=region, service=method.name, key=self.key, payload=payload
+        )
         return await channel.open(first, None if timeout is None else timeout - (loop.time() - started))
 
-    async def call(self, region: str, service: str, payload: bytes, *, timeout: float) -> bytes:
+    async def call(self, region: str, method: Method[Q, R], request: Q, *, timeout: float) -> R:
         """The result of a service that has one response. Raises: OrchError."""
         try:
-            with closing(await self.open(region, service, payload, timeout=timeout)) as stream:
-                return (await stream.receive()).data
+            with closing(await self.open(region, method, request, timeout=timeout)) as stream:
+                return method.decode_response((await stream.receive()).data)
         except Broken as error:
             raise Timeout(f'region "{region}" did not respond: {error}') from error
 
@@ -189,7 +194,7 @@ class Regions:
                 async with asyncio.timeout(timeout):
                     await self._http(region, request, collector)
             else:
-                with closing(await self.open(region, "http", pack(request), timeout=timeout)) as stream:
+                with closing(await self.open(region, to_region.HTTP, request, timeout=timeout)) as stream:
                     while not collector.is_complete:
                         await collector.send(await stream.receive())
             return collector.reply()
@@ -217,30 +222,34 @@ class Regions:
             with suppress(NoLeader):
                 await self.server.replica.read_barrier()  # the caller may have just joined through another server
         match first.service:
-            case "http":
+            case to_region.HTTP.name:
                 try:
                     self.authenticate(caller)
                 except Forbidden as error:  # the user's token is not at fault
                     raise RegionUnreachable(str(error)) from None
-                request = unpack(first.payload, HTTPRequest)
+                request = to_region.HTTP.decode_request(first.payload)
                 if request.as_server:  # no token is checked, so the membership must last as long as the stream
                     stream = _MemberStream(stream, partial(self.authenticate, caller))
                     request = replace(request, as_server=not self.is_unverified)
                 await self._http(caller.region, request, stream)
-            case "feed":
-                await replicator.feed(self, caller, first.payload, stream)
-            case "usage":
-                self.authenticate(caller)
-                table, key = unpack(first.payload, tuple[str, str])
-                user = used_by(self.server.state(), table, key) if self.source() == caller.region else ""
-                await stream.send(Frame(kind=RESULT, data=user.encode()))
-            case "gossip":
-                await stream.send(Frame(kind=RESULT, data=pack(await gossip.respond(self, caller, first.payload))))
-            case "offer" | "commit" | "settle":
-                result = await joining.respond(self, caller, first.service, first.payload)
-                await stream.send(Frame(kind=RESULT, data=result))
-            case _:
-                raise NotFound(f'region "{self.name}" has no federation service {first.service!r}: upgrade orch there')
+            case to_region.FEED.name:
+                await replicator.feed(self, caller, to_region.FEED.decode_request(first.payload), stream)
+            case name:
+                binding = next((binding for binding in self._bindings(caller) if binding.method.name == name), None)
+                if binding is None:
+                    raise NotFound(f'region "{self.name}" has no federation service {name!r}: upgrade orch there')
+                await stream.send(Frame(kind=RESULT, data=await respond(binding, first.payload)))
+
+    def _bindings(self, caller: Caller) -> Iterator[Binding]:
+        """The handlers of the messages that have one response."""
+        yield to_region.GOSSIP.bind(lambda theirs: gossip.respond(self, caller, theirs))
+        yield to_region.USAGE.bind(lambda request: self._usage(caller, *request))
+        yield from joining.bindings(self, caller)
+
+    def _usage(self, caller: Caller, table: str, key: str) -> Packed:
+        self.authenticate(caller)
+        user = used_by(self.server.state(), table, key) if self.source() == caller.region else ""
+        return Packed(user.encode())
 
     async def _http(self, region: str, request: HTTPRequest, stream: Stream) -> None:
         if self._gateway is None:
@@ -284,7 +293,7 @@ class _Collector:
 
     async def send(self, frame: Frame) -> None:
         if frame.kind == HEAD:
-            self._head = unpack(frame.data, Reply)
+            self._head = to_region.HTTP.decode_response(frame.data)
             self.is_complete = not self._head.has_more
         elif frame.kind == DATA:
             self._parts.append(frame.data)

@@ -12,8 +12,9 @@ from urllib.parse import unquote_plus, urlencode
 
 from aiohttp import WSCloseCode, web
 
+from orch.actors.protocols import to_region
 from orch.actors.regions.service import unknown_outcome
-from orch.actors.regions.wire import CHUNK, DATA, END, Broken, Frame, HTTPRequest, Reply, Stream
+from orch.actors.regions.wire import CHUNK, DATA, END, Broken, Frame, HTTPRequest, Stream
 from orch.actors.server import Server
 from orch.actors.tasks import end_tasks
 from orch.api.encoding.responses import GUESSED
@@ -24,7 +25,6 @@ from orch.api.server.node_proxy import Sender
 from orch.api.server.query import Query, Rejected
 from orch.api.server.request_body import HalfRead, chunks
 from orch.federation.replication import KINDS
-from orch.model.codec import pack, unpack
 from orch.model.errors import Forbidden, OrchError
 from orch.model.federation import RegionUnreachable
 from orch.model.values import DEFAULT_REGION
@@ -100,7 +100,7 @@ async def check_unused(server: Server, path: str, query: Query) -> None:
 
     async def usage(region: str) -> str:
         with suppress(OrchError):
-            if user := await regions.call(region, "usage", pack((table, name)), timeout=USAGE_SECONDS):
+            if user := await regions.call(region, to_region.USAGE, (table, name), timeout=USAGE_SECONDS):
                 return f'{KINDS[table].noun} "{name}" has {user.decode()} in region "{region}"'
         return ""
 
@@ -169,7 +169,7 @@ async def forward(server: Server, request: web.Request, region: str, *, body: by
     started = time.monotonic()
     for _ in range(2 if may_retry else 1):
         try:
-            with closing(await server.regions.open(region, "http", pack(outgoing))) as stream:
+            with closing(await server.regions.open(region, to_region.HTTP, outgoing)) as stream:
                 return await _proxy(request, region, stream, has_more=outgoing.has_more)
         except Broken as error:
             failure = error
@@ -207,7 +207,7 @@ async def _proxy(request: web.Request, region: str, stream: Stream, *, has_more:
     """Raises: Broken only before the response has begun."""
     uploads = [asyncio.create_task(_upload(request, stream))] if has_more else []
     try:
-        head = unpack((await stream.receive()).data, Reply)
+        head = to_region.HTTP.decode_response((await stream.receive()).data)
         if head.status == 101:
             return await _websocket(request, region, stream)
         headers = {"Content-Type": GUESSED, **head.headers}  # `cors.share` removes this placeholder
