@@ -42,7 +42,7 @@ def make_server(config: bytes) -> Receiver:
     A server with an empty directory waits: the disk may be mounted late, or another server will replace it.
     """
     from orch.actors.consensus.missing_disk import MissingDisk
-    from orch.actors.consensus.server_status import ServerFacts
+    from orch.actors.status import ServerFacts
     from orch.agent.collector import shorten_pauses
     from orch.agent.disks import DiskLost
 

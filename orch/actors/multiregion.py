@@ -25,12 +25,13 @@ from orch.model import multiregion as states
 from orch.model.codec import pack, unpack
 from orch.model.errors import NoLeader, OrchError, SystemFailure
 from orch.model.federation import UnknownRegion
+from orch.model.multiregion import Message, Report
 from orch.model.values import SECOND
 from orch.requests import Context, Settings
 from orch.requests.base import Operation, R
 from orch.requests.multiregion import documents, driver, offers, parts, status
 from orch.requests.multiregion.driver import Driver, Task
-from orch.requests.multiregion.messages import UNKNOWN_REGION, Call, Conversation, Message, Report, region_operation
+from orch.requests.multiregion.messages import UNKNOWN_REGION, Call, Conversation, region_operation
 from orch.rundata.server.store import RunDataStore
 from orch.scheduling.view import ClusterView
 from orch.state.snapshot import Snapshot

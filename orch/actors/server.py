@@ -18,7 +18,7 @@ from orch.actors.clock import Sources
 from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport
 from orch.actors.consensus.removal import removal_error
 from orch.actors.consensus.replica import Replica
-from orch.actors.consensus.server_status import GroupHealth, ServerFacts, clock_error, server_facts
+from orch.actors.consensus.server_status import clock_error, server_facts
 from orch.actors.leadership.leader import Leader
 from orch.actors.leadership.membership import ServerLauncher
 from orch.actors.leadership.term import Term
@@ -38,6 +38,7 @@ from orch.actors.rpc.router import Router
 from orch.actors.rpc.transport import Peers
 from orch.actors.rpc.tunnels import TunnelEnds
 from orch.actors.secrets import Secrets, active_key
+from orch.actors.status import GroupHealth, ServerFacts
 from orch.actors.store_host import StoreHost
 from orch.actors.tasks import end_tasks
 from orch.broker.stats import Delivery

@@ -6,7 +6,8 @@ each region that acts on it (`RolloutPart`, `Offer`). The second record is a fen
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from collections.abc import Mapping
+from typing import Any, Final, TypeAlias
 
 from orch.model.command_base import Command
 from orch.model.record import Record
@@ -166,3 +167,36 @@ class JobRecordsDelete(Command):
     """Delete records by table, key and modify index. A record that has changed since then is kept."""
 
     records: tuple[tuple[str, tuple[str, ...], int], ...]
+
+
+class Report(Record):
+    """The response to a message. Each operation fills in its own fields."""
+
+    state: str = ""
+    description: str = ""
+    stamp: Stamp = (0, "")
+    """The newest stamp that the region has seen for the job."""
+    version: int = 0
+    fit: int = 0
+    eval_id: str = ""
+    job_status: str = ""
+    job_modify_index: int = 0
+    details: Mapping[str, Any] = {}
+
+
+class Message(Record):
+    """A request about one job from the region `origin`. Each operation reads its own fields."""
+
+    namespace: str = ""
+    job_id: str = ""
+    origin: str = ""
+    stamp: Stamp = (0, "")
+    request: bytes = b""
+    stop: StopOptions | None = None
+    submitter: str = ""
+    goal: str = ""
+    regions: tuple[str, ...] = ()
+    version: int = 0
+    need: int = 0
+    report: Report = Report()
+    overflow: Overflow | None = None

@@ -10,9 +10,10 @@ from msgspec.structs import replace
 
 from orch.model import multiregion as states
 from orch.model.codec import pack
+from orch.model.multiregion import Message, Report
 from orch.model.values import DAY, SECOND
 from orch.requests.multiregion import documents, driver, offers, parts
-from orch.requests.multiregion.messages import Call, Message, Report
+from orch.requests.multiregion.messages import Call
 from orch.sim.regions import jobs
 from orch.sim.regions.region import Region
 from orch.sim.regions.run import START

@@ -11,10 +11,10 @@ from orch.model.codec import pack, to_json
 from orch.model.errors import UserError
 from orch.model.evaluation import FAILED
 from orch.model.job import Job
+from orch.model.multiregion import Message
 from orch.model.values import HOUR, MINUTE, SECOND
 from orch.requests import Context
 from orch.requests.multiregion import documents, offers
-from orch.requests.multiregion.messages import Message
 from orch.requests.policy_spec import read_policy, read_pools
 from orch.spec.prepare import prepare
 from orch.spec.settings import ANY_CLUSTER

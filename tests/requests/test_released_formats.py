@@ -8,12 +8,12 @@ import pytest
 
 from orch.model.codec import pack, to_json, unpack
 from orch.model.history import JobSubmission
+from orch.model.multiregion import Report
 from orch.model.security import ACLAuthMethod, ACLBindingRule, ACLRole, ACLToken, OneTimeToken, RootKey
 from orch.model.volume import HostVolume
 from orch.requests.base import from_arguments, operation_type
 from orch.requests.jobs import RegisterJob
 from orch.requests.multiregion.documents import CHECK, request_of
-from orch.requests.multiregion.messages import Report
 from orch.requests.stored import Stored
 from orch.requests.volumes import RegisteredVolume
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from orch.actors.consensus.server_status import ServerFacts
+from orch.actors.status import ServerFacts
 from orch.raft.core import RaftCore
 from orch.raft.membership import members
 

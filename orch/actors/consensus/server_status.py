@@ -1,4 +1,4 @@
-"""The status of a server, and the status of the leader's queues."""
+"""A server's own status, from its settings, its clock and its Raft state."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import socket
 from collections.abc import Mapping
 from typing import Any, Final
 
-from orch.model.record import Record
+from orch.actors.status import ServerFacts
 from orch.model.values import MINUTE, SECOND
 from orch.options.server import RAFT_MULTIPLIER
 from orch.raft.core import Status
@@ -23,83 +23,6 @@ TICK_SECONDS: Final = 0.15
 CLOCK_TOLERANCE: Final = MINUTE
 LOOPBACK: Final = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
 """The loopback address that each wildcard address includes."""
-
-
-class ServerFacts(Record):
-    """One server's status. `address` is its API address, and `since` its start time in ns."""
-
-    id: int
-    name: str = ""
-    region: str = "global"
-    datacenter: str = "dc1"
-    address: str = ""
-    term: int = 0
-    last_index: int = 0
-    is_leader: bool = False
-    is_voter: bool = True
-    is_alive: bool = True
-    since: int = 0
-    host: str = ""
-    """Label of the server's host."""
-    is_reader: bool = False
-    """A permanent non-voter."""
-    last_contact: int = 0
-    """How overdue the leader's next heartbeat is, in ns."""
-    trouble: str = ""
-    """Why the server is degraded, in a sentence."""
-    has_lost_disk: bool = False
-    watched_at: str = ""
-    """Host and port of a connection that ends with its process (`agent.fast_failover`)."""
-    members: tuple[int, ...] = ()
-    """The Raft peer set, if the server follows a leader."""
-    advertised: str = ""
-    """The API address for other regions, if `advertise.http` sets one."""
-    loopback: str = ""
-    """The API's loopback address, if the API listens on all addresses."""
-
-
-class ServerHealth(Record):
-    """Autopilot's view of a server; `stable_since` in ns."""
-
-    facts: ServerFacts
-    is_healthy: bool = False
-    stable_since: int = 0
-
-
-class GroupHealth(Record):
-    """All servers, and the failure tolerance."""
-
-    leader: int = 0
-    tolerance: int = 0
-    servers: tuple[ServerHealth, ...] = ()
-
-
-class SchedulerFacts(Record):
-    """A scheduler that dequeues from the leader. `since` is in ns; `is_busy`: it holds evaluations."""
-
-    name: str
-    types: tuple[str, ...] = ()
-    since: int = 0
-    is_busy: bool = False
-
-
-class LeaderFacts(Record):
-    """The leader's queue lengths. `queues` has the ready and unacknowledged evaluations by scheduler type."""
-
-    ready: int = 0
-    unacked: int = 0
-    pending: int = 0
-    waiting: int = 0
-    cancelable: int = 0
-    blocked: int = 0
-    escaped: int = 0
-    plans: int = 0
-    heartbeats: int = 0
-    queues: Mapping[str, tuple[int, int]] = {}
-    schedulers: tuple[SchedulerFacts, ...] = ()
-    broker: str = ""
-    """The broker actor in use; empty while the eval broker runs in the leader's process."""
-    broker_failures: int = 0
 
 
 def tick_seconds(settings: Mapping[str, object]) -> float:

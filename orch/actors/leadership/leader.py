@@ -18,7 +18,6 @@ from msgspec.structs import replace
 from orch.actors.broker import broker_name
 from orch.actors.clock import Clock, Ids
 from orch.actors.consensus.replica import Applied, Replica
-from orch.actors.consensus.server_status import LeaderFacts, SchedulerFacts
 from orch.actors.leadership.broker_link import BrokerLink
 from orch.actors.leadership.csi_endpoint import CSIEndpoint
 from orch.actors.leadership.duties import Duty, Watcher
@@ -32,6 +31,7 @@ from orch.actors.leadership.watchdog import Watchdog
 from orch.actors.messages import Dequeue, EndDelivery, LeaderOperation, LoadView, Refresh, UpdateEvals, Work
 from orch.actors.rpc.transport import Peers
 from orch.actors.server_options import heartbeat_policy, rejection_policy, thresholds
+from orch.actors.status import LeaderFacts, SchedulerFacts
 from orch.actors.telemetry import Measure
 from orch.broker.protocol import Credit
 from orch.broker.proxy import BrokerProxy, Given

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from orch.actors.consensus.server_status import LeaderFacts
+from orch.actors.status import LeaderFacts
 from orch.actors.telemetry import Measure, Telemetry
 from orch.broker.proxy import BrokerProxy
 from orch.broker.queues import LeaderQueues

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
-from orch.actors.consensus.server_status import GroupHealth, ServerFacts, ServerHealth
 from orch.actors.messages import MembershipChange
+from orch.actors.status import GroupHealth, ServerFacts, ServerHealth
 from orch.model.errors import Conflict, NoLeader, NotFound, OrchError, Timeout
 from orch.model.history import AutopilotConfig
 from orch.raft.membership import members

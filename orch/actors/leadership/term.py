@@ -7,13 +7,13 @@ from typing import final
 
 from orch.actors.clock import Sources
 from orch.actors.consensus.replica import Replica
-from orch.actors.consensus.server_status import ServerFacts
 from orch.actors.leadership.cache_endpoint import CacheEndpoint
 from orch.actors.leadership.fake_node_endpoint import FakeNodeEndpoint
 from orch.actors.leadership.leader import Leader
 from orch.actors.leadership.membership import Guard, Membership, ServerLauncher
 from orch.actors.leadership.node_endpoint import NodeEndpoint
 from orch.actors.rpc.transport import Peers
+from orch.actors.status import ServerFacts
 
 
 @final

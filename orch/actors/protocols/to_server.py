@@ -7,18 +7,18 @@ them.
 from typing import Any, Final
 
 from orch.actors import messages
-from orch.actors.consensus.server_status import GroupHealth, LeaderFacts, ServerFacts
 from orch.actors.recent_log import LogLine, ReadLog
 from orch.actors.rpc.streams import Parts
+from orch.actors.status import GroupHealth, LeaderFacts, ServerFacts
 from orch.actors.telemetry import Measure
 from orch.model.calls import Grant, OutcomePage
 from orch.model.csi import VolumeGrant
 from orch.model.job_history import ArchiveFailure, SpoolReport, SpoolVerdict
 from orch.model.method import Method, Packed
+from orch.model.multiregion import Message, Report
 from orch.model.run_data import CacheOrders, CacheSum
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
-from orch.requests.multiregion.messages import Message, Report
 
 # --- from schedulers -------------------------------------------------------------------------------------------------
 

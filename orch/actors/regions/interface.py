@@ -8,9 +8,9 @@ from typing import Any, Protocol
 
 from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
-from orch.actors.consensus.server_status import ServerFacts
 from orch.actors.regions.links import Links
 from orch.actors.regions.wire import Caller, Stream
+from orch.actors.status import ServerFacts
 from orch.model.federation import Region, RegionServer
 from orch.model.method import Method, Q
 from orch.requests import Settings

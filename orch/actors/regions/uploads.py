@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from orch.model.codec import pack, unpack
 from orch.model.errors import NotFound
+from orch.model.multiregion import Message, Report
 from orch.model.stored import DataRecord, JobKey
-from orch.requests.multiregion.messages import Message, Report
 from orch.rundata.core import protocol
 from orch.rundata.server.store import RunDataStore
 from orch.state import stored

@@ -6,8 +6,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from orch.acl.principals import is_on
-from orch.actors.consensus.server_status import BUILD, ServerFacts
+from orch.actors.consensus.server_status import BUILD
 from orch.actors.server_options import heartbeat_policy, thresholds
+from orch.actors.status import ServerFacts
 from orch.api.server.connection_limits import MAX_PER_CLIENT
 from orch.api.server.tls import files_of
 from orch.model.values import SECOND

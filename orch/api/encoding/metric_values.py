@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from orch.actors.consensus.replica import Replica
-from orch.actors.consensus.server_status import GroupHealth
 from orch.actors.history.uploads import FAILING
 from orch.actors.regions.service import Regions
+from orch.actors.status import GroupHealth
 from orch.actors.telemetry import Labels, Measure
 from orch.api.summaries.health import DEGRADED, health_of
 from orch.broker.demand import demand_of

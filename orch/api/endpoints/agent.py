@@ -17,8 +17,9 @@ from typing import Any, Final
 import psutil
 from aiohttp import web
 
-from orch.actors.consensus.server_status import BUILD, ServerFacts
+from orch.actors.consensus.server_status import BUILD
 from orch.actors.server import Server
+from orch.actors.status import ServerFacts
 from orch.api.encoding.agent_config import config_json, is_debug
 from orch.api.encoding.wire import rfc3339
 from orch.api.server.members import call_leader, full_name, leader_address, members, remote_members

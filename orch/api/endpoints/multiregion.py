@@ -22,12 +22,12 @@ from orch.model import multiregion as states
 from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, Forbidden, NotFound, UserError
 from orch.model.job import BATCH, DEAD, Job
-from orch.model.multiregion import Overflow, StopOptions
+from orch.model.multiregion import Message, Overflow, Report, StopOptions
 from orch.model.record import Record
 from orch.model.write_responses import JobDeregisterResponse, JobRegisterResponse
 from orch.requests.jobs import RegisterJob
 from orch.requests.multiregion import documents, overflow, rollouts, status
-from orch.requests.multiregion.messages import Call, Conversation, Message, Report, attempt
+from orch.requests.multiregion.messages import Call, Conversation, attempt
 from orch.requests.replies import job_reply
 from orch.state.apply_multiregion import overflow_of, part_of, rollout_of
 from orch.state.snapshot import Snapshot

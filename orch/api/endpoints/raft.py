@@ -6,9 +6,10 @@ from typing import Any, Final
 
 from msgspec.structs import asdict
 
-from orch.actors.consensus.server_status import BUILD, GroupHealth
+from orch.actors.consensus.server_status import BUILD
 from orch.actors.messages import MembershipChange
 from orch.actors.server import Server
+from orch.actors.status import GroupHealth
 from orch.api.encoding.bodies import Duration, Unsigned
 from orch.api.encoding.numbers import int_param
 from orch.api.encoding.wire import full, rfc3339

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from orch.actors.consensus.server_status import LeaderFacts, ServerFacts
 from orch.actors.messages import LeaderOperation
 from orch.actors.protocols import to_server
 from orch.actors.server import Server
+from orch.actors.status import LeaderFacts, ServerFacts
 from orch.model.errors import NoLeader
 from orch.model.federation import Region
 

@@ -11,11 +11,11 @@ from orch.acl.submitting import may_submit
 from orch.model.codec import unpack
 from orch.model.command import Command
 from orch.model.errors import BadRequest, Forbidden, UserError
-from orch.model.multiregion import FAILED, StopOptions
+from orch.model.multiregion import FAILED, Message, Report, StopOptions
 from orch.requests.base import from_arguments
 from orch.requests.context import Context
 from orch.requests.jobs import DeregisterJob, RegisterJob
-from orch.requests.multiregion.messages import Message, Outcome, Report, acl_of, handles
+from orch.requests.multiregion.messages import Outcome, acl_of, handles
 from orch.spec.faults import Faults
 from orch.spec.read_json import read_job
 from orch.state.apply_multiregion import part_of

@@ -8,12 +8,12 @@ from typing import Final, NamedTuple, final
 
 from orch.model import multiregion as states
 from orch.model.job import DEAD
-from orch.model.multiregion import JobRecord, JobRecordsDelete, Offer, Overflow, RegionRollout
+from orch.model.multiregion import JobRecord, JobRecordsDelete, Message, Offer, Overflow, RegionRollout, Report
 from orch.model.timer_heap import TimerHeap
 from orch.model.values import DAY, HOUR, MILLISECOND, SECOND
 from orch.requests.context import Context
 from orch.requests.multiregion import overflow, rollouts, strategy
-from orch.requests.multiregion.messages import Call, Conversation, Message, Outcome, Report, handles
+from orch.requests.multiregion.messages import Call, Conversation, Outcome, handles
 from orch.state.apply_multiregion import overflow_of, rollout_of
 from orch.state.snapshot import Snapshot
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Mapping
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from collections.abc import Callable, Generator
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from msgspec.structs import replace
 
@@ -12,8 +12,7 @@ from orch.acl.principals import ANONYMOUS, Expired, principal_of_secret
 from orch.model.codec import pack, unpack
 from orch.model.command import Command
 from orch.model.errors import Forbidden, OrchError
-from orch.model.multiregion import Overflow, Stamp, StopOptions
-from orch.model.record import Record
+from orch.model.multiregion import Message, Report, Stamp
 from orch.requests.base import Decision, JobOperation, operation
 from orch.requests.context import Context
 from orch.state.snapshot import Snapshot
@@ -23,39 +22,6 @@ T = TypeVar("T")
 UNKNOWN_REGION: Final = "unknown region"
 UNREACHABLE: Final = "unreachable"
 """The states of a report that stands for a call without a response. After `UNREACHABLE` the outcome is unknown."""
-
-
-class Report(Record):
-    """The response to a message. Each operation fills in its own fields."""
-
-    state: str = ""
-    description: str = ""
-    stamp: Stamp = (0, "")
-    """The newest stamp that the region has seen for the job."""
-    version: int = 0
-    fit: int = 0
-    eval_id: str = ""
-    job_status: str = ""
-    job_modify_index: int = 0
-    details: Mapping[str, Any] = {}
-
-
-class Message(Record):
-    """A request about one job from the region `origin`. Each operation reads its own fields."""
-
-    namespace: str = ""
-    job_id: str = ""
-    origin: str = ""
-    stamp: Stamp = (0, "")
-    request: bytes = b""
-    stop: StopOptions | None = None
-    submitter: str = ""
-    goal: str = ""
-    regions: tuple[str, ...] = ()
-    version: int = 0
-    need: int = 0
-    report: Report = Report()
-    overflow: Overflow | None = None
 
 
 class Call(NamedTuple):

@@ -14,12 +14,12 @@ from orch.model import multiregion as states
 from orch.model.bundle import EvalBundle
 from orch.model.errors import Conflict, UserError
 from orch.model.job import DEAD, Job
-from orch.model.multiregion import Offer, OfferUpsert
+from orch.model.multiregion import Message, Offer, OfferUpsert, Report
 from orch.requests import dry_run
 from orch.requests.context import Context
 from orch.requests.jobs import accept
 from orch.requests.multiregion import documents
-from orch.requests.multiregion.messages import Message, Outcome, Report, handles
+from orch.requests.multiregion.messages import Outcome, handles
 from orch.scheduling.view import ClusterView
 from orch.state.apply_multiregion import offer_of
 from orch.state.snapshot import Snapshot

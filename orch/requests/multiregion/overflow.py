@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from orch.model import multiregion as states
 from orch.model.errors import Conflict, SystemFailure, UserError
 from orch.model.job import DEAD, PENDING
-from orch.model.multiregion import JobRecordsDelete, Overflow, OverflowUpsert
+from orch.model.multiregion import JobRecordsDelete, Message, Overflow, OverflowUpsert, Report
 from orch.requests.context import Context
 from orch.requests.jobs import enforce_index
 from orch.requests.multiregion import documents, offers
@@ -26,9 +26,7 @@ from orch.requests.multiregion.messages import (
     UNREACHABLE,
     Call,
     Conversation,
-    Message,
     Outcome,
-    Report,
     attempt,
     handles,
     next_stamp,

@@ -17,10 +17,10 @@ from orch.model.command import Command, JobRegister
 from orch.model.deployment import Deployment
 from orch.model.errors import UserError
 from orch.model.job import BATCH, SERVICE, SYSBATCH, Job
-from orch.model.multiregion import RolloutPart, RolloutPartUpsert
+from orch.model.multiregion import Message, Report, RolloutPart, RolloutPartUpsert
 from orch.requests.context import Context
 from orch.requests.multiregion import documents
-from orch.requests.multiregion.messages import Message, Outcome, Report, handles
+from orch.requests.multiregion.messages import Outcome, handles
 from orch.requests.replies import evaluation_of
 from orch.state.apply_multiregion import part_of
 from orch.state.snapshot import Snapshot

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from orch.model import multiregion as states
 from orch.model.errors import SystemFailure, UserError
-from orch.model.multiregion import Leg, RegionRollout, RegionRolloutUpsert, Stamp
+from orch.model.multiregion import Leg, Message, RegionRollout, RegionRolloutUpsert, Report, Stamp
 from orch.requests.context import Context
 from orch.requests.jobs import enforce_index
 from orch.requests.multiregion import documents, parts, strategy
@@ -17,9 +17,7 @@ from orch.requests.multiregion.messages import (
     UNREACHABLE,
     Call,
     Conversation,
-    Message,
     Outcome,
-    Report,
     attempt,
     handles,
     next_stamp,

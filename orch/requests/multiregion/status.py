@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from orch.model import multiregion as states
 from orch.model.errors import Forbidden
-from orch.model.multiregion import Overflow, RegionRollout
+from orch.model.multiregion import Message, Overflow, RegionRollout, Report
 from orch.requests.context import Context
 from orch.requests.multiregion import overflow, parts
-from orch.requests.multiregion.messages import Message, Outcome, Report, acl_of, handles
+from orch.requests.multiregion.messages import Outcome, acl_of, handles
 from orch.state.apply_multiregion import overflow_of, part_of, rollout_of
 from orch.state.snapshot import Snapshot
 

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from orch.model import multiregion as states
 from orch.model.errors import OrchError
-from orch.model.multiregion import Overflow
+from orch.model.multiregion import Message, Overflow
 from orch.requests.multiregion import offers, overflow, strategy
-from orch.requests.multiregion.messages import Call, Conversation, Message
+from orch.requests.multiregion.messages import Call, Conversation
 from orch.sim.planted import Mutant, altered, always, instead
 from orch.state import apply_multiregion
 from orch.watch import deployments

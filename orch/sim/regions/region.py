@@ -21,12 +21,13 @@ from orch.model.command import Command, EvalUpdate, Event
 from orch.model.errors import NoLeader, OrchError, UserError
 from orch.model.evaluation import Evaluation, Plan
 from orch.model.job import BATCH, SERVICE
+from orch.model.multiregion import Report
 from orch.model.node import READY
 from orch.model.values import SECOND
 from orch.requests import Context, Settings
 from orch.requests.multiregion import offers
 from orch.requests.multiregion.driver import Driver
-from orch.requests.multiregion.messages import Call, Report, region_operation
+from orch.requests.multiregion.messages import Call, region_operation
 from orch.scheduling.evaluate import Committed, CreateEvals, Evaluator
 from orch.scheduling.view import ClusterView
 from orch.state.snapshot import Snapshot

@@ -12,11 +12,11 @@ from typing import Any, Final, final
 
 from orch.model.codec import pack
 from orch.model.errors import OrchError, Timeout
-from orch.model.multiregion import StopOptions
+from orch.model.multiregion import Message, Report, StopOptions
 from orch.model.values import MILLISECOND, SECOND, Json
 from orch.requests.multiregion import documents, overflow, rollouts
 from orch.requests.multiregion.driver import Task
-from orch.requests.multiregion.messages import Call, Conversation, Message, Report
+from orch.requests.multiregion.messages import Call, Conversation
 from orch.sim.checkers import Violation
 from orch.sim.regions import jobs
 from orch.sim.regions.checkers import Checkers

@@ -12,9 +12,9 @@ from typing import Any, final
 
 from orch.actors.clock import Sources
 from orch.actors.consensus.missing_disk import MissingDisk
-from orch.actors.consensus.server_status import ServerFacts
 from orch.actors.rpc.transport import NoActor, send
 from orch.actors.server import Server
+from orch.actors.status import ServerFacts
 from orch.agent.disks import DiskLost, prepare
 from orch.agent.server import open_server
 from orch.agent.settings import ServerSettings

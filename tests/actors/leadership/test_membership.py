@@ -10,8 +10,8 @@ import pytest
 
 from orch.actors import server
 from orch.actors.consensus.missing_disk import MissingDisk
-from orch.actors.consensus.server_status import ServerFacts
 from orch.actors.messages import MembershipChange
+from orch.actors.status import ServerFacts
 from orch.agent.disks import DiskLost
 from orch.model.errors import Conflict, NotFound, StorageError
 from orch.model.history import AutopilotConfig
