@@ -7,7 +7,7 @@
 | `node.NodeAgent` | one per host | the host's allocations, through `runtime.client.Client` |
 
 Actors are plain classes that call each other by name (`server-1`, `scheduler-a`, `node-<id>`) through a `Peers` value
-(`rpc/transport.py`). A message is a method name and msgpack bytes. Every call has a deadline, and a failed call has an
+(`rpc/transport.py`). `protocols/` declares each actor's messages. Every call has a deadline, and a failed call has an
 unknown outcome, so every request must be idempotent. `supervisor.py` runs the same classes as Ray actors: Ray places,
 starts, restarts and finds them, and carries every call. The calls of one event loop turn to one actor share a Ray call
 (`rpc/batching.py`).
