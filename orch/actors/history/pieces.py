@@ -91,9 +91,9 @@ class Pieces:
         """The piece as the servers or a node store it; None if neither does. Raises: DataLost, SystemFailure."""
         await self._server.run_data.catch_up()
         data = await self._server.run_data.read((row.namespace, DIRECTORY, 0), piece.name) if piece.size else None
-        return data or await self.call_node(
-            piece.kept_on, to_node.READ_BLOB, to_node.OfBlob(key=row.key, name=piece.name)
-        )
+        if data:
+            return data
+        return await self.call_node(piece.kept_on, to_node.READ_BLOB, to_node.OfBlob(key=row.key, name=piece.name))
 
     def check_reachable(self, node_id: str) -> None:
         """Raises: NodeUnreachable if the node is down."""

@@ -82,7 +82,8 @@ class ServersForTasks:
 
     def variables(self, namespace: str, prefix: str, alloc_id: str, task: str) -> tuple[str, ...]:
         """The paths of the variables with this prefix."""
-        return tuple(self._call(to_server.VARIABLE_PATHS, self._read_request(alloc_id, task, namespace, prefix=prefix)))
+        paths = self._call(to_server.VARIABLE_PATHS, self._read_request(alloc_id, task, namespace, prefix=prefix))
+        return tuple(paths)
 
     def has_ended(self, alloc_id: str) -> bool:
         """Whether an allocation of any node is terminal on that node, or garbage-collected."""

@@ -4,7 +4,7 @@ Most requests are typed dictionaries instead of records, because their keys trav
 """
 
 from collections.abc import Mapping
-from typing import Any, Final, NotRequired, TypeAlias, TypedDict
+from typing import Any, Final, Literal, NotRequired, TypeAlias, TypedDict
 
 from orch.actors.messages import LeaveHost
 from orch.actors.recent_log import LogLine, ReadLog
@@ -101,7 +101,7 @@ class LogsRequest(OfAlloc):
 
 class FollowFile(OfFile):
     offset: int
-    origin: str
+    origin: Literal["start", "end"]
     follow: bool
 
 

@@ -5,7 +5,7 @@ to the node.
 from __future__ import annotations
 
 import re
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from aiohttp import web
 
@@ -134,11 +134,11 @@ async def _follow_file(server: Server, query: Query, request: web.Request) -> we
         raise BadRequest(str(error)) from error
 
 
-def _origin(query: Query) -> str:
+def _origin(query: Query) -> Literal["start", "end"]:
     origin = query.text("origin") or "start"
     if origin not in ("start", "end"):
         raise BadRequest('the parameter origin takes "start" or "end"')
-    return origin
+    return "end" if origin == "end" else "start"
 
 
 async def _logs(server: Server, query: Query, request: web.Request) -> web.StreamResponse:

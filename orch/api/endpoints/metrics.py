@@ -78,7 +78,8 @@ async def server_metrics(server: Server, *, connections: int = 0, with_leader: b
     found = list(federation_measures(server.regions))
     if server.replica.is_leader or with_leader:
         with suppress(NoLeader, Timeout):  # a scrape during an election must still show the rest
-            found += await server.rpc.call(to_server.LEADER_METRICS, LeaderOperation(what="metrics"))
+            of_leader = await server.rpc.call(to_server.LEADER_METRICS, LeaderOperation(what="metrics"))
+            found += of_leader
             found += autopilot_measures(await server.group_health())
             labelled += await in_time_slices(
                 _labelled(cluster_measures(server.replica.store.lasting(), server.clock.now()), host)

@@ -102,7 +102,8 @@ class Users:
 
     async def _ask(self, servers: Servers, operation: str, **arguments: Any) -> Any:
         request = Ask(operation=operation, arguments=pack(arguments))
-        return unpack(await servers.call(to_server.EXECUTE, request, timeout=REQUEST_TIMEOUT), Any)
+        response = await servers.call(to_server.EXECUTE, request, timeout=REQUEST_TIMEOUT)
+        return unpack(response, Any)
 
     # --- jobs -------------------------------------------------------------------------------------------------------
 
