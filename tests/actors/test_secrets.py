@@ -67,7 +67,7 @@ def test_without_acls_tasks_read_all_variables() -> None:
 
 async def test_an_identity_waits_for_the_first_root_key(tmp_path, monkeypatch) -> None:
     asked = asyncio.Event()
-    make_key, response = Secrets.make_key, Secrets.answer
+    make_key, response = Secrets.make_key, Secrets.key
 
     async def late_key(self, *arguments):
         await asked.wait()
@@ -78,7 +78,7 @@ async def test_an_identity_waits_for_the_first_root_key(tmp_path, monkeypatch) -
         return await response(self, *arguments)
 
     monkeypatch.setattr(Secrets, "make_key", late_key)
-    monkeypatch.setattr(Secrets, "answer", noted)
+    monkeypatch.setattr(Secrets, "key", noted)
     task = orch.Task("t", orch.raw_exec("/bin/true"), identity={"env": True}, restart={"attempts": 0, "mode": "fail"})
     async with local_cluster(tmp_path) as cluster:
         await cluster.server.ask("job.register", orch.Job("early", task, type="batch").to_json())

@@ -29,7 +29,9 @@ def is_bare(name: ast.expr) -> bool:
     """Whether a method's name is written out or a constant, instead of passed on or read from a declaration."""
     if isinstance(name, ast.Attribute):
         return name.attr.isupper()
-    return not isinstance(name, ast.Name) or name.id.isupper()
+    if isinstance(name, ast.Name):
+        return name.id.isupper()
+    return not isinstance(name, ast.Call)
 
 
 def violations(source: str) -> Iterator[ast.expr]:
