@@ -130,7 +130,7 @@ async def measure(wanted: argparse.Namespace, folder: Path) -> None:
     local = LocalPeers()
     local.add("broker-1", Broker())
     peers = local.seen_from("benchmark")
-    here = open_server(ServerSettings(id=1, voters=(1,), data_dir=str(folder)), peers)
+    here = open_server(ServerSettings(id=1, voters=(1,), data_dir=str(folder)), peers, duties=())
     local.add("server-1", here)
     nodes = open_fake_nodes(FakeNodeSettings(actor="fleet", servers=("server-1",), size=wanted.nodes), peers)
     while sum(node.status == "ready" for node in here.state().nodes()) < wanted.nodes:

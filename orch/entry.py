@@ -69,7 +69,6 @@ def make_server(config: bytes) -> Receiver:
 def _open_server(settings: ServerSettings) -> Receiver:
     import ray
 
-    from orch.agent.background import start_background
     from orch.agent.collector import freeze_modules
     from orch.agent.fast_failover import tie
     from orch.agent.host_watcher import watch_hosts
@@ -94,7 +93,6 @@ def _open_server(settings: ServerSettings) -> Receiver:
             server.replica.telemetry,
         )
     )
-    start_background(server)
     shrinking = shrink_server(lambda: len(server.state().rows("allocs")), server.replica.need_snapshot)
     server.keep([asyncio.create_task(shrinking)])
     server.keep([api, keeper, *tie(server, address)])

@@ -7,6 +7,7 @@ import logging
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Protocol, TypeVar, final
 
@@ -16,6 +17,7 @@ from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
 from orch.actors.protocols import to_server
 from orch.actors.regions import uploads
+from orch.actors.regions.interface import Execute
 from orch.actors.regions.wire import Reply
 from orch.actors.rpc.router import Router
 from orch.actors.tasks import drop_tasks
@@ -27,8 +29,7 @@ from orch.model.errors import NoLeader, OrchError, SystemFailure
 from orch.model.federation import UnknownRegion
 from orch.model.multiregion import Message, Report
 from orch.model.values import SECOND
-from orch.requests import Context, Settings
-from orch.requests.base import Operation, R
+from orch.requests import Context
 from orch.requests.multiregion import documents, driver, offers, parts, status
 from orch.requests.multiregion.driver import Driver, Task
 from orch.requests.multiregion.messages import UNKNOWN_REGION, Call, Conversation, region_operation
@@ -61,32 +62,30 @@ class Federation(Protocol):
     ) -> Reply: ...
 
 
-class Owner(Protocol):
-    """The server that runs the conversations."""
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """What the conversations need of their server."""
 
-    operation_settings: Settings
     clock: Clock
     replica: Replica
     rpc: Router
     run_data: RunDataStore
+    regions: Federation
+    context: Callable[[], Context]
+    execute: Execute
 
-    @property
-    def regions(self) -> Federation: ...
-
-    def state(self) -> Snapshot: ...
-
-    def context(self) -> Context: ...
-
-    async def execute(self, request: Operation[R], *, request_id: str = "") -> R: ...
+    def state(self) -> Snapshot:
+        """The local state; valid until the next await."""
+        return self.replica.store.snapshot()
 
 
 @final
 class Multiregion:
     """Any server makes and serves calls. The leader also drives the stored records, and measures capacity."""
 
-    def __init__(self, server: Owner) -> None:
+    def __init__(self, region: str, server: Owner) -> None:
         self._server = server
-        self.region = server.operation_settings.region
+        self.region = region
         self._driver: Driver | None = None
         self._index = 0
         self._changed = asyncio.Event()

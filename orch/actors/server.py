@@ -12,13 +12,16 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from orch.acl.principals import is_on
-from orch.actors import calls, catalog, job_intake
+from orch.actors import calls, catalog, job_intake, multiregion
+from orch.actors.api_state import ApiState
 from orch.actors.broker import broker_name
 from orch.actors.clock import Sources
 from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport
 from orch.actors.consensus.removal import removal_error
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import clock_error, server_facts
+from orch.actors.history.backend import Backend
+from orch.actors.history.pieces import Pieces
 from orch.actors.leadership.leader import Leader
 from orch.actors.leadership.membership import ServerLauncher
 from orch.actors.leadership.term import Term
@@ -29,9 +32,9 @@ from orch.actors.messages import (
     Nothing,
     SnapshotChunk,
 )
-from orch.actors.multiregion import Multiregion
 from orch.actors.protocols import to_any, to_server
 from orch.actors.recent_log import read_log
+from orch.actors.regions import interface as regions
 from orch.actors.regions.service import Regions
 from orch.actors.rpc.leader_route import WATCH_SECONDS
 from orch.actors.rpc.router import Router
@@ -100,8 +103,7 @@ class Server:
         self._writes = Writes(self.context)
         self._observers: list[Callable[[int, Iterable[Event]], None]] = []
         self.replica: Replica
-        self.regions = Regions(self)
-        self.multiregion = Multiregion(self)
+        self.api_state = ApiState()
         self.tunnels = TunnelEnds(f"server-{server_id}")
         """Tunnels from tasks to this process's HTTP API."""
         self.fleet: ServerLauncher | None = None
@@ -112,11 +114,21 @@ class Server:
         self._tasks += tasks
 
     def start(self, replica: Replica) -> None:
-        """Join the cluster with this replica."""
+        """Build the parts that need the replica, and join the cluster."""
         self.replica = replica
         self.rpc = Router(self.id, self._peers, replica, lambda: self._term.leader.refusals if self._term else None)
         self.run_data = RunDataStore(StoreHost(replica, self.rpc, self.clock, self.ids), self.settings)
         self.call_logs = calls.CallLogs(replica, self.rpc, self.run_data)
+        self.history = Pieces(Backend(replica, self.rpc, self.run_data, self.clock, self.ids), self.settings)
+        self.regions = Regions(
+            regions.Owner(
+                self.settings, self.operation_settings, replica, self.clock, self.audit, self.execute, self.facts_of
+            )
+        )
+        self.multiregion = multiregion.Multiregion(
+            self.operation_settings.region,
+            multiregion.Owner(self.clock, replica, self.rpc, self.run_data, self.regions, self.context, self.execute),
+        )
         self._delegation = job_intake.Delegation(self.rpc)
         self.rpc.dispatcher.add(self._bindings())
         replica.start()

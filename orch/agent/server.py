@@ -1,19 +1,25 @@
-"""Opens a server from its directory."""
+"""Assembles a server, for production, tests and the simulators: its disk, its replica and its background duties."""
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
 from orch.actors.clock import Sources
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import tick_seconds
+from orch.actors.history.archived import Recalls
+from orch.actors.history.keeper import HistoryKeeper
+from orch.actors.history.uploads import Uploader
 from orch.actors.leadership.membership import ServerLauncher
 from orch.actors.rpc.transport import Peers
 from orch.actors.server import Server
 from orch.agent.disks import check_prepared, prepare
 from orch.agent.settings import ServerSettings
+from orch.api.notifier import Notifier
 from orch.options.server import KEYRING_FILE
 from orch.raft.config import RaftConfig, StorageState
 from orch.raft.core import RaftCore
@@ -29,8 +35,53 @@ ELECTION_TICKS: Final = 7
 """A follower starts an election after one to two seconds without a heartbeat."""
 
 
+Duty = Callable[[Server], None]
+"""Starts work that no request waits for. The work lasts until the server closes."""
+
+
+def maintain_run_data(server: Server) -> None:
+    """Repair and delete chunks."""
+    server.keep([asyncio.create_task(server.replica.telemetry.supervised("blobs", server.run_data.run))])
+
+
+def trim_call_logs(server: Server) -> None:
+    """Free the unused logs of function runs."""
+    server.keep([asyncio.create_task(server.call_logs.run())])
+
+
+def keep_history(server: Server) -> None:
+    """Store job history, and copy history to the archive."""
+    keeper = HistoryKeeper(server.history)
+    uploader = Uploader(server.history)
+    server.observe(keeper.observe)
+    server.rpc.dispatcher.add((*keeper.bindings(), *uploader.bindings()))
+    server.run_data.recall = Recalls(server.history).recall
+    server.keep([asyncio.create_task(server.replica.telemetry.supervised("history", keeper.run))])
+    server.keep([asyncio.create_task(server.replica.telemetry.supervised("archive", uploader.run))])
+
+
+def deliver_notifications(server: Server) -> None:
+    """Send the backlog of each webhook."""
+    notifier = Notifier(server.replica, server.clock, server.settings)
+    server.keep([asyncio.create_task(server.replica.telemetry.supervised("notifications", notifier.run))])
+
+
+DUTIES: Final = (trim_call_logs, maintain_run_data, keep_history, deliver_notifications)
+
+
+def start_duties(server: Server, duties: Iterable[Duty] = DUTIES) -> None:
+    """Start these duties on a running server."""
+    for start in duties:
+        start(server)
+
+
 def open_server(
-    settings: ServerSettings, peers: Peers, fleet: ServerLauncher | None = None, *, sources: Sources | None = None
+    settings: ServerSettings,
+    peers: Peers,
+    fleet: ServerLauncher | None = None,
+    *,
+    sources: Sources | None = None,
+    duties: Iterable[Duty] = DUTIES,
 ) -> Server:
     """Start a server from its directory. `fleet` lets it start other servers while it is the leader.
 
@@ -42,10 +93,12 @@ def open_server(
     directory = own_directory(settings.data_dir, mode=0o700)
     log = WriteAheadLog(directory / "log")
     try:
-        return _serve_from(directory, log, identity, settings, peers, fleet, sources or Sources())
+        server = _serve_from(directory, log, identity, settings, peers, fleet, sources or Sources())
     except BaseException:
         log.close()
         raise
+    start_duties(server, duties)
+    return server
 
 
 def _serve_from(

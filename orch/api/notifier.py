@@ -9,14 +9,16 @@ import asyncio
 import logging
 import socket
 import time
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Final, final
+from typing import Any, Final, final
 from urllib.parse import quote
 
 import aiohttp
 
-from orch.actors.server import Server
+from orch.actors.clock import Clock
+from orch.actors.consensus.replica import Replica
 from orch.actors.server_options import is_tls_on
 from orch.actors.tasks import end_tasks
 from orch.api.server.lists import in_time_slices
@@ -55,8 +57,10 @@ Key = tuple[str, str]
 class Notifier:
     """Runs on every server, and works on the leader. Each webhook has its own task, so none delays another."""
 
-    def __init__(self, server: Server) -> None:
-        self._server = server
+    def __init__(self, replica: Replica, clock: Clock, settings: Mapping[str, Any]) -> None:
+        self._replica = replica
+        self._clock = clock
+        self._settings = settings
         self._senders: dict[Key, asyncio.Task[None]] = {}
         self._last_degraded: dict[Key, float] = {}
         self._next_health = 0.0
@@ -66,10 +70,10 @@ class Notifier:
         try:
             while True:
                 await asyncio.sleep(POLL_SECONDS)
-                if not self._server.replica.is_leader:
+                if not self._replica.is_leader:
                     self._last_degraded = {}
-                elif self._server.state().rows(WEBHOOKS):
-                    with self._server.replica.telemetry.containing("notifications"):
+                elif self._replica.store.snapshot().rows(WEBHOOKS):
+                    with self._replica.telemetry.containing("notifications"):
                         self._start_senders()
                         with suppress(OrchError):  # no longer the leader
                             await self._check_health()
@@ -78,13 +82,13 @@ class Notifier:
 
     def _start_senders(self) -> None:
         self._senders = {key: task for key, task in self._senders.items() if not task.done()}
-        for one in self._server.state().rows(NOTIFICATIONS).values():
+        for one in self._replica.store.snapshot().rows(NOTIFICATIONS).values():
             if (key := (one.namespace, one.webhook)) not in self._senders:
-                sending = self._server.replica.telemetry.supervised("notifications", partial(self._deliver, key))
+                sending = self._replica.telemetry.supervised("notifications", partial(self._deliver, key))
                 self._senders[key] = asyncio.create_task(sending)
 
     def _hook(self, key: Key) -> Webhook | None:
-        return self._server.state().rows(WEBHOOKS).get(key) if self._server.replica.is_leader else None
+        return self._replica.store.snapshot().rows(WEBHOOKS).get(key) if self._replica.is_leader else None
 
     async def _deliver(self, key: Key) -> None:
         """Send the backlog, oldest first, until it is empty."""
@@ -92,12 +96,12 @@ class Notifier:
         with suppress(OrchError):  # no longer the leader
             async with aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar()) as session:
                 while (hook := self._hook(key)) is not None:
-                    rows = self._server.state().rows(NOTIFICATIONS).values()
+                    rows = self._replica.store.snapshot().rows(NOTIFICATIONS).values()
                     if not (backlog := [one for one in rows if (one.namespace, one.webhook) == key]):
                         return
                     result = await self._attempt(session, hook, backlog)
                     if result.delivered or result.dropped or result.error != hook.last_error:
-                        await self._server.replica.propose(result)
+                        await self._replica.propose(result)
                     if result.delivered or result.dropped:
                         backoff.reset()
                     else:
@@ -109,12 +113,12 @@ class Notifier:
         settle = partial(NotificationsSettle, namespace=hook.namespace, name=hook.name)
         notice = min(backlog, key=lambda one: (one.time, one.id))
         try:
-            body = body_of(notice, hook.format, self._link(notice), self._server.settings["region"])
+            body = body_of(notice, hook.format, self._link(notice), self._settings["region"])
             await send(session, hook, notice.id, body)
         except SystemFailure as error:
             if str(error) != hook.last_error:
                 log.warning('webhook "%s" of namespace "%s" failed: %s', hook.name, hook.namespace, error)
-            expired = tuple(one.id for one in backlog if one.time < self._server.clock.now() - MAX_AGE)
+            expired = tuple(one.id for one in backlog if one.time < self._clock.now() - MAX_AGE)
             return settle(dropped=(notice.id,) if isinstance(error, Refused) else expired, error=str(error))
         return settle(delivered=(notice.id,))
 
@@ -127,7 +131,7 @@ class Notifier:
                 return
 
     def _link(self, notice: Notification) -> str:
-        settings = self._server.settings
+        settings = self._settings
         host = settings["http_advertise"] or settings["http_host"]
         host = settings["host"] or socket.gethostname() if host in ("", "0.0.0.0", "::") else host
         own = f"{'https' if is_tls_on(settings) else 'http'}://{host_port(host, settings['http_port'])}"
@@ -138,7 +142,7 @@ class Notifier:
         if (moment := time.monotonic()) < self._next_health:
             return
         self._next_health = moment + HEALTH_SECONDS
-        state, now = self._server.replica.store.lasting(), self._server.clock.now()
+        state, now = self._replica.store.lasting(), self._clock.now()
         found = await in_time_slices(
             degraded(state, [one for one in state.jobs() if webhooks_for(one, "degraded")], now)
         )
@@ -157,4 +161,4 @@ class Notifier:
         )
         recovered = tuple(key for key in notified if self._last_degraded[key] < moment - RECOVERY_SECONDS)
         if new or recovered:
-            await self._server.replica.propose(DegradedJobsUpdate(time=now, degraded=new, recovered=recovered))
+            await self._replica.propose(DegradedJobsUpdate(time=now, degraded=new, recovered=recovered))

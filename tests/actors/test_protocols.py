@@ -9,7 +9,7 @@ from msgspec import msgpack
 from orch.actors.broker import Broker
 from orch.actors.messages import TunnelData
 from orch.actors.protocols import to_any, to_broker, to_node, to_scheduler, to_server
-from orch.agent.background import start_background
+from orch.agent.server import start_duties
 from orch.model.errors import NotFound
 from orch.model.method import Method
 from orch.rundata.core import protocol as to_store
@@ -22,7 +22,7 @@ def names(*modules):
 
 async def test_every_declared_message_has_a_handler(tmp_path):
     async with local_cluster(tmp_path) as cluster:
-        start_background(cluster.server)
+        start_duties(cluster.server)
         for dispatcher, declared in (
             (cluster.server.rpc.dispatcher, names(to_server, to_store)),
             (cluster.nodes["n1"]._dispatcher, names(to_node)),

@@ -20,7 +20,7 @@ import msgspec
 import zstandard
 
 import orch
-from orch.agent.background import start_background
+from orch.agent.server import start_duties
 from orch.client.async_client import AsyncClient
 from orch.model.codec import to_json
 from orch.model.command import ClusterMetadata
@@ -267,7 +267,7 @@ async def record(out):
     acl = {"acl_enabled": "1", "authoritative_region": "global"}
     async with local_regions(HOME) as world:
         cluster = await world.start("global", options={**acl, "archive.url": str(HOME / "archive")})
-        start_background(cluster.server)
+        start_duties(cluster.server)
         cluster.start_scheduler("scheduler-1")
         cluster.start_node("n1", options=options, network_interface="lo")
         await until(lambda: [one.status for one in cluster.server.state().nodes()] == ["ready"])

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 import orch
-from orch.agent.background import start_background
+from orch.agent.server import start_duties
 from orch.api.server.http import serve
 from tests.compat.test_data import PINNED, read_expected, unpack
 from tests.sdk.projects import cli
@@ -33,7 +33,7 @@ async def start_server(cluster, options):
     server = cluster.start_server(1, options={"acl_enabled": "1", "job_gc_threshold": FOREVER, **options})
     server.regions.links.route = lambda address: f"127.0.0.1:{closed_port}"  # the fixture's other region
     server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
-    start_background(server)
+    start_duties(server)
     await until(lambda: _listens(port) and server.replica.is_leader)
 
 

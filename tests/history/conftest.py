@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from orch.agent.background import start_background
+from orch.agent.server import start_duties
 from orch.client.sync_client import Client
 from orch.state.job_history import histories
 from tests.support.threaded_cluster import threaded_cluster
@@ -52,7 +52,7 @@ class World:
 
     async def start(self):
         for server in self.parts.servers.values():
-            start_background(server)
+            start_duties(server)
 
     def keeper(self):
         return self.parts.server.rpc.dispatcher.find("history.flush").handler.__self__

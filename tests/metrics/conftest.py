@@ -19,15 +19,24 @@ def servers() -> int:
 
 
 @pytest.fixture
+def server_options() -> dict[str, str]:
+    return {}
+
+
+@pytest.fixture
 def root(tmp_path: Path) -> Path:
     """The directory of the cluster's data directories."""
     return tmp_path
 
 
 @pytest.fixture
-async def probe(root: Path, servers: int, caplog: pytest.LogCaptureFixture) -> AsyncIterator[Probe]:
+async def probe(
+    root: Path, servers: int, server_options: dict[str, str], caplog: pytest.LogCaptureFixture
+) -> AsyncIterator[Probe]:
     async with (
-        local_cluster(root, servers=servers, nodes=0, schedulers=0, http=True) as cluster,
+        local_cluster(
+            root, servers=servers, nodes=0, schedulers=0, http=True, server_options=server_options
+        ) as cluster,
         aiohttp.ClientSession(cluster.address) as session,
     ):
         await until(lambda: active_key(cluster.server.state()))

@@ -7,10 +7,15 @@ from pathlib import Path
 import pytest
 
 from orch.actors.history import keeper, uploads
-from orch.agent.background import start_background
+from orch.agent.server import start_duties
 from orch.runtime.fs import gc, spool
 from tests.history.conftest import batch
 from tests.metrics.probe import Probe, moves
+
+
+@pytest.fixture
+def server_options(tmp_path: Path) -> dict[str, str]:
+    return {"archive.url": str(tmp_path / "archive"), "history.log_kb": "1"}
 
 
 @pytest.mark.extended
@@ -19,8 +24,7 @@ async def test_an_outage_of_the_archive(probe: Probe, tmp_path: Path, monkeypatc
     for module in (keeper, uploads):
         monkeypatch.setattr(module, "ROUND_SECONDS", 0.05)
     (archive := tmp_path / "archive").touch()
-    probe.cluster.server.settings.update({"archive.url": str(archive), "history.log_kb": "1"})
-    start_background(probe.cluster.server)
+    start_duties(probe.cluster.server)
     probe.cluster.start_scheduler("scheduler")
     await probe.node("n1")
     await probe.run(batch("long", "seq 5000"))

@@ -18,11 +18,11 @@ from orch.actors.leadership.watchdog import Watchdog
 from orch.actors.regions.duties import Duties
 from orch.actors.regions.gossip import Peer
 from orch.actors.telemetry import FAULTS
-from orch.agent.background import start_background
 from orch.agent.host_watcher import watch_hosts
 from orch.agent.ledger import autoscaler
 from orch.agent.ledger.groups import HostGroups
 from orch.agent.ledger.keeper import Keeper
+from orch.agent.server import start_duties
 from orch.agent.settings import ClusterSettings
 from orch.api.notifier import Notifier
 from orch.model.errors import Timeout
@@ -95,7 +95,7 @@ async def test_history_and_notifications_survive_faults(
 
     receiver = web.Application()
     receiver.router.add_post("/", receive)
-    start_background(probe.cluster.server)
+    start_duties(probe.cluster.server)
     probe.cluster.start_scheduler("scheduler")
     await probe.node("n1")
     async with TestServer(receiver) as hook:

@@ -15,7 +15,7 @@ import pytest
 import requests
 
 import orch
-from orch.agent.background import start_background
+from orch.agent.server import start_duties
 from orch.model.termination import Termination, termination_of
 from orch.rundata.remote import Remote
 from orch.runtime.alloc_runner import AllocRunner
@@ -40,7 +40,7 @@ class Site:
         self.server = cluster.parts.server
         self.agent = cluster.parts.nodes["n1"]
         self.node = self.agent.client
-        cluster.loop.call_soon_threadsafe(start_background, self.server)
+        cluster.loop.call_soon_threadsafe(start_duties, self.server)
         token = orch.Client(cluster.address).put("/v1/acl/bootstrap").data["SecretID"]
         self.operator = orch.Client(cluster.address, token=token)
         self.a = Team(self, "a")

@@ -18,7 +18,6 @@ from typing import Any
 import pytest
 import websocket
 
-from orch.actors.history.pieces import pieces_of
 from orch.api.endpoints import forecast
 from orch.api.server import connection_limits, dry_views, worker_process
 from orch.client.logs import log_chunks
@@ -334,7 +333,7 @@ def plans(site: Site, count: int) -> None:
     _, waiting = queue_behind(
         site, dry_views.dry_view(site.server, "a"), count, f"/v1/job/{job['ID']}/plan", {"Job": job}
     )
-    turns = dry_views._views[site.server.replica.store].turns
+    turns = site.server.api_state.of(dry_views._ViewsByStore)[site.server.replica.store].turns
     until(lambda: turns.count("a") > min(count, 4))
     job = site.b.job()
     assert site.b.request("PUT", f"/v1/job/{job['ID']}/plan", {"Job": job}).ok
@@ -359,7 +358,7 @@ def large_job_files(site: Site) -> None:
 
 
 def forecasts(site: Site) -> None:
-    turns = forecast._turns.setdefault(site.server, forecast.Turns(1))
+    turns = site.server.api_state.of(forecast._Forecasts).turns
     second = goes_next(site, turns, "/v1/queue/forecast", {}, lambda responses: responses[0].done())[0].result()
     assert second.status_code == 429 and why(Pool.FORECASTS, "a") in second.text
 
@@ -380,7 +379,7 @@ def history(site: Site) -> None:
     def evicted(state: Any) -> list[str]:
         if sum(bool(row.logs) for row in histories(state).values() if row.job_id in jobs) < len(jobs):
             return []
-        policy = replace(pieces_of(site.server).policy, max_mb=1)
+        policy = replace(site.server.history.policy, max_mb=1)
         return [key[1] for key in trim(state, policy, {}, now=site.server.clock.now()).evicted]
 
     assert until(lambda: site.cluster.read(evicted)) in ([jobs[1]], [jobs[2]])

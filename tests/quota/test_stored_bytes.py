@@ -64,7 +64,8 @@ async def test_a_running_tasks_cache_displaces_history_and_run_data_and_may_not_
 ) -> None:
     async with secured(tmp_path, nodes=1) as api:
         server, (agent,) = api.cluster.server, api.cluster.nodes.values()
-        keeper = HistoryKeeper(server)
+        keeper = HistoryKeeper(server.history)
+        server.observe(keeper.observe)
         server.keep([asyncio.create_task(keeper.run())])
         await api.ok("PUT", "/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 100_000}})
         noisy = shell_task("head -c 30000 /dev/urandom")

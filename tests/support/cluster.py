@@ -47,11 +47,14 @@ class LocalCluster:
         return next((one for one in self.servers.values() if one.replica.is_leader), next(iter(self.servers.values())))
 
     def start_server(self, server_id: int, voters: tuple[int, ...] = (), **settings_: Any) -> Server:
-        """Start a server, or start it again on the disk that it had. `voters`: create its directory if needed."""
+        """Start a server, or start it again on the disk that it had. `voters`: create its directory if needed.
+
+        Background duties write to the log at times of their own, so a test that needs them calls `start_duties`.
+        """
         settings_.setdefault("host", f"h{server_id}")
         settings = ServerSettings(id=server_id, voters=voters, data_dir=self.server_dir(server_id), **settings_)
         self.start_broker(server_id)
-        server = open_server(settings, self.peers.seen_from(f"server-{server_id}"), LocalLauncher(self))
+        server = open_server(settings, self.peers.seen_from(f"server-{server_id}"), LocalLauncher(self), duties=())
         self.peers.add(f"server-{server_id}", server)
         self.servers[server_id] = server
         return server

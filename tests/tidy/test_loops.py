@@ -15,7 +15,7 @@ SOURCE: Final = Path(__file__).parents[2] / "orch"
 PLACES: Final = (
     "actors/leadership/*.py", "actors/history/*.py", "actors/regions/*.py", "actors/multiregion.py",
     "rundata/server/store.py",
-    "actors/node.py", "agent/background.py", "agent/host_watcher.py", "agent/ledger/*.py", "api/notifier.py",
+    "actors/node.py", "agent/server.py", "agent/host_watcher.py", "agent/ledger/*.py", "api/notifier.py",
     "runtime/*.py", "runtime/consul/*.py", "runtime/csi/*.py", "runtime/health/*.py", "runtime/vault/*.py",
     "actors/host/*.py", "actors/rpc/tunnels.py", "storage/node_db.py",
 )  # fmt: skip

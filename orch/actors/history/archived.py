@@ -14,9 +14,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from functools import partial
 from typing import Final, TypeVar, final
 
-from orch.actors.history.pieces import pieces_of
+from orch.actors.history.pieces import Pieces
 from orch.actors.protocols import to_node
-from orch.actors.server import Server
 from orch.model.codec import pack, unpack
 from orch.model.errors import DataLost, NotFound, Unavailable
 from orch.model.job_history import DIRECTORY, OUTPUTS_EVICTED, HistoryKey, JobHistory, LogTail
@@ -45,22 +44,22 @@ class _Generations(Record):
 class ArchivedJob:
     """One job's objects. Chunks are read, verified and written on threads. Methods raise OrchError."""
 
-    def __init__(self, server: Server, archive: Archive, row: JobHistory) -> None:
-        self._server = server
-        self._store = server.run_data
-        self._pieces = pieces_of(server)
+    def __init__(self, pieces: Pieces, archive: Archive, row: JobHistory) -> None:
+        self._backend = pieces.backend
+        self._store = pieces.backend.run_data
+        self._pieces = pieces
         self._archive = archive
         self._row = row
         self._prefix = self._pieces.prefix(row)
-        self._space = stored.space_of(server.state(), row.namespace)
+        self._space = stored.space_of(pieces.backend.state(), row.namespace)
 
     async def put_generations(self) -> bool:
         """Returns whether the servers had any generation."""
         key = self._row.key
-        names = [record.name for record in self._server.state().data_records(key)]
+        names = [record.name for record in self._backend.state().data_records(key)]
         await self._store.archives.convert(key, names, partial(self._store.read, key))
-        await _recall_from_node(self._server, self._row)
-        state = self._server.state()
+        await _recall_from_node(self._pieces, self._row)
+        state = self._backend.state()
         records = tuple(record for generation in stored.newest_generations(state, key) for record in generation)
         rows = stored.chunks(state)
         sizes = {digest: rows[self._space, digest].size for record in records for digest in record.digests}
@@ -97,7 +96,7 @@ class ArchivedJob:
         content = await self._pieces.call_node(node_id, to_node.SEND_LOG, wanted, SEND_SECONDS)
         if content is None:
             return False
-        record = DataRecord(name=f"log-{self._server.ids()}", content=content)  # not in the index, so soon deleted
+        record = DataRecord(name=f"log-{self._backend.ids()}", content=content)  # not in the index, so soon deleted
         await self._store.ask(protocol.COMMIT, protocol.Commit(job=(self._row.namespace, DIRECTORY), records=(record,)))
         await self._put_chunks(record.digests)
         await self._put_listing(f"{self._pieces.log_path(self._row, tail)}.blob", content)
@@ -150,16 +149,17 @@ class ArchivedJob:
 class Recalls:
     """Brings evicted generations back for a download or a resume. One for each server."""
 
-    def __init__(self, server: Server) -> None:
-        self._server = server
+    def __init__(self, pieces: Pieces) -> None:
+        self._backend = pieces.backend
+        self._pieces = pieces
         self._running: dict[HistoryKey, asyncio.Task[None]] = {}
 
     async def recall(self, row: JobHistory) -> None:
         """Raises: NotFound if no copy is left, Unavailable while the copying continues, OrchError."""
-        if self._server.state().data_records(row.key):
+        if self._backend.state().data_records(row.key):
             return
         if row.key not in self._running:
-            self._running[row.key] = self._server.run_data.spawn(self._recall(row))
+            self._running[row.key] = self._backend.run_data.spawn(self._recall(row))
         task = self._running[row.key]
         await asyncio.wait([task], timeout=WAIT_SECONDS)
         if not task.done():
@@ -167,14 +167,14 @@ class Recalls:
         task.result()
 
     async def _recall(self, row: JobHistory) -> None:
-        pieces = pieces_of(self._server)
+        pieces = self._pieces
         is_archived = pieces.archive is not None and row.record is not None and row.record.is_archived
         try:
-            await _recall_from_node(self._server, row)
+            await _recall_from_node(self._pieces, row)
             if pieces.archive is not None and is_archived:
-                await ArchivedJob(self._server, pieces.archive, row).recall()
-            await self._server.run_data.catch_up()
-            if row.output_bytes or self._server.state().data_records(row.key) or (is_archived and not row.loss):
+                await ArchivedJob(pieces, pieces.archive, row).recall()
+            await self._backend.run_data.catch_up()
+            if row.output_bytes or self._backend.state().data_records(row.key) or (is_archived and not row.loss):
                 return
             if (record := await pieces.record(row)) is not None and has_generations(record.versions[0]):
                 raise NotFound(f"the outputs were {OUTPUTS_EVICTED}")
@@ -182,17 +182,16 @@ class Recalls:
             del self._running[row.key]
 
 
-async def _recall_from_node(server: Server, row: JobHistory) -> None:
+async def _recall_from_node(pieces: Pieces, row: JobHistory) -> None:
     """Release 0.3.0 moved outputs that waited for the archive to a node's spool."""
-    if not row.outputs_await_archive or server.state().data_records(row.key):
+    if not row.outputs_await_archive or pieces.backend.state().data_records(row.key):
         return
-    pieces = pieces_of(server)
 
     async def read(name: str) -> bytes | None:
         return await pieces.call_node(row.outputs_kept_on, to_node.READ_BLOB, to_node.OfBlob(key=row.key, name=name))
 
     names = await pieces.call_node(row.outputs_kept_on, to_node.LIST_BLOBS, to_node.OfJob(key=row.key))
-    await server.run_data.archives.convert(row.key, names or (), read)
+    await pieces.backend.run_data.archives.convert(row.key, names or (), read)
 
 
 async def _for_each(copy: Callable[[bytes], Awaitable[None]], digests: Iterable[bytes]) -> None:

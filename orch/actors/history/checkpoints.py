@@ -6,7 +6,7 @@ import asyncio
 
 from msgspec.structs import replace
 
-from orch.actors.server import Server
+from orch.actors.history.backend import Backend
 from orch.model.job_history import HistoryKey
 from orch.model.stored import DataRecord, DataSweep, Generation, Part, split_digests
 from orch.rundata.core import protocol
@@ -16,27 +16,27 @@ from orch.rundata.transfer import Sender, read_generation
 from orch.state import stored
 
 
-async def checkpoint_bytes(server: Server, key: HistoryKey) -> int:
+async def checkpoint_bytes(backend: Backend, key: HistoryKey) -> int:
     """The size of the chunks of the job's newest generations that the outputs do not need. Raises: OrchError."""
-    generations = stored.newest_generations(server.state(), key)
-    space = stored.space_of(server.state(), key[0])
-    store = server.run_data.contents.blocking(space)
+    generations = stored.newest_generations(backend.state(), key)
+    space = stored.space_of(backend.state(), key[0])
+    store = backend.run_data.contents.blocking(space)
 
     def unneeded() -> set[bytes]:
         digests = {digest for ranks in generations for record in ranks for digest in split_digests(record.needs)}
         return digests.difference(*(chunks_of(_outputs(store, generation).entries) for generation in generations))
 
     digests = await asyncio.to_thread(unneeded)
-    rows = stored.chunks(server.state())
+    rows = stored.chunks(backend.state())
     return sum(rows[space, digest].size for digest in digests if (space, digest) in rows)
 
 
-async def drop_checkpoints(server: Server, key: HistoryKey) -> None:
+async def drop_checkpoints(backend: Backend, key: HistoryKey) -> None:
     """Replace a collected job's generations with generations that have only the outputs. Raises: OrchError."""
-    state = server.state()
+    state = backend.state()
     generations = stored.newest_generations(state, key)
     replaced = tuple(record.key for record in state.data_records(key) if record.kind == "generation")
-    store = server.run_data.contents.blocking(stored.space_of(state, key[0]))
+    store = backend.run_data.contents.blocking(stored.space_of(state, key[0]))
 
     def send(generation: Generation) -> DataRecord:
         earlier = generation[0].part or Part()
@@ -47,8 +47,8 @@ async def drop_checkpoints(server: Server, key: HistoryKey) -> None:
 
     if records := await asyncio.to_thread(lambda: tuple(map(send, generations))):
         commit = protocol.Commit(job=key[:2], records=records, is_import=True, job_index=key[2])
-        await server.run_data.ask(protocol.COMMIT, commit)
-        await server.replica.propose(DataSweep(decided_index=server.state().index, records=replaced))
+        await backend.run_data.ask(protocol.COMMIT, commit)
+        await backend.replica.propose(DataSweep(decided_index=backend.state().index, records=replaced))
 
 
 def _outputs(store: BlockingChunks, generation: Generation) -> Manifest:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final, final
 
@@ -16,10 +16,9 @@ from msgspec.structs import replace
 
 from orch.actors.history.checkpoints import checkpoint_bytes, drop_checkpoints
 from orch.actors.history.losses import record_losses
-from orch.actors.history.pieces import NODE_SECONDS, pieces_of
+from orch.actors.history.pieces import NODE_SECONDS, Pieces
 from orch.actors.messages import CallRequest
 from orch.actors.protocols import to_node, to_server
-from orch.actors.server import Server
 from orch.model.alloc import RUNNING, Allocation
 from orch.model.calls import CALLS_KEY, Outcome, OutcomePage
 from orch.model.codec import pack
@@ -38,6 +37,7 @@ from orch.model.job_history import (
     HistoryPiece,
     JobHistory,
 )
+from orch.model.method import Binding
 from orch.model.shares import service_order
 from orch.state import job_history as index
 from orch.state import stored
@@ -79,9 +79,9 @@ async def _paced(jobs: Iterable[tuple[str, str]]) -> AsyncIterator[tuple[str, st
 class HistoryKeeper:
     """Runs on every server, and works on the leader."""
 
-    def __init__(self, server: Server) -> None:
-        self._server = server
-        self._pieces = pieces_of(server)
+    def __init__(self, pieces: Pieces) -> None:
+        self._backend = pieces.backend
+        self._pieces = pieces
         self._term = 0
         self._changed: set[tuple[str, str]] = set()
         """The jobs that may have something to store."""
@@ -96,11 +96,14 @@ class HistoryKeeper:
         self._wake = asyncio.Event()
         self._error = ""
         self._was_low = False
-        server.observe(self._observe)
-        server.rpc.dispatcher.add([to_server.FLUSH_HISTORY.bind(self.flush)])
 
-    def _observe(self, _: int, events: Iterable[Event]) -> None:
-        if not self._server.replica.is_leader:
+    def bindings(self) -> Iterator[Binding]:
+        """The messages that a running keeper serves."""
+        yield to_server.FLUSH_HISTORY.bind(self.flush)
+
+    def observe(self, _: int, events: Iterable[Event]) -> None:
+        """Note the jobs for which an applied command leaves something to store."""
+        if not self._backend.replica.is_leader:
             return
         for event in events:
             if event.topic == "Allocation" and event.payload.is_client_terminal and not event.deleted:
@@ -114,7 +117,7 @@ class HistoryKeeper:
             while True:
                 self._wake.clear()
                 try:
-                    if self._server.replica.is_leader:
+                    if self._backend.replica.is_leader:
                         self._is_busy = True
                         await self._round()
                 except (OrchError, OSError) as error:
@@ -123,7 +126,7 @@ class HistoryKeeper:
                     await asyncio.sleep(ROUND_SECONDS)
                 except Exception:
                     self._term = 0
-                    self._server.replica.telemetry.fault("history")
+                    self._backend.replica.telemetry.fault("history")
                     await asyncio.sleep(RUNNING_SECONDS)
                 self._is_busy = False
                 with suppress(TimeoutError):
@@ -143,28 +146,28 @@ class HistoryKeeper:
 
         Returns whether some of that is still to be stored.
         """
-        server, deadline = self._server, time.monotonic() + (NODE_FLUSH_SECONDS if node_id else FLUSH_SECONDS)
-        if not server.replica.is_leader:
-            leader = server.replica.leader
-            return await server.rpc.call_server(leader, to_server.FLUSH_HISTORY, node_id, timeout=FLUSH_SECONDS + 5)
+        backend, deadline = self._backend, time.monotonic() + (NODE_FLUSH_SECONDS if node_id else FLUSH_SECONDS)
+        if not backend.replica.is_leader:
+            leader = backend.replica.leader
+            return await backend.rpc.call_server(leader, to_server.FLUSH_HISTORY, node_id, timeout=FLUSH_SECONDS + 5)
 
         def is_unfinished() -> bool:
             if node_id:
-                return index.awaits_history(server.state(), node_id, server.clock.now())
+                return index.awaits_history(backend.state(), node_id, backend.clock.now())
             return bool(self._changed or self._is_busy or self._fetches or not self._term) and not self._error
 
-        while is_unfinished() and server.replica.is_leader and time.monotonic() < deadline:
+        while is_unfinished() and backend.replica.is_leader and time.monotonic() < deadline:
             self._wake.set()
             await asyncio.sleep(0.1)
         return is_unfinished()
 
     async def _round(self) -> None:
-        server = self._server
-        if self._term != (term := server.replica.core.status().term):
-            await server.run_data.catch_up()
-            if not server.state().table_index(HISTORY):
-                await server.replica.propose(HistoryUpdate())
-            self._changed |= {(job.namespace, job.id) for job in server.state().jobs() if index.has_history(job)}
+        backend = self._backend
+        if self._term != (term := backend.replica.core.status().term):
+            await backend.run_data.catch_up()
+            if not backend.state().table_index(HISTORY):
+                await backend.replica.propose(HistoryUpdate())
+            self._changed |= {(job.namespace, job.id) for job in backend.state().jobs() if index.has_history(job)}
             self._term, self._digests = term, {}
         changed, self._changed = self._changed, set()
         is_due = time.monotonic() >= self._next_running
@@ -172,7 +175,7 @@ class HistoryKeeper:
             self._next_running = time.monotonic() + RUNNING_SECONDS
             changed |= self._postponed
             self._postponed = set()
-            changed |= {(job.namespace, job.id) for job in server.state().jobs() if job.status == RUNNING}
+            changed |= {(job.namespace, job.id) for job in backend.state().jobs() if job.status == RUNNING}
         await self._start_fetches(changed, with_running=is_due)
         ordered = service_order(sorted(changed), lambda key: key[0])
         for start in range(0, len(ordered), MAX_RECORDS):
@@ -180,29 +183,30 @@ class HistoryKeeper:
             await self._add([row async for key in keys if (row := await self._try_record(key))])
             await asyncio.sleep(0)
         if is_due:
-            await self.trim(server.clock.now())
+            await self.trim(backend.clock.now())
             self._digests = {
-                key: one for key, one in self._digests.items() if index.is_in_state(server.state(), key[0])
+                key: one for key, one in self._digests.items() if index.is_in_state(backend.state(), key[0])
             }
 
     async def trim(self, now: int) -> None:
         """Evict what exceeds the limits."""
-        run_data = stored.usage(self._server.state(), with_history=False)
-        run_data.update(await self._server.cached_bytes("kept"))  # history also makes way for caches
-        statuses = await self._server.run_data.upkeep.statuses()
+        run_data = stored.usage(self._backend.state(), with_history=False)
+        cached = await self._backend.rpc.call(to_server.CACHED_BYTES, "kept")
+        run_data.update(cached)  # history also makes way for caches
+        statuses = await self._backend.run_data.upkeep.statuses()
         is_low = 2 * sum(status.is_low for status in statuses) > len(statuses)
         stays_low = is_low and self._was_low  # the store first deletes what nothing needs
         self._was_low = is_low
-        update = trim(self._server.state(), self._pieces.policy, run_data, now=now, is_low=stays_low)
+        update = trim(self._backend.state(), self._pieces.policy, run_data, now=now, is_low=stays_low)
         if update != HistoryUpdate():
-            await record_losses(self._server, (), update)
+            await record_losses(self._backend, (), update)
         for key in update.evicted_checkpoints:
             try:
-                await drop_checkpoints(self._server, key)
+                await drop_checkpoints(self._backend, key)
                 result = HistoryUpdate(dropped_checkpoints=(key,))
             except (DataLost, DiskFull, UserError):  # the outputs cannot be kept alone
                 result = HistoryUpdate(evicted_outputs=(key,))
-            await self._server.replica.propose(result)
+            await self._backend.replica.propose(result)
 
     async def _add(self, additions: Sequence[Addition]) -> bool:
         """Store the pieces of each namespace together, and then index them. Returns whether all were stored."""
@@ -213,7 +217,7 @@ class HistoryKeeper:
         failed = set()
         for namespace, named in blobs.items():
             try:
-                await self._server.run_data.contents.write((namespace, DIRECTORY, 0), named)
+                await self._backend.run_data.contents.write((namespace, DIRECTORY, 0), named)
             except OrchError as error:
                 failed.add(namespace)
                 self._report(error)
@@ -223,28 +227,28 @@ class HistoryKeeper:
                 rows.append(row)
                 continue
             self._changed.add(row.key[:2])
-            known = index.histories(self._server.state()).get(row.key)
+            known = index.histories(self._backend.state()).get(row.key)
             if row.output_bytes and not (known and known.output_bytes):  # garbage collection must keep the outputs
                 rows.append(replace(self._row(row.key), output_bytes=row.output_bytes))
         if rows:
-            await self._server.replica.propose(HistoryUpdate(added=tuple(rows)))
+            await self._backend.replica.propose(HistoryUpdate(added=tuple(rows)))
         if rows and not failed:
             self._error = ""
         return not failed
 
     def _row(self, key: HistoryKey) -> JobHistory:
-        return JobHistory(namespace=key[0], job_id=key[1], job_index=key[2], updated_at=self._server.clock.now())
+        return JobHistory(namespace=key[0], job_id=key[1], job_index=key[2], updated_at=self._backend.clock.now())
 
     async def _try_record(self, job_key: tuple[str, str]) -> Addition | None:
         """After a fault, only this job waits for the next minute."""
-        with self._server.replica.telemetry.containing("history"):
+        with self._backend.replica.telemetry.containing("history"):
             return await self._record(job_key)
         self._postponed.add(job_key)
         return None
 
     async def _record(self, job_key: tuple[str, str]) -> Addition | None:
         """The record of a job that has finished, unless the stored record is current."""
-        state = self._server.state()
+        state = self._backend.state()
         if (job := state.job(*job_key)) is None or job.status != DEAD or not index.has_history(job):
             return None
         key, changed = (*job_key, job.create_index), index.last_change(state, job)
@@ -256,7 +260,7 @@ class HistoryKeeper:
             piece, data = await self._pieces.encode(replace(record, calls=await self._calls(job)))
             if index.has_checkpoint(job):
                 with suppress(DataLost, UserError):
-                    row = replace(row, checkpoint_bytes=await checkpoint_bytes(self._server, key))
+                    row = replace(row, checkpoint_bytes=await checkpoint_bytes(self._backend, key))
         except OrchError as error:
             self._changed.add(job_key)
             self._report(error)
@@ -271,7 +275,7 @@ class HistoryKeeper:
 
         async def read(cursor: str = "", *, counts_only: bool = False) -> OutcomePage:
             request = CallRequest(job=(job.namespace, job.id), cursor=cursor, counts_only=counts_only)
-            return await self._server.rpc.call(to_server.READ_OUTCOMES, request)
+            return await self._backend.rpc.call(to_server.READ_OUTCOMES, request)
 
         failures: dict[int, Outcome] = {}
         try:
@@ -286,7 +290,7 @@ class HistoryKeeper:
 
     def _output_bytes(self, key: HistoryKey) -> int:
         """The size of what history keeps of the job's run data."""
-        state = self._server.state()
+        state = self._backend.state()
         kept = stored.lasting_records(state, key)
         kept += [record for record in state.data_records(key) if record.name.startswith(OUTPUT_PREFIX)]
         return stored.size_of(state, kept)
@@ -306,7 +310,7 @@ class HistoryKeeper:
             self._fetches[node_id] = asyncio.create_task(self._fetch(node_id, allocs))
 
     def _unsaved(self, key: tuple[str, str], *, with_running: bool) -> list[Allocation]:
-        state = self._server.state()
+        state = self._backend.state()
         if (job := state.job(*key)) is None or not index.has_history(job):
             return []
         saved = index.saved_allocs(index.histories(state).get((*key, job.create_index)))
@@ -342,11 +346,11 @@ class HistoryKeeper:
             self._report(error)
         except Exception:
             log.exception("cannot store the logs of node %s", node_id)
-            self._server.replica.telemetry.fault("history", is_logged=True)
+            self._backend.replica.telemetry.fault("history", is_logged=True)
 
     async def _store_logs(self, node_id: str, allocs: list[Allocation], limit: int) -> None:
         request = to_node.LogTails(alloc_ids=[alloc.id for alloc in allocs], limit=limit, namespace=allocs[0].namespace)
-        tails = await self._server.rpc.call_node(node_id, to_node.LOG_TAILS, request, timeout=NODE_SECONDS)
+        tails = await self._backend.rpc.call_node(node_id, to_node.LOG_TAILS, request, timeout=NODE_SECONDS)
         groups: dict[tuple[HistoryKey, bool], list[str]] = {}
         for alloc in allocs:
             if alloc.id in tails:  # or else the node has removed the allocation

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from orch.actors.server import Server
+from orch.actors.history.backend import Backend
 from orch.model.command_history import HistoryUpdate
 from orch.model.job_history import HistoryKey, HistoryLoss
 
@@ -17,10 +17,10 @@ log: Final = logging.getLogger("orch.server")
 MAX_LOGGED: Final = 10
 
 
-async def record_losses(server: Server, reasons: Sequence[tuple[HistoryKey, str]], update: HistoryUpdate) -> None:
+async def record_losses(backend: Backend, reasons: Sequence[tuple[HistoryKey, str]], update: HistoryUpdate) -> None:
     """Propose the update together with these losses, and log them."""
-    lost = tuple((key, HistoryLoss(time=server.clock.now(), reason=reason)) for key, reason in reasons)
+    lost = tuple((key, HistoryLoss(time=backend.clock.now(), reason=reason)) for key, reason in reasons)
     update = replace(update, lost=(*update.lost, *lost))
-    await server.replica.propose(update)
+    await backend.replica.propose(update)
     for key, loss in update.lost[:MAX_LOGGED]:
         log.error('history of job "%s" in namespace "%s" was lost: %s', key[1], key[0], loss.reason)

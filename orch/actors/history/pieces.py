@@ -5,16 +5,15 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import time
-import weakref
 import zlib
 from collections import OrderedDict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar, final
 
+from orch.actors.history.backend import Backend
 from orch.actors.protocols import to_node
 from orch.actors.rpc.transport import NoActor
-from orch.actors.server import Server
 from orch.model.codec import pack, unpack
 from orch.model.errors import DataLost, NotFound, OrchError, StorageError, SystemFailure
 from orch.model.job_history import DIRECTORY, FinalRecord, HistoryPiece, JobHistory, LogTail, piece_name
@@ -38,18 +37,10 @@ CACHE_BYTES: Final = 64 << 20
 """The logs of a job are read one stream at a time, and many streams share a piece."""
 NODE_SECONDS: Final = 10.0
 EVICTED: Final = "evicted from the history of jobs: see the server option history.max_mb"
-_SHARED: Final[weakref.WeakKeyDictionary[Server, Pieces]] = weakref.WeakKeyDictionary()
 
 
 class NodeUnreachable(SystemFailure):
     """The node with the only copy does not respond, and may return."""
-
-
-def pieces_of(server: Server) -> Pieces:
-    """The one instance of a server."""
-    if server not in _SHARED:
-        _SHARED[server] = Pieces(server)
-    return _SHARED[server]
 
 
 def _short_digest(text: str) -> str:
@@ -60,14 +51,13 @@ def _short_digest(text: str) -> str:
 class Pieces:
     """One server's access to the content of history."""
 
-    def __init__(self, server: Server) -> None:
-        self._server: Server = weakref.proxy(server)
-        options = server.settings
+    def __init__(self, backend: Backend, options: Mapping[str, str]) -> None:
+        self.backend = backend
         self.policy = HistoryPolicy(
             max_mb=HISTORY_MAX_MB.given(options),
             log_kb=HISTORY_LOG_KB.of(options),
             max_jobs=HISTORY_MAX_JOBS.given(options),
-            has_bucket=server.run_data.copies.has_bucket,
+            has_bucket=backend.run_data.copies.has_bucket,
             output_retention=HISTORY_RETENTION.of(options),
             archive_retention=ARCHIVE_RETENTION.of(options),
             max_pending_mb=ARCHIVE_MAX_PENDING_MB.given(options),
@@ -79,36 +69,36 @@ class Pieces:
     def prefix(self, row: JobHistory) -> str:
         """Where the archive has the job's objects. The create index tells jobs of one ID apart."""
         digest = _short_digest(row.job_id)
-        return f"{self._server.state().cluster_id}/{row.namespace}/{row.job_index}-{digest}"
+        return f"{self.backend.state().cluster_id}/{row.namespace}/{row.job_index}-{digest}"
 
     async def encode(self, content: object) -> tuple[HistoryPiece, bytes]:
         """A new piece, and the blob to store under its name."""
         data = await asyncio.to_thread(lambda: zlib.compress(pack(content), 1))
-        name = piece_name(time.time(), self._server.ids())
+        name = piece_name(time.time(), self.backend.ids())
         return HistoryPiece(name=name, size=len(data), awaits_archive=self.archive is not None), data
 
     async def stored(self, row: JobHistory, piece: HistoryPiece) -> bytes | None:
         """The piece as the servers or a node store it; None if neither does. Raises: DataLost, SystemFailure."""
-        await self._server.run_data.catch_up()
-        data = await self._server.run_data.read((row.namespace, DIRECTORY, 0), piece.name) if piece.size else None
+        await self.backend.run_data.catch_up()
+        data = await self.backend.run_data.read((row.namespace, DIRECTORY, 0), piece.name) if piece.size else None
         if data:
             return data
         return await self.call_node(piece.kept_on, to_node.READ_BLOB, to_node.OfBlob(key=row.key, name=piece.name))
 
     def check_reachable(self, node_id: str) -> None:
         """Raises: NodeUnreachable if the node is down."""
-        if (node := self._server.state().node(node_id)) is not None and node.status == DOWN:
+        if (node := self.backend.state().node(node_id)) is not None and node.status == DOWN:
             raise NodeUnreachable(f"node {node.name} is down, and has history that waits for the archive")
 
     async def call_node(
         self, node_id: str, method: Method[Q, R], request: Q, timeout: float = NODE_SECONDS
     ) -> R | None:
         """None if the node is gone for good, or lacks what is asked for. Raises: NodeUnreachable, StorageError."""
-        if self._server.state().node(node_id) is None:
+        if self.backend.state().node(node_id) is None:
             return None
         self.check_reachable(node_id)
         try:
-            return await self._server.rpc.call_node(node_id, method, request, timeout=timeout)
+            return await self.backend.rpc.call_node(node_id, method, request, timeout=timeout)
         except StorageError:
             raise
         except OrchError as error:
@@ -135,7 +125,7 @@ class Pieces:
 
         async def content(request: to_node.ReadStream) -> AsyncIterator[bytes]:
             while True:
-                parts = await self._server.rpc.call_node(node_id, to_node.READ_STREAM, request)
+                parts = await self.backend.rpc.call_node(node_id, to_node.READ_STREAM, request)
                 yield b"".join(parts.parts)
                 if parts.is_over:
                     return
@@ -145,7 +135,7 @@ class Pieces:
         finally:
             if flow is not None:
                 with suppress(OrchError):
-                    await self._server.rpc.call_node(node_id, to_node.CLOSE_STREAM, to_node.OfStream(flow=flow))
+                    await self.backend.rpc.call_node(node_id, to_node.CLOSE_STREAM, to_node.OfStream(flow=flow))
 
     async def read(self, row: JobHistory, piece: HistoryPiece, kind: type[T]) -> T | None:
         """The content of a piece; None if it was evicted. Raises: DataLost, SystemFailure."""

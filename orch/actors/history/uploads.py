@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final, final
 
-from orch.actors.history.archived import ArchivedJob, Recalls
+from orch.actors.history.archived import ArchivedJob
 from orch.actors.history.losses import record_losses
-from orch.actors.history.pieces import NodeUnreachable, pieces_of
+from orch.actors.history.pieces import NodeUnreachable, Pieces
 from orch.actors.protocols import to_server
-from orch.actors.server import Server
 from orch.model.command_history import HistoryUpdate
 from orch.model.errors import DataLost, NoLeader, OrchError
 from orch.model.job_history import (
@@ -25,6 +25,7 @@ from orch.model.job_history import (
     SpoolReport,
     SpoolVerdict,
 )
+from orch.model.method import Binding
 from orch.model.shares import service_order
 from orch.state.job_history import archive_awaits_node, histories, needed_entries, pieces_to_upload
 from orch.storage.archive import Archive
@@ -50,75 +51,77 @@ class _Progress:
     is_complete: bool = True
 
 
-async def archive_failure(server: Server) -> ArchiveFailure:
+async def archive_failure(pieces: Pieces) -> ArchiveFailure:
     """How the leader's uploads fail. Raises: OrchError."""
-    if pieces_of(server).archive is None:
+    backend = pieces.backend
+    if pieces.archive is None:
         return ArchiveFailure()
-    if not server.replica.leader:
+    if not backend.replica.leader:
         raise NoLeader
-    return await server.rpc.call_server(server.replica.leader, to_server.ARCHIVE_FAILURE, None)
+    return await backend.rpc.call_server(backend.replica.leader, to_server.ARCHIVE_FAILURE, None)
 
 
 @final
 class Uploader:
     """A failed upload is repeated. Meanwhile the servers and the nodes keep their copies."""
 
-    def __init__(self, server: Server) -> None:
-        self._server = server
-        self._pieces = pieces_of(server)
+    def __init__(self, pieces: Pieces) -> None:
+        self._backend = pieces.backend
+        self._pieces = pieces
         self._failure = ArchiveFailure()
         self._has_failed = False
         """Whether the archive has failed in this round."""
         self._failed_rounds = 0
-        server.run_data.recall = Recalls(server).recall
-        server.rpc.dispatcher.add(
-            [to_server.ARCHIVE_FAILURE.bind(lambda _: self._failure), to_server.REPORT_SPOOL.bind(self._serve_spool)]
-        )
+
+    def bindings(self) -> Iterator[Binding]:
+        """The messages that a running uploader serves."""
+        yield to_server.ARCHIVE_FAILURE.bind(lambda _: self._failure)
+        yield to_server.REPORT_SPOOL.bind(self._serve_spool)
 
     async def _serve_spool(self, report: SpoolReport) -> SpoolVerdict:
         """Tell a node what it must keep, and record what its full disk has cost."""
-        server = self._server
-        await server.replica.read_barrier()
-        state, has_archive = server.state(), self._pieces.archive is not None
+        backend = self._backend
+        await backend.replica.read_barrier()
+        state, has_archive = backend.state(), self._pieces.archive is not None
         needed = needed_entries(state, report.entries, has_archive=has_archive)
         is_held = report.wants_to_park and has_archive and archive_awaits_node(state, report.node_id)
         dropped = {at for at in needed if report.entries[at].is_dropped}
-        if dropped and not server.replica.is_leader:
-            return await server.rpc.call_server(server.replica.leader, to_server.REPORT_SPOOL, report)
+        if dropped and not backend.replica.is_leader:
+            return await backend.rpc.call_server(backend.replica.leader, to_server.REPORT_SPOOL, report)
         if dropped:
             node = state.node(report.node_id)
             reason = f"the disk of node {node.name if node else report.node_id} was nearly full"
             keys = dict.fromkeys(report.entries[at].key for at in dropped)
-            await record_losses(server, [(key, reason) for key in keys], HistoryUpdate())
+            await record_losses(backend, [(key, reason) for key in keys], HistoryUpdate())
         return SpoolVerdict(needed=needed - dropped, may_park=not is_held)
 
     def _set_failure(self, error: str) -> None:
         if error and error != self._failure.error:
             log.warning("cannot update the archive, and will try again: %s", error)
-        since = self._failure.since or self._server.clock.now()
+        since = self._failure.since or self._backend.clock.now()
         self._failure = ArchiveFailure(error=error, since=since) if error else ArchiveFailure()
-        self._server.replica.telemetry.gauges[FAILING] = int(bool(error))
+        self._backend.replica.telemetry.gauges[FAILING] = int(bool(error))
 
     async def run(self) -> None:
         """Work until cancelled."""
         settled = 0
         while True:
             await asyncio.sleep(ROUND_SECONDS * min(1 + self._failed_rounds, LONGEST_PAUSE))
-            if not self._server.replica.is_leader:
+            if not self._backend.replica.is_leader:
                 settled = 0
                 self._set_failure("")
-            elif (seen := self._server.state().table_index(HISTORY)) != settled:
+            elif (seen := self._backend.state().table_index(HISTORY)) != settled:
                 try:
                     settled = seen if await self._round() else 0
                 except OrchError:  # no longer the leader
                     settled = 0
                 except Exception:
                     settled = 0
-                    self._server.replica.telemetry.fault("archive")
+                    self._backend.replica.telemetry.fault("archive")
 
     async def _round(self) -> bool:
         """Returns whether nothing is left."""
-        archive, state = self._pieces.archive, self._server.state()
+        archive, state = self._pieces.archive, self._backend.state()
         rows = histories(state).values()
         work = [row.key for row in rows if row.is_purged or (archive and pieces_to_upload(state, row))]
         work = service_order(work, lambda key: key[0])
@@ -130,7 +133,7 @@ class Uploader:
                 deleted=tuple(one.key for one in results if one.is_deleted),
             )
             if update != HistoryUpdate():
-                await record_losses(self._server, [(one.key, one.loss) for one in results if one.loss], update)
+                await record_losses(self._backend, [(one.key, one.loss) for one in results if one.loss], update)
             left -= sum(one.is_complete for one in results)
         self._failed_rounds = self._failed_rounds + 1 if 0 < left == len(work) and self._has_failed else 0
         if not self._has_failed:
@@ -138,7 +141,7 @@ class Uploader:
         return not left
 
     async def _settle(self, archive: Archive | None, key: HistoryKey) -> _Progress:
-        state, progress = self._server.state(), _Progress(key)
+        state, progress = self._backend.state(), _Progress(key)
         if (row := histories(state).get(key)) is None:
             return progress
         try:
@@ -159,13 +162,13 @@ class Uploader:
             self._set_failure(str(error))
             self._has_failed, progress.is_complete = True, False
         except Exception:  # the other jobs of the round keep their progress
-            self._server.replica.telemetry.fault("archive")
+            self._backend.replica.telemetry.fault("archive")
             progress.is_complete = False
         return progress
 
     async def _upload(self, archive: Archive, row: JobHistory, piece: HistoryPiece) -> str:
         """Returns what can no longer be uploaded; empty if the archive now has everything."""
-        job = ArchivedJob(self._server, archive, row)
+        job = ArchivedJob(self._pieces, archive, row)
         has_whole_logs = piece is not row.record and not piece.is_partial and piece.is_cut
         if has_whole_logs:
             self._pieces.check_reachable(piece.node_id)

@@ -2,7 +2,7 @@
 
 | module | receiver | handlers |
 |---|---|---|
-| `to_server` | a server | `server.py` |
+| `to_server` | a server | `server.py`, `history/` |
 | `to_region` | a server, from another region | `regions/service.py` |
 | `to_broker` | an eval broker | `broker.py` |
 | `to_scheduler` | a scheduler | `scheduler.py` |

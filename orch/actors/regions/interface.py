@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractContextManager
+from dataclasses import dataclass
 from typing import Any, Protocol
 
 from orch.actors.clock import Clock
@@ -19,20 +20,27 @@ from orch.state.snapshot import Snapshot
 from orch.storage.audit_log import AuditLog
 
 
-class Owner(Protocol):
-    """The server; see `actors.server.Server`."""
+class Execute(Protocol):
+    """Has the leader execute an operation."""
+
+    async def __call__(self, request: Operation[R], *, request_id: str = "") -> R: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """What federation needs of its server."""
 
     settings: Mapping[str, Any]
     operation_settings: Settings
     replica: Replica
     clock: Clock
     audit: AuditLog | None
+    execute: Execute
+    facts_of: Callable[[int], Awaitable[ServerFacts]]
 
-    def state(self) -> Snapshot: ...
-
-    async def execute(self, request: Operation[R], *, request_id: str = "") -> R: ...
-
-    async def facts_of(self, server_id: int) -> ServerFacts: ...
+    def state(self) -> Snapshot:
+        """The local state; valid until the next await."""
+        return self.replica.store.snapshot()
 
 
 class LocalRegion(Protocol):

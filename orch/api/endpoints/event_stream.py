@@ -17,7 +17,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any, Final, NamedTuple, final
-from weakref import WeakKeyDictionary
 
 import msgspec
 from aiohttp import web
@@ -297,15 +296,12 @@ def _write(text: bytes, followers: Followers, position: int, *, is_all: bool = T
         del followers[left]
 
 
-_hubs: Final[WeakKeyDictionary[Server, Hub]] = WeakKeyDictionary()
-
-
 def hub_of(server: Server) -> Hub:
     """The server's event hub, which starts collecting events at the first call."""
-    if server not in _hubs:
-        hub = _hubs[server] = Hub()
+    if Hub not in server.api_state:
+        hub = server.api_state.of(Hub)
         server.observe(lambda index, events: hub.add(index, events, server.replica.entry_bytes))
-    return _hubs[server]
+    return server.api_state.of(Hub)
 
 
 # --- event encoding ---------------------------------------------------------------------------------------------------

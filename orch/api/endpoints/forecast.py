@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import time
 from typing import Any, Final
-from weakref import WeakKeyDictionary
 
 import msgspec
 from msgspec.structs import replace
@@ -33,7 +32,12 @@ from orch.state.archive import dump
 MAX_ADDED_NODES: Final = 1000
 MAX_QUOTAS: Final = 100
 
-_turns: Final[WeakKeyDictionary[Server, Turns]] = WeakKeyDictionary()
+
+class _Forecasts:
+    """A server makes one forecast at a time."""
+
+    def __init__(self) -> None:
+        self.turns = Turns(1)
 
 
 class ForecastRequest(Record):
@@ -49,7 +53,7 @@ async def forecast_queue(server: Server, query: Query) -> Any:
     what_if, namespace, acl = _what_if(query), query.namespaces, query.principal.acl
     if what_if != WhatIf() and not acl.allows_level("operator", "read"):
         raise Forbidden("Permission denied: a forecast with added nodes or changed quotas needs operator:read")
-    turns = _turns.setdefault(server, Turns(1))
+    turns = server.api_state.of(_Forecasts).turns
     if turns.count(team := callers.namespace()):
         raise TooManyRequests(f"{why(Pool.FORECASTS, team)}: try again in a few seconds")
     async with turns.turn(team):

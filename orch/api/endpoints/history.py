@@ -10,7 +10,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from orch.actors.history.archived import ArchivedJob
-from orch.actors.history.pieces import EVICTED, pieces_of
+from orch.actors.history.pieces import EVICTED
 from orch.actors.history.uploads import archive_failure
 from orch.actors.protocols.to_node import LogsRequest
 from orch.actors.server import Server
@@ -87,9 +87,9 @@ async def history_health(server: Server, query: Query) -> Any:
 
     Only jobs that the token may list are counted. The error's text needs `operator:read`.
     """
-    failure, state, acl = await archive_failure(server), server.state(), query.principal.acl
+    failure, state, acl = await archive_failure(server.history), server.state(), query.principal.acl
     readable = {one.name for one in state.namespaces() if acl.allows(one.name, "list-jobs")}
-    rows = histories(state).values() if pieces_of(server).archive else ()
+    rows = histories(state).values() if server.history.archive else ()
     losses = [one for one in recent_losses(state, server.clock.now()) if one[0].namespace in readable]
     return {
         "Error": failure.error if acl.allows_level("operator", "read") else "",
@@ -106,7 +106,7 @@ async def history_health(server: Server, query: Query) -> Any:
 async def collected_calls(server: Server, query: Query) -> OutcomePage | None:
     """The counts and the failed calls of the request's job; None unless that job is a collected function run."""
     row = collected_job(server.state(), query.namespace, query.text("job"))
-    record = None if row is None else await pieces_of(server).record(row)
+    record = None if row is None else await server.history.record(row)
     return None if record is None else record.calls or OutcomePage()
 
 
@@ -148,7 +148,7 @@ async def stored_logs(
         return None
     query.require(lambda acl: acl.allows(row.namespace, "read-logs", "read-fs"))
     piece = found[-1]
-    tails = await pieces_of(server).read(row, piece, list[LogTail]) if piece.name else []
+    tails = await server.history.read(row, piece, list[LogTail]) if piece.name else []
     if tails is None:
         raise NotFound(f"the logs were {EVICTED}")
     if alloc is None and not any((one.alloc_id, one.task) == (alloc_id, task) for one in tails):
@@ -196,7 +196,7 @@ async def _content(
         offset = wanted["offset"]
         return max(size - offset, 0) if wanted["origin"] == "end" and offset else offset
 
-    pieces = pieces_of(server)
+    pieces = server.history
     archive = pieces.archive
     is_in_tail = wanted["origin"] == "end" and 0 < wanted["offset"] <= len(tail.data)
     whole = None
@@ -216,7 +216,7 @@ async def _content(
                 return
     if tail.is_cut and not is_in_tail and archive is not None and piece.is_archived:
         try:
-            whole = await ArchivedJob(server, archive, row).open_log(tail)
+            whole = await ArchivedJob(pieces, archive, row).open_log(tail)
         except (DataLost, SystemFailure):
             marker = ARCHIVE_UNREADABLE
     if whole is not None:

@@ -14,7 +14,6 @@ from collections.abc import Iterable, Mapping
 from hashlib import sha256
 from typing import Any, Final, final
 from urllib.parse import quote, urlencode, urlsplit
-from weakref import WeakKeyDictionary
 
 import msgspec
 from msgspec.structs import replace
@@ -74,12 +73,9 @@ class Logins:
         self._used[login] = until
 
 
-_logins: Final[WeakKeyDictionary[Server, Logins]] = WeakKeyDictionary()
-
-
 def logins_of(server: Server) -> Logins:
     """The server's login state."""
-    return _logins.setdefault(server, Logins())
+    return server.api_state.of(Logins)
 
 
 class LoginRequest(Record):

@@ -6,7 +6,6 @@ import asyncio
 import time
 from contextlib import suppress
 from typing import Any, Final
-from weakref import WeakKeyDictionary
 
 from orch.actors import ray_report
 from orch.actors.protocols import to_node
@@ -30,7 +29,11 @@ IDLE_MAX_AGE: Final = 5.0
 IdleCards = dict[str, list[str] | None]
 """By node ID; None if the node did not respond."""
 
-_idle_rounds: Final[WeakKeyDictionary[Server, tuple[float, IdleCards]]] = WeakKeyDictionary()
+
+class _IdleRounds:
+    """A server's latest round of calls, with its time."""
+
+    latest: tuple[float, IdleCards] | None = None
 
 
 @call("/v1/ui/usage/allocation/{alloc_id}", methods=("GET",), needs=of_alloc("read-job"))
@@ -62,13 +65,14 @@ async def _idle_cards(server: Server) -> IdleCards:
                 return await ask_host(server, node_id, to_node.IDLE_GPUS, to_node.OfHost())
         return None
 
-    cached = _idle_rounds.get(server)
+    rounds = server.api_state.of(_IdleRounds)
+    cached = rounds.latest
     if cached is None or time.monotonic() - cached[0] >= IDLE_MAX_AGE:
         state = server.state()
         with_gpus = (node for node in state.nodes() if node.status == READY and accelerators(node))
         held = [node.id for node in with_gpus if load_of(state, node).gpus_reserved]
         found = dict(zip(held, await asyncio.gather(*map(ask, held)), strict=True))
-        cached = _idle_rounds[server] = time.monotonic(), found
+        cached = rounds.latest = time.monotonic(), found
     return cached[1]
 
 

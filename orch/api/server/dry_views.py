@@ -31,7 +31,8 @@ class _Views:
         self.idle: deque[ClusterView] = deque(maxlen=KEPT_VIEWS)
 
 
-_views: Final[WeakKeyDictionary[StateStore, _Views]] = WeakKeyDictionary()
+class _ViewsByStore(WeakKeyDictionary[StateStore, _Views]):
+    """One server's views. A snapshot replaces the server's store, whose views then go too."""
 
 
 @asynccontextmanager
@@ -41,7 +42,7 @@ async def dry_view(server: Server, namespace: str) -> AsyncIterator[ClusterView]
     A namespace has one dry run at a time, so its slow dry runs leave the other views to other namespaces.
     """
     store = server.replica.store
-    views = _views.setdefault(store, _Views())
+    views = server.api_state.of(_ViewsByStore).setdefault(store, _Views())
     async with views.turns.turn(namespace):
         view = views.idle.pop() if views.idle else ClusterView()
         if not store.covers(view.index):

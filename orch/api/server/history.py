@@ -8,9 +8,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from typing import Final
-from weakref import WeakKeyDictionary
 
-from orch.actors.history.pieces import pieces_of
 from orch.actors.server import Server
 from orch.api.server.auth import Authorizer
 from orch.api.server.query import Query
@@ -25,7 +23,12 @@ from orch.state.store import StateStore
 HEADER: Final = "X-Orch-History"
 OWN_ROUTES: Final = ("/v1/ui/job", "/v1/ui/source", "/v1/ui/allocation", "/v1/outcome/job/", "/v1/health/job/")
 NOMAD_ROUTES: Final = ("/v1/job/", "/v1/allocation/", "/v1/allocations")
-_latest: Final[WeakKeyDictionary[Server, tuple[HistoryPiece, StateStore]]] = WeakKeyDictionary()
+
+
+class _LastRead:
+    """The final record that a server read last, with its state."""
+
+    entry: tuple[HistoryPiece, StateStore] | None = None
 
 
 def _history_for(state: Snapshot, route: Route, query: Query) -> JobHistory | None:
@@ -70,12 +73,13 @@ async def with_history(
 
 async def last_state(server: Server, row: JobHistory) -> StateStore | None:
     """A collected job's state. The latest is cached, because clients read a large job's allocations one by one."""
-    if (latest := _latest.get(server)) is not None and latest[0] == row.record:
+    last_read = server.api_state.of(_LastRead)
+    if (latest := last_read.entry) is not None and latest[0] == row.record:
         return latest[1]
-    if row.record is None or (record := await pieces_of(server).record(row)) is None:
+    if row.record is None or (record := await server.history.record(row)) is None:
         return None
     past = await asyncio.to_thread(_restored, record)
-    _latest[server] = row.record, past
+    last_read.entry = row.record, past
     return past
 
 

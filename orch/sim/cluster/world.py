@@ -227,7 +227,7 @@ class Cluster:
         clock = VirtualClock(self.loop, self._skew())
         rng = Random(self._rng.random())
         sources = Sources(clock=clock, ids=SeededIds(rng), rng=rng, give_up=lambda reason: self.kill(name))
-        server = open_server(settings, self.network.seen_from(name), sources=sources)
+        server = open_server(settings, self.network.seen_from(name), sources=sources, duties=())
         running.actor = server
         self.network.add(name, server, running.process, name)
         self.on_server(server)

@@ -16,7 +16,7 @@ from orch.actors.rpc.transport import NoActor, send
 from orch.actors.server import Server
 from orch.actors.status import ServerFacts
 from orch.agent.disks import DiskLost, prepare
-from orch.agent.server import open_server
+from orch.agent.server import maintain_run_data, open_server
 from orch.agent.settings import ServerSettings
 from orch.model.errors import Unavailable
 from orch.model.method import Method, Q, R
@@ -150,10 +150,9 @@ class Servers:
         rng = Random(self._rng.random())
         clock = VirtualClock(self.loop, rng.uniform(-5, 5))
         sources = Sources(clock=clock, ids=SeededIds(rng), rng=rng, give_up=lambda _: self.kill(server_id))
-        server = open_server(settings, self.network.seen_from(f"server-{server_id}"), self, sources=sources)
-        upkeep = asyncio.create_task(server.run_data.run())
-        upkeep.add_done_callback(self._note_error)
-        server.keep([upkeep])
+        server = open_server(
+            settings, self.network.seen_from(f"server-{server_id}"), self, sources=sources, duties=[maintain_run_data]
+        )
         self.running[server_id] = server
         self.on_server(server)
         return server

@@ -1,0 +1,26 @@
+"""What the parts of job history need of their server."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from orch.actors.clock import Clock, Ids
+from orch.actors.consensus.replica import Replica
+from orch.actors.rpc.router import Router
+from orch.rundata.server.store import RunDataStore
+from orch.state.snapshot import Snapshot
+
+
+@dataclass(frozen=True, slots=True)
+class Backend:
+    """The replica has history's index, the store has its content, and `rpc` reaches the nodes."""
+
+    replica: Replica
+    rpc: Router
+    run_data: RunDataStore
+    clock: Clock
+    ids: Ids
+
+    def state(self) -> Snapshot:
+        """The local state; valid until the next await."""
+        return self.replica.store.snapshot()
