@@ -92,14 +92,5 @@ def render() -> str:
     return "{\n" + ",\n".join(parts) + "\n}\n"
 
 
-def update() -> bool:
-    """Write the file if it is outdated, and return whether it was."""
-    text = render()
-    is_outdated = not PATH.exists() or PATH.read_text("utf-8") != text
-    if is_outdated:
-        PATH.write_text(text, "utf-8", newline="\n")
-    return is_outdated
-
-
 if __name__ == "__main__":
-    update()
+    PATH.write_text(render(), "utf-8", newline="\n")

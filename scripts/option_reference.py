@@ -1,4 +1,4 @@
-"""Regenerate the option tables of docs/configuration.md from the options that the code declares."""
+"""The option tables of docs/configuration.md from the options that the code declares."""
 
 from __future__ import annotations
 
@@ -34,7 +34,3 @@ def reference() -> str:
         + '`client { options { "NAME" = "VALUE" } }`.\n\n'
         + table(NODE_OPTIONS)
     )
-
-
-if __name__ == "__main__":
-    PAGE.write_text(PAGE.read_text().partition(START)[0] + reference())

@@ -6,7 +6,7 @@ The field's form in job files and in JSON, its default, its diff, its argument o
 Schema and the job reference, and whether a change replaces tasks all follow from the declaration. An attribute that is
 not given holds the zero value of its type; `spec.canonicalize` applies the defaults before a job enters the cluster.
 
-After a change, run `python -m scripts.docs.generate`, which also writes `spec/schema.json`.
+After a change, run `python -m scripts.generate`, which also writes `spec/schema.json`.
 """
 
 from collections.abc import Callable, Mapping

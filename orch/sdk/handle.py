@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, TypedDict, TypeVar
+from typing import Any, Final, Self, TypedDict, TypeVar
 
 from orch.client import api, objects
 from orch.client.logs import IN_ARCHIVE, previous_attempts
@@ -22,6 +22,7 @@ from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY
 from orch.model.errors import BadRequest, NoLeader, NotFound, OrchError, SystemFailure, Timeout, Unavailable
 from orch.sdk import regions, results, threads
+from orch.sdk.call_results import CallResults, R
 from orch.sdk.logs import Source, follow_logs, read_chunks, read_lines, stderr_tail
 from orch.sdk.progress import GOALS, Progress, failing_task, last_error, status_of, why_unplaced
 from orch.sdk.sweeps import CallCounts, Sweep
@@ -87,8 +88,8 @@ class _Seen(TypedDict, total=False):
 
 
 @dataclass(repr=False)
-class JobHandle:
-    """A job on a cluster."""
+class JobHandle(CallResults[R]):
+    """A job on a cluster. For a function's run, `R` in `JobHandle[R]` is the function's return type."""
 
     client: Client
     id: str
@@ -177,7 +178,7 @@ class JobHandle:
 
     # --- lifecycle -----------------------------------------------------------------------------------------------
 
-    def wait(self, until: str = "running", timeout: float = 300) -> JobHandle:
+    def wait(self, until: str = "running", timeout: float = 300) -> Self:
         """Wait until all allocations are `running`, the deployment is `healthy`, or all are `complete` with success.
 
         A job without a deployment is healthy when it runs. Waiting continues through a leader change.
@@ -195,25 +196,8 @@ class JobHandle:
             suspected = reason
         return self
 
-    def result(self, timeout: float | None = None) -> Any:
-        """The return value of a function's call. Raises: RemoteError with the task's traceback, OrchError, Timeout."""
-        if (sweep := Sweep(self, timeout)).total != 1:
-            raise BadRequest(f"job {self.id!r} has {sweep.total} calls: use results()")
-        return sweep.values(progress=False, return_errors=False)[0]
-
-    def results(
-        self, timeout: float | None = None, *, progress: bool | None = None, return_errors: bool = False
-    ) -> list[Any]:
-        """The return values of a `map`, in order. `progress` shows a bar, by default on a terminal or in a notebook.
-
-        Raises: RemoteError for the first call that failed or did not finish, unless `return_errors` puts it in the
-        list; Timeout.
-        """
-        return Sweep(self, timeout).values(progress=progress, return_errors=return_errors)
-
-    def as_completed(self, timeout: float | None = None, *, return_errors: bool = False) -> Iterator[tuple[int, Any]]:
-        """The position and the value of each call of a `map`, as the calls finish. Errors are as for `results`."""
-        return Sweep(self, timeout).completed(return_errors=return_errors)
+    def _sweep(self, timeout: float | None) -> Sweep:
+        return Sweep(self, timeout)
 
     def progress(self) -> CallCounts:
         """The number of a function's calls: `total`, `succeeded`, `failed`, `running` and `waiting`."""
@@ -225,7 +209,7 @@ class JobHandle:
         scaling = {"Target": {"Group": "main"}, "Count": count}
         api.put_job_scale(self.id, scaling, namespace=self.namespace or None).send(self.client)
 
-    def retry_failed(self, timeout: float | None = None) -> JobHandle:
+    def retry_failed(self, timeout: float | None = None) -> Self:
         """Wait until the run has ended, and start its calls without a result again. Returns this handle."""
         if (job := Sweep(self, timeout).next_round()) is not None:
             self.eval_id = register(self.client, job)[0].eval_id
@@ -427,25 +411,11 @@ class JobHandle:
         """The async version of `status`."""
         return await threads.run(self.status)
 
-    async def wait_async(self, until: str = "running", timeout: float = 300) -> JobHandle:
+    async def wait_async(self, until: str = "running", timeout: float = 300) -> Self:
         """The async version of `wait`."""
         return await threads.run(lambda: self.wait(until, timeout))
 
-    async def result_async(self, timeout: float | None = None) -> Any:
-        """As `result`."""
-        return await threads.run(lambda: self.result(timeout))
-
-    async def results_async(self, timeout: float | None = None, *, return_errors: bool = False) -> list[Any]:
-        """As `results`."""
-        return await threads.run(lambda: self.results(timeout, return_errors=return_errors))
-
-    def as_completed_async(
-        self, timeout: float | None = None, *, return_errors: bool = False
-    ) -> AsyncIterator[tuple[int, Any]]:
-        """As `as_completed`, for `async for`."""
-        return threads.iterate(lambda: self.as_completed(timeout, return_errors=return_errors))
-
-    async def retry_failed_async(self, timeout: float | None = None) -> JobHandle:
+    async def retry_failed_async(self, timeout: float | None = None) -> Self:
         """As `retry_failed`."""
         return await threads.run(lambda: self.retry_failed(timeout))
 

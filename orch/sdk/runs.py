@@ -1,4 +1,4 @@
-"""The settings of a function, script or command, and the batch job that runs it."""
+"""The batch job that runs a function, script or command."""
 
 from __future__ import annotations
 
@@ -7,10 +7,9 @@ import re
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
 from pathlib import Path
 from secrets import token_hex
-from typing import Any, Final
+from typing import Any, Final, Unpack
 
 from orch.client import api, run_data
 from orch.client.sync_client import Client
@@ -18,14 +17,16 @@ from orch.model.calls import CALLS_KEY
 from orch.model.errors import BadRequest, Conflict, Forbidden, OrchError, SystemFailure
 from orch.model.run_data import INPUT_KEY, OWN_VARIABLE_KEY, variable_path
 from orch.sdk import run_inputs, upload
-from orch.sdk.cluster import Cluster, current
+from orch.sdk.cluster import current
 from orch.sdk.handle import JobHandle, register
 from orch.sdk.project_files import Tree, survey
 from orch.sdk.results import patiently
+from orch.sdk.run_checks import check_settings
 from orch.sdk.run_inputs import SECRET_BLOCK, Volume, inside
 from orch.sdk.task.entry import PACKAGE
 from orch.sdk.task.plan import Plan
 from orch.spec import builders
+from orch.spec.run_settings import JobSettings, RunSettings, TaskSettings
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -34,101 +35,46 @@ CODE: Final = "local/code"
 CHECKPOINT: Final = "local/checkpoint"
 MEMORY_MIB: Final = 1024
 RAY_MEMORY_MIB: Final = 4096
-_JOB_SETTINGS: Final = (
-    "namespace",
-    "priority",
-    "node_pool",
-    "datacenters",
-    "after",
-    "regions",
-    "notify",
-    "meta",
-    "gang_within",
-    "min_run_duration",
-    "fail_on_exit_codes",
-    "requeue_on_exit_codes",
-)
-_ADVICE: Final = {
-    "gang": "nodes=N runs a gang",
-    "ray_driver": "ray=True gives the run a Ray cluster of its own",
-    "gpu": "write gpus=1",
-    "volume": 'write volumes=["NAME:/PATH"]',
-    "output": 'write outputs=["PATH"]',
-    "name": "the job is named after the function or script",
-    "port": "write ports=[8888]",
-}
 
 
-@dataclass(frozen=True, kw_only=True)
 class RunOptions:
-    """How a function or script runs. `task` has further arguments of `orch.Task`, such as `gpus` or `env`."""
+    """Checked settings. `job` and `task` are those that `orch.Job` and `orch.Task` receive."""
 
-    pip: Sequence[str] = ()
-    requirements: str | Path | Sequence[str | Path] = ()
-    project: str | Path | None = None
-    image: str = ""
-    retries: int = 0
-    working_dir: str | Path | None = None
-    time_limit: builders.Duration | None = None
-    secrets: Sequence[str] | Mapping[str, str] = field(default=(), repr=False)
-    volumes: Sequence[str] = ()
-    outputs: Sequence[str | Path] = ()
-    checkpoint: str | Path | None = None
-    resume: str | JobHandle | None = None
-    include: Sequence[str | Path] = ()
-    exclude: Sequence[str | Path] = ()
-    nodes: int | None = None
-    ray: bool = False
-    ports: Sequence[int | str] = ()
-    network: str = ""
-    job: Mapping[str, Any] = field(default_factory=dict)
-    task: Mapping[str, Any] = field(default_factory=dict)
-    cluster: Cluster | None = None
+    def __init__(self, settings: RunSettings, *, declared: type = RunSettings) -> None:
+        """Raises: TypeError for a wrong setting, so that it is reported where it is written."""
+        check_settings(settings, declared)
+        self.settings = settings
+        others = declared.__annotations__.keys() - TaskSettings.__annotations__.keys()
+        self.job: dict[str, Any] = {
+            name: value for name, value in settings.items() if name in JobSettings.__annotations__
+        }
+        self.task: dict[str, Any] = {name: value for name, value in settings.items() if name not in others}
+        self._volumes = [Volume.parse(text) for text in settings.get("volumes", ())]
+        self._job("check", 1, {})
 
-    def __post_init__(self) -> None:
-        if isinstance(self.pip, str):
-            raise TypeError(f"pip is a list of requirements: write pip=[{self.pip!r}]")
-        for name in ("secrets", "volumes", "outputs", "include", "exclude"):
-            given = getattr(self, name)
-            if isinstance(given, str | Path) or (name != "secrets" and isinstance(given, Mapping)):
-                example = {"secrets": "HF_TOKEN", "volumes": "data:/data", "outputs": "out/"}.get(name, "data/")
-                raise TypeError(f'{name} is a list: write {name}=["{example}"]')
-        if self.resume == "" or not isinstance(self.resume, str | JobHandle | None):
-            raise TypeError(f"resume is an earlier run or its job ID, not {self.resume!r}")
-        if isinstance(self.ports, int | str) or not all(map(_is_port, self.ports)):
-            raise TypeError(f'ports are numbers up to 65535 or labels, such as [8888, "web"], not {self.ports!r}')
-        if self.network not in ("", "host", "bridge") or (self.network == "bridge" and self.gang_size):
-            raise TypeError(f'network is "host", or without nodes and ray "bridge", not {self.network!r}')
-        if not isinstance(self.retries, int) or self.retries < 0:
-            raise TypeError(f"retries is a whole number from 0, not {self.retries!r}")
-        if self.nodes is not None and (type(self.nodes) is not int or self.nodes < 1):
-            raise TypeError(f"nodes is a whole number from 1, not {self.nodes!r}")
-        if wrong := next((name for name in self.task if name in _ADVICE), ""):
-            raise TypeError(f'a run has no setting "{wrong}": {_ADVICE[wrong]}')
-        for text in self.volumes:
-            Volume.parse(text)
-        self._job("check", 1, {})  # a wrong setting is reported where it is written
+    @classmethod
+    def in_current_directory(cls, settings: RunSettings) -> RunOptions:
+        """For a script or a command, which uploads the current directory by default."""
+        return cls({"working_dir": Path.cwd(), **settings})
 
-    def changed(self, settings: Mapping[str, Any]) -> RunOptions:
-        """A copy with keyword arguments of `orch.function` applied."""
-        own = {name: value for name, value in settings.items() if name in self.__dataclass_fields__}
-        job = {name: value for name, value in settings.items() if name in _JOB_SETTINGS}
-        task = {name: value for name, value in settings.items() if name not in own and name not in job}
-        return replace(self, **{"job": {**self.job, **job}, "task": {**self.task, **task}, **own})
+    @property
+    def uploads_directory(self) -> bool:
+        return self.settings.get("working_dir") is not None or self.settings.get("project") is not None
 
     @property
     def gang_size(self) -> int:
         """The number of nodes; 0 if the run is no gang."""
-        return self.nodes or int(self.ray)
+        return self.settings.get("nodes") or int(self.settings.get("ray", False))
 
     @property
     def _network_mode(self) -> str:
         """A container's own loopback can be forwarded only if the group has a network."""
-        return self.network or ("bridge" if self.image and self.ports and not self.gang_size else "")
+        needs_bridge = self.settings.get("image") and self.settings.get("ports", ()) and not self.gang_size
+        return self.settings.get("network") or ("bridge" if needs_bridge else "")
 
     def _ports(self) -> list[builders.Port]:
         """A number is the port that the program listens on, and its label. Any other label gets a dynamic port."""
-        numbers = {label: int(label) if label.isdecimal() else 0 for label in map(str, self.ports)}
+        numbers = {label: int(label) if label.isdecimal() else 0 for label in map(str, self.settings.get("ports", ()))}
         if self._network_mode == "bridge":
             return [builders.Port(label, to=number) for label, number in numbers.items()]
         return [builders.Port(label, static=number) for label, number in numbers.items()]
@@ -136,7 +82,7 @@ class RunOptions:
     @property
     def root(self) -> Path:
         """The directory that the run's paths are relative to."""
-        return Path(self.working_dir or ".").resolve()
+        return Path(self.settings.get("working_dir") or ".").resolve()
 
     def _job(
         self,
@@ -153,32 +99,36 @@ class RunOptions:
             count=self.gang_size or workers,
             ports=self._ports(),
             network_mode=self._network_mode or None,
-            restart={"attempts": self.retries, "mode": "fail", "delay": "1s", "interval": "8760h"},
+            restart={"attempts": self.settings.get("retries", 0), "mode": "fail", "delay": "1s", "interval": "8760h"},
             reschedule={"attempts": 0, "unlimited": False},
-            max_run_duration=self.time_limit,
+            max_run_duration=self.settings.get("time_limit"),
             volume={f"volume{at}": block for at, block in enumerate(volumes)} or None,
         )
-        meta = {**self.job.get("meta", {}), **meta, **({OWN_VARIABLE_KEY: "true"} if self.secrets else {})}
+        meta = {
+            **self.job.get("meta", {}),
+            **meta,
+            **({OWN_VARIABLE_KEY: "true"} if self.settings.get("secrets", ()) else {}),
+        }
         settings = {**self.job, "meta": meta or None, "nodes": self.gang_size or None}
         return builders.Job(job_id, group, type="batch", **settings)
 
     def _task(self, job_id: str, volumes: int, kept: Mapping[str, object]) -> builders.Task:
         arguments = [f"${{NOMAD_TASK_DIR}}/lib/{PACKAGE}/entry.py", "run"]
         run = builders.Driver("python", args=arguments)
-        if self.image:
-            network = {"network_mode": "host"} if self.gang_size or self.network == "host" else {}
-            run = builders.docker(self.image, entrypoint=["python3"], args=arguments, **network)
+        if image := self.settings.get("image"):
+            network = {"network_mode": "host"} if self.gang_size or self.settings.get("network") == "host" else {}
+            run = builders.docker(image, entrypoint=["python3"], args=arguments, **network)
         settings: dict[str, Any] = {
-            "memory": RAY_MEMORY_MIB if self.ray else MEMORY_MIB,
+            "memory": RAY_MEMORY_MIB if self.settings.get("ray", False) else MEMORY_MIB,
             "cpu": None if {"cpus", "cores"} & self.task.keys() else 500,
             **self.task,
         }
-        secret_env = {name: f"${{secret.{SECRET_BLOCK}.{name}}}" for name in self.secrets}
+        secret_env = {name: f"${{secret.{SECRET_BLOCK}.{name}}}" for name in self.settings.get("secrets", ())}
         settings["env"] = {"PYTHONUNBUFFERED": "1", **(settings.get("env") or {}), **secret_env}
         secret = builders.Block(Name=SECRET_BLOCK, Provider="nomad", Path=variable_path(job_id))
         mounts = [
             {"volume": f"volume{at}", "destination": volume.destination, "read_only": volume.read_only}
-            for at, volume in enumerate(map(Volume.parse, self.volumes[:volumes]))
+            for at, volume in enumerate(self._volumes[:volumes])
         ]
         for name, blocks in (
             ("secret", [secret] * bool(secret_env)),
@@ -192,10 +142,12 @@ class RunOptions:
 
     def _kept(self, *, is_single: bool) -> dict[str, Any]:
         """The task's outputs and checkpoint directory."""
-        if not is_single and (self.outputs or self.resume or self.checkpoint is not None):
+        outputs = self.settings.get("outputs", ())
+        checkpoint = self.settings.get("checkpoint")
+        if not is_single and (outputs or self.settings.get("resume") or checkpoint is not None):
             raise BadRequest("a map has no outputs and no checkpoint: return each call's value, or write to a volume")
-        names = [inside(self.root, one, "the output") for one in self.outputs]
-        own = None if self.checkpoint is None else inside(self.root, self.checkpoint, "the checkpoint directory")
+        names = [inside(self.root, one, "the output") for one in outputs]
+        own = None if checkpoint is None else inside(self.root, checkpoint, "the checkpoint directory")
         if "." in (*names, own):
             raise BadRequest("an output or a checkpoint is a path inside the working directory, such as out/")
         if own and (self.root / own).is_file():
@@ -208,9 +160,10 @@ class RunOptions:
 
     def _tree(self, needed: tuple[Path, ...]) -> Tree:
         """Without a working directory or a project, only `include` and what the installation reads are uploaded."""
-        whole = self.working_dir is not None or self.project is not None
+        include = self.settings.get("include", ())
+        exclude = self.settings.get("exclude", ())
         try:
-            tree = survey(self.root, needed, whole=whole, include=self.include, exclude=self.exclude)
+            tree = survey(self.root, needed, whole=self.uploads_directory, include=include, exclude=exclude)
             notes = tree.notes()
         except OSError as error:
             raise BadRequest(f"cannot upload {self.root}: {error}; omit the file with -exclude or exclude=") from error
@@ -220,7 +173,8 @@ class RunOptions:
 
     @property
     def _earlier_id(self) -> str:
-        return self.resume.id if isinstance(self.resume, JobHandle) else self.resume or ""
+        earlier = self.settings.get("resume")
+        return earlier.id if isinstance(earlier, JobHandle) else earlier or ""
 
     def _resuming(self, client: Client, namespace: str, kept: Mapping[str, Any]) -> dict[str, Any]:
         """`kept`, with the earlier run's checkpoint directory unless this run names a directory."""
@@ -229,28 +183,37 @@ class RunOptions:
         if self.job.get("regions"):
             raise BadRequest("a checkpoint is stored in one region, so resume cannot be combined with regions")
         inherited = checkpoint_of(client, (namespace, self._earlier_id), kept.get("outputs", ()))
-        if self.checkpoint is None and inherited.startswith(f"{CODE}/"):
+        if self.settings.get("checkpoint") is None and inherited.startswith(f"{CODE}/"):
             return {**kept, "checkpoint": inherited}
         return dict(kept)
 
     def start(self, name: str, plan: Plan, entries: upload.Files, needed: tuple[Path, ...] = ()) -> JobHandle:
         """Upload the input, and register the job that runs it. `needed`: files to upload even if they are ignored."""
         env = {key: str(value) for key, value in (self.task.get("env") or {}).items()}
-        files = [self.requirements] if isinstance(self.requirements, str | Path) else self.requirements
-        packages = run_inputs.packages_of(self.root, self.pip, files, self.project, env)
-        secrets, kept = run_inputs.secret_values(self.secrets), self._kept(is_single=plan.get("calls", 1) == 1)
+        requirements = self.settings.get("requirements", ())
+        files = [requirements] if isinstance(requirements, str | Path) else requirements
+        packages = run_inputs.packages_of(
+            self.root, self.settings.get("pip", ()), files, self.settings.get("project"), env
+        )
+        secrets = run_inputs.secret_values(self.settings.get("secrets", ()))
+        kept = self._kept(is_single=plan.get("calls", 1) == 1)
         if secrets and self.job.get("regions"):
             raise BadRequest("a run's secrets are stored in one region, so they cannot be combined with regions")
-        client = (self.cluster or current()).client
+        client = (self.settings.get("cluster") or current()).client
         namespace = self.job.get("namespace") or client.namespace or "default"
-        if self.resume:
+        if self.settings.get("resume"):
             kept = self._resuming(client, namespace, kept)
-        volumes = [run_inputs.volume_block(client, namespace, Volume.parse(one)) for one in self.volumes]
+        volumes = [run_inputs.volume_block(client, namespace, volume) for volume in self._volumes]
         plan = {
-            **plan, "pip": packages.pip, "requirements": packages.requirements, "project": packages.project,
-            "retries": self.retries, "python": "{}.{}".format(*sys.version_info), "ray": self.ray,
-            "writable": [one.destination for one in map(Volume.parse, self.volumes) if not one.read_only],
-        }  # fmt: skip
+            **plan,
+            "pip": packages.pip,
+            "requirements": packages.requirements,
+            "project": packages.project,
+            "retries": self.settings.get("retries", 0),
+            "python": "{}.{}".format(*sys.version_info),
+            "ray": self.settings.get("ray", False),
+            "writable": [one.destination for one in self._volumes if not one.read_only],
+        }
         if self.gang_size:
             plan["nodes"] = self.gang_size
         files_to_send = upload.Upload(plan, entries, self._tree((*needed, *packages.paths)))
@@ -303,14 +266,9 @@ def _discard(client: Client, job: tuple[str, str], *, has_secrets: bool) -> None
             api.delete_var(variable_path(job[1]), namespace=job[0]).send(client)
 
 
-def _is_port(port: object) -> bool:
-    text = str(port)
-    return 0 < int(text) < 65536 if re.fullmatch(r"[0-9]{1,5}", text) else bool(re.fullmatch(r"[A-Za-z]\w{0,63}", text))
-
-
-def run_script(script: str | Path, *args: str, **settings: Any) -> JobHandle:
+def run_script(script: str | Path, *args: str, **settings: Unpack[RunSettings]) -> JobHandle:
     """Upload the working directory, by default the current one, and run a script of it. Settings as for `function`."""
-    options = RunOptions(working_dir=Path.cwd()).changed(settings)
+    options = RunOptions.in_current_directory(settings)
     root, path = options.root, Path(script).resolve()
     if not path.is_file():
         raise BadRequest(f"there is no file {script}")
@@ -319,7 +277,7 @@ def run_script(script: str | Path, *args: str, **settings: Any) -> JobHandle:
     return options.start(path.stem, {"script": ["--", path.relative_to(root).as_posix(), *args]}, {}, (path,))
 
 
-def run_command(program: str, *args: str, **settings: Any) -> JobHandle:
+def run_command(program: str, *args: str, **settings: Unpack[RunSettings]) -> JobHandle:
     """As `run_script`, for any program of the run's environment, such as `torchrun`. It runs once on each node."""
-    options = RunOptions(working_dir=Path.cwd()).changed(settings)
+    options = RunOptions.in_current_directory(settings)
     return options.start(Path(program).stem, {"command": [program, *args]}, {})

@@ -1,4 +1,4 @@
-"""Write the generated modules of `orch/client`: `python -m scripts.client.generate`. A test compares them.
+"""Write the generated modules of `orch/client`: `python -m scripts.generate`. A test compares them.
 
 `objects/` follows from the server's model, `api/` from its routes, and `async_calls.py` from `calls.py`.
 """
@@ -14,7 +14,7 @@ from typing import Final
 from scripts.client import objects, routes
 
 DIRECTORY: Final = Path(__file__).parents[2] / "orch" / "client"
-HEADER: Final = '"""Generated from {} by `python -m scripts.client.generate`; do not edit."""\n\n'
+HEADER: Final = '"""Generated from {} by `python -m scripts.generate`; do not edit."""\n\n'
 ASYNC_RULES: Final = (
     (r'\A""".*?"""', ""),
     (r"class Calls:", "class AwaitedCalls:"),

@@ -1,23 +1,17 @@
-"""Write the reference pages of the manual from the code: `python -m scripts.docs.generate`."""
+"""Write the reference pages of the manual from the code; a step of `python -m scripts.generate`."""
 
 from __future__ import annotations
 
-import inspect
-import subprocess
-import sys
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any
 
-import orch
-from orch.client.base import Caller
 from orch.drivers.configs import CONFIGS
 from orch.drivers.schema import HARMLESS
 from orch.drivers.schema import Field as ConfigField
 from orch.spec.schema import SCHEMA, Field
 from orch.spec.validate.unsupported import ONLY_CONSUL, REPORTED_ELSEWHERE
-from scripts import job_schema, option_reference
-from scripts.docs import cli_reference
+from scripts import option_reference
+from scripts.docs import cli_reference, python_reference
 
 DOCS = Path(__file__).parents[2] / "docs"
 TYPES = {"text": "string", "texts": "list of strings", "any": "free-form block"}
@@ -82,42 +76,18 @@ def job_page() -> str:
     return "\n".join(parts)
 
 
-def _entry(name: str, thing: Any, level: str) -> str:
-    try:
-        parameters = inspect.signature(thing).parameters.values()
-        shown = [one.replace(annotation=one.empty) for one in parameters if one.name != "self" and one.name[0] != "_"]
-        call = f"{name}{inspect.Signature(shown)}"
-    except ValueError:
-        call = name
-    text = inspect.cleandoc(thing.__doc__ or "").replace("Raises:", "\nRaises:")
-    return f"{level} {name}\n```text\n{call}\n```\n{text}\n"
-
-
-def python_page() -> str:
-    parts = ["# Python reference\n\nGenerated from the package. [Python API](../python.md) is the guide.\n"]
-    for name in orch.__all__:
-        thing = getattr(orch, name)
-        parts.append(_entry(f"orch.{name}", thing, "##"))
-        if name in ("Client", "Cluster", "Job", "JobHandle"):
-            methods = [one for one in inspect.getmembers(thing, inspect.isfunction) if one[0] not in vars(Caller)]
-            parts += [_entry(f"{name}.{key}", one, "###") for key, one in methods if key[0] != "_" and one.__doc__]
-    return "\n".join(parts)
-
-
 def _configuration_page() -> str:
     return option_reference.PAGE.read_text().partition(option_reference.START)[0] + option_reference.reference()
 
 
 PAGES: Mapping[str, Callable[[], str]] = {
     "reference/job.md": job_page,
-    "reference/python.md": python_page,
+    "reference/python.md": python_reference.render,
     "reference/cli.md": cli_reference.render,
     "configuration.md": _configuration_page,
 }
 
 if __name__ == "__main__":
-    if job_schema.update():  # this process has read the outdated schema
-        sys.exit(subprocess.call([sys.executable, "-m", "scripts.docs.generate"]))
     for path, render in PAGES.items():
         (DOCS / path).parent.mkdir(exist_ok=True)
         (DOCS / path).write_text(render())

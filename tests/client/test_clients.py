@@ -49,7 +49,7 @@ def scripted(*connections: tuple[bytes | None, ...]) -> Iterator[tuple[str, list
 
 def test_generated_modules_are_current() -> None:
     outdated = [path.name for path, text in files().items() if path.read_text() != text]
-    assert not outdated, "run `python -m scripts.client.generate`"
+    assert not outdated, "run `python -m scripts.generate`"
 
 
 def test_jobs_are_written_read_and_listed_page_by_page(client: orch.Client, name: str) -> None:

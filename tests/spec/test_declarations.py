@@ -10,7 +10,7 @@ from scripts import job_schema
 
 
 def test_the_schema_file_is_current() -> None:
-    assert job_schema.PATH.read_text("utf-8") == job_schema.render(), "run `python -m scripts.docs.generate`"
+    assert job_schema.PATH.read_text("utf-8") == job_schema.render(), "run `python -m scripts.generate`"
 
 
 def test_an_attribute_that_is_not_given_holds_the_zero_value_of_its_type() -> None:

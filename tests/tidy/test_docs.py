@@ -111,7 +111,7 @@ def test_modules_that_pages_name_exist() -> None:
 
 def test_generated_pages_are_current() -> None:
     stale = [path for path, render in generate.PAGES.items() if (generate.DOCS / path).read_text() != render()]
-    assert not stale, "run `python -m scripts.docs.generate`"
+    assert not stale, "run `python -m scripts.generate`"
 
 
 # --- commands --------------------------------------------------------------------------------------------------------

@@ -10,14 +10,14 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from threading import Event, Thread
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from orch.cli.command import COMMON, Call, command, option, switch
+from orch.cli.command import COMMON, Call, command
 from orch.cli.commands import job_outputs, job_run
 from orch.cli.commands.port_forward import forward_run
 from orch.cli.failure import Failure
 from orch.cli.flags import Flag, normalize
-from orch.cli.lookup import locate_job
+from orch.cli.run_flags import RUN_FLAGS, settings_of
 from orch.cli.terminal import Output
 from orch.client import api, objects
 from orch.client.interruptible import join
@@ -28,51 +28,9 @@ if TYPE_CHECKING:
     from orch.sdk.handle import JobHandle
     from orch.sdk.outputs import Stored
 
-_LEADING: Final = (
-    option("requirements", "Requirements file to install. Repeatable.", (), "file"),
-    option("project", "Directory with a pyproject.toml, and maybe a uv.lock, to install.", value="directory"),
-    option("secret", "Variable of this shell that the script gets, and that the job does not show.", (), "name"),
-    option("volume", "Host volume or CSI volume to mount; add :ro for read-only. Repeatable.", (), "name:/path"),
-    option(
-        "output",
-        "File or directory to download when the script ends. Repeatable.",
-        (),
-        "path",
-    ),
-    option("checkpoint", "Directory that the next attempt finds. Default: $ORCH_CHECKPOINT_DIR.", value="directory"),
-    option("resume", "Earlier run whose checkpoint this run starts from.", value="job"),
-    option("include", "Path or glob to upload even if git ignores it. Repeatable.", (), "path"),
-    option("exclude", "Path or glob to omit from the upload. Repeatable.", (), "path"),
-    option("nodes", "Run as a gang on this many nodes. Resources are for each node.", 0, "n"),
-    switch("ray", "Start a private Ray cluster on the job's nodes, which ray.init() joins."),
-    option(
-        "port", "Port to forward to this machine: a number, or a label for $NOMAD_PORT_label. Repeatable.", (), "port"
-    ),
-    option("network", "host, or bridge for a network of the run's own, in which any port is free.", value="mode"),
-    switch("rdma", "Give each node's task the InfiniBand adapters."),
-    option("kill-signal", "Signal that asks the script to stop. Default: SIGINT, or an image's.", value="signal"),
-    option("kill-timeout", "Time from that signal until the script is killed. Default: 5s.", value="duration"),
-    option("min-run-duration", "Time for which the script is not preempted, such as 20m.", value="duration"),
-    option("fail-on-exit-code", "Exit code that fails the run without a retry. Repeatable.", (), "code"),
-    option(
-        "requeue-on-exit-code", "Exit code that queues the run again without using a retry. Repeatable.", (), "code"
-    ),
-    option("notify", "Webhook to notify, such as team or team:failed. Repeatable.", (), "name"),
-    option("meta", "Metadata of the script's job. Repeatable.", (), "key=value"),
-    switch("command", "The arguments are a command. A -- before the first argument implies this."),
-)
 FLAGS: Final = (
-    option("cpus", "CPUs for a script: whole cores, or a fraction.", value="n"),
-    option("gpus", "GPUs for a script: whole GPUs, or a share of one such as 0.5.", value="n"),
-    option("memory", "Memory for a script, such as 8GiB. Default: 1GiB, or 4GiB with -ray.", value="size"),
-    option("pip", "Requirement to install before the script runs. Repeatable.", (), "requirement"),
-    option("image", "Container image to run the script in. Default: the node's Python.", value="image"),
-    option("env", "Environment variable for the script. Repeatable.", (), "name=value"),
-    option("retries", "Number of times to restart a script that fails.", 0, "n"),
-    option("time-limit", "Stop the script after this duration, such as 2h.", value="duration"),
-    option("node-pool", "Node pool to run the script in.", value="name"),
-    option("priority", "Priority of the script's job, from 1 to 100.", 0, "n"),
-    *(flag._replace(is_leading=True) for flag in _LEADING),
+    *RUN_FLAGS,
+    Flag("command", "The arguments are a command. A -- before the first argument implies this.", is_leading=True),
 )
 _OUTPUT_PATH: Final = Flag("output-path", "Alias of -output for a script.", (), "path", is_leading=True)
 _OUTPUT: Final = Flag(
@@ -153,49 +111,17 @@ def run(call: Call) -> int:
     return job_run.run.run(call) or 0
 
 
-def settings_of(call: Call) -> dict[str, Any]:
-    """The settings of a run that the flags give."""
-    from orch.spec.builders import Device
-
-    settings: dict[str, Any] = {"pip": call.texts("pip")}
-    for name in ("cpus", "gpus"):
-        if call.has(name):
-            try:
-                settings[name] = float(call.text(name))
-            except ValueError:
-                raise Failure(f'invalid value "{call.text(name)}" for flag -{name}: expected a number') from None
-    for name in ("env", "meta"):
-        if wrong := [pair for pair in call.texts(name) if "=" not in pair]:
-            raise Failure(f'invalid value "{wrong[0]}" for flag -{name}: expected name=value')
-        settings[name] = dict(pair.split("=", 1) for pair in call.texts(name))
-    for name in ("fail-on-exit-code", "requeue-on-exit-code"):
-        if wrong := [code for code in call.texts(name) if not code.isdecimal()]:
-            raise Failure(f'invalid value "{wrong[0]}" for flag -{name}: expected an exit code')
-        if call.has(name):
-            settings[f"{name.replace('-', '_')}s"] = [int(code) for code in call.texts(name)]
-    if call.has("resume"):
-        settings["resume"] = call.text("resume") and locate_job(call, call.text("resume")).id
-        call.client.history = False  # the earlier run may be in history, but the new run is not
-    if call.on("rdma"):
-        settings["devices"] = [Device("rdma")]
-    settings |= {f"{name}s": call.texts(name) for name in ("secret", "volume", "output", "port")}
-    names = (
-        "memory", "image", "time-limit", "node-pool", "priority", "requirements", "project", "checkpoint", "nodes",
-        "ray", "kill-signal", "kill-timeout", "retries", "network", "notify", "min-run-duration", "include", "exclude",
-    )  # fmt: skip
-    return settings | {name.replace("-", "_"): call.parsed.flags[name] for name in names if call.has(name)}
-
-
 def _run_script(call: Call) -> int:
-    from orch.sdk.cluster import Cluster
     from orch.sdk.runs import run_command, run_script
 
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
     start = run_command if call.on("command") else run_script
+    settings = settings_of(call)
+    settings["outputs"] = call.texts("output")
     try:
-        job = start(*call.args, cluster=Cluster(call.client), **settings_of(call))
+        job = start(*call.args, **settings)
     except TypeError as error:
-        raise Failure(str(error)) from None
+        raise Failure(f"Error: {error}") from None
     if call.on("detach"):
         call.say(job.id)
         return 0

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import math
 from contextlib import ExitStack, suppress
-from pathlib import Path
 from threading import Thread
 from typing import TYPE_CHECKING, Final
 
 from orch.cli.command import Call, command
 from orch.cli.commands.alloc_exec import has_terminal, run_in
 from orch.cli.commands.port_forward import forward_run
-from orch.cli.commands.script_run import FLAGS, STOPPED, settings_of
+from orch.cli.commands.script_run import STOPPED
 from orch.cli.failure import Failure
 from orch.cli.render import go_duration
+from orch.cli.run_flags import RUN_FLAGS, settings_of
 from orch.client import api
 from orch.lang.durations import parse_duration
 from orch.model.errors import OrchError
@@ -37,13 +37,13 @@ STORE_SECONDS: Final = 600.0
 """How long the node may take to store the outputs."""
 _EXIT_RULES: Final = ("fail-on-exit-code", "requeue-on-exit-code")
 """The shell's exit code is not the task's, so these would have no effect."""
-_NOT_FOR_SHELLS: Final = ("command", "retries", "time-limit", *_EXIT_RULES)
-_LIMIT = next(flag for flag in FLAGS if flag.name == "time-limit")
+_NOT_FOR_SHELLS: Final = ("retries", "time-limit", *_EXIT_RULES)
+_LIMIT = next(flag for flag in RUN_FLAGS if flag.name == "time-limit")
 
 
 @command(
     "[options]",
-    *(flag._replace(is_leading=False) for flag in FLAGS if flag.name not in _NOT_FOR_SHELLS),
+    *(flag._replace(is_leading=False) for flag in RUN_FLAGS if flag.name not in _NOT_FOR_SHELLS),
     _LIMIT._replace(help=f"End the shell after this duration. Default: {TIME_LIMIT}, or the namespace's, if shorter."),
     takes=(0, 0),
 )
@@ -55,16 +55,15 @@ def shell(call: Call) -> int:
     Example:
       $ orch shell -gpus 1 -time-limit 2h
     """
-    from orch.sdk.cluster import Cluster
     from orch.sdk.runs import RunOptions
 
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
-    call.parsed.flags.update(dict.fromkeys(_EXIT_RULES, ()))
-    settings = {"time_limit": _default_limit(call), **settings_of(call), "cluster": Cluster(call.client)}
+    settings = settings_of(call)
+    settings.setdefault("time_limit", _default_limit(call))
     try:
-        options = RunOptions(working_dir=Path.cwd()).changed(settings)
+        options = RunOptions.in_current_directory(settings)
     except TypeError as error:
-        raise Failure(str(error)) from None
+        raise Failure(f"Error: {error}") from None
     job = options.start("shell", {"command": ["sh", "-c", HOLD]}, {})
     call.warn(f"Starting job {job.id}, with a time limit of {settings['time_limit']}")
     try:
@@ -73,12 +72,12 @@ def shell(call: Call) -> int:
             code = _attach(call, job)
         if options.gang_size <= 1:
             with suppress(OrchError):
-                job.wait("complete", STORE_SECONDS if options.outputs else 5)
+                job.wait("complete", STORE_SECONDS if call.texts("output") else 5)
     except KeyboardInterrupt:
         return STOPPED
     finally:
         reason = _end(call, job)
-    if options.outputs:
+    if call.texts("output"):
         with call.trying(f"Error: cannot download the outputs; try `{call.program} job outputs {job.id}`"):
             job.download(".", timeout=STORE_SECONDS)
     return TIMED_OUT if reason == Reason.TIME_LIMIT else code

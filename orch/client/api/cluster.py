@@ -1,4 +1,4 @@
-"""Generated from the routes by `python -m scripts.client.generate`; do not edit."""
+"""Generated from the routes by `python -m scripts.generate`; do not edit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Generated from the server's model by `python -m scripts.client.generate`; do not edit."""
+"""Generated from the server's model by `python -m scripts.generate`; do not edit."""
 
 from typing import NotRequired, TypedDict
 

@@ -1,0 +1,73 @@
+"""The flags of `orch run` and `orch shell`, which follow from a run's declared settings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, cast
+
+from orch.cli.command import Call
+from orch.cli.failure import Failure
+from orch.cli.flags import Flag
+from orch.cli.lookup import locate_job
+from orch.spec.run_settings import About, RunSettings, Syntax, described
+
+_DEFAULTS: Final[Mapping[Syntax, object]] = {"text": "", "number": "", "integer": 0, "switch": False}
+"""A flag of any other syntax is repeatable."""
+
+
+def _flag(about: About) -> Flag:
+    name, _, placeholder = about.flag.partition(" ")
+    help = about.help if about.syntax in _DEFAULTS else f"{about.help} Repeatable."
+    return Flag(name, help, _DEFAULTS.get(about.syntax, ()), placeholder, is_leading=about.is_leading)
+
+
+_SETTINGS: Final = {name: (_flag(about), about.syntax) for name, about in described(RunSettings).items() if about.flag}
+RUN_FLAGS: Final = (
+    *(flag for flag, _ in _SETTINGS.values()),
+    Flag("rdma", "Give each node's task the InfiniBand adapters.", is_leading=True),
+)
+
+
+def settings_of(call: Call) -> RunSettings:
+    """The settings that the given flags stand for, on the command's cluster. Raises: Failure."""
+    from orch.sdk.cluster import Cluster
+    from orch.spec.builders import Device
+
+    given = {name: _value(call, flag.name, syntax) for name, (flag, syntax) in _SETTINGS.items() if call.has(flag.name)}
+    settings = cast(RunSettings, given)
+    if call.text("resume"):
+        settings["resume"] = _earlier_run(call, call.text("resume"))
+    if call.on("rdma"):
+        settings["devices"] = [Device("rdma")]
+    settings["cluster"] = Cluster(call.client)
+    return settings
+
+
+def _value(call: Call, flag: str, syntax: Syntax) -> object:
+    def invalid(text: str, expected: str) -> Failure:
+        return Failure(f'invalid value "{text}" for flag -{flag}: expected {expected}')
+
+    match syntax:
+        case "number":
+            try:
+                return float(call.text(flag))
+            except ValueError:
+                raise invalid(call.text(flag), "a number") from None
+        case "pairs":
+            if wrong := [pair for pair in call.texts(flag) if "=" not in pair]:
+                raise invalid(wrong[0], "name=value")
+            return dict(pair.split("=", 1) for pair in call.texts(flag))
+        case "exit codes":
+            if wrong := [code for code in call.texts(flag) if not code.isdecimal()]:
+                raise invalid(wrong[0], "an exit code")
+            return [int(code) for code in call.texts(flag)]
+    return call.parsed.flags[flag]
+
+
+def _earlier_run(call: Call, prefix: str) -> str:
+    try:
+        job = locate_job(call, prefix)
+    except Failure as failure:
+        raise Failure(f"Error: cannot resume from job {prefix!r}: {str(failure).removeprefix('Error: ')}") from None
+    call.client.history = False  # the earlier run may be in history, but the new run is not
+    return job.id

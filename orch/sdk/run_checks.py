@@ -1,0 +1,88 @@
+"""Checks a run's settings where they are written, before anything is uploaded."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from difflib import get_close_matches
+from pathlib import Path
+from typing import Final
+
+from orch.sdk.handle import JobHandle
+from orch.sdk.run_inputs import Volume
+from orch.spec.run_settings import RunSettings
+from orch.spec.schema import SCHEMA
+
+_ADVICE: Final = {
+    "gang": "nodes=N runs a gang",
+    "ray_driver": "ray=True gives the run a Ray cluster of its own",
+    "gpu": "write gpus=1",
+    "volume": 'write volumes=["NAME:/PATH"]',
+    "output": 'write outputs=["PATH"]',
+    "name": "the job is named after the function or script",
+    "port": "write ports=[8888]",
+}
+_LIST_EXAMPLES: Final = {
+    "secrets": "HF_TOKEN",
+    "volumes": "data:/data",
+    "outputs": "out/",
+    "include": "data/",
+    "exclude": "data/",
+}
+_SIGNAL: Final = re.compile(
+    "SIG(ABRT|ALRM|BREAK|BUS|CHLD|CLD|CONT|EMT|FPE|HUP|ILL|INFO|INT|IO|IOT|KILL|PIPE|POLL|PROF|PWR|QUIT|SEGV|STKFLT"
+    "|STOP|SYS|TERM|TRAP|TSTP|TTIN|TTOU|URG|USR1|USR2|VTALRM|WINCH|XCPU|XFSZ)"
+)
+"""The signals of every system that a node can have, which need not be the caller's system."""
+
+
+def check_settings(settings: RunSettings, declared: type) -> None:
+    """`declared` has the allowed settings. The job's builders check the values that they receive. Raises: TypeError."""
+    known = [*declared.__annotations__, *SCHEMA["Task"].by_hcl]
+    for name, value in settings.items():
+        if name in _ADVICE:
+            raise TypeError(f'a run has no setting "{name}": {_ADVICE[name]}')
+        if name not in known:
+            hint = "".join(f' Did you mean "{near}"?' for near in get_close_matches(name, known, 1, 0.75))
+            raise TypeError(f'a run has no setting "{name}".{hint}')
+        is_single = isinstance(value, str | Path) or (name != "secrets" and isinstance(value, Mapping))
+        if name in _LIST_EXAMPLES and is_single:
+            raise TypeError(f'{name} is a list: write {name}=["{_LIST_EXAMPLES[name]}"]')
+    _check_values(settings)
+    _check_signal(settings.get("kill_signal"))
+
+
+def _check_values(settings: RunSettings) -> None:
+    if isinstance(pip := settings.get("pip"), str):
+        raise TypeError(f"pip is a list of requirements: write pip=[{pip!r}]")
+    resume = settings.get("resume")
+    if resume == "" or not isinstance(resume, str | JobHandle | None):
+        raise TypeError(f"resume is an earlier run or its job ID, not {resume!r}")
+    ports = settings.get("ports", ())
+    if isinstance(ports, int | str) or not all(map(_is_port, ports)):
+        raise TypeError(f'ports are numbers up to 65535 or labels, such as [8888, "web"], not {ports!r}')
+    nodes = settings.get("nodes")
+    if nodes is not None and (type(nodes) is not int or nodes < 1):
+        raise TypeError(f"nodes is a whole number from 1, not {nodes!r}")
+    network = settings.get("network", "")
+    if network not in ("", "host", "bridge") or (network == "bridge" and (nodes or settings.get("ray"))):
+        raise TypeError(f'network is "host", or without nodes and ray "bridge", not {network!r}')
+    retries = settings.get("retries", 0)
+    if not isinstance(retries, int) or retries < 0:
+        raise TypeError(f"retries is a whole number from 0, not {retries!r}")
+    for text in settings.get("volumes", ()):
+        Volume.parse(text)
+
+
+def _check_signal(name: object) -> None:
+    """A run with another signal would wait forever for a node that can send it."""
+    if not name or _SIGNAL.fullmatch(str(name)) or "${" in str(name):
+        return
+    full = "SIG" + str(name).upper().removeprefix("SIG")
+    advice = f"write {full}" if _SIGNAL.fullmatch(full) else "use a name such as SIGTERM, SIGINT or SIGUSR1"
+    raise TypeError(f"the kill signal {name!r} is not the name of a signal: {advice}")
+
+
+def _is_port(port: object) -> bool:
+    text = str(port)
+    return 0 < int(text) < 65536 if re.fullmatch(r"[0-9]{1,5}", text) else bool(re.fullmatch(r"[A-Za-z]\w{0,63}", text))

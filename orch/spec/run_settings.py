@@ -1,0 +1,204 @@
+"""The settings of a run, each with its type, its meaning and its flag.
+
+These declarations are the keywords of `orch.function`, `orch.run_script` and `orch.run_command`, the flags of
+`orch run` and `orch shell`, and the tables of the Python reference. The CLI reads the annotations when it starts, so
+they are not postponed, and types that are slow to import are quoted.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple, TypedDict
+
+if TYPE_CHECKING:
+    from orch.sdk import Cluster, JobHandle
+    from orch.spec.builders import Device
+
+Duration = str | timedelta
+Paths = Sequence[str | Path]
+Block = Mapping[str, Any]
+Blocks = Block | Sequence[Block]
+Syntax = Literal["text", "integer", "number", "switch", "texts", "pairs", "exit codes"]
+"""How a flag's value is read. The last three are repeatable."""
+
+
+class About(NamedTuple):
+    """What a setting means. `flag` is its flag's name and placeholder, such as `"memory size"`, if it has a flag."""
+
+    help: str
+    flag: str = ""
+    syntax: Syntax = "text"
+    is_leading: bool = True
+    """Whether the flag counts only before the script's name. A new flag must, or it takes an argument from scripts."""
+
+
+class OwnSettings(TypedDict, total=False):
+    """Code, data and environment."""
+
+    pip: Annotated[
+        Sequence[str],
+        About("Requirement to install before the run starts.", "pip requirement", "texts", is_leading=False),
+    ]
+    requirements: Annotated[str | Path | Paths, About("Requirements file to install.", "requirements file", "texts")]
+    project: Annotated[
+        str | Path | None,
+        About("Directory with a pyproject.toml, and maybe a uv.lock, to install.", "project directory"),
+    ]
+    image: Annotated[
+        str, About("Container image to run in. Default: the node's Python.", "image image", is_leading=False)
+    ]
+    working_dir: Annotated[
+        str | Path | None,
+        About("Directory to upload and to run in. Default: the current one, and none for a function."),
+    ]
+    include: Annotated[Paths, About("Path or glob to upload even if git ignores it.", "include path", "texts")]
+    exclude: Annotated[Paths, About("Path or glob to omit from the upload.", "exclude path", "texts")]
+    secrets: Annotated[
+        Sequence[str] | Mapping[str, str],
+        About("Variable of this shell that the run gets, and that the job does not show.", "secret name", "texts"),
+    ]
+    volumes: Annotated[
+        Sequence[str], About("Host volume or CSI volume to mount; add :ro for read-only.", "volume name:/path", "texts")
+    ]
+    outputs: Annotated[Paths, About("File or directory to download when the run ends.", "output path", "texts")]
+    checkpoint: Annotated[
+        str | Path | None,
+        About("Directory that the next attempt finds. Default: $ORCH_CHECKPOINT_DIR.", "checkpoint directory"),
+    ]
+    resume: Annotated[
+        "str | JobHandle | None", About("Earlier run whose checkpoint this run starts from.", "resume job")
+    ]
+    retries: Annotated[
+        int,
+        About("Number of times to restart a script or a call that fails.", "retries n", "integer", is_leading=False),
+    ]
+    time_limit: Annotated[
+        Duration | None,
+        About("Stop the script or worker after this duration, such as 2h.", "time-limit duration", is_leading=False),
+    ]
+    nodes: Annotated[
+        int | None, About("Run as a gang on this many nodes. Resources are for each node.", "nodes n", "integer")
+    ]
+    ray: Annotated[
+        bool, About("Start a private Ray cluster on the job's nodes, which ray.init() joins.", "ray", "switch")
+    ]
+    ports: Annotated[
+        Sequence[int | str],
+        About("Port to forward to this machine: a number, or a label for $NOMAD_PORT_label.", "port port", "texts"),
+    ]
+    network: Annotated[
+        str, About("host, or bridge for a network of the run's own, in which any port is free.", "network mode")
+    ]
+    cluster: Annotated[
+        "Cluster | None", About("Cluster to run on. Default: that of `orch.connect` or the environment.")
+    ]
+
+
+class JobSettings(TypedDict, total=False):
+    """Passed to `orch.Job`."""
+
+    namespace: Annotated[str | None, About("Namespace of the run's job. Default: the connection's.")]
+    priority: Annotated[
+        int | None, About("Priority of the run's job, from 1 to 100.", "priority n", "integer", is_leading=False)
+    ]
+    node_pool: Annotated[str | None, About("Node pool to run in.", "node-pool name", is_leading=False)]
+    datacenters: Annotated[Sequence[str], About("Datacenters to run in. Default: all.")]
+    regions: Annotated[Sequence[str] | None, About("Regions that may run the job, in order of preference.")]
+    after: Annotated["JobHandle | Sequence[str | JobHandle] | None", About("Jobs that must succeed first.")]
+    notify: Annotated[
+        Sequence[str] | None, About("Webhook to notify, such as team or team:failed.", "notify name", "texts")
+    ]
+    meta: Annotated[Mapping[str, str | float], About("Metadata of the run's job.", "meta key=value", "pairs")]
+    gang_within: Annotated[str | None, About("Node attribute that all nodes of a gang must share.")]
+    min_run_duration: Annotated[
+        Duration | None, About("Time for which the run is not preempted, such as 20m.", "min-run-duration duration")
+    ]
+    fail_on_exit_codes: Annotated[
+        Sequence[int] | None,
+        About("Exit code that fails the run without a retry.", "fail-on-exit-code code", "exit codes"),
+    ]
+    requeue_on_exit_codes: Annotated[
+        Sequence[int] | None,
+        About("Exit code that queues the run again without using a retry.", "requeue-on-exit-code code", "exit codes"),
+    ]
+
+
+class TaskSettings(TypedDict, total=False):
+    """Passed to `orch.Task`, for each worker or node."""
+
+    cpus: Annotated[float | None, About("CPUs: whole cores, or a fraction.", "cpus n", "number", is_leading=False)]
+    cpu: Annotated[int | None, About("CPU share in MHz. Default: 500, without `cpus` and `cores`.")]
+    cores: Annotated[int | None, About("Whole cores to reserve.")]
+    gpus: Annotated[
+        float | None, About("GPUs: whole GPUs, or a share of one such as 0.5.", "gpus n", "number", is_leading=False)
+    ]
+    gpu_memory: Annotated[str | None, About("Share of one GPU by its memory, such as 12GiB.")]
+    idle_gpu: Annotated[Block | None, About('Fail the run if its GPUs stay idle: `{"below": 5, "after": "1h"}`.')]
+    memory: Annotated[
+        int | str | None,
+        About("Memory, such as 8GiB. Default: 1GiB, or 4GiB with -ray.", "memory size", is_leading=False),
+    ]
+    memory_max: Annotated[int | str | None, About("Memory limit, if the cluster allows oversubscription.")]
+    devices: Annotated["Sequence[Device]", About("Devices to reserve.")]
+    env: Annotated[
+        Mapping[str, str | float] | None,
+        About("Environment variable for the run.", "env name=value", "pairs", is_leading=False),
+    ]
+    kill_signal: Annotated[
+        str | None, About("Signal that asks the run to stop. Default: SIGINT, or an image's.", "kill-signal signal")
+    ]
+    kill_timeout: Annotated[
+        Duration | None, About("Time from that signal until the run is killed. Default: 5s.", "kill-timeout duration")
+    ]
+    # The job reference describes the task's other fields.
+    action: Blocks | None
+    affinity: Blocks | None
+    artifact: Blocks | None
+    constraint: Blocks | None
+    consul: Block | None
+    csi_plugin: Block | None
+    dispatch_payload: Block | None
+    kind: str | None
+    leader: bool | None
+    lifecycle: Block | None
+    logs: Block | None
+    orch: Block
+    resources: Block | None
+    restart: Block | None
+    scaling: Blocks | None
+    schedule: Block | None
+    secret: Blocks | None
+    service: Blocks | None
+    shutdown_delay: Duration | None
+    template: Blocks | None
+    user: str | None
+    vault: Block | None
+    volume_mount: Blocks | None
+
+
+class RunSettings(OwnSettings, JobSettings, TaskSettings, total=False):
+    """The settings of every run."""
+
+
+class CallSettings(RunSettings, total=False):
+    """The settings of a function that leave its parameters as they are."""
+
+    reuse: Annotated[bool | None, About("Keep a worker's process between calls, as `setup` does.")]
+    timeout: Annotated[
+        float | Duration | None, About("Longest time for one attempt of a call; a number is in seconds.")
+    ]
+
+
+class FunctionSettings(CallSettings, total=False):
+    """All settings of a function."""
+
+    setup: Annotated[
+        Callable[[], Any] | None,
+        About("Called once by each worker. A value other than None is each call's first argument."),
+    ]
+
+
+def described(settings: type) -> dict[str, About]:
+    """The settings of a class above that have a description, by name."""
+    hints = settings.__annotations__.items()
+    return {name: hint.__metadata__[0] for name, hint in hints if hasattr(hint, "__metadata__")}

@@ -1,0 +1,64 @@
+"""A run's declared settings: in a type checker, at run time, as flags and in the reference."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import orch
+from orch.spec.run_settings import FunctionSettings, TaskSettings, described
+from orch.spec.schema import SCHEMA
+from scripts.docs import python_reference
+from tests.sdk.projects import cli
+
+
+@pytest.mark.slow
+def test_a_type_checker_knows_results_and_settings(tmp_path):
+    program = tmp_path / "program.py"
+    program.write_text(Path(__file__).with_name("typed_program.py").read_text())
+    command = [sys.executable, "-m", "mypy", "--strict", program]
+    checked = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert checked.returncode == 0, checked.stdout + checked.stderr
+
+
+def test_every_setting_of_a_task_is_declared():
+    set_by_the_run = {"driver", "config", "identity", "meta"}
+    accepted = {*SCHEMA["Task"].by_hcl, *orch.Task.__init__.__kwdefaults__}
+    assert TaskSettings.__annotations__.keys() == accepted - set_by_the_run, "update orch/spec/run_settings.py"
+
+
+def test_the_reference_has_each_setting_once_and_the_methods_of_a_function():
+    page = python_reference.render()
+    assert {page.count(f"\n| `{name}` |") for name in described(FunctionSettings)} == {1}
+    assert "Function.map(*iterables: Iterable[Any], max_parallel: int = 100) -> JobHandle" in page
+
+
+@pytest.mark.parametrize(
+    ("settings", "error"),
+    [
+        ({"retires": 1}, 'no setting "retires". Did you mean "retries"'),
+        ({"reuse": True}, 'no setting "reuse"'),
+        ({"kill_signal": "term"}, "'term' is not the name of a signal: write SIGTERM"),
+        ({"kill_signal": "15"}, "use a name such as SIGTERM"),
+    ],
+)
+def test_a_wrong_setting_of_a_script_gets_advice(settings, error):
+    with pytest.raises(TypeError, match=error):
+        orch.run_script("train.py", **settings)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("cache")
+@pytest.mark.parametrize(
+    ("flag", "code", "message"),
+    [
+        ("-kill-signal=SIGNOPE", 1, "Error: the kill signal 'SIGNOPE' is not the name of a signal"),
+        ("-resume=nope", 1, "Error: cannot resume from job 'nope': No job"),
+        ("-resume=", 1, "Error: resume is an earlier run"),
+    ],
+)
+def test_run_explains_a_flag_that_cannot_take_effect(running, tmp_path, flag, code, message):
+    (tmp_path / "main.py").touch()
+    done = cli(running, tmp_path, "run", "-detach", flag, "main.py")
+    assert done.returncode == code and message in done.stderr, done.stderr
