@@ -55,6 +55,8 @@ class Tree:
     """With the reasons."""
     excluded: set[str] = field(default_factory=set)
     unused_excludes: list[str] = field(default_factory=list)
+    overruled_excludes: list[str] = field(default_factory=list)
+    """Excluded paths that the run needs."""
 
     def __contains__(self, name: str) -> bool:
         return name in self.files or name in self.directories or name in self.links
@@ -75,6 +77,8 @@ class Tree:
             lines.append(f"Not uploaded ({reason}): {listed(names)}{advice}")
         if self.unused_excludes:
             lines.append(f"Warning: nothing to exclude matches {listed(self.unused_excludes)}; **/ matches any depth")
+        if self.overruled_excludes:
+            lines.append(f"Warning: excluded, but uploaded because the run needs it: {listed(self.overruled_excludes)}")
         if credentials := self._credentials():
             lines.append(
                 f"Warning: the upload has untracked files that look like credentials: {listed(credentials)}. Other "
@@ -142,6 +146,8 @@ def survey(
     for path in needed:
         name = path.relative_to(tree.root).as_posix()
         if name != "." and name not in tree and path.exists():
+            if tree.excludes(name):
+                tree.overruled_excludes.append(name)
             _add_named(name, _Ignored(tree.root, f"{name}/") if path.is_dir() else None, into=tree)
     for name, target in list(tree.links.items()):
         is_inside = target.is_relative_to(tree.root)
@@ -173,8 +179,18 @@ def _include(pattern: str | Path, *, into: Tree) -> None:
     for name in names:
         if name == ".":
             _add_directory("", None, into=into)
-        elif name not in into.excluded and not (is_glob and into.excludes(name)):
+        elif name in into.excluded or (is_glob and into.excludes(name)):
+            continue
+        elif os.path.exists(into.root / name) or not os.path.islink(into.root / name):
             _add_named(name, None, into=into)
+        elif is_glob:
+            into.links.pop(name, None)
+            into.skipped[name] = "broken links"
+        else:
+            raise BadRequest(
+                f"the included path {name} is a broken link to {os.readlink(into.root / name)}: "
+                "restore the target, or do not include the path"
+            )
 
 
 def _add_named(name: str, ignored: _Ignored | None, *, into: Tree) -> None:

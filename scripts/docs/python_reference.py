@@ -6,11 +6,12 @@ import ast
 import inspect
 import textwrap
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, get_overloads
 
 import orch
 from orch.client.base import Caller
 from orch.sdk.functions import Function
+from orch.sdk.task.standin import LocalFunction
 from orch.spec import run_settings
 
 WIDTH: Final = 100
@@ -49,12 +50,17 @@ def _signature(name: str, thing: Any) -> str:
 
 def _entry(name: str, thing: Any, level: str) -> str:
     text = inspect.cleandoc(thing.__doc__ or "").replace("Raises:", "\nRaises:")
-    return f"{level} {name}\n```text\n{_signature(name, thing)}\n```\n{text}\n"
+    overloads = get_overloads(thing) if inspect.isfunction(thing) else []
+    # An overload for one type of `self` would look like the general overload.
+    forms = [form for form in overloads if "self" not in form.__annotations__] or [thing]
+    signatures = "\n".join(_signature(name, form) for form in forms)
+    return f"{level} {name}\n```text\n{signatures}\n```\n{text}\n"
 
 
 def _methods(owner: type) -> Iterator[str]:
     for name, method in inspect.getmembers(owner, inspect.isfunction):
-        if name not in vars(Caller) and not name.startswith("_") and method.__doc__:
+        is_internal = name in vars(Caller) or method is vars(LocalFunction).get(name)
+        if not is_internal and not name.startswith("_") and method.__doc__:
             yield _entry(f"{owner.__name__}.{name}", method, "###")
 
 

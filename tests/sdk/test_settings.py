@@ -31,7 +31,7 @@ def test_every_setting_of_a_task_is_declared():
 def test_the_reference_has_each_setting_once_and_the_methods_of_a_function():
     page = python_reference.render()
     assert {page.count(f"\n| `{name}` |") for name in described(FunctionSettings)} == {1}
-    assert "Function.map(*iterables: Iterable[Any], max_parallel: int = 100) -> JobHandle" in page
+    assert "Function.map(*iterables: Iterable[Any], max_parallel: int = 100) -> JobHandle[R]" in page
 
 
 @pytest.mark.parametrize(
@@ -56,9 +56,13 @@ def test_a_wrong_setting_of_a_script_gets_advice(settings, error):
         ("-kill-signal=SIGNOPE", 1, "Error: the kill signal 'SIGNOPE' is not the name of a signal"),
         ("-resume=nope", 1, "Error: cannot resume from job 'nope': No job"),
         ("-resume=", 1, "Error: resume is an earlier run"),
+        ("-exclude=*.py", 0, "excluded, but uploaded because the run needs it: main.py"),
+        ("-include=data", 1, "Error: the included path data is a broken link to gone"),
+        ("-include=d*", 0, "Not uploaded (broken links): data"),
     ],
 )
 def test_run_explains_a_flag_that_cannot_take_effect(running, tmp_path, flag, code, message):
     (tmp_path / "main.py").touch()
+    (tmp_path / "data").symlink_to("gone")
     done = cli(running, tmp_path, "run", "-detach", flag, "main.py")
     assert done.returncode == code and message in done.stderr, done.stderr
