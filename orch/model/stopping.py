@@ -19,3 +19,5 @@ class StopLimits(NamedTuple):
 
 
 DEFAULT_STOP_LIMITS: Final = StopLimits()
+KILL_LIMIT_ATTRIBUTE: Final = "orch.max_kill_timeout"
+"""The node attribute that shows the node's option `max_kill_timeout`."""

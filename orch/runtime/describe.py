@@ -11,6 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.interfaces import Device, Driver, Host
+from orch.lang.durations import format_duration
 from orch.model.errors import OrchError
 from orch.model.node import (
     ELIGIBLE,
@@ -28,6 +29,7 @@ from orch.model.node import (
     NodeResources,
     ReservedNetworks,
 )
+from orch.model.stopping import KILL_LIMIT_ATTRIBUTE
 from orch.options.node import MAX_ALLOCS, STARTS_INELIGIBLE
 from orch.platform import LINUX
 from orch.runtime.config import ClientConfig, Shared
@@ -49,6 +51,7 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
     drivers = probe_drivers(shared)
     network_attributes, more_networks = network_facts(shared.networks.cni)
     attributes = {**host.attributes, **network_attributes, **SECRETS, **shared.vaults.attributes}
+    attributes[KILL_LIMIT_ATTRIBUTE] = format_duration(config.max_kill_timeout)
     devices, failed = probe_devices(shared)
     attributes |= device_errors(failed)
     if stands_in(config.options):

@@ -14,6 +14,7 @@ from orch.actors.server import Server
 from orch.api.driver_checks import with_driver_warnings
 from orch.api.encoding.bodies import Blob, Unsigned
 from orch.api.endpoints import multiregion
+from orch.api.kill_timeout_warning import kill_timeout_warning
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.permissions import STOP_JOB, somewhere, spaces
 from orch.api.server.query import Query, Rejected
@@ -38,6 +39,7 @@ from orch.requests.preconditions import JOB, Precondition
 from orch.requests.scaling import ScaleJob
 from orch.requests.type_errors import first_type_error
 from orch.requests.versions import MarkJobStable, RevertJob, TagJobVersion
+from orch.spec.prepare import add_warnings
 
 T = TypeVar("T")
 
@@ -143,7 +145,11 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
     else:
         multiregion.check_not_away(server.state(), registration.namespace, registration.job_id)
         response = await ask(server, registration)
-    return {**response, "Warnings": await off_loop(query, partial(with_driver_warnings, response["Warnings"], job))}
+    warnings = response["Warnings"]
+    stored = server.state().job(registration.namespace, registration.job_id)
+    if stored is not None and (warning := kill_timeout_warning(stored, server.state())):
+        warnings = add_warnings(warnings, [warning])
+    return {**response, "Warnings": await off_loop(query, partial(with_driver_warnings, warnings, job))}
 
 
 async def off_loop(query: Query, work: Callable[[], T]) -> T:
