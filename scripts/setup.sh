@@ -153,6 +153,7 @@ fi
 if [ "${1:-}" = --test ]; then
     install_program vault
     install_program consul
+    install_program actionlint
     if [ "$tier" = --extended ]; then
         say "installing the frameworks of the examples (several GiB)"
         sed -n 's/ *\\$//; /^[a-z].*==/p' requirements.lock >.venv/constraints.txt
