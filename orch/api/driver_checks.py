@@ -14,7 +14,7 @@ MAX_WARNINGS: Final = 50
 
 def knows_every_driver(document: object) -> bool:
     """Whether every task's configuration can be checked here. A plugin's schema is known only on its nodes."""
-    return all(_field(task, "driver") in CONFIGS for _, task in _tasks(document))
+    return all(field_of(task, "driver") in CONFIGS for _, task in tasks_of(document))
 
 
 def with_driver_warnings(warnings: str, document: object) -> str:
@@ -26,18 +26,19 @@ def with_driver_warnings(warnings: str, document: object) -> str:
 
 
 def _messages(document: object) -> Iterator[str]:
-    for group, task in _tasks(document):
-        for wrong, _ in task_problems(_field(task, "driver") or "", _field(task, "config") or {}):
-            yield f'Task "{_field(task, "name")}" of group "{_field(group, "name")}": {wrong.text}'
+    for group, task in tasks_of(document):
+        for wrong, _ in task_problems(field_of(task, "driver") or "", field_of(task, "config") or {}):
+            yield f'Task "{field_of(task, "name")}" of group "{field_of(group, "name")}": {wrong.text}'
 
 
-def _tasks(document: object) -> Iterator[tuple[object, object]]:
-    for group in _field(document, "taskgroups") or ():
-        for task in _field(group, "tasks") or ():
+def tasks_of(document: object) -> Iterator[tuple[object, object]]:
+    """Each task of a job's JSON, after its group."""
+    for group in field_of(document, "taskgroups") or ():
+        for task in field_of(group, "tasks") or ():
             yield group, task
 
 
-def _field(block: object, name: str) -> Any:
+def field_of(block: object, name: str) -> Any:
     """The API reads keys in any case, and the last spelling counts."""
     if not isinstance(block, Mapping):
         return None

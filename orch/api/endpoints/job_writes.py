@@ -146,8 +146,7 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
         multiregion.check_not_away(server.state(), registration.namespace, registration.job_id)
         response = await ask(server, registration)
     warnings = response["Warnings"]
-    stored = server.state().job(registration.namespace, registration.job_id)
-    if stored is not None and (warning := kill_timeout_warning(stored, server.state())):
+    if warning := kill_timeout_warning(job, server.state()):
         warnings = add_warnings(warnings, [warning])
     return {**response, "Warnings": await off_loop(query, partial(with_driver_warnings, warnings, job))}
 
