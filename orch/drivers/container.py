@@ -206,7 +206,9 @@ class ContainerDriver(WatchedDriver):
         try:
             config = {"image_pull_timeout": self._policy.pull_timeout, **config}
             check_space = partial(self.files.check_pull, task.namespace, image) if self.files else None
-            request["Image"] = self._images.provide(config, task.task_dir, tell, cancellation, check_space)
+            request["Image"] = self._images.provide(
+                config, task.task_dir, tell, cancellation, check_space, namespace=task.namespace
+            )
             container = self._start_container(request, name, task)
             self._follow(task, container, self._has_log(container, request["HostConfig"]["LogConfig"]["Type"], tell))
             found = self._client.inspect_container(container)

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import hashlib
 import re
 import threading
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 import msgspec
 import requests
@@ -20,6 +22,8 @@ from docker.errors import APIError, DockerException, ImageNotFound, NotFound
 from orch.drivers.container_api import PullProgress
 from orch.drivers.container_schema import CommonConfig
 from orch.drivers.download import POLL_INTERVAL, check, download
+from orch.drivers.image_access import ImageAccess, Requester
+from orch.drivers.image_archive import BadArchive, retagged
 from orch.drivers.registry_login import Credentials
 from orch.drivers.schema import is_true, merged
 from orch.model.errors import DriverError
@@ -42,6 +46,13 @@ LOGIN: Final = {"username": "username", "password": "password", "email": "email"
 SCHEMES: Final = ("https://", "http://", "docker://")
 ARCHIVES: Final = ("docker-archive:", "oci-archive:")
 """Podman's transports for an image in a file."""
+LOADED: Final = "orch.invalid/loaded"
+"""The repository of loaded images. No registry has this name, so no pull can write its tags."""
+
+
+class _Image(NamedTuple):
+    name: str
+    id: str
 
 
 @final
@@ -69,6 +80,7 @@ class Images:
         self._locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
         self._users: Counter[str] = Counter()
         self._pulled = _Ledger(ledger)
+        self._access = ImageAccess(ledger and ledger.with_suffix(".access"))
         self._guard = threading.Lock()
         for name in tuple(self._pulled.names):  # a timer may already remove a name
             self._remove_later(name)
@@ -80,34 +92,58 @@ class Images:
         report: Reporter,
         cancellation: threading.Event,
         check_space: SpaceCheck | None = None,
+        *,
+        namespace: str,
     ) -> str:
-        """Pull or load the task's image if necessary. Returns the daemon's name for the image.
+        """Pull or load the task's image if necessary. Returns the daemon's name for the image, or its ID.
 
         `report` receives progress messages; `cancellation` cancels the pull. Raises: DriverError.
         """
         name = image_name(config)
+        task = Requester(namespace, task_dir)
         if name.startswith(ARCHIVES):
-            if loaded := self._load(Path(task_dir), name.partition(":")[2]):
-                return loaded[-1]
-            raise DriverError(f"the daemon found no image in {name}")
+            return list(self._load(task, name.partition(":")[2], cancellation).values())[-1]
         with self._guard:
-            lock = self._locks[name]
             self._users[name] += 1
+        for interrupted in tuple(self._access.interrupted):
+            with self._locked(interrupted, cancellation):
+                self._access.end_pull(interrupted, self._id_of(interrupted), None)
+        own_tag = _own_tag(namespace, name)
+        wants_newest = is_true(config.get("force_pull")) or split_image(name)[1] == "latest"
+        if config.get("load"):
+            wants_newest = False
+            if image_id := self._load(task, str(config["load"]), cancellation).get(own_tag):
+                return image_id
+        if login := _login(config):
+            task = task._replace(login=_digest(*sorted(login.items())))
+        with self._locked(name, cancellation):
+            usable = self._id_of(own_tag) if self._access.is_loaded(own_tag) else ""
+            usable = usable or self._permitted(name, task)
+            if usable and not wants_newest:
+                return usable
+            problem = self._pull_for(task, name, partial(self._pull, name, config, report, cancellation, check_space))
+            if problem and usable and not is_true(config.get("force_pull")):
+                report(f"The pull of {name} failed, so the task runs this node's copy, which may be older: {problem}")
+                return usable
+            if problem:
+                is_missing = "not found" in problem.lower()
+                raise DriverError(f"cannot pull the image {name}: {problem}", recoverable=not is_missing)
+            self._access.forget_load(own_tag)
+            image = self._find(name)
+        if image is None:
+            raise DriverError(f"the registry returned no image {name}", recoverable=True)
+        return image.name
+
+    @contextlib.contextmanager
+    def _locked(self, key: str, cancellation: threading.Event) -> Iterator[None]:
+        with self._guard:
+            lock = self._locks[key]
         while not lock.acquire(timeout=POLL_INTERVAL):
             check(cancellation)
         try:
-            if config.get("load"):
-                self._load(Path(task_dir), str(config["load"]))
-            found = self._find(name)
-            wants_newest = is_true(config.get("force_pull")) or split_image(name)[1] == "latest"
-            if found is None or (wants_newest and not config.get("load")):
-                self._pull(name, config, report, cancellation, is_here=found is not None, check_space=check_space)
-                found = self._find(name)
+            yield
         finally:
             lock.release()
-        if found is None:
-            raise DriverError(f"the registry returned no image {name}", recoverable=True)
-        return found
 
     def release(self, name: str) -> None:
         """Release a task's reference to the image. A task started by an earlier agent may hold no counted reference."""
@@ -145,35 +181,95 @@ class Images:
                 self._pulled.note(name)
             self._remove_later(name)
 
-    def _find(self, name: str) -> str | None:
+    def _find(self, name: str) -> _Image | None:
         names = [name]
         if "/" not in name or not any(mark in name.partition("/")[0] for mark in ".:"):  # no registry in the name
             names.append(f"localhost/{name}")  # podman's name for images that were built on this host
         for known in names:
             with contextlib.suppress(ImageNotFound, NotFound):
-                self._client.inspect_image(known)
-                return known
+                return _Image(known, self._client.inspect_image(known)["Id"].removeprefix("sha256:"))
         return None
 
-    def _load(self, task_dir: Path, path: str) -> list[str]:
-        """Load an archive from the allocation, and return its images' names.
+    def _id_of(self, name: str) -> str:
+        image = self._find(name)
+        return image.id if image else ""
 
-        A relative path starts at `local`, or else at the task directory.
+    def _permitted(self, name: str, task: Requester) -> str:
+        """The daemon's name for the image; empty if the image is missing, or private to others.
+
+        A loaded image has its tag before it has an owner, so no task may name such a tag.
         """
-        files, in_local = Confined(task_dir.parent), task_dir / "local" / path
-        names = []
+        image = None if re.search(r"loaded:[0-9a-f]{64}", name) else self._find(name)
+        return image.name if image and self._access.allows(image.id, task) else ""
+
+    def _present_ids(self) -> set[str]:
+        """The IDs of the daemon's images. Also forgets the owners of images that are gone."""
+        private = self._access.private_ids()
+        present = {image_id.removeprefix("sha256:") for image_id in self._client.images(quiet=True, all=True)}
+        for image_id in private - present:
+            if self._find(image_id) is None:
+                self._access.open(image_id)
+        return present
+
+    def _load(self, task: Requester, path: str, cancellation: threading.Event) -> dict[str, str]:
+        """Load an archive from the allocation under tags of the task's namespace. Returns each tag's image ID."""
+        with self._locked(f"\0{task.namespace}", cancellation):
+            earlier = self._present_ids()
+            tags = self._send_archive(task, path, cancellation)
+            loaded = {tag: image_id for tag in tags if (image_id := self._id_of(tag))}
+            for tag, image_id in loaded.items():
+                self._access.add_load(tag, image_id, task, earlier)
+        if not loaded:
+            raise DriverError(f"the daemon found no image in {path}")
+        return loaded
+
+    def _send_archive(self, task: Requester, path: str, cancellation: threading.Event) -> list[str]:
+        """Returns the tags that the daemon wrote. A relative path starts at `local`, or else at the task directory."""
+        task_dir = Path(task.task_dir)
+        files = Confined(task_dir.parent)
+        in_local = task_dir / "local" / path
+        offered = []
+        output = ""
+
+        def tag_for(name: str) -> str:
+            offered.append(_own_tag(task.namespace, name))
+            return offered[-1]
+
+        def parts() -> Iterator[bytes]:
+            for part in retagged(archive, tag_for):
+                check(cancellation)
+                yield part
+
         try:
             with open(files.open_regular(in_local if files.is_file(in_local) else task_dir / path), "rb") as archive:
-                for step in self._client.load_image(archive) or ():
+                for step in self._client.load_image(parts()) or ():
                     if "error" in step:
                         raise DriverError(f"cannot load the image archive {path}: {step['error']}")
-                    names += re.findall(r"Loaded image[^:]*: ([^\s,]+)", step.get("stream", ""))
+                    output += step.get("stream", "")
+        except BadArchive as error:
+            raise DriverError(f"cannot load the image archive {path}: {error}") from None
         except EscapesDirectory:
             raise DriverError(f"cannot load the image archive {path}: it is outside the allocation directory") from None
         except OSError as error:
             reason = explain(error) if isinstance(error, APIError) else error.strerror or error
             raise DriverError(f"cannot load the image archive {path}: {reason}") from None
-        return names
+        return [tag for tag in offered if tag in output]
+
+    def _pull_for(self, task: Requester, name: str, pull: Callable[[], str]) -> str:
+        """Pull an image, and record who may run it. Returns an error message, or ""."""
+        owner = None
+        if task.login:
+            self._access.begin_pull(name, self._present_ids())
+        try:
+            problem = pull()
+            owner = None if problem else task
+        finally:
+            if task.login:
+                self._access.interrupted.add(name)  # the daemon may fail to answer now
+                self._access.end_pull(name, self._id_of(name), owner)
+        if not problem and not task.login:
+            self._access.open(self._id_of(name))
+        return problem
 
     def _pull(
         self,
@@ -181,12 +277,9 @@ class Images:
         config: CommonConfig,
         report: Reporter,
         cancellation: threading.Event,
-        *,
-        is_here: bool,
         check_space: SpaceCheck | None,
-    ) -> None:
-        auth = merged(config.get("auth"))
-        login = {inside: str(auth[key]) for key, inside in LOGIN.items() if auth.get(key)} or None
+    ) -> str:
+        login = _login(config)
         seconds = parse_duration(str(config.get("image_pull_timeout") or PULL_TIMEOUT.default_text)) / SECOND
         report("Downloading image")
         header: str | None = None
@@ -201,12 +294,7 @@ class Images:
         if not problem:
             with self._guard:
                 self._pulled.note(name)
-        elif is_here and not is_true(config.get("force_pull")):
-            report(f"The pull of {name} failed, so the task runs this node's copy, which may be older: {problem}")
-        else:
-            raise DriverError(
-                f"cannot pull the image {name}: {problem}", recoverable="not found" not in problem.lower()
-            )
+        return problem
 
     def _try_pull(
         self, name: str, header: str, seconds: float, progress: _Progress, cancellation: threading.Event
@@ -218,9 +306,18 @@ class Images:
                 if "error" in step:
                     return str(step["error"])
                 progress.note(step)
+            if "@" in name and self._id_of(name) in self._access.private_ids():
+                self._ask_registry(name, header)
         except (OSError, ValueError) as error:
-            return str(error)
+            return explain(error) if isinstance(error, APIError) else str(error)
         return ""
+
+    def _ask_registry(self, name: str, header: str) -> None:
+        """Docker serves a pull by digest from its cache, which proves no access. Raises: APIError without access."""
+        if not any("Podman" in part["Name"] for part in self._client.version().get("Components") or ()):
+            encoded = header.partition(":")[2].strip()
+            login = msgspec.json.decode(base64.urlsafe_b64decode(encoded)) if encoded else {}
+            self._client.inspect_distribution(name, auth_config=login)
 
 
 @final
@@ -271,6 +368,22 @@ class _Progress:
             self._next += PROGRESS_PERIOD
             here, total = (sum(column) // MIB for column in zip(*self._layers.values(), strict=True))
             self._report(f"Downloading image: {here} of {total} MiB")
+
+
+def _login(config: CommonConfig) -> dict[str, str]:
+    auth = merged(config.get("auth"))
+    return {inside: str(auth[key]) for key, inside in LOGIN.items() if auth.get(key)}
+
+
+def _own_tag(namespace: str, name: str) -> str:
+    """The daemon's tag for an image that a namespace has loaded under a name, in any spelling of that name."""
+    repository, tag = split_image(name)
+    short = re.sub(r"^((index\.)?docker\.io/|localhost/)?(library/)?", "", repository)
+    return f"{LOADED}:{_digest(namespace, short, tag)}"
+
+
+def _digest(*parts: object) -> str:
+    return hashlib.sha256(ascii(parts).encode()).hexdigest()
 
 
 def image_name(config: CommonConfig) -> str:

@@ -18,6 +18,7 @@ from docker.types import IPAMConfig, IPAMPool
 from orch.drivers import container
 from orch.drivers.container import ContainerDriver
 from orch.drivers.container_policy import ContainerPolicy
+from orch.drivers.images import _own_tag
 from orch.drivers.podman import CDI_SINCE, PodmanDriver
 from orch.drivers.registry_login import Credentials
 from orch.drivers.resources import locked_memory
@@ -300,7 +301,7 @@ def test_load(run: Containers, tmp_path: Path) -> None:
         running.handle = run.driver.start_task(running.task)
         running.says(config["image"])
         run.driver.destroy_task(running.handle)
-        run.api.remove_image(f"{name}:1")
+        run.api.remove_image(_own_tag("default", f"{name}:1"))
 
 
 @pytest.mark.filterwarnings("ignore:docker-credential-.* not installed")

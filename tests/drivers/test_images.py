@@ -7,36 +7,13 @@ import threading
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from types import SimpleNamespace
-from typing import BinaryIO
 
-from docker.errors import APIError, ImageNotFound
+from docker.errors import APIError
 
 from orch.drivers.container import DaemonClient
 from orch.drivers.images import Images
 from tests.support.ports import refusing_address
 from tests.support.wait import wait_until
-
-
-def test_an_archive_is_loaded_from_local_and_nothing_is_pulled(tmp_path: Path) -> None:
-    loaded: list[bytes] = []
-
-    class Daemon:
-        """A fake daemon that holds the loaded images."""
-
-        def load_image(self, archive: BinaryIO) -> None:
-            loaded.append(archive.read())
-
-        def inspect_image(self, name: str) -> None:
-            if name != "app" or not loaded:
-                raise ImageNotFound("no such image")
-
-    (tmp_path / "local").mkdir()
-    (tmp_path / "local" / "app.tar").write_bytes(b"an image")
-    told: list[str] = []
-    images = Images(Daemon(), "unix:///none")
-    config = {"image": "https://app", "load": "app.tar"}
-    assert images.provide(config, str(tmp_path), told.append, threading.Event()) == "app"
-    assert (loaded, told) == ([b"an image"], [])
 
 
 def test_an_image_is_removed_once_the_daemon_is_back(tmp_path: Path) -> None:
