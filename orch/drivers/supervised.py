@@ -137,7 +137,10 @@ class SupervisedDriver(WatchedDriver, ABC):
         state = read_state(directory)
         started = state.get("time", 0)
         if is_alive(state) or is_supervised(directory):
-            return TaskStatus(state="running", started_at=started, attributes={"pid": str(state["pid"])})
+            attributes = {"pid": str(state["pid"])}
+            if is_supervised(directory):
+                attributes["supervisor_pid"] = str(state["supervisor"])
+            return TaskStatus(state="running", started_at=started, attributes=attributes)
         return TaskStatus(state="exited", started_at=started, exit=read_exit(directory))
 
     def stats(self, handle: TaskHandle) -> TaskUsage:

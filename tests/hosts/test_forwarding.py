@@ -24,6 +24,7 @@ import requests
 import websocket
 
 import orch
+from orch.cli.websocket import WebSocket
 from orch.model.errors import Conflict, Forbidden, NotFound
 from orch.sdk.forwarding import forward
 from orch.sdk.handle import JobHandle, register
@@ -151,6 +152,19 @@ def test_the_server_may_listen_on_loopback_or_on_its_address(tmp_path: Path) -> 
     code = f"from {__name__} import check_every_address; check_every_address({str(tmp_path)!r})"
     command = ["unshare", "--net", "sh", "-ec", script, "sh", sys.executable, "-c", code]
     subprocess.run(command, check=True, cwd=Path(__file__).parents[2], timeout=200)
+
+
+@pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
+def test_a_forward_does_not_reach_the_listener_of_another_program(job: JobHandle, family: int) -> None:
+    (stub,) = job.client.get(f"/v1/job/{job.id}/allocations").data
+    ports = job.client.get(f"/v1/allocation/{stub['ID']}").data["AllocatedResources"]["Shared"]["Ports"]
+    port = next(port["Value"] for port in ports if port["Label"] == "unused")
+    try:
+        other = socket.create_server(("127.0.0.1" if family == socket.AF_INET else "::1", port), family=family)
+    except OSError:
+        pytest.skip("this host lacks the loopback address")
+    with other, pytest.raises(orch.OrchError, match="nothing listens"):
+        WebSocket(job.client, f"/v1/client/allocation/{stub['ID']}/port-forward", port="unused")
 
 
 def test_bad_input_says_what_is_wrong(running: Running, job: JobHandle, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -82,7 +82,7 @@ class Forwards:
         owner = self._client.owner(alloc_id)
         threads = self._threads.of(owner.namespace)
         connected = await asyncio.get_running_loop().run_in_executor(
-            threads, dial, runner.context.network, runner.context.group, label
+            threads, dial, runner.context.network, runner.context.group, label, runner.running
         )
         reader, writer = await asyncio.open_connection(sock=connected, limit=CHUNK)
         key = secrets.token_hex(8)  # never that of an earlier agent

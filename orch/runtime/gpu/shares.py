@@ -9,16 +9,13 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from pathlib import Path
 from typing import Protocol, final, runtime_checkable
-
-import psutil
 
 from orch.interfaces import Device
 from orch.model.alloc import TaskEvent
 from orch.model.errors import OrchError
-from orch.platform import LINUX
 from orch.runtime.alloc_runner import AllocRunner
+from orch.runtime.task_processes import TaskProcesses
 
 
 @runtime_checkable
@@ -79,29 +76,7 @@ def _shares(runners: Iterable[AllocRunner]) -> Iterator[tuple[AllocRunner, str, 
 
 def _used_by(runner: AllocRunner, task: str, processes: Mapping[int, int]) -> int:
     try:
-        driver, handle = runner.running(task)
-        main = int(driver.inspect(handle).attributes.get("pid", 0))
+        members = TaskProcesses.of(*runner.running(task))
     except OrchError:  # the task has just exited
         return 0
-    return sum(memory for pid, memory in processes.items() if main and _belongs(pid, main, handle.id))
-
-
-def _belongs(pid: int, main: int, task_id: str) -> bool:
-    """Whether a process is part of a task: a descendant, or in the task's session, cgroup or PID namespace."""
-    try:
-        if pid == main or main in (parent.pid for parent in psutil.Process(pid).parents()):
-            return True
-        if not LINUX:
-            return False
-        if Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[3] == str(main):
-            return True
-        groups = Path(f"/proc/{pid}/cgroup").read_text().splitlines()
-        if any(task_id in line.split("/") for line in groups):
-            return True
-        return _pid_namespace(pid) == _pid_namespace(main) != _pid_namespace("self")
-    except (psutil.Error, OSError):
-        return False
-
-
-def _pid_namespace(pid: int | str) -> Path:
-    return Path(f"/proc/{pid}/ns/pid").readlink()
+    return sum(memory for pid, memory in processes.items() if members.has(pid))
