@@ -30,6 +30,7 @@ from orch.requests.vault_warning import vault_warning
 from orch.requests.webhooks import check_webhooks
 from orch.spec.diff import update_problem
 from orch.spec.faults import Fault
+from orch.spec.policy import check_eval_priority
 from orch.spec.prepare import PreparedJob, prepare
 from orch.spec.settings import ServerSettings
 from orch.state.holds import dependency_problem, unmet
@@ -142,6 +143,7 @@ def store_job(
     if not is_unchanged and not job.stop:
         check_dependencies(snapshot, job, existing)
     priority = options.eval_priority
+    check_eval_priority(priority, snapshot.namespace(job.namespace))
     evaluation = None if job.is_template else evaluation_of(job, words.JOB_REGISTER, context, priority=priority)
     if evaluation is not None and options.idempotency_token:
         evaluation = replace(evaluation, id=_eval_id(job, options.idempotency_token))

@@ -11,10 +11,11 @@ from orch.model.job import Job, Task, TaskGroup
 from orch.model.security import policy_of
 from orch.model.service import Identity, Service
 from orch.model.values import DEFAULT_NODE_POOL
+from orch.spec.capabilities import with_isolated_python
 from orch.spec.faults import Faults
 from orch.spec.gangs import with_gang_port, with_nodes
 from orch.spec.gpus import with_gpu_request
-from orch.spec.implied import IDENTITY_VERSION, ISOLATED_PYTHON, add_implied_constraints, with_constraint
+from orch.spec.implied import IDENTITY_VERSION, add_implied_constraints, with_constraint
 from orch.spec.mesh import add_proxies
 from orch.spec.mesh_checks import expose_checks
 from orch.spec.policy import with_defaults
@@ -23,7 +24,9 @@ from orch.spec.settings import ServerSettings
 
 def mutate(job: Job, settings: ServerSettings, *, into: Faults) -> Job:
     """Apply the server's mutations, returning the job as it will be stored. A failed step adds a fault to `into`."""
-    policy = policy_of(settings.namespaces.get(job.namespace))
+    namespace = settings.namespaces.get(job.namespace)
+    policy = policy_of(namespace)
+    capabilities = namespace.capabilities if namespace is not None else None
     if job.priority == 0:
         default = settings.job_default_priority
         job = job.changed(priority=min(default, policy.max_priority or default))
@@ -32,7 +35,7 @@ def mutate(job: Job, settings: ServerSettings, *, into: Faults) -> Job:
     job, groups = with_nodes(job), []
     for group in _with_proxies(job, into=into):
         group = _with_gpus(expose_checks(with_gang_port(group) if job.is_gang else group))
-        groups.append(_add_identities(_isolate_python(add_implied_constraints(group), job, settings), settings))
+        groups.append(_add_identities(with_isolated_python(add_implied_constraints(group), capabilities), settings))
     job = job.changed(task_groups=tuple(groups), node_pool=job.node_pool or _default_pool(job, settings))
     return with_defaults(job, policy)
 
@@ -48,19 +51,6 @@ def _with_gpus(group: TaskGroup) -> TaskGroup:
     if all(task.orch is None for task in group.tasks):
         return group
     return group.changed(tasks=tuple(with_gpu_request(task) for task in group.tasks))
-
-
-def _isolate_python(group: TaskGroup, job: Job, settings: ServerSettings) -> TaskGroup:
-    """In a namespace that may not use raw_exec, Python tasks run only on nodes that isolate them."""
-    namespace = settings.namespaces.get(job.namespace)
-    rules = namespace.capabilities if namespace is not None else None
-    if rules is None or all(task.driver != "python" for task in group.tasks):
-        return group
-    if "raw_exec" in (rules.enabled_task_drivers or ("raw_exec",)) and "raw_exec" not in (
-        rules.disabled_task_drivers or ()
-    ):
-        return group
-    return group.changed(constraints=with_constraint(group.constraints, ISOLATED_PYTHON, same_attribute=False))
 
 
 def _default_pool(job: Job, settings: ServerSettings) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -27,9 +28,9 @@ def effective_modes(group: TaskGroup) -> Iterator[tuple[str, str]]:
 
 
 def _may_join_host(container: Task) -> bool:
-    """A value that the node interpolates, or the network of another container or process, may be the host's."""
+    """A value that the node interpolates, a network's ID, or another process's network may be the host's."""
     mode = str(container.config.get("network_mode") or "").lower()
-    return mode == HOST or "${" in mode or mode.startswith(("container:", "ns:")) or "allow_host_loopback" in mode
+    return bool(re.search(r"^(host|[0-9a-f]+)$|^(container|ns):|\$\{|allow_host_loopback", mode))
 
 
 def with_own_networks(job: Job) -> Job:

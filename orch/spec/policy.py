@@ -6,6 +6,7 @@ scale, a dispatch, a periodic launch or an automatic revert, calls `admitted`.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 
 from orch.lang.quoting import quoted
@@ -17,6 +18,7 @@ from orch.model.mesh import is_default_proxy
 from orch.model.security import NO_POLICY, IdleGPURule, Namespace, NamespacePolicy, NamespacePools
 from orch.model.values import ALL_NODE_POOLS, DEFAULT_NODE_POOL
 from orch.spec.canonicalize import DEFAULT_PRIORITY
+from orch.spec.capabilities import check_capabilities, with_isolated_python
 from orch.spec.durations import format_duration
 from orch.spec.faults import Faults
 from orch.spec.gpus import has_whole_gpus
@@ -28,6 +30,9 @@ def admitted(job: Job, namespace: Namespace | None) -> Job:
     if namespace is None:
         return job
     job, found = with_defaults(job, namespace.policy), Faults()
+    if (rules := namespace.capabilities) is not None:
+        job = job.changed(task_groups=tuple(with_isolated_python(group, rules) for group in job.task_groups))
+        check_capabilities(job, rules, into=found)
     check_policy(job, namespace, into=found)
     if faults := found.freeze():
         raise BadRequest("; ".join(fault.text for fault in faults))
@@ -110,6 +115,15 @@ def check_policy(job: Job, namespace: Namespace, *, into: Faults) -> None:
             into.join(inner)
 
 
+def check_eval_priority(priority: int, namespace: Namespace | None) -> None:
+    """An evaluation's priority takes the place of the job's in the broker. Raises: BadRequest."""
+    if namespace is not None and 0 < namespace.policy.max_priority < priority:
+        raise BadRequest(
+            f"namespace {quoted(namespace.name)} allows a priority of at most {namespace.policy.max_priority} "
+            f"(max_priority); got the evaluation priority {priority}"
+        )
+
+
 def allows_pool(pools: NamespacePools, name: str) -> bool:
     """Whether jobs may name this pool. The pool `all` has every node, so it is allowed only if named or if all are."""
     if name == (pools.default or DEFAULT_NODE_POOL):
@@ -123,10 +137,10 @@ def allows_pool(pools: NamespacePools, name: str) -> bool:
 
 def _check_image(task: Task, policy: NamespacePolicy, space: str, *, into: Faults) -> None:
     image = task.config.get("image")
-    if not policy.images or image is None or is_default_proxy(task):
+    if not policy.images or image is None or (is_default_proxy(task) and not task.config.get("load")):
         return
     name = f"task {quoted(task.name)}"
-    if task.config.get("load"):
+    if task.config.get("load") or re.match(r"(\w+://)?(docker|oci)-archive:", str(image)):
         into.add(
             f"{space} allows only some images, so {name} cannot load its image from a file (images)", "Config.load"
         )

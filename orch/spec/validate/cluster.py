@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator
 
 from orch.lang.quoting import quoted
 from orch.model.job import Job, Task
-from orch.model.security import Namespace, NamespaceCapabilities
+from orch.model.security import Namespace
+from orch.spec.capabilities import check_capabilities
 from orch.spec.faults import Faults
 from orch.spec.policy import check_policy
 from orch.spec.settings import ServerSettings
@@ -65,7 +66,7 @@ def _check_place(job: Job, settings: ServerSettings, *, into: Faults) -> None:
 def check_namespace(job: Job, namespace: Namespace, *, into: Faults) -> None:
     """Check a job against its namespace's capabilities, node pools and policy."""
     if namespace.capabilities is not None:
-        _check_capabilities(job, namespace.capabilities, into=into)
+        check_capabilities(job, namespace.capabilities, into=into)
     check_policy(job, namespace, into=into)
 
 
@@ -92,30 +93,3 @@ def _check_consul(job: Job, *, into: Faults) -> None:
                     f"TaskGroups[{number}].Tasks[{at}].Consul.Partition",
                 )
                 return
-
-
-def _check_capabilities(job: Job, rules: NamespaceCapabilities, *, into: Faults) -> None:
-    """Check the drivers against the namespace's capabilities, and then the network modes if no driver is denied."""
-    drivers = {task.driver: f"{at}.Driver" for at, task in reversed(list(_tasks(job)))}
-    modes = {
-        network.mode or "host": f"TaskGroups[{number}].Networks[{at}].Mode"
-        for number, group in reversed(list(enumerate(job.task_groups)))
-        for at, network in enumerate(group.networks)
-    }
-    if denied := _denied(drivers, rules.enabled_task_drivers, rules.disabled_task_drivers):
-        _add_denied("task driver", denied, drivers, job, into=into)
-    elif denied := _denied(modes, rules.enabled_network_modes, rules.disabled_network_modes):
-        _add_denied("network mode", denied, modes, job, into=into)
-
-
-def _denied(used: Iterable[str], enabled: Sequence[str] | None, disabled: Sequence[str] | None) -> list[str]:
-    return sorted(name for name in used if name in (disabled or ()) or (enabled and name not in enabled))
-
-
-def _add_denied(what: str, denied: list[str], places: Mapping[str, str], job: Job, *, into: Faults) -> None:
-    at = places[denied[0]]
-    if len(denied) == 1:
-        into.add(f"namespace {quoted(job.namespace)} does not allow the {what} {quoted(denied[0])}", at)
-    else:
-        names = ", ".join(quoted(name) for name in denied)
-        into.add(f"namespace {quoted(job.namespace)} does not allow the {what}s {names}", at)

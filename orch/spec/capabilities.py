@@ -1,0 +1,48 @@
+"""A namespace's `capabilities`, applied to the drivers and networks that a job's tasks really get."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from orch.lang.quoting import quoted
+from orch.model.job import Job, TaskGroup
+from orch.model.security import NamespaceCapabilities
+from orch.spec.faults import Faults
+from orch.spec.implied import ISOLATED_PYTHON, with_constraint
+from orch.spec.networks import HOST, effective_modes
+
+
+def with_isolated_python(group: TaskGroup, rules: NamespaceCapabilities | None) -> TaskGroup:
+    """In a namespace that may not use raw_exec, Python tasks run only on nodes that isolate them."""
+    if rules is None or all(task.driver != "python" for task in group.tasks):
+        return group
+    if not _denied(["raw_exec"], rules.enabled_task_drivers, rules.disabled_task_drivers):
+        return group
+    return group.changed(constraints=with_constraint(group.constraints, ISOLATED_PYTHON, same_attribute=False))
+
+
+def check_capabilities(job: Job, rules: NamespaceCapabilities, *, into: Faults) -> None:
+    """Check the drivers, and then the network modes if no driver is denied."""
+    drivers: dict[str, str] = {}
+    modes: dict[str, str] = {}
+    for number, group in enumerate(job.task_groups):
+        for at, task in enumerate(group.tasks):
+            drivers.setdefault(task.driver, f"TaskGroups[{number}].Tasks[{at}].Driver")
+        for mode, path in effective_modes(group):
+            modes.setdefault(mode, f"TaskGroups[{number}].{path}")
+    if denied := _denied(drivers, rules.enabled_task_drivers, rules.disabled_task_drivers):
+        into.add(_denial("task driver", denied, job), drivers[denied[0]])
+    elif denied := _denied(modes, rules.enabled_network_modes, rules.disabled_network_modes):
+        text = _denial("network mode", denied, job)
+        if HOST in denied and modes[HOST].endswith(".Networks"):
+            text += '; a group without a network block uses "host": set another mode, or use -network bridge'
+        into.add(text, modes[denied[0]])
+
+
+def _denied(used: Iterable[str], enabled: Sequence[str] | None, disabled: Sequence[str] | None) -> list[str]:
+    return sorted(name for name in used if name in (disabled or ()) or (enabled and name not in enabled))
+
+
+def _denial(what: str, denied: list[str], job: Job) -> str:
+    noun = what if len(denied) == 1 else f"{what}s"
+    return f"namespace {quoted(job.namespace)} does not allow the {noun} {', '.join(map(quoted, denied))}"
