@@ -51,7 +51,7 @@ async def join(server: Server, query: Query) -> Any:
     """Federate with the regions of the servers at these API addresses."""
     if not query.text("address"):
         raise BadRequest("pass a server to join as the parameter address")
-    query.demand(query.principal.acl.is_management)  # a member region can read every global token
+    query.require(lambda acl: acl.is_management)  # a member region can read every global token
     token = query.read(JoinRequest, optional=True).peer_token or query.token
     addresses = query.lists["address"]
     errors: list[str] = []
@@ -78,7 +78,7 @@ async def force_leave(server: Server, query: Query) -> None:
         raise BadRequest("the parameter prune takes true or false")
     peers = server.regions.peers()
     if name in peers:
-        query.demand(query.principal.acl.is_management)
+        query.require(lambda acl: acl.is_management)
         await server.regions.merge((membership.removed(peers[name]),))
         return
     for one in await members(server):
@@ -101,7 +101,7 @@ async def _remove_remote(server: Server, query: Query, record: Region, name: str
             if reply.status != 200:
                 raise OrchError(f'region "{record.name}" did not remove the server: {reply.text}')
     elif named:
-        query.demand(query.principal.acl.is_management)
+        query.require(lambda acl: acl.is_management)
         await server.regions.merge((membership.without_servers(record, named),))
 
 

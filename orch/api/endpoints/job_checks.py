@@ -165,9 +165,7 @@ def _in_readable_namespace(query: Query, job: dict[str, Any]) -> dict[str, Any]:
     """The job in the namespace that registration would use. The errors describe that namespace. Raises: Forbidden."""
     named = [value for key, value in job.items() if key.lower() == "namespace"]
     namespace = query.text("namespace") or (named[-1] if named else None) or DEFAULT_NAMESPACE
-    query.demand(
-        query.principal.acl.is_management or (namespace != "*" and query.principal.acl.allows(namespace, "read-job"))
-    )
+    query.require(lambda acl: acl.is_management or (namespace != "*" and acl.allows(namespace, "read-job")), namespace)
     return {**{key: value for key, value in job.items() if key.lower() != "namespace"}, "Namespace": namespace}
 
 

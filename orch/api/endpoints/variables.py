@@ -100,7 +100,7 @@ async def write(server: Server, query: Query) -> Any:
     path, cas = _path(query), _cas(query)
     request = query.read(VariableRequest)
     namespace = request.namespace or query.namespace
-    query.demand(query.principal.acl.allows_variable(namespace, path, "write"))
+    query.require(lambda acl: acl.allows_variable(namespace, path, "write"), namespace)
     if sum(name in query.values for name in LOCKING) > 1:
         raise BadRequest("pass only one of lock-acquire, lock-renew and lock-release")
     held = StoredVariable(namespace=namespace, path=path, lock=_lock_of(request))
