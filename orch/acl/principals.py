@@ -7,7 +7,8 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from orch.acl.acl import ACL, MANAGEMENT, Workload
-from orch.acl.policy import read_policy
+from orch.acl.capabilities import DENY
+from orch.acl.policy import Rule, Rules, read_policy
 from orch.model.errors import Forbidden, UserError
 from orch.model.security import ACLPolicy, ACLToken
 from orch.options.server import ACL_ENABLED
@@ -56,7 +57,7 @@ def principal_of_secret(state: Snapshot, secret: str, now: int) -> Principal:
         raise Expired("ACL token expired")
     if token.type == "management":
         return Principal(MANAGEMENT, token)
-    return Principal(_merged(tuple(policy.rules for policy in policies_of(state, token))), token)
+    return Principal(_merged(tuple(map(_source, policies_of(state, token)))), token)
 
 
 def policies_of(state: Snapshot, token: ACLToken) -> tuple[ACLPolicy, ...]:
@@ -83,20 +84,42 @@ def principal_of_claims(state: Snapshot, claims: Mapping[str, object]) -> Princi
     job = state.job_of(alloc)
     parent = job.parent_id if job is not None and job.parent_id else alloc.job_id
     own = Workload(alloc.namespace, parent, alloc.task_group, str(claims.get("nomad_task", "")))
-    rules = tuple(policy.rules for policy in state.acl_policies() if _is_for(policy, own))
+    rules = tuple(_source(policy) for policy in state.acl_policies() if _is_for(policy, own))
     return Principal(_merged(rules, own), alloc_id=alloc.id)
 
 
 def _is_for(policy: ACLPolicy, own: Workload) -> bool:
     """Whether a policy is attached to this workload's namespace, job, group or task."""
     wanted = policy.job_acl or {}
-    if not wanted.get("Namespace"):
+    if not wanted.get("Namespace") or own.namespace in policy.deleted_namespaces:
         return False
     given = (wanted.get(name, "") for name in ("Namespace", "JobID", "Group", "Task"))
     return all(one in ("", has) for one, has in zip(given, own, strict=True))
 
 
+class _Source(NamedTuple):
+    """The parts of a policy that decide its privileges."""
+
+    text: str
+    deleted_namespaces: tuple[str, ...]
+
+    def rules(self) -> Rules:
+        rules = read_policy(self.text, is_strict=False)
+        spaces = (_emptied(rule) if rule.name in self.deleted_namespaces else rule for rule in rules.named["namespace"])
+        return Rules({**rules.named, "namespace": tuple(spaces)}, rules.single)
+
+
+def _source(policy: ACLPolicy) -> _Source:
+    return _Source(policy.rules, policy.deleted_namespaces)
+
+
+def _emptied(rule: Rule) -> Rule:
+    """A rule that grants nothing, but still denies what it denied, and still hides the globs that it hid."""
+    denials = (DENY,) if DENY in rule.capabilities else ()
+    return Rule(rule.name, capabilities=denials, paths=tuple(map(_emptied, rule.paths or ())))
+
+
 @lru_cache(maxsize=4096)
-def _merged(rules: tuple[str, ...], workload: Workload | None = None) -> ACL:
+def _merged(sources: tuple[_Source, ...], workload: Workload | None = None) -> ACL:
     """Equal privileges give the same object, so streams can detect a change by identity."""
-    return ACL((read_policy(text, is_strict=False) for text in rules), workload=workload)
+    return ACL((source.rules() for source in sources), workload=workload)

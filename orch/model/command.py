@@ -331,15 +331,17 @@ class AutopilotConfigUpdate(Command):
 
 
 class NamespaceUpsert(Command):
-    """Create or update namespaces."""
+    """Create or update namespaces. With `purges`, a new namespace inherits nothing from a deleted namesake."""
 
     namespaces: tuple[Namespace, ...] = ()
+    purges: bool = False
 
 
 class NamespaceDelete(Command):
-    """Delete namespaces."""
+    """Delete namespaces. With `purges`, their finished jobs go too; the log entries of release 0.3.0 keep them."""
 
     namespaces: tuple[str, ...] = ()
+    purges: bool = False
 
 
 class ServiceRegistrationUpsert(Command):

@@ -98,6 +98,8 @@ class ObjectsReplicate(Command):
     source_id: str
     source_index: int = 0
     changes: tuple[TableChange, ...] = ()
+    purges: bool = False
+    """As in `NamespaceUpsert` and `NamespaceDelete`."""
 
 
 class ReplicationStop(Command):

@@ -102,6 +102,8 @@ class ACLPolicy(Record):
     hash: str = ""
     create_index: int = 0
     modify_index: int = 0
+    deleted_namespaces: tuple[str, ...] = ()
+    """The namespaces that the policy names and that were deleted after it was written. It grants nothing in them."""
 
 
 class ACLToken(Record):

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 from msgspec.structs import replace
 
-from orch.model.command import NamespaceDelete, NamespaceUpsert
+from orch.acl.policy import BadPolicy, read_policy
+from orch.model.command import ACLPolicyUpsert, NamespaceDelete, NamespaceUpsert
 from orch.model.errors import NotFound, UserError
 from orch.model.job import DEAD
-from orch.model.security import Namespace
+from orch.model.security import ACLPolicy, Namespace
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.model.write_responses import WriteResponse
 from orch.requests.acl import MAX_DESCRIPTION, NAME, with_hash
@@ -57,7 +60,7 @@ class UpsertNamespace(Operation[WriteResponse]):
         return namespace
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
-        return write(NamespaceUpsert(namespaces=(with_hash(self.requested(snapshot)),)))
+        return write(NamespaceUpsert(namespaces=(with_hash(self.requested(snapshot)),), purges=True))
 
 
 @operation("namespace.delete")
@@ -82,4 +85,17 @@ class DeleteNamespaces(Operation[WriteResponse]):
                 raise UserError(
                     describe([f'namespace "{name}" has non-terminal {w} in regions: [{region}]' for w in users])
                 )
-        return write(NamespaceDelete(namespaces=self.names))
+        deletion = NamespaceDelete(namespaces=self.names, purges=True)
+        if policies := tuple(_without_access(snapshot, self.names)):
+            return write(deletion, ACLPolicyUpsert(policies=policies))
+        return write(deletion)
+
+
+def _without_access(snapshot: Snapshot, names: tuple[str, ...]) -> Iterator[ACLPolicy]:
+    """The policies that name the namespaces, marked so that they do not apply to a namesake."""
+    for policy in snapshot.acl_policies():
+        named = {(policy.job_acl or {}).get("Namespace", "")}
+        with suppress(BadPolicy):
+            named |= {rule.name for rule in read_policy(policy.rules, is_strict=False).named["namespace"]}
+        if deleted := named.intersection(names):
+            yield with_hash(replace(policy, deleted_namespaces=tuple(sorted({*policy.deleted_namespaces, *deleted}))))

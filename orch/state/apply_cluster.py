@@ -23,6 +23,7 @@ from orch.model.job import DEAD
 from orch.model.service import ServiceRegistration
 from orch.model.volume import HostVolume
 from orch.state.accounting import start_accounting
+from orch.state.namespace_purge import purge_namesake, purge_namespace
 from orch.state.snapshot import Snapshot
 from orch.state.stamps import stamped
 from orch.state.tables import Tables
@@ -53,6 +54,8 @@ def upsert_namespaces(command: NamespaceUpsert, view: Snapshot, *, into: Tables)
     for namespace in command.namespaces:
         if namespace.quota and view.quota(namespace.quota) is None:
             raise NotFound(f'the quota "{namespace.quota}" of namespace "{namespace.name}" does not exist')
+        if command.purges:
+            purge_namesake(namespace.name, view, into=into)
         into.namespaces.put(stamped(namespace, view.namespace(namespace.name), view.index))
 
 
@@ -65,6 +68,8 @@ def delete_namespaces(command: NamespaceDelete, view: Snapshot, *, into: Tables)
             raise NotFound("namespace not found: see `orch namespace list`")
         _check_empty(name, view)
         into.namespaces.delete(name)
+        if command.purges:
+            purge_namespace(name, view, into=into)
 
 
 def _check_empty(name: str, view: Snapshot) -> None:

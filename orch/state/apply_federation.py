@@ -12,6 +12,7 @@ from orch.model.errors import Forbidden
 from orch.model.federation import FederationState, ObjectsReplicate, RegionKeyCreate, RegionsMerge, ReplicationStop
 from orch.model.job import DEAD
 from orch.model.security import ACLBootstrap
+from orch.state.namespace_purge import purge_namesake, purge_namespace
 from orch.state.pieces import ROWS
 from orch.state.snapshot import Snapshot
 from orch.state.stamps import stamped
@@ -54,11 +55,16 @@ def replicate(command: ObjectsReplicate, view: Snapshot, *, into: Tables) -> Non
     """Write copies of the authoritative region's objects. An object that is in use in this region is not deleted."""
     for change in command.changes:
         table = into.all[change.table]
+        purges = command.purges and table is into.namespaces
         for key in change.deleted:
             if not used_by(view, change.table, key):
                 table.delete(key)
+                if purges:
+                    purge_namespace(key, view, into=into)
         rows: tuple[Any, ...] = unpack(change.rows, ROWS[change.table]) if change.rows else ()
         for row in rows:
+            if purges:
+                purge_namesake(row.name, view, into=into)
             table.put(stamped(row, table.rows.get(table.key_of(row)), view.index))
         if rows and change.table == "acl_token" and not view.acl_bootstrap_index():
             # Otherwise any caller could bootstrap this region once it stops following.

@@ -59,7 +59,8 @@ JOB_FIELDS: Final = ("Namespace", "JobID", "Group", "Task")
 
 def policy_json(policy: ACLPolicy) -> Json:
     """A whole policy: its source, and the parsed rules."""
-    return {**policy_stub(policy), "Rules": policy.rules, "RulesJSON": _rules_json(policy.rules)}
+    deleted = {"DeletedNamespaces": list(policy.deleted_namespaces)} if policy.deleted_namespaces else {}
+    return {**policy_stub(policy), "Rules": policy.rules, "RulesJSON": _rules_json(policy.rules), **deleted}
 
 
 def _rules_json(text: str) -> Json | None:

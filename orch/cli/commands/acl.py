@@ -57,6 +57,10 @@ def policy_info(call: Call) -> None:
     call.say(pairs((name, policy[name]) for name in ("Name", "Description", "CreateIndex", "ModifyIndex")))
     call.title("Rules")
     call.say(policy["Rules"].strip())
+    for name in policy.get("DeletedNamespaces") or ():
+        call.warn(
+            f'Warning: namespace "{name}" was deleted, so the policy grants nothing there until it is applied again.'
+        )
 
 
 @command(

@@ -201,6 +201,7 @@ class ACLPolicy(TypedDict):
     ModifyIndex: int
     Rules: str
     RulesJSON: dict[str, Any] | None
+    DeletedNamespaces: NotRequired[Extra[list[str] | None]]
 
 
 class ACLRole(TypedDict):

@@ -1,0 +1,73 @@
+"""Removes what a deleted namespace owned, so that a namesake starts empty.
+
+Every table is purged unless this module names the table, so a new table cannot be forgotten.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from operator import attrgetter
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from orch.model import stored
+from orch.model.command import NamespaceDelete
+from orch.model.job import DEAD
+from orch.model.job_history import HISTORY
+from orch.model.usage import NONE
+from orch.state import apply_stored, job_history
+from orch.state.jobs import remove_job
+from orch.state.snapshot import Snapshot
+from orch.state.tables import Tables, scaling_target
+
+CLUSTER_WIDE: Final = frozenset(
+    {"nodes", "node_pools", "csi_plugins", "namespaces", "scheduler_config", "cluster_meta", "autopilot-config",
+     "acl_policy", "acl_token", "acl_token_bootstrap", "acl_roles", "acl_auth_methods", "acl_binding_rules",
+     "one_time_token", "root_keys", "quota_specs", "regions", "federation", "restore_parts", "receipts",
+     stored.GARBAGE, stored.CLOCK}
+)  # fmt: skip
+EXEMPT: Final[Mapping[str, str]] = {
+    **dict.fromkeys(("variables", "host_volumes", "csi_volumes"), "a namespace that has any cannot be deleted"),
+    **dict.fromkeys(("namespace_usage", "daily_usage"), "totals are kept, and renamed when a namesake is created"),
+    **dict.fromkeys((stored.RECORDS, stored.CHUNKS, stored.USAGE), "reference counts decide when the bytes go"),
+    HISTORY: "a row stays as an empty tombstone until its archived pieces are deleted",
+    "purged_allocs": "they hold a node's capacity until their tasks have exited",
+}
+"""Tables with namespaces whose rows are not simply deleted, with the reasons."""
+NAMESPACE_OF: Final[Mapping[str, Callable[[Any], str]]] = {
+    "job_version": lambda versions: versions[0].namespace,
+    "scaling_policy": lambda policy: scaling_target(policy)[0],
+}
+"""The tables whose rows have no field `namespace`."""
+
+
+def purge_namespace(name: str, view: Snapshot, *, into: Tables) -> None:
+    """Delete the rows of a namespace in which nothing runs."""
+    deletion = NamespaceDelete(namespaces=(name,))
+    job_history.follow_purges(deletion, into=into)
+    apply_stored.follow_jobs(deletion, view, len(into.journal.changes), into=into)
+    for job_id in sorted(job.id for job in view.jobs(name)):
+        remove_job(name, job_id, view, into=into)
+    for table_name in sorted(into.all.keys() - CLUSTER_WIDE - EXEMPT.keys()):
+        namespace_of = NAMESPACE_OF.get(table_name, attrgetter("namespace"))
+        for key in sorted(key for key, row in into.all[table_name].rows.items() if namespace_of(row) == name):
+            into.all[table_name].delete(key)
+
+
+def purge_namesake(name: str, view: Snapshot, *, into: Tables) -> None:
+    """Before a namespace is created: set the usage totals of a deleted namesake aside, under a name that is invalid
+    for a namespace. Release 0.3.0 also left the namesake's jobs."""
+    if view.namespace(name) is not None or any(job.status != DEAD for job in view.jobs(name)):
+        return
+    usage = view.namespace_usage(name)
+    if usage is not None or any(True for _ in view.jobs(name)):
+        purge_namespace(name, view, into=into)
+    if usage is None:
+        return
+    former = f"{name}~{view.index}"
+    into.namespace_usage.delete(name)
+    into.namespace_usage.put(replace(usage, namespace=former, rate=NONE))
+    for day in sorted(into.days_by_namespace.find(name), key=attrgetter("day")):
+        into.daily_usage.delete((name, day.day))
+        into.daily_usage.put(replace(day, namespace=former))
