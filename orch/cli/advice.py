@@ -8,6 +8,7 @@ from orch.cli.command import Call
 from orch.cli.flags import nearest
 from orch.client import api
 from orch.client.base import NEEDS_TLS
+from orch.model.error_codes import ErrorCode
 from orch.model.errors import Forbidden, NotFound, OrchError, SystemFailure
 
 
@@ -23,9 +24,9 @@ def for_error(call: Call, error: OrchError) -> str:
         return ""
     if isinstance(cause, Forbidden) and call.name != "login":
         return _for_token(call, cause.missing) + _for_bypassed_context(call)
-    if "no server responds at" in str(cause) and call.settings.context:
+    if cause.error_code is ErrorCode.NO_SERVER and call.settings.context:
         return f'The address is that of the context "{call.settings.context}": see `{call.program} context list`.'
-    if "no server responds at" in str(cause):
+    if cause.error_code is ErrorCode.NO_SERVER:
         return f"`{call.program} dev` starts a cluster on this machine. For another cluster, set ORCH_ADDR."
     return _for_bypassed_context(call).lstrip() if type(cause) is SystemFailure or cause.status == NEEDS_TLS else ""
 

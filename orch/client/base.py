@@ -15,6 +15,7 @@ from http.client import BadStatusLine, responses
 from typing import Any, Final, NamedTuple, Protocol
 
 from orch.client.environment import variable
+from orch.model.error_codes import CODE_HEADER, ErrorCode, code_of_response
 from orch.model.errors import (
     BadRequest,
     ChunksMissing,
@@ -194,7 +195,13 @@ class Caller:
         """The error for a failed connection."""
         if isinstance(error, TimeoutError):
             return Timeout(f"{self.address} did not respond in time")
-        if isinstance(error, ConnectionRefusedError | FileNotFoundError):
+        is_refused = isinstance(error, ConnectionRefusedError | FileNotFoundError)
+        failure = self._connection_failure(error, is_refused=is_refused)
+        failure.error_code = ErrorCode.NO_SERVER if is_refused else ErrorCode.CONNECTION_FAILED
+        return failure
+
+    def _connection_failure(self, error: Exception, *, is_refused: bool) -> SystemFailure:
+        if is_refused:
             text = f"no server responds at {self.address}: is the cluster up, and is the address right?"
             lacks_port = self.url.port is None and self.url.scheme != "unix"
             return SystemFailure(text + lacks_port * NO_PORT)
@@ -244,12 +251,14 @@ def read_reply(status: int, headers: Headers, body: bytes) -> Reply:
 
 
 def error_of(status: int, body: bytes, headers: Headers | None = None) -> OrchError:
-    """The error for a response's status and text."""
+    """The error for a response. Its class follows the status, even where the code says more."""
     text = body.decode("utf-8", "replace").strip() or responses.get(status, f"status {status}")
-    if text == "No cluster leader":
+    code = code_of_response(status, headers.get(CODE_HEADER.lower()) if headers else None, text)
+    if code is ErrorCode.NO_LEADER:
         return NoLeader(text)
     error = _ERRORS.get(status, OrchError)(text)
     error.status = status
+    error.error_code = code
     if isinstance(error, Forbidden) and headers is not None:
         error.missing = urllib.parse.unquote(headers.get(MISSING_HEADER.lower()) or "")
     return error

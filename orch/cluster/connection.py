@@ -56,6 +56,10 @@ def connect(address: str = "auto") -> None:
         raise _explained(address, error) from error
 
 
+class NoRayCluster(UserError):
+    """Nothing responds at the address of Ray's head."""
+
+
 def _explained(address: str, error: Exception) -> UserError:
     text = " ".join(str(error).split())
     if "Authentication" in type(error).__name__ or "token" in text.lower():
@@ -63,7 +67,7 @@ def _explained(address: str, error: Exception) -> UserError:
     if "mismatch" in text.lower():
         return UserError(f"cannot join the Ray cluster at {address}: {text}. Install the same versions on all hosts")
     if isinstance(error, OSError):
-        return UserError(
+        return NoRayCluster(
             f"no Ray cluster responds at {address!r}: run `ray start --head` on one host and "
             "`ray start --address=<that host>:6379` on the others, then `orch up` again; "
             "or try orch on this machine alone with `orch dev`. If the head has moved, set RAY_ADDRESS to its address"

@@ -32,7 +32,12 @@ def config_warnings(job: Mapping[str, Any]) -> Iterator[Problem]:
         for number, task in enumerate(group.get("Tasks") or ()):
             path = f"TaskGroups[{place}].Tasks[{number}].Config"
             for wrong, is_fatal in task_problems(task.get("Driver") or "", task.get("Config") or {}):
-                yield Problem(wrong.text, path=f"{path}.{wrong.key.partition('.')[0]}", is_warning=not is_fatal)
+                yield Problem(
+                    wrong.text,
+                    path=f"{path}.{wrong.key.partition('.')[0]}",
+                    is_warning=not is_fatal,
+                    is_ignored=wrong.is_ignored,
+                )
 
 
 def task_problems(driver: str, config: Written) -> Iterator[tuple[Wrong, bool]]:

@@ -96,6 +96,7 @@ class Wrong(NamedTuple):
 
     key: str
     text: str
+    is_ignored: bool = False
 
 
 def check_config(config: Written, fields: Mapping[str, Field]) -> tuple[str, ...]:
@@ -131,7 +132,10 @@ def find_unsupported(config: Written, fields: Mapping[str, Field], where: str = 
             continue
         if field.unsupported:
             outcome = "is not supported" if field.is_fatal else "is not supported and has no effect"
-            yield Wrong(where + name, f'"{where}{name}" {outcome}: {field.unsupported}'), field.is_fatal
+            yield (
+                Wrong(where + name, f'"{where}{name}" {outcome}: {field.unsupported}', is_ignored=not field.is_fatal),
+                field.is_fatal,
+            )
         elif field.fields and _is_blocks(value):
             for block in blocks(value):
                 yield from find_unsupported(block, field.fields, f"{where}{name}.")

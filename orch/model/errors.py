@@ -22,12 +22,29 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from orch.model.error_codes import TEMPORARY, ErrorCode, code_of_status
+
 
 class OrchError(Exception):
     """An error that a user or operator can act on."""
 
     status = 500
     """The HTTP status of the API's response."""
+    _error_code: ErrorCode | None = None
+
+    @property
+    def error_code(self) -> ErrorCode:
+        """The kind of error, as a string that stays the same when the text is reworded."""
+        return self._error_code or code_of_status(self.status)
+
+    @error_code.setter
+    def error_code(self, code: ErrorCode) -> None:
+        self._error_code = code
+
+    @property
+    def is_temporary(self) -> bool:
+        """Whether the same request may succeed later."""
+        return self.error_code in TEMPORARY
 
 
 class UserError(OrchError):
@@ -40,6 +57,12 @@ class UserError(OrchError):
 
 class BadRequest(UserError):
     """The request is malformed, regardless of the cluster's state."""
+
+
+class ACLDisabled(BadRequest):
+    """The request is about ACLs, which the cluster has not enabled."""
+
+    _error_code = ErrorCode.ACL_DISABLED
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +81,8 @@ class Problem:
     source_line: str = ""
     hint: str = ""
     is_warning: bool = False
+    is_ignored: bool = False
+    """The warning is about a driver key that has no effect, so the task still starts."""
 
     def __str__(self) -> str:
         return "\n".join((f"{self.place}{self.message}", *self.excerpt, *([f"  {self.hint}"] if self.hint else ())))
@@ -110,6 +135,12 @@ class PreconditionFailed(Conflict):
     """A check-and-set write found that its object has changed."""
 
 
+class JobModified(Conflict):
+    """A registration was made for another modify index of the job."""
+
+    _error_code = ErrorCode.JOB_MODIFIED
+
+
 class CopiesPending(Conflict):
     """A membership change must wait until run data has been copied. The copying continues meanwhile."""
 
@@ -140,6 +171,8 @@ class SystemFailure(OrchError):
 
 class NoLeader(SystemFailure):
     """The cluster has no leader."""
+
+    _error_code = ErrorCode.NO_LEADER
 
     def __init__(self, message: str = "No cluster leader") -> None:
         super().__init__(message)

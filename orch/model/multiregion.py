@@ -128,6 +128,8 @@ class Overflow(JobRecord):
     job_modify_index: int = 0
     eval_id: str = ""
     stop: StopOptions = StopOptions()
+    lacks_capacity: bool = False
+    """All regions were asked, and none has capacity."""
 
 
 class Offer(JobRecord):

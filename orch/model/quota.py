@@ -34,6 +34,8 @@ CARD: Final = "card "
 """`card MODEL` counts whole devices. `card MODEL`, a newline and a card's identity counts the shares on that card."""
 WHOLE: Final = 1000
 """The amount of one whole device or core."""
+_EXHAUSTED: Final = " exhausted "
+"""Follows the dimension in an entry of `AllocMetric.quota_exhausted`, which has Nomad's format."""
 RECLAIM: Final = DesiredTransition(reason="reclaim")
 """Marks a victim in a plan that is preempted only because it has borrowed capacity. The mark is not stored."""
 RECLAIMED: Final = " to reclaim borrowed capacity"
@@ -232,7 +234,7 @@ def cards_exceeded(status: QuotaStatus, change: Amounts, earlier: Amounts | None
     after = dict(before)
     add_amounts(change, into=after)
     return tuple(
-        f"{name} exhausted (spread over {count} cards > {status.card_limit[name]} limit)"
+        f"{name}{_EXHAUSTED}(spread over {count} cards > {status.card_limit[name]} limit)"
         for name, count in crowded(status, after).items()
         if count > max(cards_in(before, name), cards_in(status.cards, name))
     )
@@ -308,6 +310,11 @@ def is_borrowed(status: QuotaStatus, held: Amounts) -> bool:
     return any(amount_in(held, name) for name in (*status.excess, *crowded(status, status.cards)))
 
 
+def dimension_of(entry: str) -> str:
+    """The dimension of an entry that `exceeded` has returned."""
+    return entry.rpartition(_EXHAUSTED)[0]
+
+
 def exceeded(status: QuotaStatus, change: Amounts, earlier: Amounts | None = None) -> tuple[str, ...]:
     """The limits that a net change would break, in words. `earlier` is what the same plan changes besides.
 
@@ -318,7 +325,7 @@ def exceeded(status: QuotaStatus, change: Amounts, earlier: Amounts | None = Non
         more = change.get(name, 0)
         growth = more + (earlier.get(name, 0) if earlier else 0)
         if more > 0 and growth > 0 and (total := status.used[name] + growth) > most:
-            broken.append(f"{name} exhausted ({_shown(name, total)} needed > {_shown(name, most)} limit)")
+            broken.append(f"{name}{_EXHAUSTED}({_shown(name, total)} needed > {_shown(name, most)} limit)")
     return tuple(broken) or cards_exceeded(status, change, earlier)
 
 

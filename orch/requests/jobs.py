@@ -14,7 +14,7 @@ from orch.model.alloc import FAILED, DesiredTransition
 from orch.model.codec import pack
 from orch.model.command import AllocUpdateDesiredTransition, EvalUpdate, JobDeregister, JobRegister
 from orch.model.command_history import HistoryUpdate
-from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, UserError
+from orch.model.errors import BadRequest, Conflict, Forbidden, JobModified, NotFound, UserError
 from orch.model.history import JobSubmission
 from orch.model.holds import dependencies_of
 from orch.model.job import SERVICE, Job, Task, TaskGroup
@@ -218,11 +218,11 @@ def enforce_index(existing: Job | None, index: int) -> None:
     """Reject a write that was made for another version of the job. Raises: Conflict."""
     enforcing = f"Enforcing job modify index {index}"
     if index == 0 and existing is not None:
-        raise Conflict(f"{enforcing}: job already exists")
+        raise JobModified(f"{enforcing}: job already exists")
     if index and existing is None:
-        raise Conflict(f"{enforcing}: job does not exist")
+        raise JobModified(f"{enforcing}: job does not exist")
     if index and existing is not None and existing.job_modify_index != index:
-        raise Conflict(f"{enforcing}: job exists with conflicting job modify index: {existing.job_modify_index}")
+        raise JobModified(f"{enforcing}: job exists with conflicting job modify index: {existing.job_modify_index}")
 
 
 @operation("job.deregister")

@@ -32,7 +32,7 @@ from orch.runtime.fetch.child import run_child
 from orch.runtime.fetch.source import FetchFailed, Limits
 from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.runtime.templates.task_files import TaskFiles
-from orch.spec.artifact_source import ArtifactError, ArtifactPlan, plan_artifact
+from orch.spec.artifact_source import ArtifactError, ArtifactPlan, InvalidSource, plan_artifact
 from orch.spec.task_env import TaskEnvironment
 
 ESCAPES: Final = "the artifact's destination is outside the allocation directory"
@@ -87,9 +87,10 @@ def download(
 def _plan(artifact: Artifact, environment: TaskEnvironment) -> ArtifactPlan:
     try:
         return plan_artifact(artifact, environment, environment.directories.task)
+    except InvalidSource:
+        raise FetchFailed("the source is not a valid URL") from None
     except ArtifactError as error:
-        is_quoting = str(error).startswith(("cannot read the source", "unrecognized source"))
-        raise FetchFailed("the source is not a valid URL" if is_quoting else str(error)) from None
+        raise FetchFailed(str(error)) from None
 
 
 def shown_source(source: str) -> str:

@@ -43,11 +43,10 @@ class Cluster:
         Raises: JobFileError, with all that is wrong with the file; OrchError when the cluster rejects the job.
         """
         job = _document(source, variables or {})
-        _warn_of(job)
-        return self._run(job)
+        return self._run(job, _warn_of(job))
 
-    def _run(self, job: Mapping[str, Any]) -> JobHandle:
-        handle, is_new = register(self.client, job)
+    def _run(self, job: Mapping[str, Any], reported: tuple[str, ...]) -> JobHandle:
+        handle, is_new = register(self.client, job, reported)
         if not is_new and job.get("Type") in ("batch", "sysbatch"):
             log.warning(
                 "job %r is unchanged, so what has finished does not run again; call rerun() for a new run", job["ID"]
@@ -103,8 +102,8 @@ def _with_own_namespace(job: Mapping[str, object], written: Mapping[str, object]
     return {**job, "Namespace": own[-1] if own else ""}
 
 
-def _warn_of(job: Mapping[str, Any]) -> None:
-    """Warn of errors in the `config` of tasks, before the job is submitted."""
+def _warn_of(job: Mapping[str, Any]) -> tuple[str, ...]:
+    """Warn of errors in the `config` of tasks, before the job is submitted. Returns the messages."""
     from orch.drivers.configs import config_warnings
 
     problems = tuple(config_warnings(job))
@@ -112,6 +111,7 @@ def _warn_of(job: Mapping[str, Any]) -> None:
         raise JobFileError(errors)
     for problem in problems:
         warnings.warn(f"{job['ID']}: {problem}", stacklevel=3)
+    return tuple(problem.message for problem in problems)
 
 
 # --- the default cluster of the module-level functions ---------------------------------------------------------------
@@ -172,8 +172,8 @@ def current() -> Cluster:
 def submit(source: str | Path | Mapping[str, object] | Any, variables: Mapping[str, object] | None = None) -> JobHandle:
     """Run a job: a path to a job file, the job as a dict, or an `orch.Job`. `variables` sets the file's variables."""
     job = _document(source, variables or {})  # errors are reported even if no cluster responds
-    _warn_of(job)
-    return current()._run(job)
+    reported = _warn_of(job)
+    return current()._run(job, reported)
 
 
 async def submit_async(source: Any, variables: Mapping[str, object] | None = None) -> JobHandle:

@@ -135,7 +135,7 @@ async def _only_upgrade(request: aiohttp.ClientRequest, handler: aiohttp.ClientH
     """Keep the text of a rejection, and follow no redirect: that would take the token to another host."""
     response = await handler(request)
     if response.status != 101:
-        raise error_of(response.status, await response.read())
+        raise error_of(response.status, await response.read(), response.headers)
     return response
 
 

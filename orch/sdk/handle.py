@@ -8,19 +8,21 @@ import math
 import secrets
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Self, TypedDict, TypeVar
 
 from orch.client import api, objects
+from orch.client.base import BUSY_SECONDS
 from orch.client.logs import IN_ARCHIVE, previous_attempts
 from orch.client.regions import has_regions
 from orch.client.request import Request
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY
-from orch.model.errors import BadRequest, NoLeader, NotFound, OrchError, SystemFailure, Timeout, Unavailable
+from orch.model.error_codes import ErrorCode
+from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Timeout, Unavailable
 from orch.sdk import regions, results, threads
 from orch.sdk.call_results import CallResults, R
 from orch.sdk.logs import Source, follow_logs, read_chunks, read_lines, stderr_tail
@@ -41,10 +43,11 @@ ZIP_RUNNER: Final = "local/orch_runner.py"
 """The template by which a run of release 0.2.0 or 0.3.0 fetches its upload."""
 
 
-def register(client: Client, job: Mapping[str, Any]) -> tuple[JobHandle, bool]:
+def register(client: Client, job: Mapping[str, Any], reported: Sequence[str] = ()) -> tuple[JobHandle, bool]:
     """Submit a job; also returns whether it made a new version. A retry carries the same idempotency token.
 
     A job without a namespace gets the client's. A client without a region follows the job to the job's region.
+    `reported` are the warnings that the user has already seen.
     """
     token = secrets.token_hex(16)
     namespace = job.get("Namespace") or ("default" if client.namespace in ("", "*") else client.namespace)
@@ -53,16 +56,28 @@ def register(client: Client, job: Mapping[str, Any]) -> tuple[JobHandle, bool]:
 
     request, response = api.put_jobs({"Job": job}, namespace=namespace, idempotency_token=token), None
     for _ in range(SUBMIT_TRIES - 1):
-        with suppress(Timeout, NoLeader):
+        try:
             response = request.send(client)
             break
+        except OrchError as error:
+            if not error.is_temporary:
+                raise
+            if error.error_code is ErrorCode.BUSY:
+                time.sleep(BUSY_SECONDS)
     response = response or request.send(client)
-    if response.get("Warnings"):
-        log.warning("job %r: %s", job["ID"], response["Warnings"])
+    if warnings := _unreported(response.get("Warnings") or "", reported):
+        log.warning("job %r: %s", job["ID"], warnings)
     index, eval_id = response["JobModifyIndex"], response.get("EvalID") or ""
     home = client if has_regions(job) else None
     handle = JobHandle(client, job["ID"], namespace, eval_id, submitted_index=index, home=home)
     return handle, not eval_id or index >= response["EvalCreateIndex"]
+
+
+def _unreported(warnings: str, reported: Sequence[str]) -> str:
+    """The servers' list of warnings without the reported entries."""
+    entries = warnings.split("\n* ")[1:]
+    others = [entry for entry in entries if not entry.endswith(tuple(reported))]
+    return warnings if others == entries else "\n".join(others)
 
 
 def _has_upload(job: objects.Job) -> bool:

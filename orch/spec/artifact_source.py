@@ -24,6 +24,10 @@ class ArtifactError(ValueError):
     """An artifact's source or destination is invalid. The message gives the reason."""
 
 
+class InvalidSource(ArtifactError):
+    """The source is no URL. The message quotes the source, which may hold a secret."""
+
+
 @final
 class ArtifactPlan(NamedTuple):
     """The parameters of one artifact download."""
@@ -68,7 +72,7 @@ def source_url(artifact: Artifact, fill: Callable[[str], str]) -> str:
     try:
         url = urls.parse(source.removeprefix(prefix))
     except ValueError as error:
-        raise ArtifactError(f'cannot read the source "{source}": {error}') from None
+        raise InvalidSource(f'cannot read the source "{source}": {error}') from None
     return f"{prefix}{url.with_options({key: fill(value) for key, value in artifact.getter_options.items()})}"
 
 
@@ -105,7 +109,7 @@ def detect(source: str, directory: str) -> str:
             break
     else:
         if not short:
-            raise ArtifactError(f'unrecognized source "{source}": write a URL')
+            raise InvalidSource(f'unrecognized source "{source}": write a URL')
         found = f"file://{posixpath.normpath(posixpath.join(directory, short))}"
     getter, url = _forced(found)
     url, inner = split_subdir(url)

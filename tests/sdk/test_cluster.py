@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 import sys
 from pathlib import Path
@@ -51,6 +52,16 @@ def test_driver_config_typos_warn_at_the_line_that_submits() -> None:
     with pytest.warns(UserWarning, match="x: .*comand") as caught, pytest.raises(orch.OrchError):
         orch.Cluster(orch.Client("http://127.0.0.1:9")).submit(job)
     assert caught[0].filename == __file__
+
+
+@pytest.mark.slow
+async def test_driver_config_typo_is_reported_once(address: str, caplog: pytest.LogCaptureFixture) -> None:
+    task = {**TASK, "Config": {"comand": "/bin/true"}, "Resources": {"MemoryMB": 32, "MemoryMaxMB": 64}}
+    job = {"ID": "typo", "TaskGroups": [{"Name": "g", "Count": 0, "Tasks": [task]}]}
+    with pytest.warns(UserWarning, match="typo: "):
+        await asyncio.to_thread(orch.Cluster(orch.Client(address)).submit, job)
+    assert "comand" not in caplog.text
+    assert "memory_max" in caplog.text
 
 
 @pytest.mark.slow

@@ -17,7 +17,8 @@ from aiohttp.payload import BytesIOPayload
 from orch.api.encoding.large import indented
 from orch.api.server import callers
 from orch.client.base import MISSING_HEADER
-from orch.model.errors import Forbidden, OrchError
+from orch.model.error_codes import CODE_HEADER, ErrorCode, code_of_status
+from orch.model.errors import Forbidden, OrchError, UserError
 
 JSON: Final = "application/json"
 TEXT: Final = "text/plain; charset=utf-8"
@@ -67,15 +68,27 @@ def _pretty(data: bytes) -> bytes:
 
 def text_response(request: web.Request, text: str, headers: Mapping[str, str], status: int) -> web.Response:
     """A plain-text response."""
+    if status >= 400:
+        headers = {CODE_HEADER: code_of_status(status).value, **headers}
     return make_response(request, text.encode("utf-8", "replace"), TEXT, headers, status)
 
 
 def error_response(request: web.Request, error: OrchError) -> web.Response:
     """An error response with its status code. Clients match the body of a denial, so its reason is a header."""
-    headers = {}
+    headers = {CODE_HEADER: _code_of(error).value}
     if isinstance(error, Forbidden) and error.missing:
         headers[MISSING_HEADER] = quote(error.missing[:500], safe=' ",={}/*', errors="replace")
     return text_response(request, str(error), headers, error.status)
+
+
+def _code_of(error: OrchError) -> ErrorCode:
+    """A rejection that has status 500, as in Nomad, keeps the code of its cause."""
+    if not isinstance(error, UserError) or error.error_code is not ErrorCode.FAILED:
+        return error.error_code
+    cause = error.__cause__
+    if not isinstance(cause, OrchError):
+        return ErrorCode.INVALID
+    return ErrorCode.FAILED if cause.is_temporary else cause.error_code
 
 
 def empty_response(request: web.Request, headers: Mapping[str, str], status: int) -> web.Response:

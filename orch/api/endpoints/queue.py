@@ -16,6 +16,7 @@ from orch.broker.demand import demand_of
 from orch.broker.order import QueuedJob, queue_in_steps
 from orch.client import objects
 from orch.model.errors import BadRequest
+from orch.model.quota import dimension_of
 from orch.model.record import Record
 from orch.state.snapshot import Snapshot
 from orch.state.steps import Steps, in_steps
@@ -47,6 +48,7 @@ class QueueEntry(Record, kw_only=True):
     reserved_nodes: int
     expected_start: int
     eval_id: str
+    quota_dimensions: tuple[str, ...]
 
 
 @read("/v1/queue", needs=READ_JOB, gives=list[objects.QueuedJob], params={"job": str, **PAGED})
@@ -75,6 +77,7 @@ def list_waiting(state: Snapshot, query: Query) -> Found:
 def _entry(queued: QueuedJob) -> QueueEntry:
     job, reservation = queued.job, queued.reservation
     demand = demand_of(job, queued.evaluation)
+    exhausted = (entry for metric in queued.evaluation.failed_tg_allocs.values() for entry in metric.quota_exhausted)
     return QueueEntry(
         position=queued.position,
         namespace=job.namespace,
@@ -96,4 +99,5 @@ def _entry(queued: QueuedJob) -> QueueEntry:
         reserved_nodes=len(reservation.claims) if reservation else 0,
         expected_start=reservation.start if reservation and not reservation.is_open_ended else 0,
         eval_id=queued.evaluation.id,
+        quota_dimensions=tuple(sorted(set(map(dimension_of, exhausted)))),
     )

@@ -10,7 +10,7 @@ from orch.api.encoding.wire import ZERO_TIME
 from orch.api.server.permissions import MANAGEMENT, PUBLIC, SELF
 from orch.api.server.query import Query
 from orch.api.server.routes import ANY_METHOD, ApiResponse, Call, Found, call, read
-from orch.model.errors import BadRequest
+from orch.model.errors import ACLDisabled
 from orch.state.snapshot import Snapshot
 
 NAMELESS: Final[Mapping[str, tuple[int, str]]] = {
@@ -39,7 +39,7 @@ for _path, _answer in NAMELESS.items():
 @call("/v1/acl/{rest:.*}", methods=ANY_METHOD, needs=MANAGEMENT)
 async def acl(server: Server, query: Query) -> Any:
     """ACL paths that do not exist; `server/auth.py` responds for those that do."""
-    raise BadRequest("ACL support disabled")
+    raise ACLDisabled("ACL support disabled")
 
 
 @read("/v1/acl/token/self", needs=SELF)

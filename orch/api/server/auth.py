@@ -25,7 +25,7 @@ from orch.api.server.freshness import Freshness
 from orch.api.server.permissions import PUBLIC, SELF, Need
 from orch.api.server.query import Query
 from orch.api.server.routes import Call, Found, Raw, Route
-from orch.model.errors import BadRequest, Forbidden, Unauthorized, UserError
+from orch.model.errors import ACLDisabled, BadRequest, Forbidden, Unauthorized, UserError
 from orch.state.snapshot import Snapshot
 
 RECHECK_SECONDS: Final = 1.0
@@ -65,7 +65,7 @@ def _disabled(route: Route) -> Call:
     async def respond(server: Server, query: Query) -> Any:
         if query.body is None and route.takes is not None and route.path != "/v1/acl/bootstrap":
             raise BadRequest("the request needs a JSON body")
-        raise BadRequest("ACL support disabled")
+        raise ACLDisabled("ACL support disabled")
 
     return respond
 

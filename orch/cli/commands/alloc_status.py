@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping
 
 from orch.cli.capacity import cpu_and_memory
@@ -161,7 +162,7 @@ def _rescheduling(call: Call, alloc: objects.Allocation, *, verbose: bool) -> li
             due = nanoseconds(call.read(api.get_evaluation(alloc["FollowupEvalID"]))["WaitUntil"])
         except OrchError:
             due = 0  # the evaluation was garbage-collected
-        if due and "from now" in age(due):
+        if due and due > time.time_ns():
             facts.append(("Reschedule Eligibility", age(due)))
     return facts
 

@@ -22,6 +22,7 @@ from orch.cli.failure import Failure
 from orch.cli.render import table
 from orch.client.contexts import Contexts
 from orch.cluster import securing
+from orch.cluster.connection import NoRayCluster
 from orch.cluster.planning import check_changes
 from orch.model.errors import UserError
 from orch.spec.durations import parse_duration
@@ -164,9 +165,7 @@ def down(call: Call) -> None:
 def _connect_to_stop(call: Call) -> None:
     try:
         cluster.connect(call.text("address"))
-    except UserError as error:
-        if not str(error).startswith("no Ray cluster responds"):
-            raise
+    except NoRayCluster as error:
         raise UserError(
             f"no Ray cluster responds at {call.text('address')!r}, so nothing was stopped. Run this command on a host "
             "of the cluster, or name its head with -address. Ctrl-C stops `orch dev`"

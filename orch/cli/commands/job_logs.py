@@ -10,14 +10,14 @@ from typing import Final
 
 from orch.cli import outcome
 from orch.cli.command import Call, command, option, switch
-from orch.cli.failure import Failure
+from orch.cli.failure import Failure, has_responded
 from orch.cli.lookup import find_job
 from orch.cli.render import nanoseconds
 from orch.client import api, objects
 from orch.client.base import BUSY_SECONDS
 from orch.client.logs import IN_ARCHIVE, follow_all, is_archive_marker, lines_of, log_chunks, previous_attempts
 from orch.client.request import Request
-from orch.model.errors import NoLeader, NotFound, OrchError, Unavailable
+from orch.model.errors import NotFound, OrchError
 
 COLOURS: Final = ("36", "32", "33", "35", "34", "96", "92", "93", "95", "94")
 TERMINAL: Final = ("complete", "failed", "lost")
@@ -78,7 +78,9 @@ def _await_outcome(call: Call, job_id: str, watched: Request[object]) -> objects
             if _has_finished(call, job_id):
                 return call.send(api.get_outcome_job(job_id))
             index = watched.exchange(call.client, index=index, wait=POLL)[1].index
-        except (Unavailable, NoLeader) as error:
+        except OrchError as error:
+            if not (error.is_temporary and has_responded(error)):
+                raise
             if not has_warned:
                 call.warn(f'Still waiting for job "{job_id}": {error}')
             has_warned = True

@@ -15,6 +15,7 @@ from orch.cli.render import as_json, go_duration, moment
 from orch.cli.wrong_file import JobFile, show_warnings, showing_places
 from orch.client import api, objects
 from orch.client.request import Options
+from orch.model.error_codes import ErrorCode
 from orch.model.errors import OrchError
 
 
@@ -127,7 +128,7 @@ def _register(call: Call, request: dict[str, object], place: Options) -> objects
     try:
         return call.read(api.put_jobs(request, **place))
     except OrchError as error:
-        if "Enforcing job modify index" in str(error):
+        if error.error_code is ErrorCode.JOB_MODIFIED:
             raise Failure(f"{error}\nThe job is unchanged.") from error
         raise Failure(f"Error: cannot submit the job: {said(error)}") from error
 

@@ -59,7 +59,7 @@ def assess(job: objects.Job) -> Assessment:
         return Assessment(tuple(blockers), (), ())
     warnings = [str(one) for one in prepared.problems if one.is_warning]
     for problem in config_warnings(job):  # a driver rejects a wrong key when the task starts
-        (warnings if "has no effect" in problem.message else blockers).append(str(problem))
+        (warnings if problem.is_ignored else blockers).append(str(problem))
     needs = list(_job_needs(job))
     for group in job.get("TaskGroups") or ():
         blockers += _group_blockers(group)

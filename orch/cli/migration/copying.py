@@ -11,6 +11,7 @@ from orch.cli.migration.assessment import portable
 from orch.client import api, objects
 from orch.client.request import Request
 from orch.client.sync_client import Client
+from orch.model.error_codes import ErrorCode
 from orch.model.errors import Conflict, NoLeader, NotFound, OrchError
 
 if TYPE_CHECKING:
@@ -107,7 +108,7 @@ class Target:
             reason = " ".join(str(error).split())
             if isinstance(error, Conflict) and kind == "variable":  # that response holds the variable's items
                 reason = "the variable is locked, or was changed meanwhile"
-            elif "ACL support disabled" in reason:
+            elif error.error_code is ErrorCode.ACL_DISABLED:
                 reason = "ACLs are disabled in orch; enable them with `orch up -acl`"
             return Outcome(kind, name_of(one), FAILED, reason)
 

@@ -10,6 +10,7 @@ from orch.cli.failure import Failure, said
 from orch.client import api, objects
 from orch.client.request import Request
 from orch.client.sync_client import Client
+from orch.model.error_codes import ErrorCode
 from orch.model.errors import Forbidden, NotFound, OrchError
 
 T = TypeVar("T")
@@ -61,7 +62,7 @@ def signing_keys(client: Client) -> frozenset[str]:
 
 def is_absent_feature(error: OrchError) -> bool:
     """Whether a list failed because the cluster's version, edition or configuration lacks the feature."""
-    return isinstance(error, NotFound) or vars(error).get("status") == 501 or "ACL support disabled" in str(error)
+    return isinstance(error, NotFound) or error.error_code in (ErrorCode.UNSUPPORTED, ErrorCode.ACL_DISABLED)
 
 
 @final
@@ -99,7 +100,7 @@ class Source:
         try:
             token = api.get_acl_token_self().send(self._client)
         except OrchError as error:
-            if "ACL support disabled" in str(error):
+            if error.error_code is ErrorCode.ACL_DISABLED:
                 return
             if not isinstance(error, Forbidden | NotFound):
                 raise

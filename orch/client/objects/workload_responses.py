@@ -211,6 +211,7 @@ class JobRegions(TypedDict):
     EvalID: str
     JobModifyIndex: int
     Regions: list[RegionRollout]
+    LacksCapacity: NotRequired[bool]
 
 
 class NodeIdentity(TypedDict):

@@ -15,7 +15,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.model import multiregion as states
-from orch.model.errors import Conflict, SystemFailure, UserError
+from orch.model.errors import Conflict, JobModified, SystemFailure, UserError
 from orch.model.job import DEAD, PENDING
 from orch.model.multiregion import JobRecordsDelete, Message, Overflow, OverflowUpsert, Report
 from orch.requests.context import Context
@@ -86,7 +86,7 @@ def begin(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
     request = documents.request_of(message.request)
     if request.enforce_index:
         if away(snapshot, message.namespace, message.job_id) is not None:
-            raise Conflict(f"Enforcing job modify index {request.job_modify_index}: job already exists")
+            raise JobModified(f"Enforcing job modify index {request.job_modify_index}: job already exists")
         enforce_index(snapshot.job(message.namespace, message.job_id), request.job_modify_index)
     holder = _current_region(snapshot, previous, message, context)
     if holder and holder not in message.regions:
@@ -133,6 +133,7 @@ def stop(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
         state=states.STOPPING if record.holder else states.STOPPED,
         job_status=PENDING if record.holder else DEAD,
         description="",
+        lacks_capacity=False,
         eval_id="",
         stop=message.stop,
         modify_time=context.now,
@@ -191,8 +192,8 @@ def _choose(record: Overflow, message: Message, down: frozenset[str]) -> Convers
         if report.fit > fit:
             best, fit = region, report.fit
     if not best:
-        return replace(record, description=f"No region has capacity ({'; '.join(reasons)})")
-    return replace(record, state=states.OFFERED, holder=best, need=fit, description="")
+        return replace(record, lacks_capacity=True, description=f"No region has capacity ({'; '.join(reasons)})")
+    return replace(record, state=states.OFFERED, holder=best, need=fit, lacks_capacity=False, description="")
 
 
 def _offered(record: Overflow, report: Report) -> Overflow:

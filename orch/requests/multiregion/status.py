@@ -134,6 +134,7 @@ def overflow_status(record: Overflow) -> dict[str, Any]:
         "Coordinator": record.stamp[1],
         "Status": record.state,
         "StatusDescription": overflow_description(record),
+        "LacksCapacity": record.lacks_capacity,
         "Region": location(record),
         "EvalID": record.eval_id,
         "JobModifyIndex": record.job_modify_index,

@@ -21,6 +21,7 @@ from orch.model.record import Record
 from orch.scheduling.ask import Ask, Grant
 from orch.scheduling.draw import draw_from
 from orch.scheduling.explanation.filter_reasons import (
+    EXHAUSTED_PREFIX,
     RUNS_ALREADY,
     FilterInput,
     find_filter_reasons,
@@ -149,7 +150,7 @@ def node_filter_reasons(
     need, capacity = (ask.usage.cpu, ask.usage.memory, ask.usage.disk), view.capacity[:, row].tolist()
     amounts = zip(("cpu", "memory", "disk"), ("MHz", "MiB", "MiB"), need, used, capacity, strict=True)
     short = [f"{more + use - have} {unit} {name} short" for name, unit, more, use, have in amounts if more + use > have]
-    others = [text for text in reasons if text not in standing and not text.startswith("not enough ")]
+    others = [text for text in reasons if text not in standing and not text.startswith(EXHAUSTED_PREFIX)]
     return (*others, *static_filter_reasons(node, ask, with_values=True), *short)
 
 

@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 RETRY_SECONDS = 600
 """For errors that may be permanent. After a 403, for example, a follower may just not know this task yet."""
 TEMPORARY = (429, 502, 503, 504, 507)
-"""Busy, unreachable and full: these are waited for without a limit."""
+"""The statuses of `error_codes.TEMPORARY`, which a task cannot import: these are waited for without a limit."""
 QUIET_SECONDS = 5
 
 
@@ -58,6 +58,8 @@ def read_response(response: io.BufferedIOBase) -> tuple[int, bytes]:
     data = response.read()
     if sizes and len(data) != sizes[0]:
         raise ValueError("the connection was closed during the response")
+    if b"x-orch-error-code: no_leader\r\n" in lines:  # the only temporary error with status 500
+        return 503, data
     return int(b"".join(lines[:1])[9:12]), data
 
 
@@ -76,7 +78,7 @@ def _until_accepted(what: str, attempt: Callable[[], tuple[int, bytes]]) -> byte
             return data
         reason = data.decode(errors="replace").strip()
         now = time.monotonic()
-        if status in TEMPORARY or reason == "No cluster leader":
+        if status in TEMPORARY or reason == "No cluster leader":  # a response without a code
             doubts_since = now
         elif (status < 500 and status != 403) or now - doubts_since > RETRY_SECONDS:
             raise Rejected(f"{what} failed: {reason}")

@@ -10,14 +10,17 @@ const SESSION_WAIT_MS = 6000; // a server that hangs is noticed after twice this
 const RETRY_MS = 1000;
 const MIN_PAUSE_MS = 400;
 const IDLE_FACTOR = 5; // a slow read pauses this many times its duration, which bounds a tab's load on the server
+const TEMPORARY = ["no_leader", "busy", "unavailable", "timeout", "disk_full", "no_server", "connection_failed"];
 
 export class ApiError extends Error {
-  constructor(status, message) {
+  constructor(status, message, code) {
     super(message);
     this.status = status; // 0: no response
+    this.code = code; // absent from a proxy, and from a region of a release up to 0.3.0
   }
 
   get isTransient() {
+    if (this.code) return TEMPORARY.includes(this.code);
     return this.status === 0 || this.status === 429 || this.status >= 500;
   }
 }
@@ -45,7 +48,7 @@ export async function send(method, url, { body, signal, secret = token(), accept
     throw new ApiError(0, `The server does not respond.${outcome}`);
   }
   if (response.ok || accept.includes(response.status)) return response;
-  throw new ApiError(response.status, (await response.text()).trim() || `HTTP status ${response.status}`);
+  throw new ApiError(response.status, (await response.text()).trim() || `HTTP status ${response.status}`, response.headers.get("X-Orch-Error-Code"));
 }
 
 async function json(response) {
@@ -161,4 +164,4 @@ export const lacksManagement = () => (app.session.Management ? "" : "Needs a man
 export const listedNamespace = () => param("namespace") || "*";
 
 /** Whether a check-and-set write was rejected: `if_match` and `cas` get status 409, and `EnforceIndex` gets 500. */
-export const isConflict = (error) => error.status === 409 || /enforcing job modify index/i.test(error.message);
+export const isConflict = (error) => error.status === 409 || (error.code ? error.code === "job_modified" : /enforcing job modify index/i.test(error.message));
