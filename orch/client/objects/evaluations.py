@@ -153,3 +153,4 @@ class QueuedJob(TypedDict):
     ReservedNodes: int
     ExpectedStart: int
     EvalID: str
+    QuotaDimensions: list[str] | None
