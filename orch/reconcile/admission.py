@@ -54,7 +54,7 @@ class Admission(Record):
         """How many slots repair fills. An unpromoted or failed version adds no slot by its higher count."""
         if self.is_canarying and self.earlier_count:
             return self.earlier_count
-        if self.deployment is None or self.status != FAILED or self.stable is None:
+        if self.deployment is None or self.status != FAILED or self.stable is None or not self.stable.stable:
             return self.group.count
         added = [alloc for alloc in self.holders.values() if alloc.create_index >= self.deployment.create_index]
         reached = max(indexes_of(added), default=-1) + 1

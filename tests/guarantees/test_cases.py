@@ -242,3 +242,8 @@ def test_version_is_not_stable_while_a_slot_is_unknown() -> None:
     assert (world.deployment.status, world.job.stable) == ("running", False)
     assert play(world.copy(), "wait").deployment.status == "failed"
     assert play(world, "reconnect 1", "wait").deployment.status == "successful"
+
+
+def test_job_that_was_never_stable_reaches_its_count_after_a_failed_deployment() -> None:
+    world = run(SCOPES["first-version"], "submit resized, revert, wait, join, wait")
+    assert (world.deployment.status, len(world.running())) == ("failed", 3)
