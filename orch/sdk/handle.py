@@ -15,25 +15,23 @@ from pathlib import Path
 from typing import Any, Final, Self, TypedDict, TypeVar
 
 from orch.client import api, objects
-from orch.client.base import BUSY_SECONDS
 from orch.client.logs import IN_ARCHIVE, previous_attempts
 from orch.client.regions import has_regions
 from orch.client.request import Request
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY
-from orch.model.error_codes import ErrorCode
 from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Timeout, Unavailable
 from orch.sdk import regions, results, threads
 from orch.sdk.call_results import CallResults, R
 from orch.sdk.logs import Source, follow_logs, read_chunks, read_lines, stderr_tail
 from orch.sdk.progress import GOALS, Progress, failing_task, last_error, status_of, why_unplaced
+from orch.sdk.submission import submit_job
 from orch.sdk.sweeps import CallCounts, Sweep
 
 log: Final = logging.getLogger("orch.sdk")
 
 T = TypeVar("T")
 
-SUBMIT_TRIES: Final = 3
 POLL_SECONDS: Final = 1.0
 """Longest wait for a change of the allocations; evaluations and deployments are read again after it."""
 QUIET_SECONDS: Final = 5.0
@@ -49,35 +47,15 @@ def register(client: Client, job: Mapping[str, Any], reported: Sequence[str] = (
     A job without a namespace gets the client's. A client without a region follows the job to the job's region.
     `reported` are the warnings that the user has already seen.
     """
-    token = secrets.token_hex(16)
     namespace = job.get("Namespace") or ("default" if client.namespace in ("", "*") else client.namespace)
     if not client.region and job.get("Region") not in (None, "", "global") and not has_regions(job):
         client = regions.in_region(client, job["Region"])
 
-    request, response = api.put_jobs({"Job": job}, namespace=namespace, idempotency_token=token), None
-    for _ in range(SUBMIT_TRIES - 1):
-        try:
-            response = request.send(client)
-            break
-        except OrchError as error:
-            if not error.is_temporary:
-                raise
-            if error.error_code is ErrorCode.BUSY:
-                time.sleep(BUSY_SECONDS)
-    response = response or request.send(client)
-    if warnings := _unreported(response.get("Warnings") or "", reported):
-        log.warning("job %r: %s", job["ID"], warnings)
+    response = submit_job(client, job, namespace, reported)
     index, eval_id = response["JobModifyIndex"], response.get("EvalID") or ""
     home = client if has_regions(job) else None
     handle = JobHandle(client, job["ID"], namespace, eval_id, submitted_index=index, home=home)
     return handle, not eval_id or index >= response["EvalCreateIndex"]
-
-
-def _unreported(warnings: str, reported: Sequence[str]) -> str:
-    """The servers' list of warnings without the reported entries."""
-    entries = warnings.split("\n* ")[1:]
-    others = [entry for entry in entries if not entry.endswith(tuple(reported))]
-    return warnings if others == entries else "\n".join(others)
 
 
 def _has_upload(job: objects.Job) -> bool:
