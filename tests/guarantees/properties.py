@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from orch.api.summaries.health import health_of as job_health
-from orch.model.alloc import COMPLETE, FAILED, RUN, Allocation
+from orch.model.alloc import COMPLETE, RUN, Allocation
 from orch.model.job import TaskGroup
 from orch.model.node import Node
 from orch.sim.checkers import Violation
@@ -66,10 +66,9 @@ def _evaluate(world: World) -> None:
 
 
 def _awaits_system_retry(world: World) -> bool:
-    """Whether the first evaluation after a system allocation's crash is still delayed."""
-    has_crashed = any(alloc.client_status == FAILED and not alloc.next_allocation for alloc in world.allocs())
-    is_delayed = any(evaluation.wait_until > world.now for evaluation in world.state.evals())
-    return world.scope.kind == "system" and has_crashed and is_delayed
+    """Whether the first evaluation after a system allocation's crash is still delayed. Follow-ups do not count."""
+    delayed = (evaluation for evaluation in world.state.evals() if evaluation.wait_until > world.now)
+    return world.scope.kind == "system" and any(not evaluation.previous_eval for evaluation in delayed)
 
 
 def _restore_nodes(world: World) -> bool:
