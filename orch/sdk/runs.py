@@ -93,6 +93,7 @@ class RunOptions:
         kept: Mapping[str, object] | None = None,
     ) -> builders.Job:
         """`volumes` has a block for each of the run's volumes; `kept` has the task's outputs and checkpoint."""
+        disk = builders.to_mib("disk", self.settings.get("disk"))
         group = builders.Group(
             "main",
             self._task(job_id, len(volumes), kept or {}),
@@ -101,6 +102,7 @@ class RunOptions:
             network_mode=self._network_mode or None,
             restart={"attempts": self.settings.get("retries", 0), "mode": "fail", "delay": "1s", "interval": "8760h"},
             reschedule={"attempts": 0, "unlimited": False},
+            ephemeral_disk=None if disk is None else {"size": disk},
             max_run_duration=self.settings.get("time_limit"),
             volume={f"volume{at}": block for at, block in enumerate(volumes)} or None,
         )

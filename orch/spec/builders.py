@@ -191,7 +191,7 @@ class Task(Block):
             cpu, cores = _cpu_or_cores(cpus)
         if gpus or gpu_memory or idle_gpu is not None:
             more["orch"] = {"gpus": gpus, "gpu_memory": gpu_memory, "idle_gpu": idle_gpu, **more.get("orch", {})}
-        sizes = {"memory": _mib("memory", memory), "memory_max": _mib("memory_max", memory_max)}
+        sizes = {"memory": to_mib("memory", memory), "memory_max": to_mib("memory_max", memory_max)}
         asked = {"cpu": cpu, "cores": cores, **sizes, "device": devices or None}
         if any(value is not None for value in asked.values()):
             more["resources"] = {**asked, **more.get("resources", {})}
@@ -204,7 +204,7 @@ def _cpu_or_cores(cpus: float) -> tuple[int | None, int | None]:
     return (None, int(cpus)) if cpus == int(cpus) else (max(round(cpus * MHZ_PER_CPU), 1), None)
 
 
-def _mib(name: str, size: int | str | None) -> int | None:
+def to_mib(name: str, size: int | str | None) -> int | None:
     try:
         return parse_mib(size) if isinstance(size, str) else size
     except ValueError as error:

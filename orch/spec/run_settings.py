@@ -76,6 +76,10 @@ class OwnSettings(TypedDict, total=False):
         Duration | None,
         About("Stop the script or worker after this duration, such as 2h.", "time-limit duration", is_leading=False),
     ]
+    disk: Annotated[
+        int | str | None,
+        About("Disk space, such as 50GiB, that the run keeps when the disk runs low. Default: 300MiB.", "disk size"),
+    ]
     nodes: Annotated[
         int | None, About("Run as a gang on this many nodes. Resources are for each node.", "nodes n", "integer")
     ]

@@ -26,6 +26,7 @@ _SETTINGS: Final = {
 _GROUP_SETTINGS: Final = {
     "-port 7007": ".Networks[0].DynamicPorts[0].To == 7007",
     "-network bridge": '.Networks[0].Mode == "bridge"',
+    "-disk 1GiB": ".EphemeralDisk.SizeMB == 1024",
     "-time-limit 7m": ".MaxRunDuration == 420e9",
 }
 _JOB_SETTINGS: Final = {

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import orch
+from orch.sdk.runs import RunOptions
 from orch.spec.run_settings import FunctionSettings, TaskSettings, described
 from orch.spec.schema import SCHEMA
 from scripts.docs import python_reference
@@ -73,3 +74,10 @@ def test_run_explains_a_flag_that_cannot_take_effect(running, tmp_path, flag, co
 def test_a_kill_timeout_within_the_limit_gives_no_warning(running):
     job = orch.Job("patient", orch.Task("main", orch.exec("true"), kill_timeout="30s", memory="1TiB"), type="batch")
     assert running.cluster.client.put("/v1/jobs", job.to_json()).data["Warnings"] == ""
+
+
+def test_disk_is_the_request_of_the_group():
+    group = RunOptions({"disk": "2GiB"})._job("train", 1, {}).to_json()["Job"]["TaskGroups"][0]
+    assert group["EphemeralDisk"]["SizeMB"] == 2048
+    with pytest.raises(TypeError, match=r"disk: .* is not a size"):
+        RunOptions({"disk": "much"})

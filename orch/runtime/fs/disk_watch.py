@@ -233,5 +233,5 @@ def _reason(pool: Pool, used: int, requested: int) -> str:
         amounts = f"{used} files, and the request covers {requested}"
     return (
         f"The node was running out of {pool}, and this allocation was furthest over its disk request ({amounts}). "
-        "Raise the size of ephemeral_disk, or write to a volume"
+        "Request more with -disk, disk= or ephemeral_disk, or write to a volume"
     )
