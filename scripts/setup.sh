@@ -154,6 +154,7 @@ if [ "${1:-}" = --test ]; then
     install_program vault
     install_program consul
     install_program actionlint
+    install_program biome biome=2.4.10  # another version may format differently
     if [ "$tier" = --extended ]; then
         say "installing the frameworks of the examples (several GiB)"
         sed -n 's/ *\\$//; /^[a-z].*==/p' requirements.lock >.venv/constraints.txt

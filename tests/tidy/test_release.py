@@ -27,3 +27,7 @@ def check(name: str, *arguments: str | Path) -> None:
 
 def test_the_workflows_are_valid() -> None:
     check("actionlint", *ROOT.glob(".github/workflows/*.yml"))
+
+
+def test_the_javascript_is_formatted_and_linted() -> None:
+    check("biome", "check", "--error-on-warnings", "orch/ui")

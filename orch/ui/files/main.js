@@ -55,7 +55,8 @@ const currentPath = () => app.url.pathname.replace(/^\/ui\/|\/$/g, "");
 
 function Page() {
   const [error] = useErrorBoundary((failure) => console.error(failure));
-  if (error) return html`<${Header} title="This page failed" /><p class="callout bad" role="alert">${error.message}</p>`;
+  if (error)
+    return html`<${Header} title="This page failed" /><p class="callout bad" role="alert">${error.message}</p>`;
   if (app.rejected) return html`<${SignIn} />`;
   if (!app.session) return html`<p class="loading" aria-busy="true">Loading…</p>`;
   const { Token, Management, Namespaces, Levels } = app.session;
@@ -73,7 +74,10 @@ function Regions() {
   const section = currentPath().split("/")[0];
   const choose = (region) => go(href(SECTIONS.some(({ path }) => path === section) ? section : "overview", { region }));
   const options = { "": "this server's", ...optionsOf(regions) };
-  return (regions.length > 1 || param("region")) && html`<${Select} label="Region" value=${param("region")} options=${options} onChange=${choose} />`;
+  return (
+    (regions.length > 1 || param("region")) &&
+    html`<${Select} label="Region" value=${param("region")} options=${options} onChange=${choose} />`
+  );
 }
 
 function setTheme(theme) {
@@ -112,9 +116,12 @@ function App() {
   return html`
     <${Side} key=${token()} />
     <main id="page" tabindex="-1">
-      ${app.staleSince > 0 && html`<p class="callout warn" role="alert">
+      ${
+        app.staleSince > 0 &&
+        html`<p class="callout warn" role="alert">
         Stale since ${new Date(app.staleSince).toLocaleTimeString("en-GB")}. ${app.staleReason} Reconnecting.
-      </p>`}
+      </p>`
+      }
       <${Page} key=${[app.url.pathname, param("region"), token()].join(" ")} />
       <div class="notice" role="status">${app.notice && html`<p>${app.notice}</p>`}</div>
     </main>

@@ -3,7 +3,8 @@ import { isConflict, refresh } from "../lib/api.js";
 import { html, useLayoutEffect, useRef, useState } from "../lib/html.js";
 import { app, notify, update } from "../lib/state.js";
 
-const conflict = (subject) => `Nothing was changed: ${subject} changed after you loaded it. Close this dialog and review its current state.`;
+const conflict = (subject) =>
+  `Nothing was changed: ${subject} changed after you loaded it. Close this dialog and review its current state.`;
 
 /**
  * `denied` is the reason why the button is disabled. `dialog` returns the confirmation, or a promise of it:
@@ -37,9 +38,12 @@ export const closeModal = () => document.querySelector("dialog")?.close();
 
 function Field({ field: { label, type = "text", options, value: _, ...rest }, value, onChange }) {
   const onInput = ({ target }) => onChange(type === "checkbox" ? target.checked : target.value);
-  if (type === "checkbox") return html`<label class="check"><input type="checkbox" ...${rest} checked=${value} onInput=${onInput} /> ${label}</label>`;
-  if (type === "textarea") return html`<label>${label}<textarea rows="10" spellcheck=${false} ...${rest} value=${value} onInput=${onInput} /></label>`;
-  if (!options) return html`<label>${label}<input type=${type} autocomplete="off" ...${rest} value=${value} onInput=${onInput} /></label>`;
+  if (type === "checkbox")
+    return html`<label class="check"><input type="checkbox" ...${rest} checked=${value} onInput=${onInput} /> ${label}</label>`;
+  if (type === "textarea")
+    return html`<label>${label}<textarea rows="10" spellcheck=${false} ...${rest} value=${value} onInput=${onInput} /></label>`;
+  if (!options)
+    return html`<label>${label}<input type=${type} autocomplete="off" ...${rest} value=${value} onInput=${onInput} /></label>`;
   return html`<label>${label}<select ...${rest} onInput=${onInput}>
     ${options.map((option) => html`<option selected=${option === value}>${option}</option>`)}
   </select></label>`;

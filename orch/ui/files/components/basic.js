@@ -5,8 +5,40 @@ import { app, href, param, setParams } from "../lib/state.js";
 
 const TONES = {
   ok: ["running", "ready", "successful", "healthy", "alive", "leader", "success", "passing", "schedulable"],
-  bad: ["failed", "lost", "crash loop", "failing check", "failing store", "failing", "unhealthy", "down", "degraded", "deployment failed", "failure", "unschedulable", "infeasible", "unavailable", "quarantined"],
-  warn: ["waiting", "needs promotion", "unplaced", "blocked", "paused", "draining", "ineligible", "disconnected", "unknown", "preempted", "drained", "idle", "borrowing", "at limit", "over limit"],
+  bad: [
+    "failed",
+    "lost",
+    "crash loop",
+    "failing check",
+    "failing store",
+    "failing",
+    "unhealthy",
+    "down",
+    "degraded",
+    "deployment failed",
+    "failure",
+    "unschedulable",
+    "infeasible",
+    "unavailable",
+    "quarantined",
+  ],
+  warn: [
+    "waiting",
+    "needs promotion",
+    "unplaced",
+    "blocked",
+    "paused",
+    "draining",
+    "ineligible",
+    "disconnected",
+    "unknown",
+    "preempted",
+    "drained",
+    "idle",
+    "borrowing",
+    "at limit",
+    "over limit",
+  ],
   start: ["pending", "starting", "in progress", "deploying", "initializing", "stopping", "canary", "unblocking"],
 };
 const GLYPHS = { ok: "●", bad: "✕", warn: "▲", start: "◐", done: "○" };
@@ -21,14 +53,18 @@ export function chip(status, text = status) {
 
 /** Counts by status, as a stacked bar and as a legend. `linkTo` gives the URL of a status. */
 export function Counts({ counts, empty = "none", linkTo }) {
-  const parts = Object.entries(counts).filter(([, value]) => value > 0).sort(([, a], [, b]) => b - a);
+  const parts = Object.entries(counts)
+    .filter(([, value]) => value > 0)
+    .sort(([, a], [, b]) => b - a);
   if (!parts.length) return html`<span class="muted">${empty}</span>`;
   const total = sum(parts.map(([, value]) => value));
   return html`<div class="gauge">
     <div class="bar">${parts.map(([status, value]) => html`<span class=${toneOf(status)} style=${{ flexGrow: value / total }} />`)}</div>
-    <ul class="legend">${parts.map(([status, value]) => html`<li>
+    <ul class="legend">${parts.map(
+      ([status, value]) => html`<li>
       <i class="swatch ${toneOf(status)}" />${linkTo ? html`<a href=${linkTo(status)}>${number(value)} ${status}</a>` : `${number(value)} ${status}`}
-    </li>`)}</ul>
+    </li>`,
+    )}</ul>
   </div>`;
 }
 
@@ -74,7 +110,10 @@ export function Denied({ reason }) {
 export function Load({ from: { data, error }, denied, missing, children }) {
   if (denied || error?.status === 403) return html`<${Denied} reason=${denied} />`;
   if (error?.status === 404 && missing) return html`<p class="empty">${missing}</p>`;
-  const alert = error && !(app.staleSince && data !== undefined) && html`<p class="callout bad" role="alert">${error.message}${error.isTransient && " Retrying."}</p>`;
+  const alert =
+    error &&
+    !(app.staleSince && data !== undefined) &&
+    html`<p class="callout bad" role="alert">${error.message}${error.isTransient && " Retrying."}</p>`;
   return html`${alert}${data === undefined ? !error && html`<p class="loading" aria-busy="true">Loading…</p>` : children(data)}`;
 }
 
@@ -107,7 +146,10 @@ export const optionsOf = (names) => Object.fromEntries(names.map((name) => [name
 export function NamespaceSelect() {
   const names = Object.keys(app.session.Namespaces).sort();
   const choose = (namespace) => setParams({ namespace, page: "", next_token: "" });
-  return names.length > 1 && html`<${Select} label="Namespace" value=${param("namespace")} options=${{ "": "all", ...optionsOf(names) }} onChange=${choose} />`;
+  return (
+    names.length > 1 &&
+    html`<${Select} label="Namespace" value=${param("namespace")} options=${{ "": "all", ...optionsOf(names) }} onChange=${choose} />`
+  );
 }
 
 export function Search({ label, name = "search" }) {
@@ -116,21 +158,30 @@ export function Search({ label, name = "search" }) {
 }
 
 /** The URL parameters that a paged summary route takes. */
-export const listParams = () => Object.fromEntries(["search", "status", "sort", "page"].map((name) => [name, param(name)]));
+export const listParams = () =>
+  Object.fromEntries(["search", "status", "sort", "page"].map((name) => [name, param(name)]));
 export const isFiltered = () => Boolean(param("search") || param("status") || param("mine"));
 
 export function StatusFilter({ statuses = {} }) {
   const all = { ...(param("status") && { [param("status")]: 0 }), ...statuses };
-  const options = Object.fromEntries(Object.keys(all).sort().map((name) => [name, `${name} (${number(all[name])})`]));
+  const options = Object.fromEntries(
+    Object.keys(all)
+      .sort()
+      .map((name) => [name, `${name} (${number(all[name])})`]),
+  );
   return html`<${Select} label="Status" value=${param("status")} options=${{ "": "all", ...options }} onChange=${(status) => setParams({ status, page: "" })} />`;
 }
 
 export function Pager({ page: { Page, Pages, Total } }) {
-  return Pages > 1 && html`<div class="toolbar pager">
+  return (
+    Pages > 1 &&
+    html`<div class="toolbar pager">
     <button disabled=${Page === 1} onClick=${() => setParams({ page: Page - 1 })}>Previous</button>
     <span>Page ${number(Page)} of ${number(Pages)}, ${number(Total)} in total</span>
     <button disabled=${Page === Pages} onClick=${() => setParams({ page: Page + 1 })}>Next</button>
-  </div>`;
+  </div>`
+  );
 }
 
-export const Code = ({ label, children }) => html`<pre class="code" tabindex="0" role="group" aria-label=${label}>${children}</pre>`;
+export const Code = ({ label, children }) =>
+  html`<pre class="code" tabindex="0" role="group" aria-label=${label}>${children}</pre>`;

@@ -22,29 +22,55 @@ export function Chart({ title, sample, past = [], value, limit, limitLabel = "re
   const element = useRef();
   const [columns] = useState(() => {
     const earlier = past.filter(([time]) => millis(time) < now());
-    return [earlier.map(([time]) => millis(time) / 1000), earlier.map(([, point]) => point ?? null), earlier.map(() => limit)];
+    return [
+      earlier.map(([time]) => millis(time) / 1000),
+      earlier.map(([, point]) => point ?? null),
+      earlier.map(() => limit),
+    ];
   });
   const plot = useRef();
   useEffect(() => {
-    const axis = { stroke: () => themeColour("muted"), grid: { stroke: () => themeColour("line"), width: 1 }, ticks: { show: false } };
+    const axis = {
+      stroke: () => themeColour("muted"),
+      grid: { stroke: () => themeColour("line"), width: 1 },
+      ticks: { show: false },
+    };
     const clock = (_, ticks) => ticks.map((tick) => new Date(tick * 1000).toLocaleTimeString("en-GB"));
     // From the samples, since uPlot stretches a single sample over days.
     const timeRange = () => [Math.min(columns[0][0] ?? 0, (columns[0].at(-1) ?? 0) - 60), columns[0].at(-1) ?? 0];
     const size = () => ({ width: element.current?.clientWidth ?? 0, height: 130 });
-    plot.current = new uPlot({
-      ...size(),
-      legend: { show: false },
-      cursor: { show: false },
-      scales: { x: { range: timeRange }, y: { range: (_, min, max) => [0, (max || 1) * 1.1] } },
-      axes: [{ ...axis, values: clock, space: 80, size: 30 }, { ...axis, size: 76, ...(unit === UNITS.memory && { incrs: BINARY_STEPS }), values: (_, ticks) => ticks.map(unit) }],
-      series: [{}, { stroke: () => themeColour("start"), width: 2 }, { stroke: () => themeColour("muted"), dash: [6, 4], points: { show: false } }],
-    }, columns, element.current);
+    plot.current = new uPlot(
+      {
+        ...size(),
+        legend: { show: false },
+        cursor: { show: false },
+        scales: { x: { range: timeRange }, y: { range: (_plot, _min, max) => [0, (max || 1) * 1.1] } },
+        axes: [
+          { ...axis, values: clock, space: 80, size: 30 },
+          {
+            ...axis,
+            size: 76,
+            ...(unit === UNITS.memory && { incrs: BINARY_STEPS }),
+            values: (_, ticks) => ticks.map(unit),
+          },
+        ],
+        series: [
+          {},
+          { stroke: () => themeColour("start"), width: 2 },
+          { stroke: () => themeColour("muted"), dash: [6, 4], points: { show: false } },
+        ],
+      },
+      columns,
+      element.current,
+    );
     const observer = new ResizeObserver(() => requestAnimationFrame(() => plot.current.setSize(size())));
     observer.observe(element.current);
     return () => (observer.disconnect(), plot.current.destroy());
   }, []);
   useEffect(() => {
-    [now() / 1000, value ?? null, limit].forEach((point, at) => columns[at].push(point) > MAX_SAMPLES && columns[at].shift());
+    [now() / 1000, value ?? null, limit].forEach((point, at) => {
+      if (columns[at].push(point) > MAX_SAMPLES) columns[at].shift();
+    });
     plot.current.setData(columns);
   }, [sample]);
   return html`<figure class="card chart">
@@ -56,23 +82,31 @@ export function Chart({ title, sample, past = [], value, limit, limitLabel = "re
 /** By device ID, the measurements in the `DeviceStats` of a node or allocation. */
 export function deviceUse(groups) {
   const entries = (groups ?? []).flatMap((group) => Object.entries(group.InstanceStats ?? {}));
-  return Object.fromEntries(entries.map(([id, device]) => {
-    const read = (name, part = "Numerator") => {
-      const found = device.Stats?.Attributes?.[name];
-      return found?.[`Int${part}Val`] ?? found?.[`Float${part}Val`] ?? undefined;
-    };
-    return [id, { percent: read("GPU utilization"), memory: read("Memory state"), total: read("Memory state", "Denominator") }];
-  }));
+  return Object.fromEntries(
+    entries.map(([id, device]) => {
+      const read = (name, part = "Numerator") => {
+        const found = device.Stats?.Attributes?.[name];
+        return found?.[`Int${part}Val`] ?? found?.[`Float${part}Val`] ?? undefined;
+      };
+      return [
+        id,
+        { percent: read("GPU utilization"), memory: read("Memory state"), total: read("Memory state", "Denominator") },
+      ];
+    }),
+  );
 }
 
 /** A series for `Chart`, from the points of a node's history: the `field` of the whole, or of a device. */
-export const seriesOf = (points, field, device) => (points ?? []).map((point) => [point.Time, (device ? point.Devices?.[device] : point.Use)?.[field]]);
+export const seriesOf = (points, field, device) =>
+  (points ?? []).map((point) => [point.Time, (device ? point.Devices?.[device] : point.Use)?.[field]]);
 
 /** The result of `useApi` for live statistics, held back until the history has loaded or failed. */
 export const afterHistory = (stats, history) => (history.data === undefined && !history.error ? {} : stats);
 
 export function DeviceCharts({ sample, points, groups }) {
-  return Object.entries(deviceUse(groups)).map(([id, use]) => html`
+  return Object.entries(deviceUse(groups)).map(
+    ([id, use]) => html`
     ${use.percent !== undefined && html`<${Chart} key=${id} title="${id} utilization" sample=${sample} past=${seriesOf(points, "Load", id)} value=${use.percent} limit=${100} limitLabel="" unit=${UNITS.percent} />`}
-    ${use.total && html`<${Chart} key="${id} memory" title="${id} memory" sample=${sample} past=${seriesOf(points, "MemoryMB", id)} value=${use.memory} limit=${use.total} limitLabel="installed" unit=${UNITS.memory} />`}`);
+    ${use.total && html`<${Chart} key="${id} memory" title="${id} memory" sample=${sample} past=${seriesOf(points, "MemoryMB", id)} value=${use.memory} limit=${use.total} limitLabel="installed" unit=${UNITS.memory} />`}`,
+  );
 }

@@ -24,11 +24,17 @@ async function compute() {
 export function useForecast(entries = []) {
   const [result, setResult] = useState({});
   const scope = `${param("region")} ${token()}`;
-  const key = entries.filter((one) => one.Reason !== "infeasible").map((one) => `${one.JobID}@${one.Namespace} ${one.SubmitTime} ${one.Reason}`).join("\n");
+  const key = entries
+    .filter((one) => one.Reason !== "infeasible")
+    .map((one) => `${one.JobID}@${one.Namespace} ${one.SubmitTime} ${one.Reason}`)
+    .join("\n");
   useEffect(() => {
     if (!key) return;
     let isMounted = true;
-    const covers = () => last.scope === scope && Date.now() - last.at < MIN_AGE_MS && key.split("\n").every((line) => last.lines.has(line));
+    const covers = () =>
+      last.scope === scope &&
+      Date.now() - last.at < MIN_AGE_MS &&
+      key.split("\n").every((line) => last.lines.has(line));
     (async () => {
       if (!covers() && (result.data || result.error)) await sleep(last.at + MIN_AGE_MS - Date.now());
       if (!isMounted) return;
@@ -52,11 +58,14 @@ export function expectedStart(entry, { data, error }) {
 
 export function Assumptions({ forecast: { data, error } }) {
   if (error) return html`<p class="muted">No forecast: ${error.message}</p>`;
-  return data && html`<details>
+  return (
+    data &&
+    html`<details>
     <summary>Expected starts are from a forecast of ${ago(data.Time)}${data.IsPartial && ", which is partial"}</summary>
     <ul>
       ${data.Assumptions.map((text) => html`<li>${text}</li>`)}
       <li>A start is unknown if the job still waits after all work with a time limit has ended.</li>
     </ul>
-  </details>`;
+  </details>`
+  );
 }

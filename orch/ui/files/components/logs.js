@@ -8,6 +8,7 @@ export const TAIL_BYTES = 256 * 1024;
 export const MAX_LINES = 3000;
 const MAX_LINE_LENGTH = 10000;
 export const REDRAW_MS = 200;
+// biome-ignore lint/suspicious/noControlCharactersInRegex: terminal escape sequences start with ESC
 const ESCAPE = /\x1b\[([0-9;?]*)([A-Za-z])/g;
 const COLOURS = { 31: "bad", 32: "ok", 33: "warn", 34: "start", 35: "other", 36: "start" };
 const RANK_COLOURS = ["start", "other", "ok", "muted"];
@@ -46,7 +47,9 @@ function useLog(url, isLive) {
     const stop = new AbortController();
     const show = (change) => stop.signal.aborted || setLog(change);
     async function follow() {
-      const reader = (await send("GET", url, { signal: stop.signal })).body.pipeThrough(new TextDecoderStream()).getReader();
+      const reader = (await send("GET", url, { signal: stop.signal })).body
+        .pipeThrough(new TextDecoderStream())
+        .getReader();
       let [lines, partial, timer] = [[], "", 0];
       const split = lineSplitter();
       const draw = () => {
@@ -83,7 +86,10 @@ export function Log({ allocId, task, type, isLive, children }) {
   const path = `client/fs/logs/${allocId}`;
   const params = { task, type, plain: "true" };
   const log = useLog(apiUrl(path, { ...params, follow: String(isLive), origin: "end", offset: TAIL_BYTES }), isLive);
-  const save = () => send("GET", apiUrl(path, params)).then((response) => download(response, `${task}.${type}.log`)).catch((error) => notify(error.message));
+  const save = () =>
+    send("GET", apiUrl(path, params))
+      .then((response) => download(response, `${task}.${type}.log`))
+      .catch((error) => notify(error.message));
   return html`<${LogView} log=${log} label="${type} of ${task}" empty="The task has written nothing to ${type}." onSave=${save}>${children}<//>`;
 }
 
@@ -93,8 +99,12 @@ export function LogView({ log, label, empty, onSave, children }) {
   const [wraps, setWraps] = useState(true);
   const element = useRef();
   const isAtEnd = useRef(true);
-  useLayoutEffect(() => void (isAtEnd.current && (element.current.scrollTop = element.current.scrollHeight)), [log, find]);
-  const onScroll = ({ target }) => (isAtEnd.current = target.scrollTop + target.clientHeight >= target.scrollHeight - 30);
+  useLayoutEffect(
+    () => void (isAtEnd.current && (element.current.scrollTop = element.current.scrollHeight)),
+    [log, find],
+  );
+  const onScroll = ({ target }) =>
+    (isAtEnd.current = target.scrollTop + target.clientHeight >= target.scrollHeight - 30);
   const lines = find ? log.lines.filter((line) => line.text.includes(find.toLowerCase())) : log.lines;
   const placeholder = find ? "No line matches." : log.isOpen ? empty : log.error ? "" : "Loading…";
   return html`

@@ -29,9 +29,12 @@ const GROUPS = {
     ["Access", "administration", "p", "M3 7h10v7H3zM5 7V5a3 3 0 016 0v2"],
   ],
 };
-export const SECTIONS = Object.values(GROUPS).flat().map(([label, path, key]) => ({ label, path, key }));
+export const SECTIONS = Object.values(GROUPS)
+  .flat()
+  .map(([label, path, key]) => ({ label, path, key }));
 
-const broken = (counts) => sum(Object.entries(counts ?? {}).map(([status, total]) => (toneOf(status) === "bad" ? total : 0)));
+const broken = (counts) =>
+  sum(Object.entries(counts ?? {}).map(([status, total]) => (toneOf(status) === "bad" ? total : 0)));
 
 /** By path: a count, what it counts, and its tone. */
 export function useProblems() {
@@ -39,7 +42,11 @@ export function useProblems() {
   const { Token, Management, Namespaces = {}, Levels = [] } = app.session ?? {};
   const mayRead = isReady && (Token || Management || Levels.length || Object.keys(Namespaces).length);
   const data = useApi(mayRead && "ui/overview", {}, { pause: PAUSE_MS }).data;
-  const raft = useApi(isReady && !lacksLevel("operator:read") && "operator/autopilot/health", {}, { every: 10000, accept: [429] }).data;
+  const raft = useApi(
+    isReady && !lacksLevel("operator:read") && "operator/autopilot/health",
+    {},
+    { every: 10000, accept: [429] },
+  ).data;
   return {
     jobs: [broken(data?.Jobs), "broken", "bad"],
     queue: [(data?.Jobs.waiting ?? 0) + (data?.Jobs.infeasible ?? 0), "waiting", "warn"],
@@ -50,16 +57,22 @@ export function useProblems() {
   };
 }
 
-export const badge = ([total, what, tone] = []) => total > 0 && html`<b class="badge ${tone}" role="img" aria-label="${total} ${what}" title="${total} ${what}">${number(total)}</b>`;
+export const badge = ([total, what, tone] = []) =>
+  total > 0 &&
+  html`<b class="badge ${tone}" role="img" aria-label="${total} ${what}" title="${total} ${what}">${number(total)}</b>`;
 
 export function Navigation({ section, problems }) {
   return html`<nav aria-label="Main">
-    ${Object.entries(GROUPS).map(([group, links]) => html`<div role="group" aria-label=${group}>
+    ${Object.entries(GROUPS).map(
+      ([group, links]) => html`<div role="group" aria-label=${group}>
       <span aria-hidden="true">${group}</span>
-      ${links.map(([label, path, , icon]) => html`<p>
+      ${links.map(
+        ([label, path, , icon]) => html`<p>
         <a href=${href(path)} aria-current=${path === section ? "page" : undefined}><svg viewBox="0 0 16 16" aria-hidden="true"><path d=${icon} /></svg>${label}</a>
         ${badge(problems[path])}
-      </p>`)}
-    </div>`)}
+      </p>`,
+      )}
+    </div>`,
+    )}
   </nav>`;
 }

@@ -7,13 +7,25 @@ import { Modal, closeModal } from "./action.js";
 
 export function Palette({ sections, onClose }) {
   const [search, setSearch] = useState("");
-  const find = (path, denied) => useApi(search.length > 1 && !denied && path, { search, namespace: "*" }, { once: true }).data?.Items.slice(0, 5) ?? [];
+  const find = (path, denied) =>
+    useApi(search.length > 1 && !denied && path, { search, namespace: "*" }, { once: true }).data?.Items.slice(0, 5) ??
+    [];
   const isPrefixOf = (label) => label.toLowerCase().startsWith(search.toLowerCase());
   const results = [
-    ...sections.filter(({ label }) => label.toLowerCase().includes(search.toLowerCase())).map(({ label, path, key }) => [label, `g ${key}`, href(path)]),
-    ...find("ui/jobs", lacks("*", "read-job")).map((job) => [job.ID, `job in ${job.Namespace}`, jobHref(job.ID, job.Namespace)]),
+    ...sections
+      .filter(({ label }) => label.toLowerCase().includes(search.toLowerCase()))
+      .map(({ label, path, key }) => [label, `g ${key}`, href(path)]),
+    ...find("ui/jobs", lacks("*", "read-job")).map((job) => [
+      job.ID,
+      `job in ${job.Namespace}`,
+      jobHref(job.ID, job.Namespace),
+    ]),
     ...find("ui/nodes", lacksLevel("node:read")).map((node) => [node.Name, "node", href(`clients/${node.ID}`)]),
-    ...find("ui/allocations", lacks("*", "read-job")).map((alloc) => [alloc.Name, `allocation ${short(alloc.ID)}`, href(`allocations/${alloc.ID}`)]),
+    ...find("ui/allocations", lacks("*", "read-job")).map((alloc) => [
+      alloc.Name,
+      `allocation ${short(alloc.ID)}`,
+      href(`allocations/${alloc.ID}`),
+    ]),
   ].toSorted(([a], [b]) => isPrefixOf(b) - isPrefixOf(a));
   function submit(event) {
     event.preventDefault();

@@ -19,7 +19,9 @@ export function placementSummary(failed) {
     ...(metric.QuotaExhausted ?? []).map((text) => quotaText(text)),
     ...losses(metric.DimensionExhausted).map(exhausted),
     ...losses(metric.ConstraintFiltered).map(([what, nodes]) => `${what} (excludes ${count(nodes, "node")})`),
-    ...(metric.NodesEvaluated || metric.QuotaExhausted?.length ? [] : ["no eligible node in its node pool and datacenters"]),
+    ...(metric.NodesEvaluated || metric.QuotaExhausted?.length
+      ? []
+      : ["no eligible node in its node pool and datacenters"]),
   ]);
   return [...new Set(reasons)].slice(0, 3).join("; ");
 }
@@ -27,16 +29,23 @@ export function placementSummary(failed) {
 function Funnel({ metric, clusterSize }) {
   let left = sum(Object.values(metric.NodesAvailable ?? {})) || metric.NodesEvaluated;
   const total = Math.max(clusterSize ?? 0, left);
-  const steps = [...(clusterSize ? [["In the cluster", clusterSize]] : []), [`Eligible in node pool ${metric.NodePool || "default"} and the job's datacenters`, left]];
-  for (const [what, nodes] of losses(metric.ConstraintFiltered)) steps.push([`Not excluded by ${what}`, (left = Math.max(0, left - nodes))]);
-  for (const [what, nodes] of losses(metric.DimensionExhausted)) steps.push([`With enough free ${what.replace(/^devices: .*/, "devices")}`, (left = Math.max(0, left - nodes))]);
+  const steps = [
+    ...(clusterSize ? [["In the cluster", clusterSize]] : []),
+    [`Eligible in node pool ${metric.NodePool || "default"} and the job's datacenters`, left],
+  ];
+  for (const [what, nodes] of losses(metric.ConstraintFiltered))
+    steps.push([`Not excluded by ${what}`, (left = Math.max(0, left - nodes))]);
+  for (const [what, nodes] of losses(metric.DimensionExhausted))
+    steps.push([`With enough free ${what.replace(/^devices: .*/, "devices")}`, (left = Math.max(0, left - nodes))]);
   for (const text of metric.QuotaExhausted ?? []) steps.push([`Within the ${quotaText(text)}`, 0]);
   return html`<ol class="funnel" aria-label="Nodes left after each step">
-    ${steps.map(([text, nodes]) => html`<li>
+    ${steps.map(
+      ([text, nodes]) => html`<li>
       <span>${text}</span>
       <div class="bar"><span class="start" style=${{ width: `${(100 * nodes) / Math.max(total, 1)}%` }} /></div>
       <b class=${nodes ? "" : "bad"}>${count(nodes, "node")}</b>
-    </li>`)}
+    </li>`,
+    )}
   </ol>`;
 }
 
@@ -46,7 +55,9 @@ function Funnel({ metric, clusterSize }) {
  */
 export function Placement({ failed, explanations, listsHolders }) {
   const edited = (text) => rounded(listsHolders ? withoutHolders(text) : text).replace(/^devices: /, "");
-  const explained = Object.fromEntries((explanations ?? []).filter((one) => one.Missing).map((one) => [one.Group, one]));
+  const explained = Object.fromEntries(
+    (explanations ?? []).filter((one) => one.Missing).map((one) => [one.Group, one]),
+  );
   return Object.keys({ ...failed, ...explained }).map((group) => {
     const [metric, found] = [failed?.[group], explained[group]];
     const missing = found?.Missing ?? metric.CoalescedFailures + 1;
@@ -54,7 +65,9 @@ export function Placement({ failed, explanations, listsHolders }) {
     return html`<section class="card" key=${group}>
       <h3>Group ${group}: ${count(missing, "allocation")} not placed</h3>
       ${metric && html`<${Funnel} metric=${metric} clusterSize=${found?.Nodes} />`}
-      ${found && html`
+      ${
+        found &&
+        html`
         <h4>What would make it fit</h4>
         <${Table} label="Suggestions for ${group}" rows=${found.Remedies ?? []} empty="No single change would make it fit." columns=${{
           Change: (row) => edited(row.Text),
@@ -66,7 +79,8 @@ export function Placement({ failed, explanations, listsHolders }) {
           Reason: (row) => row.Obstacles.map(edited).join("; "),
           Nodes: (row) => number(row.Count),
           Examples: examples,
-        }} />`}
+        }} />`
+      }
     </section>`;
   });
 }

@@ -3,11 +3,16 @@ import { html } from "../lib/html.js";
 
 const MAX_LENGTH = 100000;
 /** An unfinished comment, heredoc or string ends with the text or line, so that no input is scanned twice. */
-const TOKEN = new RegExp([
-  /(?<muted>(?:#|\/\/).*|\/\*[^]*?(?:\*\/|(?![^])))/,
-  /(?<ok><<-?(?<marker>\w+)\n[^]*?(?:^[ \t]*\k<marker>$|(?![^]))|"(?:\\.|[^"\\\n])*"?)/,
-  /(?<word>[\w-]+(?:\.\d+)?)/,
-].map((part) => part.source).join("|"), "gm");
+const TOKEN = new RegExp(
+  [
+    /(?<muted>(?:#|\/\/).*|\/\*[\s\S]*?(?:\*\/|(?![\s\S])))/,
+    /(?<ok><<-?(?<marker>\w+)\n[\s\S]*?(?:^[ \t]*\k<marker>$|(?![\s\S]))|"(?:\\.|[^"\\\n])*"?)/,
+    /(?<word>[\w-]+(?:\.\d+)?)/,
+  ]
+    .map((part) => part.source)
+    .join("|"),
+  "gm",
+);
 
 /** `rest` is the start of the text after the token. */
 function colourOf({ muted, ok, word }, rest) {

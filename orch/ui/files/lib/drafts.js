@@ -6,7 +6,10 @@ const PREFIX = "orch.draft ";
 export const draftKey = (job) => PREFIX + JSON.stringify([param("region"), job?.Namespace, job?.ID]);
 export const loadDraft = (key) => JSON.parse(sessionStorage.getItem(key));
 export const dropDraft = (key) => sessionStorage.removeItem(key);
-export const dropDrafts = () => Object.keys(sessionStorage).filter((key) => key.startsWith(PREFIX)).forEach(dropDraft);
+export const dropDrafts = () =>
+  Object.keys(sessionStorage)
+    .filter((key) => key.startsWith(PREFIX))
+    .forEach(dropDraft);
 
 /** Returns whether the browser had room for the draft. */
 export function saveDraft(key, draft) {

@@ -25,9 +25,16 @@ const UNITS = { d: 86400, h: 3600, m: 60, s: 1 };
 
 /** A duration in its largest units, such as `7h 58m`. */
 export function duration(seconds, places = 2) {
-  const units = Object.entries(UNITS).filter(([, size]) => seconds >= size).slice(0, places);
+  const units = Object.entries(UNITS)
+    .filter(([, size]) => seconds >= size)
+    .slice(0, places);
   const parts = units.map(([unit, size], at) => [Math.floor((at ? seconds % units[at - 1][1] : seconds) / size), unit]);
-  return parts.filter(([value]) => value).map((part) => part.join("")).join(" ") || "0s";
+  return (
+    parts
+      .filter(([value]) => value)
+      .map((part) => part.join(""))
+      .join(" ") || "0s"
+  );
 }
 
 /** The server's time in ms. */
@@ -48,11 +55,13 @@ export function ago(time) {
 export const toBase64 = (data) => btoa(Array.from(data, (byte) => String.fromCharCode(byte)).join(""));
 export const fromBase64 = (text) => Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
 
-export const jobHref = (id, namespace, tab = "", params) => href(`jobs/${encode(id)}@${encode(namespace)}${tab && `/${tab}`}`, params);
+export const jobHref = (id, namespace, tab = "", params) =>
+  href(`jobs/${encode(id)}@${encode(namespace)}${tab && `/${tab}`}`, params);
 export const jobLink = (id, namespace) => html`<a class="name" href=${jobHref(id, namespace)}>${id}</a>`;
 export const allocLink = (id) => id && html`<a class="id" href=${href(`allocations/${id}`)}>${short(id)}</a>`;
 export const nodeLink = (id, name) => id && html`<a href=${href(`clients/${id}`)}>${name || short(id)}</a>`;
-export const evalLink = (id) => id && html`<a class="id" href=${href("evaluations", { currentEval: id })}>${short(id)}</a>`;
+export const evalLink = (id) =>
+  id && html`<a class="id" href=${href("evaluations", { currentEval: id })}>${short(id)}</a>`;
 
 /** Split `name@namespace`. A name can contain `@`, and a namespace cannot. */
 export function splitName(text, fallback = "default") {
@@ -62,7 +71,10 @@ export function splitName(text, fallback = "default") {
 
 /** Save a response's body as a file. A plain link cannot send the token. */
 export async function download(response, name) {
-  const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(await response.blob()), download: name });
+  const link = Object.assign(document.createElement("a"), {
+    href: URL.createObjectURL(await response.blob()),
+    download: name,
+  });
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60000);
 }

@@ -14,11 +14,18 @@ function overQuota(_, dimension, ...amounts) {
 }
 
 /** A message with its durations rounded, and units on a quota's amounts. */
-export const rounded = (text) => (text ?? "")
-  .replace(GO_DURATION, (_, hours = 0, minutes = 0, seconds) => duration(Math.max(1, Math.round(hours * 3600 + minutes * 60 + Number(seconds)))))
-  .replace(GO_MILLISECONDS, (_, ms) => `${Math.round(ms)}ms`)
-  .replace(OVER_QUOTA, overQuota)
-  .replace(/ needed > ([\d.]+) limit\)/g, " needed, limit $1)");
+export const rounded = (text) =>
+  (text ?? "")
+    .replace(GO_DURATION, (_, hours = 0, minutes = 0, seconds) =>
+      duration(Math.max(1, Math.round(hours * 3600 + minutes * 60 + Number(seconds)))),
+    )
+    .replace(GO_MILLISECONDS, (_, ms) => `${Math.round(ms)}ms`)
+    .replace(OVER_QUOTA, overQuota)
+    .replace(/ needed > ([\d.]+) limit\)/g, " needed, limit $1)");
 
 /** A scheduler names only the holders in the job's own namespace. The Placement tab lists all that the token may read. */
-export const withoutHolders = (text) => text.replace(/(\d+ of \d+ \w+) held by (?:(?:a job in another namespace|job "[^"]*"|\d+ more|Ray)(?:, )?)+/, "$1 held");
+export const withoutHolders = (text) =>
+  text.replace(
+    /(\d+ of \d+ \w+) held by (?:(?:a job in another namespace|job "[^"]*"|\d+ more|Ray)(?:, )?)+/,
+    "$1 held",
+  );

@@ -31,7 +31,8 @@ export function withParams(path, params = {}) {
 export const href = (path, params) => withParams(`/ui/${path}`, params);
 
 /** The current page with some parameters changed. */
-export const here = (params) => withParams(app.url.pathname, { ...Object.fromEntries(app.url.searchParams), ...params });
+export const here = (params) =>
+  withParams(app.url.pathname, { ...Object.fromEntries(app.url.searchParams), ...params });
 
 const isTerminal = (url) => url.pathname.startsWith("/ui/exec/");
 

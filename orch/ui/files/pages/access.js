@@ -24,9 +24,17 @@ function Tokens() {
       { name: "ttl", label: "Expires after, such as 8h (empty: never)" },
     ],
     effect: ({ type, policies, roles }) =>
-      type === "management" ? "This creates 1 token that may do everything." : `This creates 1 token with ${count(names(policies).length, "policy", "policies")} and ${count(names(roles).length, "role")}.`,
+      type === "management"
+        ? "This creates 1 token that may do everything."
+        : `This creates 1 token with ${count(names(policies).length, "policy", "policies")} and ${count(names(roles).length, "role")}.`,
     async run({ name, type, policies, roles, ttl }) {
-      const body = { Name: name, Type: type, Policies: names(policies), Roles: names(roles).map((Name) => ({ Name })), ExpirationTTL: ttl || undefined };
+      const body = {
+        Name: name,
+        Type: type,
+        Policies: names(policies),
+        Roles: names(roles).map((Name) => ({ Name })),
+        ExpirationTTL: ttl || undefined,
+      };
       setCreated(await put("acl/token", {}, body));
       return `Created ${name}.`;
     },
@@ -36,7 +44,9 @@ function Tokens() {
     subject: `the token ${token.Name}`,
     effect: `This revokes 1 token at once.${token.AccessorID === app.session.Token?.AccessorID ? " You are signed in with this token." : ""}`,
     typed: () => token.Name || short(token.AccessorID),
-    run: async () => (await remove(`acl/token/${token.AccessorID}`, { if_match: token.Hash }), `Deleted ${token.Name}.`),
+    run: async () => (
+      await remove(`acl/token/${token.AccessorID}`, { if_match: token.Hash }), `Deleted ${token.Name}.`
+    ),
   });
   return html`
     <div class="toolbar"><${Action} label="Create token" primary denied=${denied} dialog=${create} /></div>
@@ -57,7 +67,10 @@ function Tokens() {
 
 async function usersOfPolicy(name) {
   const [tokens, roles] = await Promise.all([get("acl/tokens"), get("acl/roles")]);
-  const [direct, through] = [tokens.filter((token) => token.Policies?.includes(name)), roles.filter((role) => namesOf(role.Policies).includes(name))];
+  const [direct, through] = [
+    tokens.filter((token) => token.Policies?.includes(name)),
+    roles.filter((role) => namesOf(role.Policies).includes(name)),
+  ];
   return `${count(direct.length, "token")} and ${count(through.length, "role")}`;
 }
 
@@ -71,7 +84,10 @@ function Policies() {
     label: "Create",
     title: "Create a policy",
     fields: [{ name: "Name", label: "Name", required: true }, ...fields({ Rules: EXAMPLE_RULES })],
-    effect: ({ Name }) => (Name === "anonymous" ? "This policy applies to every request without a token." : "This creates 1 policy. It applies to the tokens and roles that name it."),
+    effect: ({ Name }) =>
+      Name === "anonymous"
+        ? "This policy applies to every request without a token."
+        : "This creates 1 policy. It applies to the tokens and roles that name it.",
     async run(values) {
       await put(`acl/policy/${encode(values.Name)}`, { if_match: "none" }, values).catch((error) => {
         throw isConflict(error) ? new Error(`The policy ${values.Name} already exists.`) : error;
@@ -79,21 +95,23 @@ function Policies() {
       return `Created ${values.Name}.`;
     },
   });
-  const edit = ({ Name }) => async () => {
-    const path = `acl/policy/${encode(Name)}`;
-    const policy = await get(path);
-    return {
-      label: "Save",
-      title: `Edit the policy ${Name}`,
-      subject: `the policy ${Name}`,
-      fields: fields(policy),
-      effect: `This changes the permissions of ${await usersOfPolicy(Name)}.`,
-      async run(values) {
-        await put(path, { if_match: policy.Hash }, { Name, JobACL: policy.JobACL, ...values });
-        return `Saved ${Name}.`;
-      },
+  const edit =
+    ({ Name }) =>
+    async () => {
+      const path = `acl/policy/${encode(Name)}`;
+      const policy = await get(path);
+      return {
+        label: "Save",
+        title: `Edit the policy ${Name}`,
+        subject: `the policy ${Name}`,
+        fields: fields(policy),
+        effect: `This changes the permissions of ${await usersOfPolicy(Name)}.`,
+        async run(values) {
+          await put(path, { if_match: policy.Hash }, { Name, JobACL: policy.JobACL, ...values });
+          return `Saved ${Name}.`;
+        },
+      };
     };
-  };
   const destroy = (policy) => async () => ({
     title: `Delete the policy ${policy.Name}?`,
     subject: `the policy ${policy.Name}`,
@@ -106,7 +124,9 @@ function Policies() {
   });
   return html`
     <div class="toolbar"><${Action} label="Create policy" primary denied=${denied} dialog=${create} /></div>
-    <${Load} from=${useApi(app.session.Token && "acl/policies")} denied=${!app.session.Token && denied}>${(rows) => html`
+    <${Load} from=${useApi(app.session.Token && "acl/policies")} denied=${!app.session.Token && denied}>${(
+      rows,
+    ) => html`
       <${Table} label="Policies" rows=${rows} rowKey=${(policy) => policy.Name} empty="There are no policies." columns=${{
         Name: (policy) => policy.Name,
         Description: (policy) => policy.Description,
@@ -118,7 +138,9 @@ function Policies() {
 }
 
 function Roles() {
-  return html`<${Load} from=${useApi(app.session.Token && "acl/roles")} denied=${!app.session.Token && lacksManagement()}>${(rows) => html`
+  return html`<${Load} from=${useApi(app.session.Token && "acl/roles")} denied=${!app.session.Token && lacksManagement()}>${(
+    rows,
+  ) => html`
     <${Table} label="Roles" rows=${rows} empty="There are no roles. Create one with orch acl role create." columns=${{
       Name: (role) => role.Name,
       Description: (role) => role.Description,
@@ -127,10 +149,15 @@ function Roles() {
   <//>`;
 }
 
-const TABS = [["Tokens", Tokens], ["Policies", Policies], ["Roles", Roles]];
+const TABS = [
+  ["Tokens", Tokens],
+  ["Policies", Policies],
+  ["Roles", Roles],
+];
 
 export function Access({ tab }) {
-  if (app.session.Management && !app.session.Token) return html`<${Header} title="Access" /><p class="empty">ACLs are disabled: every caller may do everything.</p>`;
+  if (app.session.Management && !app.session.Token)
+    return html`<${Header} title="Access" /><p class="empty">ACLs are disabled: every caller may do everything.</p>`;
   const [current, Content] = TABS.find(([name]) => name.toLowerCase() === tab) ?? TABS[0];
   const tabs = Object.fromEntries(TABS.map(([name]) => [name, href(`administration/${name.toLowerCase()}`)]));
   return html`<${Header} title="Access" /><${Tabs} label="Access" tabs=${tabs} current=${current} /><${Content} />`;

@@ -1,7 +1,19 @@
 // An allocation: its tasks, log, resource use, events and files.
 import { Action } from "../components/action.js";
 import { AllocationList } from "../components/allocations.js";
-import { Denied, Facts, Header, Load, NamespaceSelect, Select, Table, Tabs, chip, optionsOf, toneOf } from "../components/basic.js";
+import {
+  Denied,
+  Facts,
+  Header,
+  Load,
+  NamespaceSelect,
+  Select,
+  Table,
+  Tabs,
+  chip,
+  optionsOf,
+  toneOf,
+} from "../components/basic.js";
 import { Chart, DeviceCharts, SAMPLE_MS, UNITS, afterHistory, seriesOf } from "../components/chart.js";
 import { CheckTable } from "../components/checks.js";
 import { Log } from "../components/logs.js";
@@ -17,14 +29,19 @@ const SIGNALS = ["SIGHUP", "SIGINT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIGQUIT",
 const tasksOf = (alloc) => Object.entries(alloc.TaskStates ?? {}).map(([Name, state]) => ({ Name, ...state }));
 const isLive = (alloc) => ["pending", "running", "unknown"].includes(alloc.ClientStatus);
 
-export const Allocations = () => html`<${Header} title="Allocations"><${NamespaceSelect} /><//><${AllocationList} namespace=${listedNamespace()} />`;
+export const Allocations = () =>
+  html`<${Header} title="Allocations"><${NamespaceSelect} /><//><${AllocationList} namespace=${listedNamespace()} />`;
 
 function Actions({ alloc }) {
-  const running = tasksOf(alloc).filter((task) => task.State === "running").map((task) => task.Name);
+  const running = tasksOf(alloc)
+    .filter((task) => task.State === "running")
+    .map((task) => task.Name);
   const denied = lacks(alloc.Namespace, "alloc-lifecycle");
   const idle = running.length ? "" : "No task is running.";
   const subject = `the allocation ${alloc.Name}`;
-  const ask = async (path, body, message) => (await put(path, { namespace: alloc.Namespace, if_match: alloc.AllocModifyIndex }, body), message);
+  const ask = async (path, body, message) => (
+    await put(path, { namespace: alloc.Namespace, if_match: alloc.AllocModifyIndex }, body), message
+  );
   const restart = () => ({
     title: `Restart ${alloc.Name}?`,
     subject,
@@ -34,7 +51,10 @@ function Actions({ alloc }) {
   const signal = () => ({
     title: `Send a signal to ${alloc.Name}?`,
     subject,
-    fields: [{ name: "Task", label: "Task", options: running, value: running[0] }, { name: "Signal", label: "Signal", options: SIGNALS, value: SIGNALS[0] }],
+    fields: [
+      { name: "Task", label: "Task", options: running, value: running[0] },
+      { name: "Signal", label: "Signal", options: SIGNALS, value: SIGNALS[0] },
+    ],
     effect: (values) => `This sends ${values.Signal} to 1 task.`,
     run: (values) => ask(`client/allocation/${alloc.ID}/signal`, values, `Sent ${values.Signal}.`),
   });
@@ -52,7 +72,8 @@ function Actions({ alloc }) {
 
 function terminalLink(alloc, health, task) {
   if (task.State !== "running") return "";
-  if (!health.ExecTasks.includes(task.Name)) return html`<span class="muted">${lacks(alloc.Namespace, "alloc-exec") || lacks(alloc.Namespace, "alloc-node-exec")}</span>`;
+  if (!health.ExecTasks.includes(task.Name))
+    return html`<span class="muted">${lacks(alloc.Namespace, "alloc-exec") || lacks(alloc.Namespace, "alloc-node-exec")}</span>`;
   const path = ["exec", alloc.JobID, alloc.TaskGroup, task.Name].map(encode).join("/");
   return html`<a href=${href(path, { allocation: alloc.ID, namespace: alloc.Namespace })}>Terminal</a>`;
 }
@@ -64,9 +85,12 @@ function Logs({ alloc, health, task }) {
   const type = param("type") || initial.type;
   const denied = lacks(alloc.Namespace, "read-logs", "read-fs");
   if (denied) return html`<${Denied} reason=${denied} />`;
-  const hasStarted = chosen?.Restarts || chosen?.Events?.some((event) => event.Type === "Started") || chosen?.State === "running";
+  const hasStarted =
+    chosen?.Restarts || chosen?.Events?.some((event) => event.Type === "Started") || chosen?.State === "running";
   const choose = (name) => go(href(`allocations/${alloc.ID}/${encode(name)}/logs`, { type }));
-  const tasksMenu = tasks.length > 1 && html`<${Select} label="Task" value=${chosen.Name} options=${optionsOf(tasks.map((one) => one.Name))} onChange=${choose} />`;
+  const tasksMenu =
+    tasks.length > 1 &&
+    html`<${Select} label="Task" value=${chosen.Name} options=${optionsOf(tasks.map((one) => one.Name))} onChange=${choose} />`;
   if (!hasStarted) return html`${tasksMenu}<p class="empty">The task has not started, so it has no log.</p>`;
   return html`
     <h2>${type} of ${chosen.Name}</h2>
@@ -80,7 +104,9 @@ function Charts({ alloc }) {
   const stats = useApi(`client/allocation/${alloc.ID}/stats`, { namespace: alloc.Namespace }, { every: SAMPLE_MS });
   const history = useApi(`ui/usage/allocation/${alloc.ID}`, { namespace: alloc.Namespace }, { once: true });
   const reserved = Object.values(alloc.AllocatedResources.Tasks);
-  return html`<h2>Resource use</h2><${Load} from=${afterHistory(stats, history)}>${({ ResourceUsage: use }) => html`<div class="cards charts">
+  return html`<h2>Resource use</h2><${Load} from=${afterHistory(stats, history)}>${({
+    ResourceUsage: use,
+  }) => html`<div class="cards charts">
     <${Chart} title="CPU" sample=${use} past=${seriesOf(history.data, "Load")} value=${use.CpuStats.TotalTicks} limit=${sum(reserved.map((one) => one.Cpu.CpuShares))} unit=${UNITS.cpu} />
     <${Chart} title="Memory" sample=${use} past=${seriesOf(history.data, "MemoryMB")} value=${(use.MemoryStats.RSS || use.MemoryStats.Usage) / 2 ** 20} limit=${sum(reserved.map((one) => one.Memory.MemoryMB))} unit=${UNITS.memory} />
     <${DeviceCharts} sample=${use} points=${history.data} groups=${use.DeviceStats} />
@@ -89,10 +115,19 @@ function Charts({ alloc }) {
 
 function Timeline({ alloc }) {
   const events = tasksOf(alloc).flatMap((task) => (task.Events ?? []).map((event) => ({ ...event, task: task.Name })));
-  const tone = (event) => (event.FailsTask || event.ExitCode || event.DriverError ? "bad" : ({ Started: "ok", Restarting: "warn" }[event.Type] ?? "done"));
+  const tone = (event) =>
+    event.FailsTask || event.ExitCode || event.DriverError
+      ? "bad"
+      : ({ Started: "ok", Restarting: "warn" }[event.Type] ?? "done");
   if (!events.length) return html`<p class="empty">The node has reported no events yet.</p>`;
   return html`<ol class="timeline" aria-label="Events, newest first">
-    ${events.reverse().sort((a, b) => b.Time - a.Time).map((event) => html`<li class=${tone(event)}>${ago(event.Time)} <b>${event.Type}</b> <span>${event.task}: ${rounded(event.DisplayMessage)}</span></li>`)}
+    ${events
+      .reverse()
+      .sort((a, b) => b.Time - a.Time)
+      .map(
+        (event) =>
+          html`<li class=${tone(event)}>${ago(event.Time)} <b>${event.Type}</b> <span>${event.task}: ${rounded(event.DisplayMessage)}</span></li>`,
+      )}
   </ol>`;
 }
 
@@ -100,7 +135,18 @@ function Summary({ alloc, health, task }) {
   return html`
     <${Table} label="Tasks" rows=${tasksOf(alloc)} rowKey=${(row) => row.Name} empty="The node has not started the tasks yet." columns=${{
       Task: (row) => html`<a href=${href(`allocations/${alloc.ID}/${encode(row.Name)}`)}>${row.Name}</a>`,
-      Status: (row) => chip(row.Name === health.Task && health.Status === "crash loop" ? health.Status : row.Failed ? "failed" : row.State === "dead" ? (millis(row.StartedAt) ? "exited" : "not started") : row.State),
+      Status: (row) =>
+        chip(
+          row.Name === health.Task && health.Status === "crash loop"
+            ? health.Status
+            : row.Failed
+              ? "failed"
+              : row.State === "dead"
+                ? millis(row.StartedAt)
+                  ? "exited"
+                  : "not started"
+                : row.State,
+        ),
       Restarts: (row) => row.Restarts,
       Started: (row) => ago(row.StartedAt),
       Shell: isLive(alloc) && ((row) => terminalLink(alloc, health, row)),
@@ -117,9 +163,17 @@ export function Allocation({ id, task, tab, path }) {
   const health = summary.data;
   const full = useApi(health && `allocation/${id}`, { namespace: health?.Namespace });
   const alloc = full.data;
-  const isCollected = useIsCollected(alloc?.JobID, alloc?.Namespace, Boolean(alloc) && !isLive(alloc) && !lacks(alloc.Namespace, "list-jobs"));
+  const isCollected = useIsCollected(
+    alloc?.JobID,
+    alloc?.Namespace,
+    Boolean(alloc) && !isLive(alloc) && !lacks(alloc.Namespace, "list-jobs"),
+  );
   const logTask = task ?? (health?.Task || Object.keys(alloc?.TaskStates ?? {})[0]);
-  const tabs = { Overview: href(`allocations/${id}`), Logs: logTask && href(`allocations/${id}/${encode(logTask)}/logs`), Files: !isCollected && href(`allocations/${id}/fs`) };
+  const tabs = {
+    Overview: href(`allocations/${id}`),
+    Logs: logTask && href(`allocations/${id}/${encode(logTask)}/logs`),
+    Files: !isCollected && href(`allocations/${id}/fs`),
+  };
   const [current, Content] = tab === "logs" ? ["Logs", Logs] : tab === "fs" ? ["Files", Files] : ["Overview", Summary];
   const trail = health && html`${jobLink(health.JobID, health.Namespace)} / allocation ${short(id)}`;
   return html`
@@ -133,7 +187,9 @@ export function Allocation({ id, task, tab, path }) {
         Node: nodeLink(alloc.NodeID, alloc.NodeName),
         Version: html`v${health.JobVersion} ${health.Canary && chip("canary")}`,
         Created: ago(alloc.CreateTime),
-        Ports: alloc.AllocatedResources?.Shared.Ports?.map((port) => `${port.Label} ${port.HostIP}:${port.Value}`).join(", "),
+        Ports: alloc.AllocatedResources?.Shared.Ports?.map((port) => `${port.Label} ${port.HostIP}:${port.Value}`).join(
+          ", ",
+        ),
         Replaces: allocLink(alloc.PreviousAllocation),
         "Replaced by": allocLink(alloc.NextAllocation),
         Termination: alloc.Termination?.Reason,

@@ -33,9 +33,15 @@ function paint(canvas, nodes, { width, cell, perRow, resource, marked, selected 
     pen.fillStyle = ramp[Math.min(STEPS - 1, Math.floor(share(node, resource) * STEPS))];
     if (isReachable(node)) pen.fillRect(x, y, side, side);
     else crosses.addPath(new Path2D(`M${x} ${y}l${side} ${side}m0 ${-side}l${-side} ${side}`));
-    if (node.Status !== "ready" && isReachable(node)) Object.assign(pen, { fillStyle: page }).fillRect(x + side / 4, y + side / 4, side / 2, side / 2);
+    if (node.Status !== "ready" && isReachable(node))
+      Object.assign(pen, { fillStyle: page }).fillRect(x + side / 4, y + side / 4, side / 2, side / 2);
     if (node.ID === selected || marked?.has(node.ID)) {
-      Object.assign(pen, { globalAlpha: 1, strokeStyle: text, lineWidth: node.ID === selected ? 3 : 1 }).strokeRect(x + 1, y + 1, side - 2, side - 2);
+      Object.assign(pen, { globalAlpha: 1, strokeStyle: text, lineWidth: node.ID === selected ? 3 : 1 }).strokeRect(
+        x + 1,
+        y + 1,
+        side - 2,
+        side - 2,
+      );
     }
   });
   Object.assign(pen, { globalAlpha: 1, strokeStyle: bad, lineWidth: cell > 12 ? 3 : 1.5 }).stroke(crosses);
@@ -56,7 +62,8 @@ function Squares({ name, nodes, cell, resource, marked, selected, onSelect }) {
     if (width) paint(canvas.current, nodes, { width, cell, perRow, resource, marked, selected });
     else setWidth(canvas.current.clientWidth);
   }, [nodes, width, cell, resource, marked, index, theme]);
-  const under = ({ offsetX, offsetY }) => offsetX < perRow * cell && nodes[Math.floor(offsetY / cell) * perRow + Math.floor(offsetX / cell)];
+  const under = ({ offsetX, offsetY }) =>
+    offsetX < perRow * cell && nodes[Math.floor(offsetY / cell) * perRow + Math.floor(offsetX / cell)];
   const open = (node) => node && go(href(`clients/${node.ID}`));
   function onKeyDown(event) {
     const step = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: -perRow, ArrowDown: perRow }[event.key];
@@ -69,8 +76,13 @@ function Squares({ name, nodes, cell, resource, marked, selected, onSelect }) {
     onMouseMove=${(event) => under(event) && onSelect(under(event).ID)} onClick=${(event) => open(under(event))} />`;
 }
 
-const meter = (nodes, name, unit) => html`<${Meter} value=${sum(nodes.map((node) => node[`${name}Reserved`]))} total=${sum(nodes.map((node) => node[name]))} unit=${unit} />`;
-const largestFree = (nodes, name) => nodes.reduce((most, node) => (node.Status === "ready" ? Math.max(most, node[name] - node[`${name}Reserved`]) : most), 0);
+const meter = (nodes, name, unit) =>
+  html`<${Meter} value=${sum(nodes.map((node) => node[`${name}Reserved`]))} total=${sum(nodes.map((node) => node[name]))} unit=${unit} />`;
+const largestFree = (nodes, name) =>
+  nodes.reduce(
+    (most, node) => (node.Status === "ready" ? Math.max(most, node[name] - node[`${name}Reserved`]) : most),
+    0,
+  );
 
 function Maps({ data }) {
   const [selected, setSelected] = useState("");
@@ -82,14 +94,17 @@ function Maps({ data }) {
       for (const name of names) node[name] = data.Columns[name][at];
       return node;
     });
-    const groups = [...Map.groupBy(nodes, (node) => node[grouping || "NodePool"] || "none")].sort(([a], [b]) => a.localeCompare(b));
+    const groups = [...Map.groupBy(nodes, (node) => node[grouping || "NodePool"] || "none")].sort(([a], [b]) =>
+      a.localeCompare(b),
+    );
     const totals = html`<${Table} label="Capacity" rows=${groups.map(([ID, all]) => ({ ID, all, up: all.filter(isReachable) }))} columns=${{
       Group: (row) => row.ID,
       "Nodes up": (row) => `${number(row.up.length)} of ${number(row.all.length)}`,
       "CPU reserved": (row) => meter(row.up, "CPU", mhz),
       "Memory reserved": (row) => meter(row.up, "Memory", mib),
       "GPUs reserved": (row) => meter(row.up, "GPUs"),
-      "Most free on one node": ({ up }) => `${mhz(largestFree(up, "CPU"))}, ${mib(largestFree(up, "Memory"))}, ${count(largestFree(up, "GPUs"), "GPU")}`,
+      "Most free on one node": ({ up }) =>
+        `${mhz(largestFree(up, "CPU"))}, ${mib(largestFree(up, "Memory"))}, ${count(largestFree(up, "GPUs"), "GPU")}`,
     }} />`;
     return { nodes, groups, totals };
   }, [data, grouping]);
@@ -97,28 +112,33 @@ function Maps({ data }) {
   if (!nodes.length) return html`<p class="empty">No node has registered yet.</p>`;
   const node = nodes.find((one) => one.ID === selected);
   const cell = nodes.length > 4000 ? 8 : nodes.length > 600 ? 14 : 32;
-  const swatch = (step) => html`<span><span class="swatch" style=${{ background: `var(--load${step})` }} /> ${step * 20}–${step * 20 + 20}%</span>`;
+  const swatch = (step) =>
+    html`<span><span class="swatch" style=${{ background: `var(--load${step})` }} /> ${step * 20}–${step * 20 + 20}%</span>`;
   return html`
     ${totals}
     <div class="selection">
       <div class="toolbar muted">${Array.from({ length: STEPS }, (_, step) => swatch(step))}<span>▣ draining or ineligible</span><span class="bad">✕ down</span></div>
-      <div aria-live="polite">${node
-        ? html`<${Facts} facts=${{
-            Node: nodeLink(node.ID, node.Name),
-            Status: chip(node.Status),
-            Allocations: number(node.Allocations),
-            CPU: meter([node], "CPU", mhz),
-            Memory: meter([node], "Memory", mib),
-            GPUs: node.GPUs > 0 && meter([node], "GPUs"),
-          }} />`
-        : html`<p class="muted">Point at a square, or focus the map and use the arrow keys.</p>`}
+      <div aria-live="polite">${
+        node
+          ? html`<${Facts} facts=${{
+              Node: nodeLink(node.ID, node.Name),
+              Status: chip(node.Status),
+              Allocations: number(node.Allocations),
+              CPU: meter([node], "CPU", mhz),
+              Memory: meter([node], "Memory", mib),
+              GPUs: node.GPUs > 0 && meter([node], "GPUs"),
+            }} />`
+          : html`<p class="muted">Point at a square, or focus the map and use the arrow keys.</p>`
+      }
       </div>
     </div>
     ${marked && html`<p role="status">${param("job")} runs on ${count(marked.size, "node")}.</p>`}
-    ${groups.slice(0, MAX_MAPS).map(([name, members]) => html`<section key=${name}>
+    ${groups.slice(0, MAX_MAPS).map(
+      ([name, members]) => html`<section key=${name}>
       <h2>${name} <span class="muted">${count(members.length, "node")}</span></h2>
       <${Squares} name=${name} nodes=${members} cell=${cell} resource=${param("color")} marked=${marked} selected=${selected} onSelect=${setSelected} />
-    </section>`)}
+    </section>`,
+    )}
     ${groups.length > MAX_MAPS && html`<p class="muted">Only the first ${MAX_MAPS} groups are drawn. Choose another grouping.</p>`}`;
 }
 

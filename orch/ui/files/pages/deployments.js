@@ -6,8 +6,10 @@ import { get, lacks, put, useApi } from "../lib/api.js";
 import { ago, count, encode, jobHref, number, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
 
-export const isInProgress = (deployment) => Boolean(deployment) && !["successful", "failed", "cancelled"].includes(deployment.Status);
-const groupsOf = (deployment) => Object.entries(deployment.TaskGroups ?? {}).map(([Name, group]) => ({ Name, ...group }));
+export const isInProgress = (deployment) =>
+  Boolean(deployment) && !["successful", "failed", "cancelled"].includes(deployment.Status);
+const groupsOf = (deployment) =>
+  Object.entries(deployment.TaskGroups ?? {}).map(([Name, group]) => ({ Name, ...group }));
 const total = (groups, field) => sum(groups.map((group) => group[field]));
 
 export function deploymentProgress(deployment) {
@@ -24,7 +26,11 @@ function Actions({ job, deployment }) {
   const denied = (verb) => lacks(job.Namespace, "submit-job", `${verb}-deployment`);
   const subject = "the deployment's status";
   const ask = (verb, body, message) => async () => {
-    await put(`deployment/${verb}/${deployment.ID}`, { namespace: job.Namespace, if_match: deployment.Status }, { DeploymentID: deployment.ID, ...body });
+    await put(
+      `deployment/${verb}/${deployment.ID}`,
+      { namespace: job.Namespace, if_match: deployment.Status },
+      { DeploymentID: deployment.ID, ...body },
+    );
     return message;
   };
   const promote = () => ({
@@ -41,7 +47,9 @@ function Actions({ job, deployment }) {
   });
   async function fail() {
     const { Versions } = await get(`job/${encode(job.ID)}/versions`, { namespace: job.Namespace });
-    const stable = groups.some((group) => group.AutoRevert) && Versions.find((one) => one.Stable && one.Version !== deployment.JobVersion);
+    const stable =
+      groups.some((group) => group.AutoRevert) &&
+      Versions.find((one) => one.Stable && one.Version !== deployment.JobVersion);
     return {
       title: `Fail the deployment of version ${deployment.JobVersion}?`,
       subject,
@@ -73,7 +81,10 @@ export function Deployment({ job, deployment, health }) {
       Healthy: (group) => html`<${Meter} value=${group.HealthyAllocs} total=${group.DesiredTotal} />`,
       Placed: (group) => number(group.PlacedAllocs),
       Unhealthy: (group) => (group.UnhealthyAllocs ? chip("unhealthy", number(group.UnhealthyAllocs)) : "0"),
-      Canaries: (group) => (group.DesiredCanaries ? `${group.PlacedCanaries?.length ?? 0} of ${group.DesiredCanaries}${group.Promoted ? ", promoted" : ""}` : "none"),
+      Canaries: (group) =>
+        group.DesiredCanaries
+          ? `${group.PlacedCanaries?.length ?? 0} of ${group.DesiredCanaries}${group.Promoted ? ", promoted" : ""}`
+          : "none",
       "Progress deadline": isActive && ((group) => ago(group.RequireProgressBy)),
     }} />
     ${failing.length > 0 && html`<${CheckTable} label="Failing checks of v${deployment.JobVersion}" checks=${failing} />`}
@@ -82,6 +93,9 @@ export function Deployment({ job, deployment, health }) {
 
 export function Deployments({ job, health }) {
   const list = useApi(`job/${encode(job.ID)}/deployments`, { namespace: job.Namespace });
-  const show = (all) => all.toSorted((a, b) => b.CreateIndex - a.CreateIndex).map((one) => html`<${Deployment} key=${one.ID} job=${job} deployment=${one} health=${health} />`);
+  const show = (all) =>
+    all
+      .toSorted((a, b) => b.CreateIndex - a.CreateIndex)
+      .map((one) => html`<${Deployment} key=${one.ID} job=${job} deployment=${one} health=${health} />`);
   return html`<${Load} from=${list}>${(all) => (all?.length ? show(all) : html`<p class="empty">The job has no deployments.</p>`)}<//>`;
 }

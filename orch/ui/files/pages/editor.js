@@ -36,19 +36,29 @@ const EXAMPLE = `job "example" {
 function variablesOf({ Variables = "", VariableFlags }) {
   const flags = Object.entries(VariableFlags ?? {});
   const literal = (value) => (/^\s*[[{]/.test(value) ? value : JSON.stringify(value).replace(/([$%])\{/g, "$1$1{"));
-  return [Variables.trimEnd(), ...flags.map(([name, value]) => `${name} = ${literal(value)}`)].filter(Boolean).join("\n");
+  return [Variables.trimEnd(), ...flags.map(([name, value]) => `${name} = ${literal(value)}`)]
+    .filter(Boolean)
+    .join("\n");
 }
 
 /** The problems of a text, or its plan. `edited` is the job that the editor was opened on, with its index at that time. */
 async function makePlan(Source, Variables, edited) {
-  const { Job, Format, Problems } = await put("ui/parse", { namespace: edited?.Namespace ?? "*" }, { Source, Variables });
+  const { Job, Format, Problems } = await put(
+    "ui/parse",
+    { namespace: edited?.Namespace ?? "*" },
+    { Source, Variables },
+  );
   if (!Job) return { problems: Problems };
   const namespace = Job.Namespace || edited?.Namespace || "default";
   const denied = lacks(namespace, "submit-job", "plan-job");
   if (denied) throw new Error(denied);
   const plan = await put(`job/${encode(Job.ID)}/plan`, { namespace }, { Job, Diff: true, Explain: true });
   const isSameJob = edited?.ID === Job.ID && edited.Namespace === namespace;
-  const overtaken = isSameJob && plan.JobModifyIndex && plan.JobModifyIndex !== edited.JobModifyIndex && (await get(`job/${encode(Job.ID)}`, { namespace }));
+  const overtaken =
+    isSameJob &&
+    plan.JobModifyIndex &&
+    plan.JobModifyIndex !== edited.JobModifyIndex &&
+    (await get(`job/${encode(Job.ID)}`, { namespace }));
   return { plan, Job, namespace, overtaken, Submission: { Source, Variables, Format } };
 }
 
@@ -84,12 +94,20 @@ export function Editor({ job, source = { Source: EXAMPLE } }) {
   async function check() {
     setChecked({ text, variables, isBusy: true });
     const edited = job && { ...job, JobModifyIndex: index };
-    const found = await makePlan(text, variables, edited).catch((error) => ({ problems: [{ Message: error.message }] }));
+    const found = await makePlan(text, variables, edited).catch((error) => ({
+      problems: [{ Message: error.message }],
+    }));
     setChecked({ text, variables, ...found });
   }
 
   function jumpTo({ Line, Column }) {
-    const offset = text.split("\n").slice(0, Line - 1).reduce((total, line) => total + line.length + 1, 0) + Column - 1;
+    const offset =
+      text
+        .split("\n")
+        .slice(0, Line - 1)
+        .reduce((total, line) => total + line.length + 1, 0) +
+      Column -
+      1;
     area.current.focus();
     area.current.setSelectionRange(offset, offset);
     area.current.scrollTop = (Line - 5) * LINE_HEIGHT;
@@ -121,10 +139,13 @@ export function Editor({ job, source = { Source: EXAMPLE } }) {
             <textarea ref=${area} name="source" aria-label="Job file" spellcheck=${false} value=${text} onInput=${(event) => edit({ text: event.target.value })} onScroll=${onScroll} />
           </div>
         </div>
-        ${draft && html`<p class=${isKept ? "muted" : "warn"}>
+        ${
+          draft &&
+          html`<p class=${isKept ? "muted" : "warn"}>
           ${isKept ? "This draft is kept until you run it or close the tab." : "This draft is too large to keep: leaving the page loses it."}${" "}
           <button onClick=${discard}>Discard draft</button>
-        </p>`}
+        </p>`
+        }
         <details open=${Boolean(original.variables || variables) || undefined}>
           <summary>Variables</summary>
           <textarea name="variables" aria-label="Variables" rows="4" placeholder='name = "value"' spellcheck=${false} value=${variables} onInput=${(event) => edit({ variables: event.target.value })} />
@@ -136,9 +157,11 @@ export function Editor({ job, source = { Source: EXAMPLE } }) {
           <button class=${plan ? "" : "primary"} aria-disabled=${result.isBusy ? "true" : undefined} onClick=${() => result.isBusy || check()}>Plan</button>
           <${Action} label="Run" primary denied=${plan ? lacks(namespace, "submit-job", "register-job") : "Plan the current text first."} dialog=${dialog} />
         </div>
-        ${problems.map((problem) => html`<p class="callout bad" role="alert">
+        ${problems.map(
+          (problem) => html`<p class="callout bad" role="alert">
           ${problem.Line > 0 && html`<button class="plain" onClick=${() => jumpTo(problem)}>Line ${problem.Line}</button>`} ${problem.Message}${problem.Hint && `\n${problem.Hint}`}
-        </p>`)}
+        </p>`,
+        )}
         ${plan ? html`<${Plan} ...${result} />` : !problems.length && html`<p class="empty">${result.isBusy ? "Planning…" : "Plan checks the file and shows what running it would change."}</p>`}
       </section>
     </div>`;

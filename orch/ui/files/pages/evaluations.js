@@ -25,7 +25,9 @@ function Evaluation({ id }) {
   const found = useApi(!denied && `evaluation/${encode(id)}`, { namespace: "*", related: "true" });
   return html`
     <${Header} title="Evaluation ${short(id)}" status=${found.data?.Status} trail=${html`<a href=${href("evaluations")}>Evaluations</a>`} />
-    <${Load} from=${found} denied=${denied} missing="Evaluation not found. It may have been garbage-collected.">${(one) => html`
+    <${Load} from=${found} denied=${denied} missing="Evaluation not found. It may have been garbage-collected.">${(
+      one,
+    ) => html`
       <${Facts} facts=${{
         ID: one.ID,
         Job: jobLink(one.JobID, one.Namespace),
@@ -44,7 +46,12 @@ function Evaluation({ id }) {
 
 function EvaluationList() {
   const denied = lacks(listedNamespace(), "read-job");
-  const list = useApi(!denied && "evaluations", { namespace: listedNamespace(), status: param("status"), reverse: "true", per_page: PAGE_SIZE });
+  const list = useApi(!denied && "evaluations", {
+    namespace: listedNamespace(),
+    status: param("status"),
+    reverse: "true",
+    per_page: PAGE_SIZE,
+  });
   return html`
     <${Header} title="Evaluations" />
     <div class="toolbar"><${NamespaceSelect} /><${Select} label="Status" value=${param("status")} options=${STATUSES} onChange=${(status) => setParams({ status })} /></div>
@@ -54,4 +61,5 @@ function EvaluationList() {
     <//>`;
 }
 
-export const Evaluations = () => (param("currentEval") ? html`<${Evaluation} id=${param("currentEval")} />` : html`<${EvaluationList} />`);
+export const Evaluations = () =>
+  param("currentEval") ? html`<${Evaluation} id=${param("currentEval")} />` : html`<${EvaluationList} />`;

@@ -13,9 +13,17 @@ function Preview({ alloc, path, size }) {
   const offset = isTail ? Math.max(0, size - PREVIEW_BYTES) : 0;
   const read = (verb, params) => send("GET", apiUrl(`client/fs/${verb}/${alloc.ID}`, { path, ...params }));
   useEffect(() => {
-    read("readat", { offset, limit: PREVIEW_BYTES }).then((response) => response.text()).then((data) => setPreview({ data }), (error) => setPreview({ error }));
+    read("readat", { offset, limit: PREVIEW_BYTES })
+      .then((response) => response.text())
+      .then(
+        (data) => setPreview({ data }),
+        (error) => setPreview({ error }),
+      );
   }, [offset, size]);
-  const save = () => read("cat").then((response) => download(response, path.split("/").at(-1))).catch((error) => notify(error.message));
+  const save = () =>
+    read("cat")
+      .then((response) => download(response, path.split("/").at(-1)))
+      .catch((error) => notify(error.message));
   return html`
     <div class="toolbar">
       <span>${bytes(size)}${size > PREVIEW_BYTES && `, showing the ${isTail ? "last" : "first"} ${bytes(PREVIEW_BYTES)}`}</span>
@@ -28,7 +36,8 @@ function Preview({ alloc, path, size }) {
 export function Files({ alloc, task, path: inside }) {
   const parts = [task, ...(inside ?? "").split("/")].filter(Boolean);
   const path = `/${parts.join("/")}`;
-  const link = (names, text) => html`<a href=${href(`allocations/${alloc.ID}/fs/${encodePath(names.join("/"))}`)}>${text}</a>`;
+  const link = (names, text) =>
+    html`<a href=${href(`allocations/${alloc.ID}/fs/${encodePath(names.join("/"))}`)}>${text}</a>`;
   const denied = lacks(alloc.Namespace, "read-fs");
   const stat = useApi(!denied && `client/fs/stat/${alloc.ID}`, { path }, { every: 5000 });
   const list = useApi(stat.data?.IsDir && `client/fs/ls/${alloc.ID}`, { path }, { every: 5000 });
@@ -40,8 +49,9 @@ export function Files({ alloc, task, path: inside }) {
   };
   return html`
     <h2>${link([], "Allocation directory")}${parts.map((name, at) => html` / ${link(parts.slice(0, at + 1), name)}`)}</h2>
-    <${Load} from=${stat} denied=${denied}>${({ IsDir, Size }) => IsDir
-      ? html`<${Load} from=${list}>${(files) => html`<${Table} label="Files" rows=${files ?? []} rowKey=${(file) => file.Name} columns=${columns} empty="The directory is empty." />`}<//>`
-      : html`<${Preview} alloc=${alloc} path=${path} size=${Size} />`}
+    <${Load} from=${stat} denied=${denied}>${({ IsDir, Size }) =>
+      IsDir
+        ? html`<${Load} from=${list}>${(files) => html`<${Table} label="Files" rows=${files ?? []} rowKey=${(file) => file.Name} columns=${columns} empty="The directory is empty." />`}<//>`
+        : html`<${Preview} alloc=${alloc} path=${path} size=${Size} />`}
     <//>`;
 }

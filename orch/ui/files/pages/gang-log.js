@@ -13,7 +13,9 @@ const PARALLEL_READS = 3;
 async function read({ members, namespace, type, signal, show }) {
   const tail = Math.floor(TAIL_BYTES / members.length);
   const share = Math.floor(MAX_LINES / members.length);
-  const outputs = new Map(members.map((one) => [one.ID, { rank: one.Rank, decoder: new TextDecoder(), split: lineSplitter(), partial: "" }]));
+  const outputs = new Map(
+    members.map((one) => [one.ID, { rank: one.Rank, decoder: new TextDecoder(), split: lineSplitter(), partial: "" }]),
+  );
   let [lines, timer] = [[], 0];
   function draw() {
     timer = 0;
@@ -26,25 +28,32 @@ async function read({ members, namespace, type, signal, show }) {
     const kept = complete.slice(output.hasLines ? -MAX_LINES : -share); // no rank's earlier lines push out another's
     Object.assign(output, { partial, hasLines: true });
     lines = [...lines, ...kept.map((line) => parseLine(line, output.rank))].slice(-MAX_LINES);
-    timer ||= setTimeout(draw, REDRAW_MS);
+    if (!timer) timer = setTimeout(draw, REDRAW_MS);
   }
   const fail = (id, message) => add(id, undefined, `${outputs.get(id).partial && "\n"}[orch: ${message}]\n`);
 
   const [finished, live] = [members.filter((one) => !one.IsLive), members.filter((one) => one.IsLive)];
   for (let at = 0; at < finished.length; at += PARALLEL_READS) {
     const batch = finished.slice(at, at + PARALLEL_READS);
-    const urlOf = (one) => apiUrl(`client/fs/logs/${one.ID}`, { task: one.LogTask, type, plain: "true", origin: "end", offset: tail });
-    const results = await Promise.allSettled(batch.map(async (one) => (await send("GET", urlOf(one), { signal })).arrayBuffer()));
-    results.forEach(({ value, reason }, place) => (value ? add(batch[place].ID, value) : fail(batch[place].ID, reason.message)));
+    const urlOf = (one) =>
+      apiUrl(`client/fs/logs/${one.ID}`, { task: one.LogTask, type, plain: "true", origin: "end", offset: tail });
+    const results = await Promise.allSettled(
+      batch.map(async (one) => (await send("GET", urlOf(one), { signal })).arrayBuffer()),
+    );
+    results.forEach(({ value, reason }, place) => {
+      if (value) add(batch[place].ID, value);
+      else fail(batch[place].ID, reason.message);
+    });
   }
-  timer ||= setTimeout(draw, REDRAW_MS);
+  if (!timer) timer = setTimeout(draw, REDRAW_MS);
   if (!live.length) return true;
   const url = apiUrl("ui/gang-log", { namespace, type, tail, allocs: live.map((one) => one.ID).join(",") });
   const reader = (await send("GET", url, { signal })).body.pipeThrough(new TextDecoderStream()).getReader();
   for (let chunk, rest = ""; !(chunk = await reader.read()).done; ) {
     const parts = (rest + chunk.value).split("\n");
     rest = parts.pop();
-    for (const one of parts.filter(Boolean).map((part) => JSON.parse(part))) one.Error ? fail(one.ID, one.Error) : add(one.ID, fromBase64(one.Data));
+    for (const one of parts.filter(Boolean).map((part) => JSON.parse(part)))
+      one.Error ? fail(one.ID, one.Error) : add(one.ID, fromBase64(one.Data));
   }
   return false;
 }
@@ -54,9 +63,14 @@ function Merged({ members, namespace, type, children }) {
   useEffect(() => {
     const stop = new AbortController();
     const show = (change) => stop.signal.aborted || setLog(change);
-    const failed = (error) => show((old) => ({ ...old, error: error.status ? error.message : "The connection was lost. Reconnecting." }));
+    const failed = (error) =>
+      show((old) => ({ ...old, error: error.status ? error.message : "The connection was lost. Reconnecting." }));
     (async () => {
-      while (!stop.signal.aborted && !(await read({ members, namespace, type, signal: stop.signal, show }).catch(failed))) await sleep(2000);
+      while (
+        !stop.signal.aborted &&
+        !(await read({ members, namespace, type, signal: stop.signal, show }).catch(failed))
+      )
+        await sleep(2000);
     })();
     return () => stop.abort();
   }, [type, members.map((one) => `${one.ID} ${one.IsLive}`).join()]);
@@ -73,15 +87,24 @@ function AttemptSelect({ gang: { Attempts, Index } }) {
 
 function AttemptLog({ job, gang, initial }) {
   const all = gang?.Members ?? [];
-  const pages = Array.from({ length: Math.ceil(all.length / RANKS_AT_ONCE) }, (_, at) => all.slice(at * RANKS_AT_ONCE, (at + 1) * RANKS_AT_ONCE));
-  const choices = new Map([...pages.map((page) => [`${page[0].Rank} to ${page.at(-1).Rank}`, page]), ...all.map((one) => [`rank ${one.Rank}`, [one]])]);
-  const [ranks, type] = [choices.has(param("ranks")) ? param("ranks") : [...choices.keys()][0], param("type") || initial];
+  const pages = Array.from({ length: Math.ceil(all.length / RANKS_AT_ONCE) }, (_, at) =>
+    all.slice(at * RANKS_AT_ONCE, (at + 1) * RANKS_AT_ONCE),
+  );
+  const choices = new Map([
+    ...pages.map((page) => [`${page[0].Rank} to ${page.at(-1).Rank}`, page]),
+    ...all.map((one) => [`rank ${one.Rank}`, [one]]),
+  ]);
+  const [ranks, type] = [
+    choices.has(param("ranks")) ? param("ranks") : [...choices.keys()][0],
+    param("type") || initial,
+  ];
   const members = (choices.get(ranks) ?? []).filter((one) => one.LogTask);
   const menus = html`
     ${gang?.Attempts.length > 1 && html`<${AttemptSelect} gang=${gang} />`}
     <${Select} label="Ranks" value=${ranks} options=${optionsOf([...choices.keys()])} onChange=${(value) => setParams({ ranks: value })} />
     <${Select} label="Stream" value=${type} options=${optionsOf(["stdout", "stderr"])} onChange=${(value) => setParams({ type: value })} />`;
-  if (!members.length) return html`${all.length > 0 && html`<div class="toolbar">${menus}</div>`}<p class="empty">No rank has started, so there is no log.</p>`;
+  if (!members.length)
+    return html`${all.length > 0 && html`<div class="toolbar">${menus}</div>`}<p class="empty">No rank has started, so there is no log.</p>`;
   return html`<${Merged} members=${members} namespace=${job.Namespace} type=${type}>${menus}<//>
     <p class="muted">Attempt ${gang.Attempt}. ${members.some((one) => one.IsLive) ? "Earlier lines are grouped by rank, and new lines appear as they arrive." : "Lines are grouped by rank."}</p>`;
 }
@@ -89,7 +112,11 @@ function AttemptLog({ job, gang, initial }) {
 export function GangLog({ job, health }) {
   const [initial] = useState(toneOf(health.Status) === "bad" ? "stderr" : "stdout");
   const denied = lacks(job.Namespace, "read-logs", "read-fs");
-  const earlier = useApi(!denied && param("attempt") && "ui/job", { job: job.ID, namespace: job.Namespace, attempt: param("attempt") });
+  const earlier = useApi(!denied && param("attempt") && "ui/job", {
+    job: job.ID,
+    namespace: job.Namespace,
+    attempt: param("attempt"),
+  });
   if (denied) return html`<${Denied} reason=${denied} />`;
   const log = ({ Gang: gang }) => html`<${AttemptLog} key=${gang?.Index} job=${job} gang=${gang} initial=${initial} />`;
   return param("attempt") ? html`<${Load} from=${earlier}>${log}<//>` : log(health);

@@ -12,11 +12,17 @@ const POLL_MS = 5000;
 export const useGpuTotals = (isWanted) => useApi(isWanted && "ui/gpu-totals", {}, { every: POLL_MS });
 
 function holders(card, rays) {
-  const held = card.Holders.map((holder) => html`<div>
+  const held = card.Holders.map(
+    (holder) => html`<div>
     ${holder.JobID ? html`${jobLink(holder.JobID, holder.Namespace)} in ${holder.Namespace}, ${allocLink(holder.AllocID)}, ${ago(holder.Since)}` : "A job that this token may not read"}
     ${holder.MemoryMB > 0 && ` (${mib(holder.MemoryMB)})`}
-  </div>`);
-  return held.length ? held : card.HeldByRay ? html`<${RayHolders} holders=${rays} deviceId=${card.ID} />` : html`<span class="muted">free</span>`;
+  </div>`,
+  );
+  return held.length
+    ? held
+    : card.HeldByRay
+      ? html`<${RayHolders} holders=${rays} deviceId=${card.ID} />`
+      : html`<span class="muted">free</span>`;
 }
 
 function reserved(card) {
@@ -35,9 +41,16 @@ export function Cards({ node, stats, totals }) {
     GPU: (card) => html`<span class="id">${card.ID}</span><br /><span class="model">${card.Model}</span>`,
     Holder: (card) => holders(card, rays),
     "Memory reserved": reserved,
-    "Memory used": ({ ID }) => (use[ID]?.total ? html`<${Meter} value=${use[ID].memory} total=${use[ID].total} unit=${mib} />` : unmeasured),
-    Utilization: ({ ID }) => (use[ID]?.percent === undefined ? unmeasured : html`<${Meter} value=${use[ID].percent} total=${100} text="${number(use[ID].percent)}%" />`),
-    Status: (card) => (card.Healthy ? chip(isIdle(card) ? "idle" : "healthy", isIdle(card) ? "held but idle" : "healthy") : html`${chip("unhealthy")} ${card.HealthDescription}`),
+    "Memory used": ({ ID }) =>
+      use[ID]?.total ? html`<${Meter} value=${use[ID].memory} total=${use[ID].total} unit=${mib} />` : unmeasured,
+    Utilization: ({ ID }) =>
+      use[ID]?.percent === undefined
+        ? unmeasured
+        : html`<${Meter} value=${use[ID].percent} total=${100} text="${number(use[ID].percent)}%" />`,
+    Status: (card) =>
+      card.Healthy
+        ? chip(isIdle(card) ? "idle" : "healthy", isIdle(card) ? "held but idle" : "healthy")
+        : html`${chip("unhealthy")} ${card.HealthDescription}`,
   }} />`;
 }
 
@@ -55,7 +68,8 @@ function NodeCards({ node, totals }) {
 function Totals({ totals: { Models, Teams, UnmeasuredNodes } }) {
   const all = (use) => sum(Models.map((row) => row[use] ?? 0));
   const amount = (use) => (row) => (row[use] ? fraction(row[use]) : html`<span class="muted">0</span>`);
-  const tile = (title, value, note) => html`<section class="card"><h2>${title}</h2><p class="figure">${fraction(value)}</p><span class="muted">${note}</span></section>`;
+  const tile = (title, value, note) =>
+    html`<section class="card"><h2>${title}</h2><p class="figure">${fraction(value)}</p><span class="muted">${note}</span></section>`;
   return html`
     <div class="cards">
       ${tile("Free", all("Free"), `of ${count(all("Total"), "GPU")}${all("Unavailable") ? `, ${fraction(all("Unavailable"))} unavailable` : ""}`)}
@@ -78,7 +92,10 @@ function Totals({ totals: { Models, Teams, UnmeasuredNodes } }) {
       </section>
       <section><h2>By team</h2>
         <${Table} label="GPUs by team" rows=${Teams} rowKey=${(row) => row.Namespace} empty="No job holds or waits for a GPU." columns=${{
-          Namespace: ({ Namespace }) => (Namespace ? html`<a href=${href("jobs", { namespace: Namespace })}>${Namespace}</a>` : html`<span class="muted">not readable with this token</span>`),
+          Namespace: ({ Namespace }) =>
+            Namespace
+              ? html`<a href=${href("jobs", { namespace: Namespace })}>${Namespace}</a>`
+              : html`<span class="muted">not readable with this token</span>`,
           Held: amount("Held"),
           Idle: amount("Idle"),
           Queued: amount("Queued"),

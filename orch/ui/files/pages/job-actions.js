@@ -14,11 +14,13 @@ const pathOf = (job, part = "") => `job/${encode(job.ID)}${part && `/${part}`}`;
 const scope = (job) => ({ namespace: job.Namespace });
 const checked = (job) => ({ ...scope(job), if_match: job.JobModifyIndex });
 const subjectOf = (job) => `the job ${job.ID}`;
-const footprint = (health) => `${count(sum(Object.values(health.Live)), "allocation")} on ${count(health.Nodes, "node")}`;
+const footprint = (health) =>
+  `${count(sum(Object.values(health.Live)), "allocation")} on ${count(health.Nodes, "node")}`;
 
 /** What registering `wanted` would do. A token that may not plan gets the group counts instead. */
 async function preview(wanted) {
-  if (lacks(wanted.Namespace, "submit-job", "plan-job")) return { effect: `The job will have ${count(sum(wanted.TaskGroups.map((group) => group.Count)), "allocation")}.` };
+  if (lacks(wanted.Namespace, "submit-job", "plan-job"))
+    return { effect: `The job will have ${count(sum(wanted.TaskGroups.map((group) => group.Count)), "allocation")}.` };
   const plan = await put(pathOf(wanted, "plan"), scope(wanted), { Job: wanted, Diff: true });
   return { effect: planEffect(plan), details: html`<${Diff} diff=${plan.Diff} />` };
 }
@@ -60,7 +62,12 @@ function Start({ job }) {
     async run() {
       const source = await get("ui/source", { job: job.ID, ...scope(job) });
       const Submission = source.Generated ? undefined : source;
-      await put("jobs", scope(job), { Job: wanted, Submission, EnforceIndex: true, JobModifyIndex: job.JobModifyIndex });
+      await put("jobs", scope(job), {
+        Job: wanted,
+        Submission,
+        EnforceIndex: true,
+        JobModifyIndex: job.JobModifyIndex,
+      });
       return `Started ${job.ID}.`;
     },
   });
@@ -70,7 +77,9 @@ function Start({ job }) {
 /** Restart an allocation if it still runs the listed job version, and wait until its running tasks run again. */
 async function restartAndWait(alloc, namespace) {
   const { TaskStates, Job, DesiredStatus, AllocModifyIndex } = await get(`allocation/${alloc.ID}`, { namespace });
-  const changed = new Error(`${alloc.Name} changed after you loaded the job. It and the remaining allocations were not restarted.`);
+  const changed = new Error(
+    `${alloc.Name} changed after you loaded the job. It and the remaining allocations were not restarted.`,
+  );
   if (Job.Version !== alloc.JobVersion || DesiredStatus !== "run") throw changed;
   const before = TaskStates ?? {};
   const tasks = Object.keys(before).filter((name) => before[name].State === "running");
@@ -79,7 +88,8 @@ async function restartAndWait(alloc, namespace) {
   });
   for (const deadline = Date.now() + RESTART_TIMEOUT_MS; Date.now() < deadline; await sleep(500)) {
     const { TaskStates: states, ClientStatus } = await get(`allocation/${alloc.ID}`, { namespace });
-    if (tasks.every((name) => states[name].Restarts > before[name].Restarts && states[name].State === "running")) return;
+    if (tasks.every((name) => states[name].Restarts > before[name].Restarts && states[name].State === "running"))
+      return;
     if (!["running", "pending"].includes(ClientStatus)) break;
   }
   throw new Error(`${alloc.Name} is not running after its restart. The remaining allocations were not restarted.`);
@@ -108,16 +118,30 @@ function Restart({ job }) {
 function Dispatch({ job }) {
   const { MetaRequired, MetaOptional, Payload } = job.ParameterizedJob;
   const keys = [...(MetaRequired ?? []), ...(MetaOptional ?? [])];
-  const field = (key) => ({ name: `meta.${key}`, label: key, value: job.Meta?.[key], required: MetaRequired?.includes(key) });
+  const field = (key) => ({
+    name: `meta.${key}`,
+    label: key,
+    value: job.Meta?.[key],
+    required: MetaRequired?.includes(key),
+  });
   const dialog = (token = crypto.getRandomValues(new Uint32Array(4)).join("-")) => ({
     title: `Dispatch ${job.ID}?`,
     subject: subjectOf(job),
-    fields: [...keys.map(field), ...(Payload === "forbidden" ? [] : [{ name: "payload", label: "Payload", type: "textarea", rows: 4, required: Payload === "required" }])],
+    fields: [
+      ...keys.map(field),
+      ...(Payload === "forbidden"
+        ? []
+        : [{ name: "payload", label: "Payload", type: "textarea", rows: 4, required: Payload === "required" }]),
+    ],
     effect: `This creates 1 child job with ${count(sum(job.TaskGroups.map((group) => group.Count)), "allocation")}.`,
     async run(values) {
       const Meta = Object.fromEntries(keys.map((key) => [key, values[`meta.${key}`]]).filter(([, value]) => value));
       const body = { Meta, Payload: toBase64(new TextEncoder().encode(values.payload ?? "")) };
-      const { DispatchedJobID } = await put(pathOf(job, "dispatch"), { ...checked(job), idempotency_token: token }, body);
+      const { DispatchedJobID } = await put(
+        pathOf(job, "dispatch"),
+        { ...checked(job), idempotency_token: token },
+        body,
+      );
       go(jobHref(DispatchedJobID, job.Namespace));
       return `Dispatched ${DispatchedJobID}.`;
     },
@@ -139,12 +163,24 @@ function Launch({ job }) {
 }
 
 export function Scale({ job, group, deployment }) {
-  const describe = (change) => (change < 0 ? `stops ${count(-change, "allocation")}` : `adds ${count(change, "allocation")}`);
+  const describe = (change) =>
+    change < 0 ? `stops ${count(-change, "allocation")}` : `adds ${count(change, "allocation")}`;
   const dialog = () => ({
     title: `Scale group ${group.Name} of ${job.ID}?`,
     subject: subjectOf(job),
-    fields: [{ name: "count", label: "Count", type: "number", value: group.Count, required: true, min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max }],
-    effect: (values) => `This ${describe(values.count - group.Count)}: from ${number(group.Count)} to ${number(Number(values.count))}.`,
+    fields: [
+      {
+        name: "count",
+        label: "Count",
+        type: "number",
+        value: group.Count,
+        required: true,
+        min: group.Scaling?.Min ?? 0,
+        max: group.Scaling?.Max,
+      },
+    ],
+    effect: (values) =>
+      `This ${describe(values.count - group.Count)}: from ${number(group.Count)} to ${number(Number(values.count))}.`,
     async run(values) {
       const body = { Count: Number(values.count), Target: { Group: group.Name }, Message: "Scaled in the web UI" };
       await put(pathOf(job, "scale"), checked(job), body);

@@ -22,13 +22,17 @@ export function useIsCollected(id, namespace, isFinished) {
 /** The start of the text for an empty list of current jobs. */
 export function NoJobs() {
   const past = useApi(!lacks("*", "list-jobs") && "history/jobs", { namespace: "*" }, { once: true }).data;
-  return past?.length ? html`There are no current jobs; earlier batch jobs are in <a href=${href("jobs", { view: "history" })}>history</a>.` : "There are no jobs yet.";
+  return past?.length
+    ? html`There are no current jobs; earlier batch jobs are in <a href=${href("jobs", { view: "history" })}>history</a>.`
+    : "There are no jobs yet.";
 }
 
 export function CollectedJobs({ namespace }) {
   const denied = lacks(namespace, "list-jobs");
   const list = useApi(!denied && "history/jobs", { namespace, prefix: param("search") }, { keep: true });
-  const empty = param("search") ? "No collected job's ID starts with this text." : "No batch job has been garbage-collected yet.";
+  const empty = param("search")
+    ? "No collected job's ID starts with this text."
+    : "No batch job has been garbage-collected yet.";
   return html`
     <div class="toolbar"><${Search} label="Start of a job's ID" /><${NamespaceSelect} /></div>
     <${Load} from=${list} denied=${denied}>${(rows) => html`

@@ -18,7 +18,9 @@ export const callsOf = (job) => Number(job.Meta?.orch_calls) || 0;
 /** An outcome's head is a line of checksums, followed by the traceback unless that is stored in parts. */
 function tracebackOf({ Head = "" }) {
   const text = new TextDecoder().decode(fromBase64(Head));
-  return text.slice(text.indexOf("\n") + 1).trimEnd() || "The traceback is too large for this page. Read it with results().";
+  return (
+    text.slice(text.indexOf("\n") + 1).trimEnd() || "The traceback is too large for this page. Read it with results()."
+  );
 }
 
 /** The last exception of a traceback: the first unindented line after the last frame. */
@@ -34,15 +36,25 @@ function Failures({ job, failed, collected }) {
   const [allowance, setAllowance] = useState(1);
   const calls = Object.keys(read.found);
   const limit = allowance * FAILURES_AT_ONCE;
-  const isWanted = calls.length < Math.min(failed, limit) && read.pages < allowance * PAGES_AT_ONCE && !read.error && !read.isAll;
+  const isWanted =
+    calls.length < Math.min(failed, limit) && read.pages < allowance * PAGES_AT_ONCE && !read.error && !read.isAll;
   useEffect(() => {
     if (!isWanted) return;
     const stop = new AbortController();
-    get("calls", { job: job.ID, namespace: job.Namespace, cursor: read.cursor, collected }, { signal: stop.signal }).then(
+    get(
+      "calls",
+      { job: job.ID, namespace: job.Namespace, cursor: read.cursor, collected },
+      { signal: stop.signal },
+    ).then(
       ({ Outcomes = [], Cursor, HasMore }) => {
         const errors = Outcomes.filter((one) => one.IsError).map((one) => [one.Call ?? 0, tracebackOf(one)]);
         const pages = read.pages + (HasMore || !errors.length ? 1 : 0);
-        setRead({ found: { ...read.found, ...Object.fromEntries(errors) }, cursor: Cursor, pages, isAll: Boolean(collected) });
+        setRead({
+          found: { ...read.found, ...Object.fromEntries(errors) },
+          cursor: Cursor,
+          pages,
+          isAll: Boolean(collected),
+        });
       },
       (error) => stop.signal.aborted || setRead({ ...read, error }),
     );
@@ -52,10 +64,12 @@ function Failures({ job, failed, collected }) {
   const more = () => (setAllowance(allowance + 1), setRead({ ...read, error: null }));
   return html`
     ${read.error && html`<p class="callout bad" role="alert">${read.error.message}</p>`}
-    ${shown.map((call) => html`<details key=${call}>
+    ${shown.map(
+      (call) => html`<details key=${call}>
       <summary class="wrap"><b>Item ${call}</b> <span class="bad">${exceptionOf(read.found[call])}</span></summary>
       <${Code} label="Traceback of item ${call}">${read.found[call]}<//>
-    </details>`)}
+    </details>`,
+    )}
     ${!isWanted && shown.length < failed && html`<p>${number(shown.length)} of ${number(failed)} failed items are shown. ${read.isAll && shown.length === calls.length ? "History has no more." : html`<button onClick=${more}>Load more</button>`}</p>`}`;
 }
 
@@ -78,7 +92,8 @@ function Rate({ job, health, finished }) {
   return html`<${Facts} facts=${{
     "Average rate": average > 0 && perTime(average),
     "Recent rate": recent && perTime(recent),
-    "Expected end": !isOver && left > 0 && (recent || average) > 0 && `in about ${duration(left / (recent || average))}`,
+    "Expected end":
+      !isOver && left > 0 && (recent || average) > 0 && `in about ${duration(left / (recent || average))}`,
   }} />`;
 }
 

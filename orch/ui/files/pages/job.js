@@ -5,7 +5,22 @@ import { CheckTable } from "../components/checks.js";
 import { Diff } from "../components/diff.js";
 import { coloured } from "../components/syntax.js";
 import { lacks, useApi } from "../lib/api.js";
-import { ago, allocLink, count, duration, encode, jobHref, jobLink, mhz, mib, millis, now, number, splitName, sum } from "../lib/format.js";
+import {
+  ago,
+  allocLink,
+  count,
+  duration,
+  encode,
+  jobHref,
+  jobLink,
+  mhz,
+  mib,
+  millis,
+  now,
+  number,
+  splitName,
+  sum,
+} from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { rounded } from "../lib/messages.js";
 import { href, param } from "../lib/state.js";
@@ -23,15 +38,27 @@ import { Waiting } from "./queue.js";
 
 function resources(group) {
   const total = (read) => sum(group.Tasks.map((task) => read(task.Resources) ?? 0));
-  const cpu = total((one) => one.Cores) ? count(total((one) => one.Cores), "core") : mhz(total((one) => one.CPU));
-  const devices = group.Tasks.flatMap((task) => task.Resources.Devices ?? []).map((device) => `${device.Count} × ${device.Name}`);
+  const cpu = total((one) => one.Cores)
+    ? count(
+        total((one) => one.Cores),
+        "core",
+      )
+    : mhz(total((one) => one.CPU));
+  const devices = group.Tasks.flatMap((task) => task.Resources.Devices ?? []).map(
+    (device) => `${device.Count} × ${device.Name}`,
+  );
   return [cpu, mib(total((one) => one.MemoryMB)), ...devices].join(", ");
 }
 
 function Summary({ job, health, isCollected }) {
   const { cause, link } = evidence(health);
   const isDeploying = health.Deployment && !["successful", "cancelled"].includes(health.Deployment.Status) && !job.Stop;
-  const isScalable = !isParent(job) && !job.Type.startsWith("sys") && !job.Stop && !callsOf(job) && !(job.Type === "batch" && job.Status === "dead");
+  const isScalable =
+    !isParent(job) &&
+    !job.Type.startsWith("sys") &&
+    !job.Stop &&
+    !callsOf(job) &&
+    !(job.Type === "batch" && job.Status === "dead");
   return html`
     ${cause && !(isDeploying && isAboutDeployment(health)) && html`<p class="callout ${toneOf(health.Status)}">${rounded(cause)} ${link}</p>`}
     <${Facts} facts=${{
@@ -63,15 +90,19 @@ function Summary({ job, health, isCollected }) {
       Live: (group) => number(health.Live[group.Name] ?? 0),
       Action: isScalable && ((group) => html`<${Scale} job=${job} group=${group} deployment=${health.Deployment} />`),
     }} />
-    ${isParent(job)
-      ? html`<h2>Child jobs</h2><${JobList} namespace=${job.Namespace} parent=${job.ID} empty="No child job has been launched." />`
-      : html`<h2>Allocations</h2><${AllocationList} namespace=${job.Namespace} job=${job.ID} />`}`;
+    ${
+      isParent(job)
+        ? html`<h2>Child jobs</h2><${JobList} namespace=${job.Namespace} parent=${job.ID} empty="No child job has been launched." />`
+        : html`<h2>Allocations</h2><${AllocationList} namespace=${job.Namespace} job=${job.ID} />`
+    }`;
 }
 
 const usePart = (job, part, params) => useApi(`job/${encode(job.ID)}/${part}`, { namespace: job.Namespace, ...params });
 
 function Versions({ job, health, isCollected }) {
-  return html`<${Load} from=${usePart(job, "versions", { diffs: "true" })}>${({ Versions: versions, Diffs: diffs }) => versions.map((version, at) => html`
+  return html`<${Load} from=${usePart(job, "versions", { diffs: "true" })}>${({ Versions: versions, Diffs: diffs }) =>
+    versions.map(
+      (version, at) => html`
     <section class="card" key=${version.Version}>
       <div class="head">
         <h2>Version ${version.Version} ${version.Version === job.Version && chip("starting", "current")} ${version.Stable && chip("complete", "stable")}</h2>
@@ -81,7 +112,8 @@ function Versions({ job, health, isCollected }) {
         </div>
       </div>
       ${diffs?.[at] ? html`<${Diff} diff=${diffs[at]} />` : html`<p class="muted">The oldest version that is kept.</p>`}
-    </section>`)}
+    </section>`,
+    )}
   <//>`;
 }
 
@@ -89,10 +121,12 @@ function Definition({ job }) {
   const source = useApi("ui/source", { job: job.ID, namespace: job.Namespace }, { once: param("isEditing") !== "" });
   return html`<${Load} from=${source}>${(data) => html`
     ${data.Generated && html`<p class="muted">This version has no stored job file. The file below is generated from its definition.</p>`}
-    ${param("isEditing")
-      ? html`<${Editor} job=${job} source=${data} />`
-      : html`<${Code} label="Job file">${coloured(data.Source)}<//>
-          <details><summary>Full definition as JSON</summary><${Code} label="Job definition">${coloured(JSON.stringify(job, null, 2))}<//></details>`}`}
+    ${
+      param("isEditing")
+        ? html`<${Editor} job=${job} source=${data} />`
+        : html`<${Code} label="Job file">${coloured(data.Source)}<//>
+          <details><summary>Full definition as JSON</summary><${Code} label="Job definition">${coloured(JSON.stringify(job, null, 2))}<//></details>`
+    }`}
   <//>`;
 }
 
@@ -109,15 +143,21 @@ function Services({ job, health }) {
   <//>`;
 }
 
-const Evaluations = ({ job }) => html`<${Load} from=${usePart(job, "evaluations")}>${(rows) => html`<${EvaluationTable} rows=${rows.slice(0, 100)} />`}<//>`;
+const Evaluations = ({ job }) =>
+  html`<${Load} from=${usePart(job, "evaluations")}>${(rows) => html`<${EvaluationTable} rows=${rows.slice(0, 100)} />`}<//>`;
 
-const hasServices = (job) => job.TaskGroups.some((group) => [group, ...group.Tasks].some((one) => one.Services?.length));
+const hasServices = (job) =>
+  job.TaskGroups.some((group) => [group, ...group.Tasks].some((one) => one.Services?.length));
 
 /** By path: the label, the content, and whether the tab applies to a job. */
 const TABS = {
   "": ["Overview", Summary],
   log: ["Gang log", GangLog, (_, health) => health.Gang],
-  explain: ["Placement", Waiting, (_, health) => health.Allocations.unplaced || health.Held || ["waiting", "infeasible"].includes(health.Status)],
+  explain: [
+    "Placement",
+    Waiting,
+    (_, health) => health.Allocations.unplaced || health.Held || ["waiting", "infeasible"].includes(health.Status),
+  ],
   deployments: ["Deployments", Deployments, (_, health) => health.Deployment],
   versions: ["Versions", Versions],
   definition: ["Definition", Definition],
@@ -134,8 +174,12 @@ export function Job({ name, tab }) {
   const isFinished = job?.Status === "dead" && job.Type.endsWith("batch");
   const isCollected = useIsCollected(job?.ID, namespace, isFinished);
   const [current, Content] = (Object.hasOwn(TABS, tab ?? param("view")) && TABS[tab ?? param("view")]) || TABS[""];
-  const link = (path) => (path === "explain" ? jobHref(id, namespace, "", { view: path }) : jobHref(id, namespace, path));
-  const tabOf = ([path, [label, , applies = () => true]]) => [label, (label === current || applies(job, health)) && link(path)];
+  const link = (path) =>
+    path === "explain" ? jobHref(id, namespace, "", { view: path }) : jobHref(id, namespace, path);
+  const tabOf = ([path, [label, , applies = () => true]]) => [
+    label,
+    (label === current || applies(job, health)) && link(path),
+  ];
   return html`
     <${Header} title=${id} status=${health?.Status} trail=${html`<a href=${href("jobs")}>Jobs</a> / ${namespace}`}>
       ${job && isCollected === false && html`<${JobActions} job=${job} health=${health} />`}

@@ -1,5 +1,18 @@
 // The list of jobs.
-import { Counts, Header, Load, NamespaceSelect, Pager, Search, StatusFilter, Table, Tabs, chip, isFiltered, listParams } from "../components/basic.js";
+import {
+  Counts,
+  Header,
+  Load,
+  NamespaceSelect,
+  Pager,
+  Search,
+  StatusFilter,
+  Table,
+  Tabs,
+  chip,
+  isFiltered,
+  listParams,
+} from "../components/basic.js";
 import { lacks, listedNamespace, useApi } from "../lib/api.js";
 import { ago, duration, jobLink, millis, now, number } from "../lib/format.js";
 import { html } from "../lib/html.js";
@@ -7,7 +20,8 @@ import { app, href, param, setParams } from "../lib/state.js";
 import { CollectedJobs, NoJobs } from "./job-history.js";
 
 /** How long a batch job has run; empty before its first allocation. */
-export const runTime = ({ StartTime, EndTime }) => (StartTime ? duration(((millis(EndTime) || now()) - millis(StartTime)) / 1000) : "");
+export const runTime = ({ StartTime, EndTime }) =>
+  StartTime ? duration(((millis(EndTime) || now()) - millis(StartTime)) / 1000) : "";
 
 const COLUMNS = {
   Job: (job) => jobLink(job.ID, job.Namespace),
@@ -21,17 +35,31 @@ const COLUMNS = {
   Priority: (job) => job.Priority,
   Submitted: (job) => ago(job.SubmitTime),
 };
-const SORTS = { Job: "name", Namespace: "namespace", Type: "type", Status: "status", Priority: "priority", Submitted: "submitted" };
+const SORTS = {
+  Job: "name",
+  Namespace: "namespace",
+  Type: "type",
+  Status: "status",
+  Priority: "priority",
+  Submitted: "submitted",
+};
 
 /** The jobs of a namespace, or the children of `parent`. */
 export function JobList({ namespace, parent, empty }) {
   const denied = lacks(namespace, "read-job");
-  const list = useApi(!denied && "ui/jobs", { namespace, parent, mine: param("mine"), ...listParams() }, { keep: true });
+  const list = useApi(
+    !denied && "ui/jobs",
+    { namespace, parent, mine: param("mine"), ...listParams() },
+    { keep: true },
+  );
   return html`
     <div class="toolbar">
       <${Search} label="Search jobs" />${!parent && html`<${NamespaceSelect} />`}<${StatusFilter} statuses=${list.data?.Statuses} />
-      ${app.session.Token && html`<label><input type="checkbox" name="mine" checked=${Boolean(param("mine"))}
-        onChange=${(event) => setParams({ mine: event.target.checked && "true", page: "" })} /> Submitted with my token</label>`}
+      ${
+        app.session.Token &&
+        html`<label><input type="checkbox" name="mine" checked=${Boolean(param("mine"))}
+        onChange=${(event) => setParams({ mine: event.target.checked && "true", page: "" })} /> Submitted with my token</label>`
+      }
     </div>
     <${Load} from=${list} denied=${denied}>${(page) => html`
       <${Table} label="Jobs" columns=${{ ...COLUMNS, Owner: page.Items.some((job) => job.Owner) && COLUMNS.Owner }} sorts=${SORTS} rows=${page.Items} rowKey=${(job) => `${job.ID}@${job.Namespace}`} empty=${isFiltered() ? "No job matches." : empty} />

@@ -1,7 +1,19 @@
 // The list of nodes, and one node with drain and eligibility.
 import { Action } from "../components/action.js";
 import { AllocationList } from "../components/allocations.js";
-import { Facts, Header, Load, Meter, Pager, Search, StatusFilter, Table, chip, isFiltered, listParams } from "../components/basic.js";
+import {
+  Facts,
+  Header,
+  Load,
+  Meter,
+  Pager,
+  Search,
+  StatusFilter,
+  Table,
+  chip,
+  isFiltered,
+  listParams,
+} from "../components/basic.js";
 import { Chart, SAMPLE_MS, UNITS, afterHistory, seriesOf } from "../components/chart.js";
 import { lacksLevel, put, useApi } from "../lib/api.js";
 import { ago, count, encode, mhz, mib, nodeLink, number, short } from "../lib/format.js";
@@ -20,7 +32,15 @@ const COLUMNS = {
   "Memory reserved": (node) => html`<${Meter} value=${node.MemoryReserved} total=${node.Memory} unit=${mib} />`,
   "GPUs reserved": (node) => html`<${Meter} value=${node.GPUsReserved} total=${node.GPUs} />`,
 };
-const SORTS = { Node: "name", Status: "status", "Node pool": "pool", Allocations: "allocations", "CPU reserved": "cpu", "Memory reserved": "memory", "GPUs reserved": "gpus" };
+const SORTS = {
+  Node: "name",
+  Status: "status",
+  "Node pool": "pool",
+  Allocations: "allocations",
+  "CPU reserved": "cpu",
+  "Memory reserved": "memory",
+  "GPUs reserved": "gpus",
+};
 
 export function Nodes() {
   const denied = lacksLevel("node:read");
@@ -46,13 +66,28 @@ function Actions({ node, load }) {
     title: `Drain ${node.Name}?`,
     subject,
     fields: [
-      { name: "minutes", label: "Deadline in minutes (0: none)", type: "number", value: 60, min: 0, max: 100000, required: true },
+      {
+        name: "minutes",
+        label: "Deadline in minutes (0: none)",
+        type: "number",
+        value: 60,
+        min: 0,
+        max: 100000,
+        required: true,
+      },
       { name: "keepsSystem", label: "Leave system jobs running", type: "checkbox", value: false },
     ],
     effect: ({ minutes, keepsSystem }) =>
       `This marks the node ineligible and moves ${count(load.Allocations - (keepsSystem ? load.SystemAllocations : 0), "allocation")} off it. ` +
-      (Number(minutes) ? `Allocations that remain after ${count(Number(minutes), "minute")} are stopped.` : "Batch allocations run until they finish."),
-    run: ({ minutes, keepsSystem }) => ask("drain", { DrainSpec: { Deadline: minutes * NANOSECONDS_PER_MINUTE, IgnoreSystemJobs: keepsSystem } }, `Draining ${node.Name}.`),
+      (Number(minutes)
+        ? `Allocations that remain after ${count(Number(minutes), "minute")} are stopped.`
+        : "Batch allocations run until they finish."),
+    run: ({ minutes, keepsSystem }) =>
+      ask(
+        "drain",
+        { DrainSpec: { Deadline: minutes * NANOSECONDS_PER_MINUTE, IgnoreSystemJobs: keepsSystem } },
+        `Draining ${node.Name}.`,
+      ),
   });
   const cancel = () => ({
     title: `Cancel the drain of ${node.Name}?`,
@@ -85,29 +120,41 @@ function Detail({ node, load }) {
   const history = useApi(isReachable(load) && "ui/usage/node", { node_id: node.ID }, { once: true });
   const totals = useGpuTotals(load.GPUsReserved > 0);
   const drivers = Object.entries(node.Drivers ?? {}).filter(([, driver]) => driver.Detected);
-  const pairs = Object.entries({ ...node.Attributes, ...Object.fromEntries(Object.entries(node.Meta ?? {}).map(([key, value]) => [`meta.${key}`, value])) });
+  const pairs = Object.entries({
+    ...node.Attributes,
+    ...Object.fromEntries(Object.entries(node.Meta ?? {}).map(([key, value]) => [`meta.${key}`, value])),
+  });
   return html`
-    ${node.DrainStrategy && html`<p class="callout warn">
+    ${
+      node.DrainStrategy &&
+      html`<p class="callout warn">
       Draining: ${count(load.Allocations, "allocation")} left. ${node.DrainStrategy.Deadline > 0 && html`The deadline is ${ago(node.DrainStrategy.ForceDeadline)}.`}
-    </p>`}
-    ${node.Quarantine?.map((fault) => html`<p class="callout bad">
+    </p>`
+    }
+    ${node.Quarantine?.map(
+      (fault) => html`<p class="callout bad">
       ${fault.DeviceID ? `GPU ${fault.DeviceID}` : "The host"} was quarantined ${ago(fault.Time)} by ${fault.Source}: ${fault.Message}
-    </p>`)}
+    </p>`,
+    )}
     ${Object.entries(node.FailingChecks ?? {}).map(([name, output]) => html`<p class="callout warn">Health check ${name} fails: ${output}</p>`)}
     <${Facts} facts=${{
       "Node pool": node.NodePool,
       Datacenter: node.Datacenter,
       Class: node.NodeClass,
       Drivers: drivers.map(([name, driver]) => (driver.Healthy ? name : `${name} (unhealthy)`)).join(", "),
-      "Last drain": node.LastDrain && !node.DrainStrategy && html`${node.LastDrain.Status} ${ago(node.LastDrain.UpdatedAt)}`,
+      "Last drain":
+        node.LastDrain && !node.DrainStrategy && html`${node.LastDrain.Status} ${ago(node.LastDrain.UpdatedAt)}`,
       "CPU reserved": COLUMNS["CPU reserved"](load),
       "Memory reserved": COLUMNS["Memory reserved"](load),
       ID: html`<span class="id">${node.ID}</span>`,
     }} />
-    ${isReachable(load) && html`<${Load} from=${afterHistory(stats, history)}>${(use) => html`<div class="cards charts">
+    ${
+      isReachable(load) &&
+      html`<${Load} from=${afterHistory(stats, history)}>${(use) => html`<div class="cards charts">
       <${Chart} title="Host CPU" sample=${use} past=${seriesOf(history.data, "Load")} value=${use.CPUTicksConsumed} limit=${load.CPU} limitLabel="schedulable" unit=${UNITS.cpu} />
       <${Chart} title="Host memory" sample=${use} past=${seriesOf(history.data, "MemoryMB")} value=${use.Memory.Used / 2 ** 20} limit=${use.Memory.Total / 2 ** 20} limitLabel="installed" unit=${UNITS.memory} />
-    </div>`}<//>`}
+    </div>`}<//>`
+    }
     ${load.Cards.length > 0 && html`<h2>GPUs</h2><${Cards} node=${load} stats=${stats.data} totals=${totals.data} />`}
     <h2>Allocations</h2>
     <${AllocationList} namespace="*" node=${node.ID} />

@@ -15,14 +15,30 @@ export const isAboutDeployment = (job) => job.Status.startsWith("deploy") || job
 /** Why a job has its status, when that began, and the link to the evidence. */
 export function evidence(job) {
   const { Broken, Deployment } = job;
-  if (Broken) return { cause: `${Broken.Task ? `Task ${Broken.Task}: ` : ""}${Broken.Cause}`, time: Broken.ModifyTime, link: logLink(Broken) };
+  if (Broken)
+    return {
+      cause: `${Broken.Task ? `Task ${Broken.Task}: ` : ""}${Broken.Cause}`,
+      time: Broken.ModifyTime,
+      link: logLink(Broken),
+    };
   if (["waiting", "infeasible", "degraded"].includes(job.Status) || job.Held) {
-    const cause = job.Held || (job.Status === "infeasible" && job.QueueMessage) || placementSummary(job.FailedTGAllocs) || "Waiting to be scheduled";
-    return { cause, time: job.SubmitTime, link: html`<a href=${jobHref(job.ID, job.Namespace, "", { view: "explain" })}>Explain</a>` };
+    const cause =
+      job.Held ||
+      (job.Status === "infeasible" && job.QueueMessage) ||
+      placementSummary(job.FailedTGAllocs) ||
+      "Waiting to be scheduled";
+    return {
+      cause,
+      time: job.SubmitTime,
+      link: html`<a href=${jobHref(job.ID, job.Namespace, "", { view: "explain" })}>Explain</a>`,
+    };
   }
   if (!isAboutDeployment(job)) return { cause: ["failed", "unknown"].includes(job.Status) ? job.Outcome?.Message : "" };
   const link = html`<a href=${jobHref(job.ID, job.Namespace, "deployments")}>Deployment</a>`;
-  const description = job.Status === "needs promotion" ? "The canaries are healthy, and wait for an operator" : Deployment.StatusDescription;
+  const description =
+    job.Status === "needs promotion"
+      ? "The canaries are healthy, and wait for an operator"
+      : Deployment.StatusDescription;
   return { cause: `${deploymentProgress(Deployment)}. ${description}`, time: Deployment.ModifyTime, link };
 }
 
@@ -35,15 +51,24 @@ const PROBLEMS = {
   Details: (job) => evidence(job).link,
 };
 
-const NODE_CAUSES = { down: "Missed its heartbeats", disconnected: "Missed its heartbeats", quarantined: "Reported a fault" };
+const NODE_CAUSES = {
+  down: "Missed its heartbeats",
+  disconnected: "Missed its heartbeats",
+  quarantined: "Reported a fault",
+};
 
 function Problems({ title, data, shows, empty }) {
   const rows = data.Problems.filter((job) => shows(job.Status));
-  const cut = Object.entries(data.Jobs).filter(([status, total]) => shows(status) && total > rows.filter((job) => job.Status === status).length);
-  return (empty || rows.length > 0) && html`
+  const cut = Object.entries(data.Jobs).filter(
+    ([status, total]) => shows(status) && total > rows.filter((job) => job.Status === status).length,
+  );
+  return (
+    (empty || rows.length > 0) &&
+    html`
     <h2>${title}</h2>
     <${Table} label=${title} kind="problems" columns=${PROBLEMS} rows=${rows} rowKey=${(job) => `${job.ID}@${job.Namespace}`} empty=${empty} />
-    ${cut.map(([status, total]) => html`<p><a href=${href("jobs", { status })}>All ${number(total)} jobs with the status ${status}</a></p>`)}`;
+    ${cut.map(([status, total]) => html`<p><a href=${href("jobs", { status })}>All ${number(total)} jobs with the status ${status}</a></p>`)}`
+  );
 }
 
 function Tile({ title, path, counts }) {
@@ -57,20 +82,27 @@ function Tile({ title, path, counts }) {
 function Summary({ data }) {
   const { Capacity: total, BrokenNodes } = data;
   const [seesJobs, seesNodes] = [!lacks("*", "read-job"), !lacksLevel("node:read")];
-  const nothing = Object.keys(data.Jobs).length ? "No job is broken." : html`<${NoJobs} /> <a href=${href("jobs/run")}>Run the example job</a>.`;
+  const nothing = Object.keys(data.Jobs).length
+    ? "No job is broken."
+    : html`<${NoJobs} /> <a href=${href("jobs/run")}>Run the example job</a>.`;
   return html`<div class="overview">
     <div class="cards tiles">
       ${seesJobs && html`<${Tile} title="Jobs" path="jobs" counts=${data.Jobs} /><${Tile} title="Current allocations" path="allocations" counts=${data.Allocations} />`}
-      ${seesNodes && html`<${Tile} title="Nodes" path="clients" counts=${data.Nodes} />
+      ${
+        seesNodes &&
+        html`<${Tile} title="Nodes" path="clients" counts=${data.Nodes} />
         <section class="card">
           <h2><a href=${href("topology")}>Reserved capacity</a></h2>
           <${Meter} value=${total.CPUReserved} total=${total.CPU} text="CPU ${mhz(total.CPUReserved)} of ${mhz(total.CPU)}" />
           ${total.Memory > 0 && html`<${Meter} value=${total.MemoryReserved} total=${total.Memory} text="Memory ${mib(total.MemoryReserved)} of ${mib(total.Memory)}" />`}
           ${total.GPUs > 0 && html`<${Meter} value=${total.GPUsReserved} total=${total.GPUs} text="GPUs in use or shared ${number(total.GPUsReserved)} of ${number(total.GPUs)}" />`}
-        </section>`}
+        </section>`
+      }
     </div>
     <${Problems} title="Broken jobs" data=${data} shows=${(status) => toneOf(status) === "bad"} empty=${seesJobs ? nothing : lacks("*", "read-job")} />
-    ${BrokenNodes.length > 0 && html`
+    ${
+      BrokenNodes.length > 0 &&
+      html`
       <h2>Broken nodes</h2>
       <${Table} label="Broken nodes" kind="problems" rows=${BrokenNodes} columns=${{
         Node: (node) => nodeLink(node.ID, node.Name),
@@ -78,7 +110,8 @@ function Summary({ data }) {
         Status: (node) => chip(node.Status),
         Cause: (node) => NODE_CAUSES[node.Status] ?? count(node.GPUsUnhealthy, "unhealthy GPU"),
       }} />
-      ${data.BrokenNodeCount > BrokenNodes.length && html`<p><a href=${href("clients")}>All ${number(data.BrokenNodeCount)} broken nodes</a></p>`}`}
+      ${data.BrokenNodeCount > BrokenNodes.length && html`<p><a href=${href("clients")}>All ${number(data.BrokenNodeCount)} broken nodes</a></p>`}`
+    }
     <${Problems} title="Waiting for promotion" data=${data} shows=${(status) => status === "needs promotion"} />
     <${Problems} title="Waiting jobs" data=${data} shows=${(status) => status === "waiting"} />
     <${Problems} title="Deployments in progress" data=${data} shows=${(status) => status === "deploying"} />
@@ -88,17 +121,30 @@ function Summary({ data }) {
 /** Failing uploads to the archive, and the jobs that have lost history. */
 function HistoryHealth() {
   const mayRead = !lacks("*", "list-jobs") || !lacksLevel("operator:read");
-  const { FailingSince, PendingJobs, Error: error, Losses = [], LossCount } = useApi(mayRead && "history/health", {}, { every: 10000 }).data ?? {};
+  const {
+    FailingSince,
+    PendingJobs,
+    Error: error,
+    Losses = [],
+    LossCount,
+  } = useApi(mayRead && "history/health", {}, { every: 10000 }).data ?? {};
   return html`
     ${FailingSince > 0 && html`<p class="callout warn">Uploads to the archive began to fail ${ago(FailingSince)}; history of ${count(PendingJobs, "job")} is waiting${error ? `: ${error}` : "."}</p>`}
-    ${Losses.length > 0 && html`<details class="callout bad">
+    ${
+      Losses.length > 0 &&
+      html`<details class="callout bad">
       <summary>${count(LossCount, "job")} lost history in the last day</summary>
       <ul>${Losses.map((one) => html`<li>${jobLink(one.JobID, one.Namespace)} in ${one.Namespace}, ${ago(one.Time)}: ${one.Reason}</li>`)}</ul>
-    </details>`}`;
+    </details>`
+    }`;
 }
 
 export function Overview() {
-  const health = useApi(!lacksLevel("operator:read") && "operator/autopilot/health", {}, { every: 5000, accept: [429] }).data;
+  const health = useApi(
+    !lacksLevel("operator:read") && "operator/autopilot/health",
+    {},
+    { every: 5000, accept: [429] },
+  ).data;
   const unhealthy = health?.Servers.filter((server) => !server.Healthy) ?? [];
   return html`
     <${Header} title="Overview" />

@@ -16,7 +16,9 @@ function Raft({ health }) {
   const transfer = (server) => () => ({
     title: `Transfer leadership to ${server.Name}?`,
     effect: `This holds 1 election among ${count(health.Voters.length, "voter")}. Writes pause until it ends; tasks keep running.`,
-    run: async () => (await put("operator/raft/transfer-leadership", { id: server.ID }), `${server.Name} is the leader.`),
+    run: async () => (
+      await put("operator/raft/transfer-leadership", { id: server.ID }), `${server.Name} is the leader.`
+    ),
   });
   return html`
     <p class="callout ${health.Healthy ? "ok" : "bad"}">
@@ -30,7 +32,13 @@ function Raft({ health }) {
       Term: ifKnown((server) => server.LastTerm),
       "Entries behind": ifKnown((server) => number(Math.max(0, (leader?.LastIndex ?? 0) - server.LastIndex))),
       "Last contact": ifKnown((server) => server.LastContact.replace(/\.\d+/, "")),
-      Action: health.Servers.length > 1 && ((server) => !server.Leader && server.Voter && server.Healthy && html`<${Action} label="Make leader" denied=${lacksManagement()} dialog=${transfer(server)} />`),
+      Action:
+        health.Servers.length > 1 &&
+        ((server) =>
+          !server.Leader &&
+          server.Voter &&
+          server.Healthy &&
+          html`<${Action} label="Make leader" denied=${lacksManagement()} dialog=${transfer(server)} />`),
     }} />`;
 }
 

@@ -9,7 +9,8 @@ import { setToken, token } from "../lib/token.js";
 const PAGE = "/ui/settings/tokens";
 const PENDING = "orch.oidc";
 
-const post = async (path, body, region = param("region")) => (await send("POST", apiUrl(path, { region }), { body, secret: "" })).json();
+const post = async (path, body, region = param("region")) =>
+  (await send("POST", apiUrl(path, { region }), { body, secret: "" })).json();
 
 /** The page to open after signing in. `next` comes from the URL, so it must stay inside the UI. */
 function destination() {
@@ -77,11 +78,14 @@ function Form() {
 
 export function SignIn() {
   const { Token, Management, Namespaces, Levels } = app.session ?? {};
-  if (Management && !Token) return html`<${Header} title="Sign in" /><p class="empty">ACLs are disabled, so no token is needed.</p>`;
+  if (Management && !Token)
+    return html`<${Header} title="Sign in" /><p class="empty">ACLs are disabled, so no token is needed.</p>`;
   return html`
     <${Header} title=${Token ? "Your token" : "Sign in"}>${token() && html`<button onClick=${() => setToken("")}>Sign out</button>`}<//>
     ${app.rejected && html`<p class="callout warn" role="alert">The token has expired or is not valid here. Sign in again to continue on this page.</p>`}
-    ${Token && html`
+    ${
+      Token &&
+      html`
       <${Facts} facts=${{
         Name: Token.Name,
         Type: Token.Type,
@@ -90,9 +94,13 @@ export function SignIn() {
         Expires: ago(Token.ExpirationTime) || "never",
         "Cluster permissions": Management ? "all" : Levels.join(", ") || "none",
       }} />
-      ${!Management && html`<${Table} label="Capabilities" rows=${Object.entries(Namespaces)} empty="The token has no capability in any namespace." columns=${{
-        Namespace: ([name]) => name,
-        Capabilities: ([, held]) => held.join(", "),
-      }} />`}`}
+      ${
+        !Management &&
+        html`<${Table} label="Capabilities" rows=${Object.entries(Namespaces)} empty="The token has no capability in any namespace." columns=${{
+          Namespace: ([name]) => name,
+          Capabilities: ([, held]) => held.join(", "),
+        }} />`
+      }`
+    }
     <${Form} />`;
 }

@@ -21,7 +21,10 @@ function deleteHostVolume(volume) {
 }
 
 function deregisterCsiVolume(volume) {
-  const [path, scope] = [`volume/csi/${encode(volume.ID)}`, { namespace: volume.Namespace, if_match: volume.ModifyIndex }];
+  const [path, scope] = [
+    `volume/csi/${encode(volume.ID)}`,
+    { namespace: volume.Namespace, if_match: volume.ModifyIndex },
+  ];
   const claims = volume.CurrentReaders + volume.CurrentWriters;
   const dialog = () => ({
     title: `Deregister the volume ${volume.ID}?`,
@@ -33,7 +36,8 @@ function deregisterCsiVolume(volume) {
       return `Deregistered ${volume.ID}.`;
     },
   });
-  const denied = lacks(volume.Namespace, "csi-write-volume") || (claims ? `The volume has ${count(claims, "claim")}.` : "");
+  const denied =
+    lacks(volume.Namespace, "csi-write-volume") || (claims ? `The volume has ${count(claims, "claim")}.` : "");
   return html`<${Action} label="Deregister" danger denied=${denied} dialog=${dialog} />`;
 }
 
@@ -43,7 +47,8 @@ function Section({ title, path, params, denied, columns, empty }) {
   <//>`;
 }
 
-const healthy = (found, expected) => chip(found < expected ? "unhealthy" : "healthy", `${found} of ${expected} healthy`);
+const healthy = (found, expected) =>
+  chip(found < expected ? "unhealthy" : "healthy", `${found} of ${expected} healthy`);
 
 export function Storage() {
   const namespace = listedNamespace();
@@ -72,7 +77,8 @@ export function Storage() {
     <${Section} title="CSI plugins" path="plugins" params=${{ type: "csi" }} denied=${lacksLevel("plugin:list")} empty="No CSI plugin is running." columns=${{
       Plugin: (plugin) => plugin.ID,
       Provider: (plugin) => plugin.Provider,
-      Controllers: (plugin) => (plugin.ControllerRequired ? healthy(plugin.ControllersHealthy, plugin.ControllersExpected) : "not required"),
+      Controllers: (plugin) =>
+        plugin.ControllerRequired ? healthy(plugin.ControllersHealthy, plugin.ControllersExpected) : "not required",
       Nodes: (plugin) => healthy(plugin.NodesHealthy, plugin.NodesExpected),
     }} />`;
 }

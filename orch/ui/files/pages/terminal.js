@@ -8,11 +8,22 @@ import { token } from "../lib/token.js";
 
 /** Run a command on a terminal. Returns the function that disconnects. */
 function connect(terminal, alloc, task, command, setStatus) {
-  const params = { task, tty: "true", ws_handshake: "true", command: JSON.stringify(command), namespace: alloc.Namespace };
-  const socket = new WebSocket(location.origin.replace(/^http/, "ws") + apiUrl(`client/allocation/${alloc.ID}/exec`, params));
+  const params = {
+    task,
+    tty: "true",
+    ws_handshake: "true",
+    command: JSON.stringify(command),
+    namespace: alloc.Namespace,
+  };
+  const socket = new WebSocket(
+    location.origin.replace(/^http/, "ws") + apiUrl(`client/allocation/${alloc.ID}/exec`, params),
+  );
   const send = (message) => socket.readyState === WebSocket.OPEN && socket.send(JSON.stringify(message));
   const resize = () => send({ tty_size: { height: terminal.rows, width: terminal.cols } });
-  const listeners = [terminal.onData((text) => send({ stdin: { data: toBase64(new TextEncoder().encode(text)) } })), terminal.onResize(resize)];
+  const listeners = [
+    terminal.onData((text) => send({ stdin: { data: toBase64(new TextEncoder().encode(text)) } })),
+    terminal.onResize(resize),
+  ];
   let exit = "";
   socket.onopen = () => {
     send({ version: 1, auth_token: token() });
@@ -38,7 +49,8 @@ function connect(terminal, alloc, task, command, setStatus) {
 }
 
 /** Split a command line at spaces outside quotes. */
-const words = (line) => [...line.matchAll(/"([^"]*)"|'([^']*)'|(\S+)/g)].map((match) => match[1] ?? match[2] ?? match[3]);
+const words = (line) =>
+  [...line.matchAll(/"([^"]*)"|'([^']*)'|(\S+)/g)].map((match) => match[1] ?? match[2] ?? match[3]);
 
 function Session({ alloc, task }) {
   const [element, field, disconnect] = [useRef(), useRef(), useRef()];
@@ -46,18 +58,28 @@ function Session({ alloc, task }) {
   const [command, setCommand] = useState("/bin/sh");
   const [status, setStatus] = useState("Not connected.");
   useEffect(() => {
-    Promise.all([import("../vendor/xterm.js"), import("../vendor/xterm-fit.js")]).then(([xterm, { FitAddon }]) => {
-      const [opened, fit] = [new xterm.Terminal({ fontSize: 14, fontFamily: "ui-monospace, Menlo, Consolas, monospace", minimumContrastRatio: 4.5 }), new FitAddon()];
-      opened.loadAddon(fit);
-      opened.open(element.current);
-      opened.attachCustomKeyEventHandler((event) => {
-        const leaves = event.ctrlKey && event.shiftKey && event.key.toLowerCase() === "x";
-        if (leaves) field.current.focus();
-        return !leaves;
-      });
-      new ResizeObserver(() => requestAnimationFrame(() => fit.fit())).observe(element.current);
-      setTerminal(opened);
-    }, () => setStatus("The terminal could not be loaded. Reload the page."));
+    Promise.all([import("../vendor/xterm.js"), import("../vendor/xterm-fit.js")]).then(
+      ([xterm, { FitAddon }]) => {
+        const [opened, fit] = [
+          new xterm.Terminal({
+            fontSize: 14,
+            fontFamily: "ui-monospace, Menlo, Consolas, monospace",
+            minimumContrastRatio: 4.5,
+          }),
+          new FitAddon(),
+        ];
+        opened.loadAddon(fit);
+        opened.open(element.current);
+        opened.attachCustomKeyEventHandler((event) => {
+          const leaves = event.ctrlKey && event.shiftKey && event.key.toLowerCase() === "x";
+          if (leaves) field.current.focus();
+          return !leaves;
+        });
+        new ResizeObserver(() => requestAnimationFrame(() => fit.fit())).observe(element.current);
+        setTerminal(opened);
+      },
+      () => setStatus("The terminal could not be loaded. Reload the page."),
+    );
     return () => disconnect.current?.();
   }, []);
   function start(event) {
@@ -78,7 +100,10 @@ function Session({ alloc, task }) {
 export function Terminal({ task }) {
   const found = useApi(`ui/allocation/${encode(param("allocation"))}`);
   const alloc = found.data;
-  const denied = alloc && !alloc.ExecTasks.includes(task) && (lacks(alloc.Namespace, "alloc-exec") || lacks(alloc.Namespace, "alloc-node-exec"));
+  const denied =
+    alloc &&
+    !alloc.ExecTasks.includes(task) &&
+    (lacks(alloc.Namespace, "alloc-exec") || lacks(alloc.Namespace, "alloc-node-exec"));
   return html`
     <${Header} title="Terminal in ${task}" trail=${alloc && html`${jobLink(alloc.JobID, alloc.Namespace)} / allocation ${allocLink(alloc.ID)}`} />
     <${Load} from=${found} denied=${denied} missing="Allocation not found. Open a terminal from an allocation's page.">${() => html`<${Session} alloc=${alloc} task=${task} />`}<//>`;

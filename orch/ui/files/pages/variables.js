@@ -9,13 +9,20 @@ import { app, go, href, param } from "../lib/state.js";
 const PAGE_SIZE = 200;
 const REVEAL_MS = 60000;
 const pageOf = (path, namespace) => href(`variables/var/${encodePath(path)}@${encode(namespace)}`);
-const itemsField = (items) => ({ name: "items", label: "Items, as a JSON object of strings", type: "textarea", value: JSON.stringify(items, null, 2) });
+const itemsField = (items) => ({
+  name: "items",
+  label: "Items, as a JSON object of strings",
+  type: "textarea",
+  value: JSON.stringify(items, null, 2),
+});
 
 /** The items of the form, or null if its text is not a JSON object of strings. */
 function parseItems(text) {
   try {
     const items = JSON.parse(text);
-    return items.constructor === Object && Object.values(items).every((value) => typeof value === "string") ? items : null;
+    return items.constructor === Object && Object.values(items).every((value) => typeof value === "string")
+      ? items
+      : null;
   } catch {
     return null;
   }
@@ -39,7 +46,11 @@ async function write(path, namespace, text, cas) {
 }
 
 export function Variables({ prefix }) {
-  const list = useApi("vars", { namespace: listedNamespace(), prefix: param("search") || prefix, per_page: PAGE_SIZE }, { keep: true });
+  const list = useApi(
+    "vars",
+    { namespace: listedNamespace(), prefix: param("search") || prefix, per_page: PAGE_SIZE },
+    { keep: true },
+  );
   const namespaces = Object.keys(app.session.Namespaces).sort();
   const create = () => ({
     title: "Create a variable",
@@ -84,7 +95,10 @@ function Secret({ name, value }) {
 export function Variable({ name }) {
   const [path, namespace] = splitName(name.replace(/(@[^/]+)\/edit$/, "$1"));
   const allowed = useApi("ui/variable-capabilities", { path, namespace });
-  const lacking = (capability) => (!allowed.data || allowed.data.includes(capability) ? "" : `Needs the ${capability} capability on the variable path ${path}.`);
+  const lacking = (capability) =>
+    !allowed.data || allowed.data.includes(capability)
+      ? ""
+      : `Needs the ${capability} capability on the variable path ${path}.`;
   const found = useApi(allowed.data && !lacking("read") && `var/${encodePath(path)}`, { namespace });
   const variable = found.data;
   const edit = () => ({
