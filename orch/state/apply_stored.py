@@ -33,6 +33,9 @@ from orch.state.tables import Tables
 from orch.state.undone_exits import is_undone_exit, undone_exits
 
 KEPT_GENERATIONS: Final = 2
+BYTES_PER_RECORD: Final = 64
+"""A namespace's limit allows one record for so many bytes, because empty and equal records take the servers' memory."""
+_ADVICE: Final = "purge finished jobs with `orch job stop -purge`, or have the limit raised"
 
 
 def reserve_chunks(command: ChunksReserve, view: Snapshot, *, into: Tables) -> None:
@@ -62,6 +65,12 @@ def commit_records(command: DataCommit, view: Snapshot, *, into: Tables) -> None
     before = _usage(namespace, into).live
     added = [record for given in command.records if (record := _admit(given, command, view, into=into)) is not None]
     parts = [(record.owner, record.part) for record in added if record.kind == "generation" and record.part]
+    most_records = command.limit // BYTES_PER_RECORD + 1
+    if command.limit and len(added) > len(parts) and into.live_records.count(namespace) > most_records:
+        raise BadRequest(
+            f"namespace {namespace!r} may store {most_records} uploads, results and other blobs under its "
+            f"max_stored_bytes of {command.limit}; {_ADVICE}"
+        )
     for kept in (KEPT_GENERATIONS, 1):
         for owner, part in parts:
             _prune(owner, part, kept, view, into=into)
@@ -76,7 +85,7 @@ def over_limit(namespace: str, used: int, more: int, limit: int, cached: int) ->
     caches = f" and {cached} bytes of caches that running tasks use" if cached else ""
     return BadRequest(
         f"namespace {namespace!r} stores {used} bytes of run data{caches}, and {more} more would exceed its "
-        f"max_stored_bytes of {limit}; purge finished jobs with `orch job stop -purge`, or have the limit raised"
+        f"max_stored_bytes of {limit}; {_ADVICE}"
     )
 
 

@@ -299,6 +299,7 @@ class Tables:
         key = attrgetter("key")
         self.data_records: Table[stored.RecordKey, stored.DataRecord] = Table(stored.RECORDS, key, journal)
         self.records_by_owner = self.data_records.by(attrgetter("owner"))
+        self.live_records = self.data_records.by(lambda record: None if record.is_history else record.namespace)
         self.records_by_slot = self.data_records.by(lambda r: (r.owner, r.part.slot) if r.part else None)
         self.data_chunks: Table[stored.ChunkKey, stored.Chunk] = Table(stored.CHUNKS, key, journal)
         self.data_usage: Table[str, stored.DataUsage] = Table(stored.USAGE, attrgetter("namespace"), journal)

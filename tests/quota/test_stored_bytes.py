@@ -86,14 +86,23 @@ async def test_a_running_tasks_cache_displaces_history_and_run_data_and_may_not_
         assert namespace is not None
         caches = agent.client.drivers["python"].caches
         model = caches.acquire("default/nobody", namespace.create_index, None, "task", str(directory)) / "model"
-        model.write_bytes(bytes(72_000))
+        model.write_bytes(bytes(73_728))  # whole blocks
         await agent.cache_reports.report()
         assert await history() < 28_000
         status, text = await api.raw("PUT", "/v1/blob/part-0?job=j", "x" * 30_000)
-        assert status == 400 and "72000 bytes of caches" in text
+        assert status == 400 and "73728 bytes of caches" in text
         await api.ok("PUT", "/v1/blob/part-0?job=j", "x" * 20_000)
         model.write_bytes(bytes(81_000))
         await agent.cache_reports.report()
         ended = termination_of(await api.alloc("writer", "failed"))
         assert ended is not None and "max_stored_bytes" in ended.message
         assert await api.alloc("other")
+
+
+async def test_the_limit_bounds_the_number_of_empty_blobs(tmp_path: Path) -> None:
+    async with secured(tmp_path, nodes=0) as api:
+        await api.ok("PUT", "/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 1000}})
+        responses = [await api.raw("PUT", f"/v1/blob/part-0?job=j{number}", "") for number in range(17)]
+        assert [status for status, _ in responses] == [200] * 16 + [400]
+        assert "may store 16 uploads" in responses[-1][1]
+        await api.ok("PUT", "/v1/blob/part-0?job=j0", "")
