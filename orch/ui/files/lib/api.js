@@ -42,13 +42,23 @@ export async function send(method, url, { body, signal, secret = token(), accept
   const signals = [signal, method === "GET" && leaving.signal].filter(Boolean);
   let response;
   try {
-    response = await fetch(url, { method, headers, signal: AbortSignal.any(signals), cache: "no-store", body: body && JSON.stringify(body) });
+    response = await fetch(url, {
+      method,
+      headers,
+      signal: AbortSignal.any(signals),
+      cache: "no-store",
+      body: body && JSON.stringify(body),
+    });
   } catch {
     const outcome = method === "GET" ? "" : " The request may or may not have been applied.";
     throw new ApiError(0, `The server does not respond.${outcome}`);
   }
   if (response.ok || accept.includes(response.status)) return response;
-  throw new ApiError(response.status, (await response.text()).trim() || `HTTP status ${response.status}`, response.headers.get("X-Orch-Error-Code"));
+  throw new ApiError(
+    response.status,
+    (await response.text()).trim() || `HTTP status ${response.status}`,
+    response.headers.get("X-Orch-Error-Code"),
+  );
 }
 
 async function json(response) {
@@ -77,7 +87,8 @@ export function refresh() {
 
 /** Resolves when the tab is visible: a hidden tab sends no requests. */
 async function visible() {
-  while (document.hidden) await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
+  while (document.hidden)
+    await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
 }
 
 /**
@@ -86,7 +97,11 @@ async function visible() {
  * `keep` keeps the old data while only the parameters change; `pause` is the least time in ms between two reads;
  * `accept` is as for `send`.
  */
-export function useApi(path, params = {}, { every = 0, once = false, pause = MIN_PAUSE_MS, keep = false, accept } = {}) {
+export function useApi(
+  path,
+  params = {},
+  { every = 0, once = false, pause = MIN_PAUSE_MS, keep = false, accept } = {},
+) {
   const url = path ? apiUrl(path, params) : "";
   const [result, setResult] = useState({});
   useEffect(() => {
@@ -164,4 +179,6 @@ export const lacksManagement = () => (app.session.Management ? "" : "Needs a man
 export const listedNamespace = () => param("namespace") || "*";
 
 /** Whether a check-and-set write was rejected: `if_match` and `cas` get status 409, and `EnforceIndex` gets 500. */
-export const isConflict = (error) => error.status === 409 || (error.code ? error.code === "job_modified" : /enforcing job modify index/i.test(error.message));
+export const isConflict = (error) =>
+  error.status === 409 ||
+  (error.code ? error.code === "job_modified" : /enforcing job modify index/i.test(error.message));

@@ -7,7 +7,12 @@ import { href, param, setParams } from "../lib/state.js";
 
 const PERIODS = { 1: "today", 7: "last 7 days", 30: "last 30 days", 90: "last 90 days" };
 /** By field: the label, the unit, and the name in the scheduler's messages. */
-const DIMENSIONS = { CPU: ["CPU", mhz, "cpu"], Cores: ["Cores", number, "cores"], MemoryMB: ["Memory", mib, "memory"], MemoryMaxMB: ["Memory limit", mib, "memory_max"] };
+const DIMENSIONS = {
+  CPU: ["CPU", mhz, "cpu"],
+  Cores: ["Cores", number, "cores"],
+  MemoryMB: ["Memory", mib, "memory"],
+  MemoryMaxMB: ["Memory limit", mib, "memory_max"],
+};
 const MEASURES = { GPUHours: "GPU hours", CPUHours: "CPU hours", MemoryGiBHours: "GiB hours" };
 const SERIES = ["start", "other", "ok", "warn"];
 const DAY_MS = 86400000;
@@ -17,27 +22,44 @@ const MAX_BLOCKED = 5;
 function limitRows(quotas, usages) {
   return quotas.flatMap((quota) => {
     const usage = usages.find((one) => one.Name === quota.Name);
-    const rows = (quota.Limits ?? []).filter((limit) => usage?.Used?.[limit.Hash]).flatMap(({ Hash, Borrow, RegionLimit: limit }) => {
-      const used = usage.Used[Hash].RegionLimit;
-      const amount = (device) => device?.ExactCount ?? device?.Count ?? 0;
-      return [
-        ...Object.entries(DIMENSIONS).map(([key, [name, unit, term]]) => ({ name, unit, term, limit: limit[key], used: used[key] ?? 0 })).filter((row) => row.limit),
-        ...(limit.Devices ?? []).map((device) => ({ name: device.Name, term: `device ${device.Name}`, unit: fraction, limit: amount(device), used: amount(used.Devices?.find((one) => one.Name === device.Name)) })),
-      ].map((row) => ({ ...row, Borrow }));
-    });
-    return (rows.length ? rows : [{}]).map((row) => ({ ...row, quota: quota.Name, namespaces: usage?.Namespaces ?? [] }));
+    const rows = (quota.Limits ?? [])
+      .filter((limit) => usage?.Used?.[limit.Hash])
+      .flatMap(({ Hash, Borrow, RegionLimit: limit }) => {
+        const used = usage.Used[Hash].RegionLimit;
+        const amount = (device) => device?.ExactCount ?? device?.Count ?? 0;
+        return [
+          ...Object.entries(DIMENSIONS)
+            .map(([key, [name, unit, term]]) => ({ name, unit, term, limit: limit[key], used: used[key] ?? 0 }))
+            .filter((row) => row.limit),
+          ...(limit.Devices ?? []).map((device) => ({
+            name: device.Name,
+            term: `device ${device.Name}`,
+            unit: fraction,
+            limit: amount(device),
+            used: amount(used.Devices?.find((one) => one.Name === device.Name)),
+          })),
+        ].map((row) => ({ ...row, Borrow }));
+      });
+    return (rows.length ? rows : [{}]).map((row) => ({
+      ...row,
+      quota: quota.Name,
+      namespaces: usage?.Namespaces ?? [],
+    }));
   });
 }
 
 /** A region of a release up to 0.3.0 sends only the message. */
-const exhausts = (job, term) => ("QuotaDimensions" in job ? job.QuotaDimensions?.includes(term) : job.Message.includes(` ${term} exhausted`));
+const exhausts = (job, term) =>
+  "QuotaDimensions" in job ? job.QuotaDimensions?.includes(term) : job.Message.includes(` ${term} exhausted`);
 
 /** The queued jobs that the row's limit keeps waiting. */
-const blockedBy = (row, queue) => queue.filter((one) => row.namespaces.includes(one.Namespace) && exhausts(one, row.term));
+const blockedBy = (row, queue) =>
+  queue.filter((one) => row.namespaces.includes(one.Namespace) && exhausts(one, row.term));
 
 function standing({ name, limit, used, Borrow }, blocked) {
   if (!name) return "";
-  if (blocked.length) return html`${chip("blocked", `blocks ${count(blocked.length, "job")}`)}
+  if (blocked.length)
+    return html`${chip("blocked", `blocks ${count(blocked.length, "job")}`)}
     ${blocked.slice(0, MAX_BLOCKED).map((one) => html`<div><a class="name" href=${jobHref(one.JobID, one.Namespace, "", { view: "explain" })}>${one.JobID}</a></div>`)}`;
   if (used > Math.max(limit, 0)) return chip(Borrow ? "borrowing" : "over limit");
   return used >= limit ? chip("at limit") : chip("healthy", "within limit");
@@ -51,7 +73,11 @@ function Quotas() {
       Quota: (row) => row.quota,
       Namespaces: (row) => row.namespaces.join(", "),
       Resource: (row) => row.name ?? "no limit in this region",
-      "In use": (row) => row.name && (row.limit > 0 ? html`<${Meter} value=${row.used} total=${row.limit} unit=${row.unit} />` : `${row.unit(row.used)}, none allowed`),
+      "In use": (row) =>
+        row.name &&
+        (row.limit > 0
+          ? html`<${Meter} value=${row.used} total=${row.limit} unit=${row.unit} />`
+          : `${row.unit(row.used)}, none allowed`),
       Status: (row) => standing(row, blockedBy(row, queue)),
     }} />`}
   <//>`;
@@ -61,18 +87,28 @@ function Quotas() {
 function Days({ accounts, dates, measure }) {
   const sorted = accounts.filter((one) => one[measure] > 0).toSorted((a, b) => b[measure] - a[measure]);
   if (!sorted.length) return html`<p class="empty">No ${MEASURES[measure]} in this period.</p>`;
-  const series = SERIES.slice(0, sorted.length).map((tone, at) => ({ tone, name: sorted[at].Namespace, days: sorted[at].Days }));
-  if (sorted.length > SERIES.length) series.push({ tone: "done", name: "all others", days: sorted.slice(SERIES.length).flatMap((one) => one.Days) });
-  const values = dates.map((date) => series.map(({ days }) => sum(days.filter((day) => day.Date === date).map((day) => day[measure]))));
+  const series = SERIES.slice(0, sorted.length).map((tone, at) => ({
+    tone,
+    name: sorted[at].Namespace,
+    days: sorted[at].Days,
+  }));
+  if (sorted.length > SERIES.length)
+    series.push({ tone: "done", name: "all others", days: sorted.slice(SERIES.length).flatMap((one) => one.Days) });
+  const values = dates.map((date) =>
+    series.map(({ days }) => sum(days.filter((day) => day.Date === date).map((day) => day[measure]))),
+  );
   const most = Math.max(...values.map(sum));
   const hours = (value) => (value < 0.01 ? "under 0.01" : number(value, value < 10 ? 2 : 0));
-  const describe = (date, parts) => [date, ...series.flatMap(({ name }, at) => (parts[at] ? [`${name}: ${hours(parts[at])}`] : []))].join("\n");
+  const describe = (date, parts) =>
+    [date, ...series.flatMap(({ name }, at) => (parts[at] ? [`${name}: ${hours(parts[at])}`] : []))].join("\n");
   return html`<figure class="card">
     <figcaption><b>${MEASURES[measure]} per day</b> highest: ${hours(most)}</figcaption>
     <div class="days" role="img" aria-label="${MEASURES[measure]} per day; the table below has the totals">
-      ${values.map((parts, day) => html`<div title=${describe(dates[day], parts)}>
+      ${values.map(
+        (parts, day) => html`<div title=${describe(dates[day], parts)}>
         ${parts.map((value, at) => value > 0 && html`<span class=${series[at].tone} style=${{ height: `${(100 * value) / most}%` }} />`)}
-      </div>`)}
+      </div>`,
+      )}
     </div>
     <div class="head muted"><span>${dates[0]}</span><span>${dates.length > 1 && dates.at(-1)}</span></div>
     <ul class="legend">${series.map(({ tone, name }) => html`<li><i class="swatch ${tone}" />${name}</li>`)}</ul>
@@ -81,7 +117,9 @@ function Days({ accounts, dates, measure }) {
 
 export function Usage() {
   const days = param("days") in PERIODS ? param("days") : "30";
-  const dates = Array.from({ length: days }, (_, at) => new Date(now() - (days - 1 - at) * DAY_MS).toISOString().slice(0, 10));
+  const dates = Array.from({ length: days }, (_, at) =>
+    new Date(now() - (days - 1 - at) * DAY_MS).toISOString().slice(0, 10),
+  );
   const usage = useApi("usage", { namespace: "*", since: dates[0] }, { keep: true });
   const hasGpus = usage.data?.Namespaces?.some((one) => one.GPUHours > 0);
   const measure = Object.hasOwn(MEASURES, param("measure")) ? param("measure") : hasGpus ? "GPUHours" : "CPUHours";
