@@ -26,5 +26,5 @@ def named_by(options: Mapping[str, str]) -> tuple[str, ...]:
 def of_this_host() -> tuple[str, ...]:
     """The host's configuration files, Ray's secrets and the contexts of the agent's user."""
     ray = (os.path.expanduser("~/.ray"), *(os.environ.get(name, "") for name in _VARIABLES))  # noqa: PTH111
-    paths = (HOST_DIRECTORY, *host_paths(), *ray, Contexts(os.environ).directory)
+    paths = (HOST_DIRECTORY, *host_paths(), *ray, str(Contexts(os.environ).directory))
     return tuple(str(Path(path).absolute()) for path in paths if path)

@@ -170,7 +170,7 @@ def _agent_config(call: Call) -> Document:
     with call.trying("Error: cannot manage teams"):
         with suppress(BadRequest):  # ACLs are disabled
             call.send(api.get_acl_tokens(per_page=1))
-        config: Document = call.send(api.get_agent_self())["config"]
+        config: Document = call.send(api.get_agent_self())["config"] or {}
     if not config["ACL"]["Enabled"]:
         raise Failure(f"Teams need ACLs, which this cluster lacks: `{call.program} up -secure` turns on ACLs and TLS")
     return config
