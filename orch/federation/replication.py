@@ -228,7 +228,6 @@ def commands_for(changes: Iterable[TableChange], source_id: str, source_index: i
             source_id=source_id,
             source_index=source_index if group is groups[-1] else 0,
             changes=tuple(group),
-            purges=True,
         )
         for group in groups
     )

@@ -15,9 +15,19 @@ import msgspec
 from msgspec.structs import replace
 
 from orch.model.blocks import from_blocks, to_blocks
-from orch.model.command import CODES, ApplyPlanResults, Command, EvalUpdate, JobRegister, Together
+from orch.model.command import (
+    CODES,
+    ApplyPlanResults,
+    Command,
+    EvalUpdate,
+    JobRegister,
+    NamespaceDelete,
+    NamespaceUpsert,
+    Together,
+)
 from orch.model.document import Document
 from orch.model.errors import StorageError
+from orch.model.federation import ObjectsReplicate
 from orch.model.job import Job, Task, TaskGroup
 from orch.model.legacy import upgraded_evaluation
 from orch.model.packed_metric import PackedMetric
@@ -186,6 +196,8 @@ def decode_command(data: bytes) -> Command:
         return replace(command, allocs_updated=tuple(from_blocks(command.placed)), placed=())
     if version <= 3 and isinstance(command, EvalUpdate):
         return replace(command, evals=tuple(map(upgraded_evaluation, command.evals)))
+    if version <= 3 and isinstance(command, NamespaceUpsert | NamespaceDelete | ObjectsReplicate):
+        return replace(command, purges=False)
     return command
 
 

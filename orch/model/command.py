@@ -334,14 +334,14 @@ class NamespaceUpsert(Command):
     """Create or update namespaces. With `purges`, a new namespace inherits nothing from a deleted namesake."""
 
     namespaces: tuple[Namespace, ...] = ()
-    purges: bool = False
+    purges: bool = True
 
 
 class NamespaceDelete(Command):
     """Delete namespaces. With `purges`, their finished jobs go too; the log entries of release 0.3.0 keep them."""
 
     namespaces: tuple[str, ...] = ()
-    purges: bool = False
+    purges: bool = True
 
 
 class ServiceRegistrationUpsert(Command):

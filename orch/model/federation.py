@@ -98,7 +98,7 @@ class ObjectsReplicate(Command):
     source_id: str
     source_index: int = 0
     changes: tuple[TableChange, ...] = ()
-    purges: bool = False
+    purges: bool = True
     """As in `NamespaceUpsert` and `NamespaceDelete`."""
 
 

@@ -60,7 +60,7 @@ class UpsertNamespace(Operation[WriteResponse]):
         return namespace
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
-        return write(NamespaceUpsert(namespaces=(with_hash(self.requested(snapshot)),), purges=True))
+        return write(NamespaceUpsert(namespaces=(with_hash(self.requested(snapshot)),)))
 
 
 @operation("namespace.delete")
@@ -85,7 +85,7 @@ class DeleteNamespaces(Operation[WriteResponse]):
                 raise UserError(
                     describe([f'namespace "{name}" has non-terminal {w} in regions: [{region}]' for w in users])
                 )
-        deletion = NamespaceDelete(namespaces=self.names, purges=True)
+        deletion = NamespaceDelete(namespaces=self.names)
         if policies := tuple(_without_access(snapshot, self.names)):
             return write(deletion, ACLPolicyUpsert(policies=policies))
         return write(deletion)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from orch.model.codec import decode_command, encode_command
 from orch.model.command import Command, JobRegister, NamespaceDelete, NamespaceUpsert
 from orch.model.federation import ObjectsReplicate, TableChange
 from orch.model.security import Namespace
@@ -34,18 +35,18 @@ def test_every_table_is_purged_or_named() -> None:
         assert name in (*EXEMPT, *NAMESPACE_OF) or has_namespace != (name in CLUSTER_WIDE), name
 
 
+def old_entry(command: Command) -> Command:
+    return decode_command(bytes([3]) + encode_command(command)[1:])
+
+
 @pytest.mark.parametrize(
     ("commands", "is_kept"),
     [
-        ([NamespaceDelete(namespaces=("team",)), NamespaceUpsert(namespaces=TEAM)], True),
-        ([NamespaceDelete(namespaces=("team",)), NamespaceUpsert(namespaces=TEAM, purges=True)], False),
-        ([NamespaceUpsert(namespaces=TEAM, purges=True)], True),
+        ([old_entry(NamespaceDelete(namespaces=("team",))), old_entry(NamespaceUpsert(namespaces=TEAM))], True),
+        ([old_entry(NamespaceDelete(namespaces=("team",))), NamespaceUpsert(namespaces=TEAM)], False),
+        ([NamespaceUpsert(namespaces=TEAM)], True),
         (
-            [
-                ObjectsReplicate(
-                    source_id="s", changes=(TableChange(table="namespaces", deleted=("team",)),), purges=True
-                )
-            ],
+            [ObjectsReplicate(source_id="s", changes=(TableChange(table="namespaces", deleted=("team",)),))],
             False,
         ),
     ],
