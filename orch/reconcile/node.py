@@ -98,6 +98,13 @@ def with_target(place: Placement, admission: Admission) -> Placement:
     return replace(place, is_downgrade=not is_admitted, is_canary=is_admitted and admission.is_canarying)
 
 
+def without_needless_trial(place: Placement, admission: Admission) -> Placement:
+    """The placement in a group whose updates all turn out to be in place, and so need no canary."""
+    if not admission.is_canarying or admission.state.desired_canaries:
+        return place
+    return with_target(replace(place, is_downgrade=False, is_canary=False), replace(admission, is_canarying=False))
+
+
 def record_outcome(outcome: str, allocs: AllocSet, system: SystemAllocs, *, is_canary: bool, into: Changes) -> None:
     """Write the change for allocations of one group that have this outcome.
 

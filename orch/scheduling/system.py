@@ -31,6 +31,7 @@ from orch.reconcile import descriptions, reconcile_nodes
 from orch.reconcile.allocs import AllocSet, by_group
 from orch.reconcile.changes import Placement, ReconcileResult
 from orch.reconcile.facts import health_of, lost_after
+from orch.reconcile.node import without_needless_trial
 from orch.reconcile.rollout import is_held
 from orch.reconcile.view import Ids, NodeReconcileInput, ids_from, tainted_nodes, version_of, versions_by_key
 from orch.scheduling.arrays import Bools
@@ -95,7 +96,7 @@ def attempt_system(
     run.write_stops()
     quota = QuotaGate(bundle, draft)
     outdated = run.update_in_place()
-    run.repair(quota)
+    run.repair(quota, outdated)
     for group in job.task_groups:
         run.replace_outdated(group, outdated.get(group.name, ()), quota)
     return run.finish()
@@ -284,11 +285,12 @@ class _Run:
 
     # --- placing -------------------------------------------------------------------------------------------
 
-    def repair(self, quota: QuotaGate) -> None:
+    def repair(self, quota: QuotaGate, outdated: Mapping[str, AllocSet]) -> None:
         """Fill each empty slot with its target version, or else with the stable version (R-254)."""
         later: list[int] = []
-        for item in self.result.places:
-            name = item.group.name
+        for place in self.result.places:
+            name = place.group.name
+            item = place if outdated.get(name) else without_needless_trial(place, self.result.admissions[name])
             due = self.result.admissions[name].system_repair_time(item.previous)
             if due > max(self.draft.now, self.bundle.eval.wait_until):
                 later.append(due)

@@ -57,6 +57,7 @@ def change_node(world: World, **fields: Any) -> None:
         (SYSTEM, "submit bad, fail, tick, tick", [0, 0, 0]),
         (SYSTEM, "submit bad, tick, elect", [0, 0]),
         (SYSTEM, "crash a[0], tick", [0, 0]),
+        (SCOPES["system-canary"], "crash b[0], submit bad", [0, 1, 1, 1]),
         (SYSTEM, "crash a[0], collect", [0, 0]),
         (SYSTEM, "crash a[0], tick, tick", [0, 0, 0]),
         (SCOPES["system"], "close 1, close 2, submit good, wait, open 1, open 2, wait", [1, 1]),
