@@ -21,7 +21,7 @@ def upgraded_node(node: Node) -> Node:
         node,
         is_restored=node.is_restored or was_restored,
         events=tuple(map(_event, node.events)),
-        node_resources=replace(resources, devices=groups),
+        node_resources=replace(resources, devices=groups) if groups else resources,  # a default is encoded as absent
     )
 
 
