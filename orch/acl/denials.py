@@ -13,11 +13,14 @@ DENIED: Final = "Permission denied"
 MAX_ALTERNATIVES: Final = 3
 
 
-def require(check: Callable[[ACL], bool], acl: ACL, namespace: str) -> None:
-    """Raises: Forbidden with what is `missing`, unless the check passes. The request itself names `namespace`."""
+def require(check: Callable[[ACL], bool], acl: ACL, namespace: Callable[[], str]) -> None:
+    """Raises: Forbidden with what is `missing`, unless the check passes.
+
+    The request itself names `namespace`. Only a denial reads that name, because the audit log records what is read.
+    """
     if check(acl):
         return
-    recorder = _Recorder(acl, namespace)
+    recorder = _Recorder(acl, namespace())
     check(recorder)
     error = Forbidden(DENIED)
     if recorder.refusals:

@@ -131,7 +131,7 @@ class Authorizer:
             raise Forbidden(DENIED) from error
         if (entry := audit.current.get()) is not None:
             entry.identify(principal)
-        require(lambda acl: need.check(acl, state, query), principal.acl, query.namespace)
+        require(lambda acl: need.check(acl, state, query), principal.acl, lambda: query.namespace)
         return principal
 
     async def _check(self, need: Need, query: Query) -> Principal:

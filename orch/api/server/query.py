@@ -70,7 +70,7 @@ class Query:
 
     def require(self, check: Callable[[ACL], bool], namespace: str = "") -> None:
         """As `demand`, and the error says what the caller lacks. `namespace` is the one that the body names."""
-        require(check, self.principal.acl, namespace or self.namespace)
+        require(check, self.principal.acl, lambda: namespace or self.namespace)
 
     def read(self, kind: type[R], *, optional: bool = False) -> R:
         """The body as a record; with `optional`, an empty body gives the defaults.
