@@ -21,7 +21,7 @@ PYTHON = {"Driver": "python", "Config": {"args": ["x.py"]}}
 
 
 def run_of(**settings: Any) -> Document:
-    return RunOptions().changed(settings)._job("j", 1, {}).to_json()["Job"]
+    return RunOptions(settings)._job("j", 1, {}).to_json()["Job"]
 
 
 def prepared(job: Document, **fields: Any) -> PreparedJob:

@@ -15,7 +15,7 @@ from orch.state.store import StateStore
 from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case, cases, check_cases
 
-DIFFERS: dict[str, str] = {}
+DIFFERS = {"namespace-002": "a deleted namespace takes its stopped jobs along, so that a namesake cannot read them"}
 
 Row = dict[str, Any]
 
