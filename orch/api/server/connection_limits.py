@@ -233,17 +233,9 @@ class HTTPConnection(Passing):
 
 
 class TaskConnection(Passing):
-    """A connection from a task, through the socket in its secrets directory."""
+    """A connection from a task, through the socket in its secrets directory. Shares limit idle connections."""
 
-    __slots__ = ("_timeout",)
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        super().connection_made(transport)
-        self._timeout = asyncio.get_running_loop().call_later(FIRST_REQUEST_SECONDS, transport.close)
-
-    def data_received(self, data: bytes) -> None:
-        self._timeout.cancel()
-        super().data_received(data)
+    __slots__ = ()
 
 
 class RegionConnection(Passing):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import socket
 from contextlib import suppress
 from functools import partial
 
@@ -11,7 +12,7 @@ import pytest
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
-from orch.api.server.connection_limits import ConnectionLimiter, HTTPConnection
+from orch.api.server.connection_limits import FIRST_REQUEST_SECONDS, ConnectionLimiter, HTTPConnection, TaskConnection
 
 
 async def respond(request: web.BaseRequest) -> web.Response:
@@ -56,6 +57,21 @@ def test_a_connection_without_a_complete_request_times_out() -> None:
             writer.close()
 
     asyncio.run(story())
+
+
+async def test_a_task_may_connect_long_before_its_first_request(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def greet(request: web.BaseRequest) -> web.Response:
+        return web.Response()
+
+    loop = asyncio.get_running_loop()
+    inner, outer = socket.socketpair()
+    await loop.connect_accepted_socket(partial(TaskConnection, web.Server(greet), loop=loop), inner)
+    clock = loop.time
+    monkeypatch.setattr(loop, "time", lambda: clock() + 10 * FIRST_REQUEST_SECONDS)
+    reader, writer = await asyncio.open_connection(sock=outer)
+    writer.write(b"GET / HTTP/1.0\r\n\r\n")
+    assert (await reader.read()).startswith(b"HTTP/1.0 200 OK")
+    writer.close()
 
 
 def test_an_invalid_http_request_logs_one_line_without_a_traceback(caplog: pytest.LogCaptureFixture) -> None:
