@@ -135,6 +135,8 @@ def volume_block(client: Client, namespace: str, volume: Volume) -> dict[str, ob
             modes = [one for one in modes if volume.read_only or "reader-only" not in one] or modes
             mode = min(modes, key=lambda one: not one.startswith("multi"))
             return {**block, "type": "csi", "access_mode": mode, "attachment_mode": "file-system"}
+        if volume.source in names and kind == "host":
+            return {**block, **_host_access(client, namespace, volume)}
         if volume.source in names:
             return block
     if not is_complete:  # a token that cannot list volumes may still mount a host volume
@@ -143,6 +145,23 @@ def volume_block(client: Client, namespace: str, volume: Volume) -> dict[str, ob
         f'no node has a host volume "{volume.source}", and the namespace has no such CSI volume.'
         f"{did_you_mean(volume.source, known)} `orch volume create` makes a volume"
     )
+
+
+def _host_access(client: Client, namespace: str, volume: Volume) -> dict[str, str]:
+    """The access mode to request, if no dynamic host volume of that name offers the default mode."""
+    default = "single-node-reader-only" if volume.read_only else "single-node-writer"
+    offered: set[str] = set()
+    for stub in client.pages("/v1/volumes", type="host", namespace=namespace):
+        if stub["Name"] != volume.source:
+            continue
+        capabilities = api.get_volume_host(stub["ID"], namespace=namespace).send(client)["RequestedCapabilities"]
+        offered |= {offer["AccessMode"] for offer in capabilities or () if offer["AttachmentMode"] == "file-system"}
+        if default in offered:
+            return {}
+    for mode in ("single-node-multi-writer", "single-node-single-writer"):
+        if mode in offered:
+            return {"access_mode": mode, "attachment_mode": "file-system"}
+    return {}
 
 
 def _volume_names(client: Client, namespace: str, kind: str) -> list[str]:

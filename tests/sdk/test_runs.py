@@ -72,6 +72,17 @@ def test_a_script_has_a_home_its_python_its_threads_and_a_lasting_model_cache(ru
     assert lines(start(code, cpu=4100, **pinned(running))) == ["True 3 3", "True"]
 
 
+def test_a_run_mounts_the_volume_of_the_manual(running, start, tmp_path):
+    section = (Path(__file__).parents[2] / "docs/scripts.md").read_text().partition("## Volumes")[2]
+    specification = section.partition("```hcl")[2].partition("```")[0]
+    write(tmp_path, {"data.hcl": specification.replace('"data"', '"manual"')})
+    created = cli(running, tmp_path, "volume", "create", "data.hcl")
+    assert created.returncode == 0, created.stderr
+    start("open('/data/file', 'w').write('kept')", volumes=["manual:/data"]).wait("complete", TIMEOUT)
+    code = "import os; print(open('/data/file').read(), os.access('/data', os.W_OK))"
+    assert lines(start(code, volumes=["manual:/data:ro"])) == ["kept False"]
+
+
 def test_a_login_does_not_reach_the_next_run(running, start):
     code = """
         import os, pathlib
