@@ -115,7 +115,8 @@ def invite(call: Call) -> None:
     if token is None:
         wanted = {"Name": name, "Type": "client", "Policies": [plan.policy_name(team)], "ExpirationTTL": ttl}
         step = Step("create", step.subject, api.put_acl_token(wanted))
-    responses = _apply(call, [step, *plan.revocations([old for old in tokens if old is not token])], call.warn)
+    revocations = plan.revocations([old for old in tokens if old is not token], "the previous ACL token")
+    responses = _apply(call, [step, *revocations], call.warn)
     if call.on("dry-run"):
         return
     token = token or responses[0]

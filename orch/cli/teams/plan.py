@@ -88,10 +88,8 @@ def invitations(team: str, tokens: Sequence[Document], member: str = "") -> list
     return [token for token in own if token["Name"].startswith(token_name(team, ""))]
 
 
-def revocations(tokens: Sequence[Document]) -> list[Step]:
-    return [
-        Step("delete", f'ACL token "{token["Name"]}"', api.delete_acl_token(token["AccessorID"])) for token in tokens
-    ]
+def revocations(tokens: Sequence[Document], noun: str = "ACL token") -> list[Step]:
+    return [Step("delete", f'{noun} "{token["Name"]}"', api.delete_acl_token(token["AccessorID"])) for token in tokens]
 
 
 def plan_team(team: Team, present: Present) -> list[Step]:
