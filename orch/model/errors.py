@@ -229,3 +229,9 @@ def error_named(name: str, text: str) -> OrchError:
             return kind(text)
         kinds.extend(kind.__subclasses__())
     return OrchError(text)
+
+
+def short_list(names: list[str], limit: int = 20) -> str:
+    """Sorted names for a message. Names beyond the limit are only counted."""
+    text = ", ".join(sorted(names)[:limit])
+    return text if len(names) <= limit else f"{text} and {len(names) - limit} more"

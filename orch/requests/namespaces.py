@@ -19,6 +19,7 @@ from orch.requests.acl import MAX_DESCRIPTION, NAME, with_hash
 from orch.requests.base import Decision, Operation, operation, write
 from orch.requests.context import Context
 from orch.spec.faults import describe
+from orch.state.namespace_purge import data_obstacles
 from orch.state.snapshot import Snapshot
 
 MIN_WEIGHT: Final = 0.001
@@ -82,9 +83,8 @@ class DeleteNamespaces(Operation[WriteResponse]):
                 users.append("allocations")
             if users:
                 region = context.settings.region
-                raise UserError(
-                    describe([f'namespace "{name}" has non-terminal {w} in regions: [{region}]' for w in users])
-                )
+                running = [f'namespace "{name}" has non-terminal {kind} in regions: [{region}]' for kind in users]
+                raise UserError(describe([*running, *data_obstacles(name, snapshot)]))
         deletion = NamespaceDelete(namespaces=self.names)
         if policies := tuple(_without_access(snapshot, self.names)):
             return write(deletion, ACLPolicyUpsert(policies=policies))

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from msgspec.structs import replace
 
 from orch.model.command import (
@@ -23,7 +21,7 @@ from orch.model.job import DEAD
 from orch.model.service import ServiceRegistration
 from orch.model.volume import HostVolume
 from orch.state.accounting import start_accounting
-from orch.state.namespace_purge import purge_namesake, purge_namespace
+from orch.state.namespace_purge import data_obstacles, purge_namesake, purge_namespace
 from orch.state.snapshot import Snapshot
 from orch.state.stamps import stamped
 from orch.state.tables import Tables
@@ -66,25 +64,18 @@ def delete_namespaces(command: NamespaceDelete, view: Snapshot, *, into: Tables)
             raise Conflict("the default namespace cannot be deleted")
         if view.namespace(name) is None:
             raise NotFound("namespace not found: see `orch namespace list`")
-        _check_empty(name, view)
+        _check_empty(name, view, purges=command.purges)
         into.namespaces.delete(name)
         if command.purges:
             purge_namespace(name, view, into=into)
 
 
-def _check_empty(name: str, view: Snapshot) -> None:
+def _check_empty(name: str, view: Snapshot, *, purges: bool) -> None:
     job = next((job.id for job in view.jobs(name) if job.status != DEAD), None)
     if job is not None:
         raise Conflict(f'namespace "{name}" has non-terminal jobs, such as "{job}": stop them first')
-    kinds: tuple[tuple[str, Iterable[str]], ...] = (
-        ("CSI volume", (volume.id for volume in view.csi_volumes() if volume.namespace == name)),
-        ("host volume", (volume.id for volume in view.host_volumes() if volume.namespace == name)),
-        ("variable", (variable.path for variable in view.variables(name))),
-    )
-    for kind, found in kinds:
-        first = next(iter(found), None)
-        if first is not None:
-            raise Conflict(f'namespace "{name}" still has the {kind} "{first}": delete its {kind}s first')
+    if obstacles := data_obstacles(name, view, purges=purges):
+        raise Conflict("\n".join(obstacles))
 
 
 def upsert_services(command: ServiceRegistrationUpsert, view: Snapshot, *, into: Tables) -> None:

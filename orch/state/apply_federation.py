@@ -12,7 +12,7 @@ from orch.model.errors import Forbidden
 from orch.model.federation import FederationState, ObjectsReplicate, RegionKeyCreate, RegionsMerge, ReplicationStop
 from orch.model.job import DEAD
 from orch.model.security import ACLBootstrap
-from orch.state.namespace_purge import purge_namesake, purge_namespace
+from orch.state.namespace_purge import lasting_variables, purge_namesake, purge_namespace
 from orch.state.pieces import ROWS
 from orch.state.snapshot import Snapshot
 from orch.state.stamps import stamped
@@ -57,7 +57,7 @@ def replicate(command: ObjectsReplicate, view: Snapshot, *, into: Tables) -> Non
         table = into.all[change.table]
         purges = command.purges and table is into.namespaces
         for key in change.deleted:
-            if not used_by(view, change.table, key):
+            if not used_by(view, change.table, key, purges=purges):
                 table.delete(key)
                 if purges:
                     purge_namespace(key, view, into=into)
@@ -81,13 +81,13 @@ def stop_replication(command: ReplicationStop, view: Snapshot, *, into: Tables) 
     into.all["federation"].put(replace(federation_state(view), is_following=False))
 
 
-def used_by(view: Snapshot, table: str, key: str) -> str:
+def used_by(view: Snapshot, table: str, key: str, *, purges: bool = True) -> str:
     """What in this region depends on a replicated object, as a plural noun; empty if nothing does."""
     uses: dict[str, Iterable[bool]] = {}
     if table == "namespaces":
         uses = {
             "jobs": (job.status != DEAD for job in view.jobs(key)),
-            "variables": (True for _ in view.variables(key)),
+            "variables": (bool(lasting_variables(key, view, purges=purges)),),
             "volumes": [one.namespace == key for one in view.csi_volumes()]
             + [one.namespace == key for one in view.host_volumes()],
             "allocations": (one.namespace == key and not one.is_client_terminal for one in view.allocs()),

@@ -13,8 +13,10 @@ from msgspec.structs import replace
 
 from orch.model import stored
 from orch.model.command import NamespaceDelete
+from orch.model.errors import short_list
 from orch.model.job import DEAD
 from orch.model.job_history import HISTORY
+from orch.model.run_data import OWN_VARIABLE_KEY, variable_path
 from orch.model.usage import NONE
 from orch.state import apply_stored, job_history
 from orch.state.jobs import remove_job
@@ -28,7 +30,8 @@ CLUSTER_WIDE: Final = frozenset(
      stored.GARBAGE, stored.CLOCK}
 )  # fmt: skip
 EXEMPT: Final[Mapping[str, str]] = {
-    **dict.fromkeys(("variables", "host_volumes", "csi_volumes"), "a namespace that has any cannot be deleted"),
+    "variables": "a run's own variable goes with its job, and a namespace that has others cannot be deleted",
+    **dict.fromkeys(("host_volumes", "csi_volumes"), "a namespace that has any cannot be deleted"),
     **dict.fromkeys(("namespace_usage", "daily_usage"), "totals are kept, and renamed when a namesake is created"),
     **dict.fromkeys((stored.RECORDS, stored.CHUNKS, stored.USAGE), "reference counts decide when the bytes go"),
     HISTORY: "a row stays as an empty tombstone until its archived pieces are deleted",
@@ -40,6 +43,27 @@ NAMESPACE_OF: Final[Mapping[str, Callable[[Any], str]]] = {
     "scaling_policy": lambda policy: scaling_target(policy)[0],
 }
 """The tables whose rows have no field `namespace`."""
+
+
+def lasting_variables(name: str, view: Snapshot, *, purges: bool = True) -> list[str]:
+    """The variable paths that would outlast the namespace. With `purges`, a run's variable goes with its job."""
+    of_runs = {variable_path(job.id) for job in view.jobs(name) if purges and OWN_VARIABLE_KEY in job.meta}
+    return [variable.path for variable in view.variables(name) if variable.path not in of_runs]
+
+
+def data_obstacles(name: str, view: Snapshot, *, purges: bool = True) -> list[str]:
+    """A message for each kind of data that the user must delete before the namespace."""
+    kinds = {
+        "CSI volume": [f'"{volume.id}"' for volume in view.csi_volumes() if volume.namespace == name],
+        "host volume": [f'"{volume.name}" ({volume.id})' for volume in view.host_volumes() if volume.namespace == name],
+        "variable": [f'"{path}"' for path in lasting_variables(name, view, purges=purges)],
+    }
+    messages = []
+    for kind, labels in kinds.items():
+        if labels:
+            noun = kind if len(labels) == 1 else f"{kind}s"
+            messages.append(f'namespace "{name}" still has the {noun} {short_list(labels)}: delete its {kind}s first')
+    return messages
 
 
 def purge_namespace(name: str, view: Snapshot, *, into: Tables) -> None:

@@ -11,10 +11,12 @@ from orch.cli.teams.invitation import read_invitation
 from orch.client.contexts import Context
 from orch.client.sync_client import Client
 from orch.model.errors import Forbidden
+from orch.model.run_data import OWN_VARIABLE_KEY
 from tests.cli.conftest import Run
 from tests.cli.test_advice import use_terminal
 from tests.manual.shell import cluster_shell
 from tests.support.secured import job_of, shell_task
+from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -115,6 +117,39 @@ def test_an_invitation_is_repeated_replaced_and_revoked(team: Run, run: Run, roo
     team("revoke", "speech", "m")
     assert "Permission denied" in run("job", "status").err
     assert "was revoked" in run("context", "add", str(file)).err
+
+
+def test_a_replaced_token_is_called_the_previous_token(team: Run) -> None:
+    actions(team, "renewed")
+    invited(team, "renewed", "m")
+    report = team("invite", "renewed", "m", "-ttl", "1h").err
+    assert 'Created ACL token "renewed/m"\nDeleted the previous ACL token "renewed/m"\n' in report
+
+
+def test_deleting_a_namespace_names_all_obstacles(team: Run, run: Run, root: Client) -> None:
+    actions(team, "ended", "-volume", "ended-data")
+    operator = Client(root.address, root.token, "ended")
+    task = {"Name": "t", "Driver": "exec", "Config": {"command": "true"}}
+    for name, meta in (("run", {OWN_VARIABLE_KEY: "true"}), ("web", {})):
+        operator.put("/v1/jobs", {"Job": job_of(name, task, Namespace="ended", Datacenters=["none"], Meta=meta)})
+        operator.put(f"/v1/var/nomad/jobs/{name}", {"Items": {"key": "value"}})
+    (volume,) = operator.get("/v1/volumes", type="host").data
+    data = (f'the host volume "ended-data" ({volume["ID"]}):', 'the variable "nomad/jobs/web":')
+    delete = ("namespace", "delete", "-token", root.token, "ended")
+    error = run(*delete).err
+    assert all(text in error for text in (*data, 'Stop these jobs first: "run", "web"')), error
+
+    for name in ("run", "web"):
+        operator.delete(f"/v1/job/{name}")
+    wait_until(lambda: all(job["Status"] == "dead" for job in operator.jobs()))
+    error = run(*delete).err
+    assert all(text in error for text in data), error
+
+    operator.delete(f"/v1/volume/host/{volume['ID']}")
+    operator.delete("/v1/var/nomad/jobs/web")
+    assert run(*delete).code == 0
+    actions(team, "ended")
+    assert not operator.get("/v1/vars").data
 
 
 def test_a_namesake_does_not_get_the_members_of_a_deleted_team(team: Run, root: Client) -> None:

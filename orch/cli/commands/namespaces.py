@@ -17,7 +17,7 @@ from orch.cli.quota_usage import show_quota
 from orch.cli.render import as_json, go_duration, pairs, size, table
 from orch.cli.tables import name_list
 from orch.client import api, objects
-from orch.model.errors import OrchError
+from orch.model.errors import OrchError, short_list
 
 _FILE_KEYS: Final = {
     "Quota": "quota",
@@ -212,6 +212,13 @@ def _dry_run(call: Call, request: Mapping[str, object]) -> None:
 @command("[options] <namespace>", takes=(1, 1))
 def delete(call: Call) -> None:
     """Remove a namespace that has no jobs."""
-    with call.trying("Error: cannot delete the namespace"):
-        call.send(api.delete_namespace(call.args[0]))
+    try:
+        with call.trying("Error: cannot delete the namespace"):
+            call.send(api.delete_namespace(call.args[0]))
+    except Failure as failure:
+        if "has non-terminal jobs" in str(failure):  # Nomad's text, which names no job
+            jobs = call.optional(api.get_jobs(namespace=call.args[0])) or ()
+            if names := [f'"{job["ID"]}"' for job in jobs if job["Status"] != "dead"]:
+                raise Failure(f"{failure}\nStop these jobs first: {short_list(names)}") from failure
+        raise
     call.say(f'Deleted namespace "{call.args[0]}"')
