@@ -34,12 +34,18 @@ LINE_END: Final = re.compile(rb"\n")
 
 def log_chunks(client: Client, alloc_id: str, task: str, kind: str, **params: Any) -> Iterator[bytes]:
     """The bytes of one task's `stdout` or `stderr`, as they arrive."""
-    params = {"task": task, "type": kind, "origin": "start", "follow": False, **params}
-    for frame in client.stream(at("client", "fs", "logs", alloc_id), **params):
+    for frame in log_frames(client, alloc_id, task, kind, **params):
         if frame.get("Data"):
             yield base64.b64decode(frame["Data"])
-        elif frame.get("FileEvent", "").startswith(CLOSED_EVENT):
+
+
+def log_frames(client: Client, alloc_id: str, task: str, kind: str, **params: Any) -> Iterator[dict[str, Any]]:
+    """The API's frames of that log. Raises: OverShare if the stream had to give way."""
+    params = {"task": task, "type": kind, "origin": "start", "follow": False, **params}
+    for frame in client.stream(at("client", "fs", "logs", alloc_id), **params):
+        if frame.get("FileEvent", "").startswith(CLOSED_EVENT):
             raise OverShare(frame["FileEvent"].removeprefix(CLOSED_EVENT))
+        yield frame
 
 
 def lines_of(chunks: Iterable[bytes], ends: re.Pattern[bytes] = LINE_END) -> Iterator[bytes]:

@@ -18,6 +18,8 @@ T = TypeVar("T")
 
 NO_NAMESPACE: Final = ""
 """Stands for orch's own work and for unidentified clients, which together have the share of one namespace."""
+INTERRUPTED_EVENT: Final = "stream interrupted"
+"""The `FileEvent` of the last frame of a followed log whose node stopped responding."""
 CLOSED_EVENT: Final = "stream closed: "
 """Precedes the reason in the `FileEvent` of the last frame of a stream that gave way."""
 

@@ -112,7 +112,7 @@ class Flow:
         try:
             for part in self._source:
                 if not self._put(part):
-                    break
+                    raise SystemFailure("the node closed the stream before its end")
         except OrchError as error:
             self._error = error
         except (OSError, ValueError) as error:  # a deleted file, or a closed session

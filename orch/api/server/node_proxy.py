@@ -21,6 +21,7 @@ from orch.model.errors import BadRequest, NotFound, OrchError, UserError
 from orch.model.method import Method, Q, R
 from orch.model.shares import (
     CLOSED_EVENT,
+    INTERRUPTED_EVENT,
     OverShare,
 )
 from orch.state.prefixes import ID_LENGTH
@@ -184,4 +185,6 @@ async def relay(
         except OrchError:
             if not wanted.get("follow"):  # a followed file has no end that the client could miss
                 return sender.abort()
+            if "task" in wanted and not wanted.get("plain"):
+                await sender.send(json.dumps({"FileEvent": INTERRUPTED_EVENT}).encode())
         return await sender.end()

@@ -6,10 +6,11 @@ import math
 import os
 import re
 import sys
+import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from threading import Event, Thread
+from threading import Event, Lock, Thread
 from typing import TYPE_CHECKING, Final
 
 from orch.cli.command import COMMON, Call, command
@@ -21,7 +22,7 @@ from orch.cli.run_flags import RUN_FLAGS, settings_of
 from orch.cli.terminal import Output
 from orch.client import api, objects
 from orch.client.interruptible import join
-from orch.model.errors import OrchError
+from orch.model.errors import Forbidden, OrchError
 from orch.model.termination import Reason
 
 if TYPE_CHECKING:
@@ -44,6 +45,7 @@ _BOTH: Final = ("detach", "wait", "logs")
 """Flags of `job run` that also fit a script, which is always followed unless it is detached."""
 _JOB_FILES: Final = (".hcl", ".nomad", ".json")
 STOPPED: Final = 130
+SAME_OUTAGE_SECONDS: Final = 60.0
 REQUEUE_POLL_SECONDS: Final = 0.5
 
 
@@ -184,13 +186,25 @@ def _explain_failure(call: Call, job: JobHandle, problem: str) -> int:
 
 def _follow(call: Call, job: JobHandle) -> str:
     """Copy the script's output until the script exits. Returns why it failed; empty if it succeeded."""
+    from orch.sdk.attached_output import AttachedOutput
+
+    last_seen: dict[str, float] = {}
+    lock = Lock()
+
+    def warn_once(what: str, error: Exception) -> None:
+        """Both streams, and all of their retries, meet the same outage."""
+        with lock:
+            if time.monotonic() - last_seen.get(what, -math.inf) > SAME_OUTAGE_SECONDS:
+                call.warn(f"{what}: {error}")
+            last_seen[what] = time.monotonic()
 
     def copy(target: Output) -> None:
+        output = AttachedOutput(job, over, lambda error: warn_once("Output paused, reconnecting", error))
         try:
-            for chunk in job.output(stderr=target is call.stderr):
+            for chunk in output.chunks("stderr" if target is call.stderr else "stdout"):
                 target.write_raw(chunk)
         except (OrchError, BrokenPipeError) as error:
-            call.warn(f"No more output: {error}")
+            warn_once("No more output", error)
 
     over = Event()
     Thread(target=_announce_requeues, args=(call, job, over), daemon=True).start()
@@ -200,6 +214,8 @@ def _follow(call: Call, job: JobHandle) -> str:
     problem = ""
     try:
         job.wait("complete", timeout=math.inf)
+    except Forbidden as error:
+        raise Failure(f"Error: {error}\nJob {job.id} keeps running, but this token cannot follow the job") from error
     except OrchError as error:
         problem = str(error).partition("\n")[0]  # the rest is the end of stderr, which is on the screen
     finally:
