@@ -22,11 +22,11 @@ from orch.actors.messages import (
 from orch.actors.protocols import to_node, to_server
 from orch.actors.rpc.ordering import OrderedWrites
 from orch.actors.rpc.server_pool import Servers
-from orch.actors.rpc.transport import send
+from orch.actors.rpc.transport import NoActor, send
 from orch.actors.rpc.tunnels import TASKS, TunnelListeners
 from orch.actors.transit import encrypted_call
 from orch.model.csi import VolumeGrant
-from orch.model.errors import NotFound
+from orch.model.errors import NotFound, Unavailable
 from orch.model.method import Method, Q, R
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
@@ -156,7 +156,10 @@ class ServersForTasks:
         if method.is_secret:
             call, decrypt = encrypted_call(method, request)
             return decrypt(self._call(to_server.ENCRYPTED, call, within=within, timeout=timeout))
-        return self._run(self._servers.call_until(method, request, within=within, timeout=timeout))
+        try:
+            return self._run(self._servers.call_until(method, request, within=within, timeout=timeout))
+        except NoActor as error:  # as a NotFound, a missing server would pass for missing data
+            raise Unavailable(str(error)) from None
 
     def _place_of(self, alloc_id: str) -> AllocPlace:
         return self._call(to_server.FIND_ALLOC, FindAlloc(alloc_id=alloc_id))

@@ -64,7 +64,7 @@ class Servers:
     async def call_until(self, method: Method[Q, R], request: Q, *, within: float, timeout: float = 10.0) -> R:
         """Retry an idempotent call until it succeeds, for at most `within` seconds.
 
-        Raises: NoLeader or Timeout from the last attempt; any other error at once.
+        Raises: NoLeader or Timeout from the last attempt; NoActor once all servers failed; any other error at once.
         """
         loop = asyncio.get_running_loop()
         deadline, pause = loop.time() + within, PAUSE
@@ -73,6 +73,9 @@ class Servers:
                 return await self.call(method, request, timeout=min(timeout, max(deadline - loop.time(), 0.1)))
             except (NoLeader, Timeout):
                 if loop.time() + pause > deadline:
+                    raise
+            except NoActor:
+                if not self._failed or loop.time() + pause > deadline:  # `_failed` is cleared once all have failed
                     raise
             await asyncio.sleep(pause)
             pause = min(pause * 1.5, PAUSE * 10)
