@@ -78,6 +78,33 @@ def furthest_over(use: Mapping[K, int], requests: Mapping[K, int] | None = None)
     return max(use, key=lambda owner: use[owner] - requested.get(owner, 0))
 
 
+def honoured(requests: Mapping[K, int], capacity: int) -> dict[K, int]:
+    """The requests as far as `capacity` covers them. The shortfall comes off the largest requests first."""
+    left = max(capacity, 0)
+    granted: dict[K, int] = {}
+    for owner in sorted(requests, key=requests.__getitem__):
+        granted[owner] = min(requests[owner], left // (len(requests) - len(granted)))
+        left -= granted[owner]
+    return granted
+
+
+def overdrawn(use: Mapping[K, int], requests: Mapping[K, int], lacking: int, margin: int) -> dict[K, int]:
+    """The shares of the owners who may have to give way, in a pool that is `lacking` so much of its free `margin`.
+
+    These owners exceed their requests by over half of the margin, or use a part of a request that the pool cannot
+    honour. An unused part of a request takes nothing from the others, and a request up to the margin is never cut.
+    """
+    shares = {owner: requests[owner] for owner in use if use[owner] - requests[owner] > margin // 2}
+    if sum(requests.values()) <= sum(use.values()) - lacking:
+        return shares
+    shortfall = lacking - sum(use[owner] - share for owner, share in shares.items())
+    claims = {owner: min(use[owner], requests[owner]) for owner in use}
+    for owner, granted in honoured(claims, sum(claims.values()) - shortfall).items():
+        if (share := max(granted, margin)) < claims[owner]:
+            shares[owner] = share
+    return shares
+
+
 def is_within_share(use: Mapping[str, int], namespace: str, amount: int, capacity: int, *, at_least: int = 1) -> bool:
     """Whether `amount` more fits the namespace's share. The pool has a share for each user, and `at_least` so many."""
     others = sum(1 for name, used in use.items() if used and name != namespace)

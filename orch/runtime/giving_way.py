@@ -8,7 +8,9 @@ from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
 from orch.model.errors import DriverError
 from orch.model.shares import OverShare
+from orch.runtime import cgroups
 from orch.runtime.alloc_runner import AllocRunner
+from orch.runtime.run_state import task_id
 
 
 def tell(runner: AllocRunner, reason: OverShare) -> None:
@@ -26,6 +28,11 @@ def active_tasks(runner: AllocRunner) -> list[str]:
         for name, context in runner.task_contexts.items()
         if not runner.state.is_dead(name) and not (name in running and context.cancellation.is_set())
     ]
+
+
+def processes(runner: AllocRunner) -> list[str]:
+    """The IDs of the processes in the cgroups that the node has made for an allocation."""
+    return [pid for task in runner.running_tasks() for pid in cgroups.members(task_id(runner.alloc.id, task))]
 
 
 def kill(runner: AllocRunner, event: TaskEvent) -> None:

@@ -61,6 +61,7 @@ class Team:
         self.site = site
         self.name = name
         rules = f'namespace "{name}" {{\n policy = "write"\n capabilities = ["alloc-node-exec"]\n}}'
+        rules += f'\nhost_volume "{name}-*" {{ policy = "write" }}'
         site.operator.put(f"/v1/namespace/{name}", {"Name": name})
         site.operator.put(f"/v1/acl/policy/{name}", {"Name": name, "Rules": rules})
         self.token = self.new_token()

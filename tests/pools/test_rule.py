@@ -9,7 +9,17 @@ from random import Random
 
 import pytest
 
-from orch.model.shares import OverShare, Owner, Pool, admits, eviction_order, furthest_over, service_order
+from orch.model.shares import (
+    OverShare,
+    Owner,
+    Pool,
+    admits,
+    eviction_order,
+    furthest_over,
+    honoured,
+    overdrawn,
+    service_order,
+)
 from orch.pools.slots import Slots
 from orch.pools.threads import SharedThreads
 from orch.pools.turns import Turns
@@ -30,6 +40,27 @@ def test_the_rule():
         "b3",
     ]
     assert service_order(["a1", "a2", "a3", "b1"], lambda item: item[0]) == ["a1", "b1", "a2", "a3"]
+
+
+def test_a_shortfall_comes_off_the_largest_requests_first():
+    requests = {"a": 60, "b": 3, "c": 20}
+    assert honoured(requests, 100) == requests
+    assert honoured(requests, 53) == {"a": 30, "b": 3, "c": 20}
+    assert honoured(requests, 23) == {"a": 10, "b": 3, "c": 10}
+    assert honoured(requests, -1) == {"a": 0, "b": 0, "c": 0}
+
+
+@pytest.mark.parametrize(
+    ("use", "requests", "shares"),
+    [
+        pytest.param((4000, 600), (6000, 300), {0: 3550}, id="a modest overrun beside a request that is too large"),
+        pytest.param((2500, 1300, 0), (3000, 300, 6000), {1: 300}, id="an unused request cuts no other"),
+        pytest.param((3000, 600, 600), (3000, 300, 300), {}, id="requests that fit"),
+        pytest.param((600,), (1000,), {}, id="less than the margin"),
+    ],
+)
+def test_who_may_have_to_give_way(use, requests, shares):
+    assert overdrawn(dict(enumerate(use)), dict(enumerate(requests)), lacking=450, margin=800) == shares
 
 
 @pytest.mark.parametrize("seed", range(5))

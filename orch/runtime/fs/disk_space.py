@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from orch.model.shares import Pool
 from orch.platform import disk
 from orch.rundata import disk as store
 
@@ -35,6 +36,16 @@ class Space(NamedTuple):
 class Use(NamedTuple):
     bytes: int = 0
     inodes: int = 0
+
+
+class Disk(NamedTuple):
+    """The bytes or the inodes of a directory's file system."""
+
+    directory: Path
+    pool: Pool
+
+    def amount(self, use: Use) -> int:
+        return use.bytes if self.pool is Pool.DISK else use.inodes
 
 
 def free_bytes(directory: Path, data_dir: Path) -> Space:
@@ -98,6 +109,16 @@ def measure(directory: str, max_files: int = MAX_FILES) -> Use:
                 elif is_inside and status.st_nlink > 1:
                     linked.add(status.st_ino)
     return Use(total, count)
+
+
+def written_bytes(pids: Iterable[str]) -> int:
+    """What these Linux processes, and the children that they have waited for, have passed to `write`."""
+    total = 0
+    for pid in pids:
+        with suppress(OSError):
+            lines = Path("/proc", pid, "io").read_text().splitlines()
+            total += sum(int(line.split()[1]) for line in lines if line.startswith("wchar:"))
+    return total
 
 
 def deleted_bytes(pids: Iterable[str], directory: Path) -> int:

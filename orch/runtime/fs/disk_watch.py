@@ -1,7 +1,7 @@
 """Compares the disk usage of allocations with their requests, the size of `ephemeral_disk`.
 
 While a disk has space, an allocation over its request only gets an event. Before the disk is full, caches make way, and
-then the allocation that is furthest over its request.
+then the allocation that is furthest over its request, as far as the disk can honour that request.
 """
 
 from __future__ import annotations
@@ -15,15 +15,16 @@ from typing import Final, NamedTuple, Protocol, final
 
 from orch.lifecycle import events
 from orch.model.job_policies import EphemeralDisk
-from orch.model.shares import Pool, furthest_over
+from orch.model.shares import Pool, furthest_over, overdrawn
 from orch.model.sizes import MIB
 from orch.model.values import MILLISECOND, MINUTE
 from orch.options.node import STOP_UNDER_PRESSURE
-from orch.runtime import cgroups, giving_way
+from orch.runtime import giving_way
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
 from orch.runtime.fs.disk_space import (
     MAX_FILES,
+    Disk,
     Space,
     Use,
     deleted_bytes,
@@ -33,8 +34,8 @@ from orch.runtime.fs.disk_space import (
     measure,
 )
 from orch.runtime.fs.scratch import clear_scratch, has_unstored_files
+from orch.runtime.fs.volume_growth import Growth, VolumeGrowth
 from orch.runtime.repeat import repeat
-from orch.runtime.run_state import task_id
 from orch.runtime.workers import containing
 
 log: Final = logging.getLogger("orch.runtime")
@@ -44,6 +45,8 @@ TIMER: Final = "host/disks"
 CHECK_PERIOD: Final = 250 * MILLISECOND
 STEPS: Final = 16
 """A low disk is scanned again whenever one in this many parts of its margin has gone."""
+NEARLY_LOW: Final = 2
+"""With so many margins free, no volume is scanned."""
 UNLIMITED: Final = sys.maxsize
 
 
@@ -57,16 +60,6 @@ class DriverFiles(Protocol):
 
     def free_space(self, is_low: Callable[[], bool]) -> None:
         """Remove what no task uses, while the disk `is_low`."""
-
-
-class _Disk(NamedTuple):
-    """The bytes or the inodes of a directory's file system."""
-
-    directory: Path
-    pool: Pool
-
-    def amount(self, use: Use) -> int:
-        return use.bytes if self.pool is Pool.DISK else use.inodes
 
 
 class _Sample(NamedTuple):
@@ -89,7 +82,10 @@ class DiskWatch:
         self._reported: set[str] = set()
         self._samples = {disk: _Sample(time.time_ns(), self._space(disk).free, {}) for disk in self._disks()}
         """The last measurement of each disk, which tells who has filled the disk since."""
-        self._evicted: dict[AllocRunner, _Disk] = {}
+        self._with_space = dict(self._samples)
+        """The last measurement of each disk before that disk was low."""
+        self._volumes: dict[Disk, VolumeGrowth] = {}
+        self._evicted: dict[AllocRunner, Disk] = {}
         self._cleared: set[AllocRunner] = set()
         repeat(shared, TIMER, PERIOD, self.look)
         repeat(shared, "host/disk-pressure", CHECK_PERIOD, self.check)
@@ -108,7 +104,11 @@ class DiskWatch:
                     self._warn(runner, used)
                 if use[runner.alloc.id].inodes >= MAX_FILES:  # the files that were left out must not pass for growth
                     use[runner.alloc.id] = Use(UNLIMITED, UNLIMITED)
-            self._samples |= {disk: _Sample(now, space.free, use) for disk, space in spaces.items() if not space.is_low}
+            for disk, space in spaces.items():
+                if not space.is_low:
+                    self._samples[disk] = _Sample(now, space.free, use)
+                    self._with_space[disk] = self._samples[disk]
+                    self._volumes.pop(disk, None)
         self._reported = too_large
 
     def _warn(self, runner: AllocRunner, used: int) -> None:
@@ -125,14 +125,25 @@ class DiskWatch:
         for disk in self._disks():
             space = self._space(disk)
             before = self._samples.setdefault(disk, _Sample(time.time_ns(), space.free, {}))
+            is_filling = before.free - space.free > space.margin // STEPS
             if space.free > before.free:
                 self._samples[disk] = before._replace(free=space.free)
-            elif space.is_low and before.free - space.free > space.margin // STEPS:
+            if space.free >= NEARLY_LOW * space.margin:
+                self._volumes.pop(disk, None)
+            elif space.is_low and is_filling:
                 self._drop_caches(disk)
                 if self._space(disk).is_low:
-                    self._evict(disk, before)
+                    self._relieve(disk, before)
+            elif space.is_low or is_filling:
+                self._volumes_on(disk).follow(self._active())
 
-    def _drop_caches(self, disk: _Disk) -> None:
+    def _volumes_on(self, disk: Disk) -> VolumeGrowth:
+        return self._volumes.setdefault(disk, VolumeGrowth(self._shared, disk))
+
+    def _active(self) -> list[AllocRunner]:
+        return [runner for runner in self._runners() if runner not in self._evicted and giving_way.active_tasks(runner)]
+
+    def _drop_caches(self, disk: Disk) -> None:
         def is_low() -> bool:
             return self._space(disk).is_low
 
@@ -142,7 +153,8 @@ class DiskWatch:
             with containing("worker", f"the caches of driver {name}"):
                 driver.free_space(is_low)
 
-    def _evict(self, disk: _Disk, before: _Sample) -> None:
+    def _relieve(self, disk: Disk, before: _Sample) -> None:
+        """Measure a low disk, and evict an allocation if allocations are the cause."""
         space = self._space(disk)
         runners = [
             runner
@@ -153,25 +165,52 @@ class DiskWatch:
         sample = _Sample(time.time_ns(), space.free, self._measure(disk.directory, runners, UNLIMITED))
         self._samples[disk] = sample
         use = {runner: disk.amount(sample.use[runner.alloc.id]) for runner in runners}
+        lost = before.free - space.free
+        unexplained = max(lost - _growth(disk, before, sample), 0)
+        volumes = self._volumes_on(disk).growing(self._active(), min(lost, space.margin), unexplained)
+        for volume in volumes:
+            for runner in volume.writers:
+                use[runner] = use.get(runner, 0) + volume.size
+        added = sum(volume.added for volume in volumes)
+
+        def is_cause(since: _Sample) -> bool:
+            if added > space.margin // 2:  # volumes are measured over the last margin only
+                return True
+            return _growth(disk, since, sample) + added >= min((since.free - space.free) // 2, space.margin)
+
+        # Requests are cut late, which lets an overrun show first. What a volume takes meanwhile would never come back.
+        is_short = space.free < space.margin // 2 and is_cause(self._with_space.get(disk, before))
+        lacking = space.margin - space.free if is_short or volumes else 0
         total_bytes = free_bytes(disk.directory, self._data_dir).total
-        requests = {runner: _requested_mb(runner) * MIB * space.total // total_bytes for runner in runners}
-        growth = sum(max(use[runner] - disk.amount(before.use.get(runner.alloc.id, Use())), 0) for runner in runners)
-        excess = sum(max(use[runner] - requests[runner], 0) for runner in runners)
-        if growth < min((before.free - space.free) // 2, space.margin) or excess <= space.margin // 2:
+        requests = {runner: _requested_mb(runner) * MIB * space.total // total_bytes for runner in use}
+        shares: Mapping[AllocRunner, int] = {}
+        if is_cause(before):
+            shares = overdrawn(use, requests, lacking, space.margin) or self._over_together(disk, use, requests)
+        if not shares:
             log.warning("%s is low on %s, and no allocation over its request is the cause", disk.directory, disk.pool)
             return
-        if not STOP_UNDER_PRESSURE.of(self._shared.config.options):
-            return
-        if disk in self._evicted.values() and space.free > space.margin // 2:  # the last eviction may yet be enough
-            return
-        victim = furthest_over(use, requests)
-        text = _reason(disk.pool, use[victim], requests[victim])
+        victim = furthest_over({runner: use[runner] for runner in shares}, shares)
+        filled = [volume for volume in volumes if victim in volume.writers]
+        last_may_suffice = disk in self._evicted.values() and space.free > space.margin // 2 and not filled
+        if STOP_UNDER_PRESSURE.of(self._shared.config.options) and not last_may_suffice:
+            self._evict(victim, disk, _reason(disk.pool, use[victim], requests[victim], shares[victim], filled))
+
+    def _over_together(
+        self, disk: Disk, use: Mapping[AllocRunner, int], requests: Mapping[AllocRunner, int]
+    ) -> Mapping[AllocRunner, int]:
+        """The requests, if modest overruns add up. No allocation gives way for a volume that is further over."""
+        excesses = [max(use[runner] - requests[runner], 0) for runner in use]
+        if sum(excesses) <= self._space(disk).margin // 2 or self._volumes_on(disk).has_larger(max(excesses)):
+            return {}
+        return requests
+
+    def _evict(self, victim: AllocRunner, disk: Disk, text: str) -> None:
         log.warning("allocation %s is evicted: %s", victim.alloc.id, text)
         self._evicted[victim] = disk
         victim.context.fills_disk = True
         giving_way.kill(victim, events.disk_pressure(text))
 
-    def _reclaim(self, runner: AllocRunner, disk: _Disk) -> None:
+    def _reclaim(self, runner: AllocRunner, disk: Disk) -> None:
         """Scratch files go first, because the store may need their space to take the checkpoint and the outputs."""
         if giving_way.active_tasks(runner):
             return
@@ -190,8 +229,7 @@ class DiskWatch:
         written = [driver.written() for name, driver in self._drivers_on(directory).items() if name in in_use]
         use = {}
         for runner in runners:
-            pids = [pid for task in runner.running_tasks() for pid in cgroups.members(task_id(runner.alloc.id, task))]
-            parts = [Use(bytes=deleted_bytes(pids, directory))]
+            parts = [Use(bytes=deleted_bytes(giving_way.processes(runner), directory))]
             parts += [by_alloc.get(runner.alloc.id, Use()) for by_alloc in written]
             if is_same_disk(runner.folders.root, directory):
                 parts.append(measure(str(runner.folders.root), max_files))
@@ -206,8 +244,8 @@ class DiskWatch:
                 directories.append(path)
         return directories
 
-    def _disks(self) -> list[_Disk]:
-        return [_Disk(directory, pool) for directory in self._directories() for pool in (Pool.DISK, Pool.INODES)]
+    def _disks(self) -> list[Disk]:
+        return [Disk(directory, pool) for directory in self._directories() for pool in (Pool.DISK, Pool.INODES)]
 
     def _driver_files(self) -> dict[str, DriverFiles]:
         drivers = self._shared.drivers.items()
@@ -216,7 +254,7 @@ class DiskWatch:
     def _drivers_on(self, directory: Path) -> dict[str, DriverFiles]:
         return {name: files for name, files in self._driver_files().items() if is_same_disk(files.root, directory)}
 
-    def _space(self, disk: _Disk) -> Space:
+    def _space(self, disk: Disk) -> Space:
         try:
             return free_bytes(disk.directory, self._data_dir) if disk.pool is Pool.DISK else free_inodes(disk.directory)
         except OSError:  # no eviction helps a disk that fails
@@ -227,11 +265,23 @@ def _requested_mb(runner: AllocRunner) -> int:
     return (runner.context.group.ephemeral_disk or EphemeralDisk()).size_mb
 
 
-def _reason(pool: Pool, used: int, requested: int) -> str:
-    amounts = f"{used // MIB} MiB used, {requested // MIB} MiB requested"
+def _growth(disk: Disk, before: _Sample, after: _Sample) -> int:
+    return sum(max(disk.amount(use) - disk.amount(before.use.get(key, Use())), 0) for key, use in after.use.items())
+
+
+def _reason(pool: Pool, used: int, requested: int, share: int, volumes: list[Growth]) -> str:
+    def amount(number: int) -> str:
+        return f"{number} files" if pool is Pool.INODES else f"{number // MIB} MiB"
+
+    amounts = f"{amount(used)} used, {amount(requested)} requested"
     if pool is Pool.INODES:
-        amounts = f"{used} files, and the request covers {requested}"
-    return (
-        f"The node was running out of {pool}, and this allocation was furthest over its disk request ({amounts}). "
-        "Request more with -disk, disk= or ephemeral_disk, or write to a volume"
-    )
+        amounts = f"{amount(used)}, and the request covers {requested}"
+    cause = f"this allocation was furthest over its disk request ({amounts})"
+    advice = "Request more with -disk, disk= or ephemeral_disk if a node has that much free, or write less"
+    if share < requested:
+        cause = f"could honour only {amount(share)} of this allocation's disk request ({amounts})"
+        advice = "Write less, or use a node with more free space"
+    if volumes:
+        sizes = " and ".join(f'{amount(volume.size)} in the volume "{volume.volume}"' for volume in volumes)
+        advice = f"That includes {sizes}, whose files are kept. Delete files there, or use a volume on another disk"
+    return f"The node was running out of {pool}, and {cause}. {advice}"

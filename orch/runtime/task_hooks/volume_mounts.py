@@ -45,10 +45,13 @@ class VolumeMountHook(TaskHook):
         context.grants["volumes"] = DeviceReservation(mounts=tuple(mounts), devices=tuple(devices))
 
     def _host_volume(self, request: VolumeRequest) -> ClientHostVolume:
-        """The source is not interpolated: the scheduler and the ACL check saw it as written."""
-        name = self.context.alloc.alloc.name
-        source = request.source + (name[name.rfind("[") :] if request.per_alloc else "")
+        source = source_of(request, self.context.alloc.alloc.name)
         volume = self.context.shared.node().host_volumes.get(source)
         if volume is None:
             raise SetupFailed(events.setup_failure(f'this node has no host volume "{source}"'))
         return volume
+
+
+def source_of(request: VolumeRequest, alloc_name: str) -> str:
+    """The source is not interpolated: the scheduler and the ACL check saw it as written."""
+    return request.source + (alloc_name[alloc_name.rfind("[") :] if request.per_alloc else "")
