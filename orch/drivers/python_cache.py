@@ -123,7 +123,7 @@ class PythonCaches:
         _tasks(cache).mkdir(mode=0o700, exist_ok=True)  # a cache of release 0.2.0 has none
         used_at, was_used = _tasks(cache).stat().st_mtime_ns, _is_used(cache)
         measured_at, size = self._idle_sizes.pop(cache, (0, 0))
-        size = size if measured_at == used_at and not was_used else self._measure(cache).bytes
+        size = size if measured_at == used_at and not was_used else self._measure(cache).apparent_bytes
         if size > self._budget and not _is_retired(cache):
             log.warning("the Python cache %s has %d MiB, over python.cache_mb: retired", cache.name, size >> 20)
             self._retire(cache)

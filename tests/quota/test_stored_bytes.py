@@ -86,11 +86,11 @@ async def test_a_running_tasks_cache_displaces_history_and_run_data_and_may_not_
         assert namespace is not None
         caches = agent.client.drivers["python"].caches
         model = caches.acquire("default/nobody", namespace.create_index, None, "task", str(directory)) / "model"
-        model.write_bytes(bytes(73_728))  # whole blocks
+        model.write_bytes(bytes(72_000))
         await agent.cache_reports.report()
         assert await history() < 28_000
         status, text = await api.raw("PUT", "/v1/blob/part-0?job=j", "x" * 30_000)
-        assert status == 400 and "73728 bytes of caches" in text
+        assert status == 400 and "72000 bytes of caches" in text
         await api.ok("PUT", "/v1/blob/part-0?job=j", "x" * 20_000)
         model.write_bytes(bytes(81_000))
         await agent.cache_reports.report()

@@ -36,6 +36,8 @@ class Space(NamedTuple):
 class Use(NamedTuple):
     bytes: int = 0
     inodes: int = 0
+    apparent_bytes: int = 0
+    """The sum of the files' lengths, which is what a namespace's limit counts."""
 
 
 class Disk(NamedTuple):
@@ -85,6 +87,7 @@ def measure(directory: str, max_files: int = MAX_FILES) -> Use:
     except OSError:
         return Use()
     total = 0
+    apparent = 0
     count = 0
     linked: set[int] = set()
     waiting = [directory]
@@ -104,11 +107,12 @@ def measure(directory: str, max_files: int = MAX_FILES) -> Use:
                     is_inside = status.st_dev == device
                 if status.st_ino not in linked:
                     total += size
+                    apparent += status.st_size
                 if is_inside and entry.is_dir(follow_symlinks=False):
                     waiting.append(entry.path)
                 elif is_inside and status.st_nlink > 1:
                     linked.add(status.st_ino)
-    return Use(total, count)
+    return Use(total, count, apparent)
 
 
 def written_bytes(pids: Iterable[str]) -> int:
