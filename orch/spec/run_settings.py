@@ -78,7 +78,7 @@ class OwnSettings(TypedDict, total=False):
     ]
     disk: Annotated[
         int | str | None,
-        About("Disk space, such as 50GiB, that the run keeps when the disk runs low. Default: 300MiB.", "disk size"),
+        About("The run's share of a node's disk when it runs low, such as 50GiB. Default: 300MiB.", "disk size"),
     ]
     nodes: Annotated[
         int | None, About("Run as a gang on this many nodes. Resources are for each node.", "nodes n", "integer")
