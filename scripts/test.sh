@@ -33,8 +33,8 @@ trap 'jobs -pr | xargs -r kill; cat .venv/static-checks.log' EXIT
 pytest -m "not slow and not extended" -n 2 --junitxml=.venv/fast-tests.xml
 [ -n "$(jobs -pr)" ] || wait $static_checks  # a check that has already failed ends the run here
 
-# These start three whole hosts, which need both cores: beside other tests, `orch up` takes minutes.
-alone=(tests/cluster/test_readme.py tests/campaign/test_runs.py)
+# These start whole hosts, which need both cores: beside other tests, `orch up` takes minutes.
+alone=(tests/cluster/test_readme.py tests/cluster/test_teams_guide.py tests/campaign/test_runs.py)
 
 # Slow tests wait for much of their time, so two cores serve five workers; tests/conftest.py defines their lanes.
 # A line for each slow test, so that a run that hangs or fails says where; a broken machine ends the run early.
