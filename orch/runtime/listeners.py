@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import struct
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -71,9 +72,10 @@ def _held_by(pid: int, listeners: set[_Listener]) -> set[_Listener]:
             with suppress(FileNotFoundError):
                 links.add(str(descriptor.readlink()))
     except PermissionError:  # an agent without CAP_SYS_PTRACE can only compare the users
-        with suppress(psutil.Error):
-            uid = psutil.Process(pid).uids().effective
-            return {listener for listener in listeners if listener.uid == uid}
+        if sys.platform != "win32":
+            with suppress(psutil.Error):
+                uid = psutil.Process(pid).uids().effective
+                return {listener for listener in listeners if listener.uid == uid}
     except OSError:  # the process has exited
         pass
     return {listener for listener in listeners if listener.link in links}
