@@ -144,8 +144,11 @@ def test_an_address_without_a_port_means_the_same_as_in_release_0_2_0(
     connect: Connect, scheme: str, usual_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ports = []
+    real_resolve = socket.getaddrinfo
 
     def resolve(host: str, port: int, *arguments: Any, **options: Any) -> Any:
+        if host != "orch.test":  # a lookup of another thread
+            return real_resolve(host, port, *arguments, **options)
         ports.append(port)
         raise socket.gaierror(socket.EAI_NONAME, "unknown host")
 
