@@ -498,12 +498,12 @@ def test_the_writer_of_a_volume_is_stopped_and_its_team_can_clean_up(site: Site,
 
 
 def test_an_idle_volume_stops_no_modest_run_and_shields_no_large_overrun(site: Site) -> None:
-    (volume(site) / "dataset").write_bytes(bytes(80 * MIB))
+    (volume(site) / "dataset").write_bytes(bytes(30 * MIB))
     reader = site.a.start(**with_volume("echo ready; while :; do date >> /data/log; sleep 0.1; done"))
     leave(site, site.disk, 59)
     modest = [site.b.start(write("local/data", 17)) for _ in range(2)]
     assert is_spared(site, reader, *modest)
-    hog = site.b.submit(keep_writing(">> local/data", 1))
+    hog = site.b.submit(f"fallocate -l 21M local/data; {SLEEP}")
     assert site.b.outcome(hog).reason == "disk pressure"
     assert is_spared(site, reader, *modest)
 
