@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections import Counter
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
@@ -14,6 +16,7 @@ from orch.cli import tree
 from orch.cli.columns import fitted
 from orch.cli.render import NONE
 from orch.cli.terminal import Output
+from orch.client.contexts import Context, Contexts
 from tests.cli.conftest import Run
 from tests.cli.test_advice import use_terminal
 from tests.history.conftest import World, batch, world_of
@@ -25,7 +28,7 @@ SERVICE, FAILED, WAITING = (f"{LONG}-{kind}" for kind in ("service", "failed", "
 LISTINGS = (
     "acl auth-method list", "acl binding-rule list", "acl policy list", "acl role list", "acl token list",
     "alloc checks {alloc}", "alloc fs {alloc}", "alloc status -stats {alloc}", "alloc status -verbose {alloc}",
-    "deployment list", "deployment list -verbose", "deployment status -verbose {deployment}",
+    "context list", "deployment list", "deployment list -verbose", "deployment status -verbose {deployment}",
     f"eval explain {WAITING}", "eval list", "eval list -verbose", "eval status -verbose {eval}",
     f"job allocs {SERVICE}", f"job deployments {SERVICE}", f"job scaling-events -verbose {SERVICE}",
     "job list", "job status -namespace *", f"job status {FAILED}", f"job status -verbose -evals {SERVICE}",
@@ -86,7 +89,9 @@ def words(text: str) -> set[str]:
 
 
 @pytest.mark.slow
-def test_every_listing_fits_80_columns(world: World, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_every_listing_fits_80_columns(world: World, run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    Contexts(os.environ).save(LONG, Context(address=world.address, namespace=LONG))
     missing = [name for name in tree.COMMANDS if name.endswith(" list") and not any(name in one for one in LISTINGS)]
     assert set(missing) == NEEDS_A_PLUGIN
     monkeypatch.setenv("ORCH_ADDR", world.address)
