@@ -52,6 +52,8 @@ class Hosts:
         run(sys.executable, "-m", "venv", "--without-pip", str(top / "venv"))
         site = Path(sysconfig.get_path("purelib", "venv", {"base": str(top / "venv")}))
         (site / "dependencies.pth").write_text(f"{self.root / 'packages'}\n")
+        for package in (self.root / "packages").glob("numpy*"):  # an isolated task cannot follow the links
+            shutil.copytree(package, site / package.name, ignore=shutil.ignore_patterns("tests"))
         python = top / "venv" / "bin" / "python"
         programs = {
             "pip": f'#!/bin/sh\nexec {python} -m pip "$@"\n',
