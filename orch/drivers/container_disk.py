@@ -43,7 +43,7 @@ class ContainerDisk:
 
     def free_space(self, is_low: Callable[[], bool]) -> None:
         """Remove unused images before their time while the disk `is_low`, those of the largest namespace first."""
-        for name in eviction_order(self._images.removable(), self._owner, self._size):
+        for name in eviction_order(self._images.removable(), self._owner, self._size, self._images.is_in_use):
             if not is_low():
                 return
             self._images.remove(name)

@@ -164,6 +164,11 @@ class Images:
         with self._guard:
             return [] if self._remove_delay is None else sorted(self._pulled.names)
 
+    def is_in_use(self, name: str) -> bool:
+        """Whether a task that this agent started holds the image."""
+        with self._guard:
+            return self._users[name] > 0
+
     def remove(self, name: str) -> None:
         """Remove one of those images now, unless a task uses the image."""
         with self._guard:

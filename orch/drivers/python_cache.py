@@ -161,7 +161,7 @@ class PythonCaches:
         """Remove caches without tasks while the disk `is_low`, those of the largest namespace first."""
         with self._trimming:
             caches = self._caches("*") if is_low() else []
-            for cache in eviction_order(caches, _namespace, lambda cache: self._measure(cache).bytes):
+            for cache in eviction_order(caches, _namespace, lambda cache: self._measure(cache).bytes, _is_used):
                 if not is_low():
                     return
                 with self._lock:

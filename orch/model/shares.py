@@ -128,12 +128,24 @@ def gives_way(use: Mapping[Owner, int], asker: Owner | None = None) -> Owner:
     return furthest_over({owner: amount for owner, amount in wanted.items() if owner.namespace == namespace})
 
 
-def eviction_order(items: Iterable[T], namespace_of: Callable[[T], str], size_of: Callable[[T], int]) -> Iterator[T]:
-    """Stored items in the order in which they go. The items of one namespace keep their order."""
+def eviction_order(
+    items: Iterable[T],
+    namespace_of: Callable[[T], str],
+    size_of: Callable[[T], int],
+    is_in_use: Callable[[T], bool] = lambda _: False,
+) -> Iterator[T]:
+    """Stored items in the order in which they go. The items of one namespace keep their order.
+
+    An item that is in use stays, and keeps counting for its namespace.
+    """
     queues: dict[str, deque[tuple[T, int]]] = {}
+    totals: Counter[str] = Counter()
     for item in items:
-        queues.setdefault(namespace_of(item), deque()).append((item, size_of(item)))
-    use = {namespace: sum(size for _, size in queue) for namespace, queue in queues.items()}
+        size = size_of(item)
+        totals[namespace_of(item)] += size
+        if not is_in_use(item):
+            queues.setdefault(namespace_of(item), deque()).append((item, size))
+    use = {namespace: totals[namespace] for namespace in queues}
     while use:
         namespace = furthest_over(use)
         item, size = queues[namespace].popleft()

@@ -4,6 +4,7 @@ import asyncio
 import threading
 from collections import Counter
 from contextlib import suppress
+from itertools import permutations
 from pathlib import Path
 from random import Random
 
@@ -40,6 +41,12 @@ def test_the_rule():
         "b3",
     ]
     assert service_order(["a1", "a2", "a3", "b1"], lambda item: item[0]) == ["a1", "b1", "a2", "a3"]
+
+
+@pytest.mark.parametrize("items", list(permutations(["b2", "a8", "a2"])))
+def test_an_item_in_use_stays_and_counts_for_its_namespace(items):
+    order = eviction_order(items, lambda item: item[0], lambda item: int(item[1]), lambda item: item == "a8")
+    assert list(order) == ["a2", "b2"]
 
 
 def test_a_shortfall_comes_off_the_largest_requests_first():
