@@ -9,7 +9,6 @@ import glob
 import os
 import re
 import stat
-import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -19,6 +18,7 @@ from pathspec import GitIgnoreSpec
 
 from orch.client.contexts import INVITATION_BEGIN
 from orch.model.errors import BadRequest
+from orch.sdk.git_state import git_names
 from orch.sdk.run_inputs import inside
 from orch.sdk.transfers import KEPT, PARTIAL, listed, parents
 
@@ -95,7 +95,7 @@ class Tree:
         names = [name for name in names if not name.endswith(_KEY_SUFFIXES) or _has_private_key(self.root / name)]
         if not names:
             return []
-        tracked = set(_git(self.root, "ls-files", "-z", "--recurse-submodules") or ())
+        tracked = set(git_names(self.root, "ls-files", "-z", "--recurse-submodules") or ())
         return [name for name in names if os.fsencode(name) not in tracked]
 
 
@@ -266,23 +266,12 @@ class _Ignored:
         return self._rules[prefix]
 
 
-def _git(directory: Path, *words: str, given: bytes = b"") -> list[bytes] | None:
-    """The names that a command prints; None without git, and outside a repository."""
-    if not any((above / ".git").exists() for above in (directory, *directory.parents)):
-        return None
-    try:
-        done = subprocess.run(["git", *words], cwd=directory, input=given, capture_output=True, check=False)
-    except OSError:
-        return None
-    return done.stdout.split(b"\0")[:-1] if done.returncode <= 1 else None
-
-
 def _ignored_by_git(directory: Path) -> set[str] | None:
     """None without git, outside a repository, and for a directory that is itself ignored."""
-    names = _git(directory, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
+    names = git_names(directory, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
     if names is None or b"./" in names:
         return None
     # The list also has each directory whose content is all ignored; such a directory is uploaded empty.
     directories = b"".join(name[:-1] + b"\0" for name in names if name.endswith(b"/"))
-    whole = _git(directory, "check-ignore", "-z", "--stdin", given=directories) if directories else []
+    whole = git_names(directory, "check-ignore", "-z", "--stdin", given=directories) if directories else []
     return {os.fsdecode(name) for name in (*names, *(whole or ())) if not name.endswith(b"/")}

@@ -15,8 +15,8 @@ from orch.client import api, run_data
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY
 from orch.model.errors import BadRequest, Conflict, Forbidden, OrchError, SystemFailure
-from orch.model.run_data import INPUT_KEY, OWN_VARIABLE_KEY, variable_path
-from orch.sdk import run_inputs, upload
+from orch.model.run_data import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY, variable_path
+from orch.sdk import git_state, run_inputs, upload
 from orch.sdk.cluster import current
 from orch.sdk.handle import JobHandle, register
 from orch.sdk.project_files import Tree, survey
@@ -221,6 +221,8 @@ class RunOptions:
         files_to_send = upload.Upload(plan, entries, self._tree((*needed, *packages.paths)))
         job_id = f"{re.sub(r'[^A-Za-z0-9_-]', '', name)[:40] or 'run'}-{token_hex(6)}"
         meta = {CALLS_KEY: str(plan["calls"])} if "calls" in plan else {}
+        if self.uploads_directory and (git := git_state.state_of(self.root)):
+            meta[COMMIT_KEY] = git.label
         job = self._job(job_id, plan.get("workers", 1), {**meta, INPUT_KEY: "manifest"}, volumes, kept)
         job.checked()
         document = {**job.to_json()["Job"], "Namespace": namespace}
