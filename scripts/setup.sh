@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Prepare this checkout: system packages, a virtual environment in .venv, orch itself. Safe to run again.
+# Prepare this checkout. Safe to run again.
 #
-#   scripts/setup.sh          what orch and its demo need
-#   scripts/setup.sh --test   that, and what the tests need
+#   scripts/setup.sh              a virtual environment in .venv with orch, which is all that the demo needs
+#   scripts/setup.sh --fast       that, and the linters, also in .venv
+#   scripts/setup.sh --test       that, and the system packages and programs of the slow tests
 #   scripts/setup.sh --extended   that, and what the extended tests need
 #
-# Needs bash, apt and Python 3.11 or newer; root or sudo for packages that are missing.
+# Needs bash and Python 3.11 to 3.14. The last two also need apt, and root or sudo if a system package is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -32,8 +33,17 @@ missing_packages() {
     # command or file that proves it, then the package that brings it
     local proof package
     while read -r proof package; do
-        command -v "$proof" >/dev/null || [ -e "$proof" ] || printf '%s ' "$package"
+        [ -z "$proof" ] || PATH=$PATH:/usr/sbin:/sbin command -v "$proof" >/dev/null || [ -e "$proof" ] || printf '%s ' "$package"
     done <<<"$1"
+}
+
+announce() {
+    local missing
+    missing=$(missing_packages "$1")
+    [ -n "$missing" ] || return 0
+    say "the slow tests need these system packages, which will be installed as root: $missing"
+    say "Docker's package starts a daemon. All other programs go into .venv. 'scripts/test.sh --fast' needs none of this."
+    [ ! -t 0 ] || [ -n "${CI:-}" ] || read -r -p "Press Enter to continue, or Ctrl-C to stop. "
 }
 
 install_packages() {
@@ -42,7 +52,7 @@ install_packages() {
     [ -n "$missing" ] || return 0
     command -v apt-get >/dev/null || fail "these packages are missing, and there is no apt-get to install them: $missing"
     [ "$(id -u)" = 0 ] || command -v sudo >/dev/null || fail "root or sudo is needed to install: $missing"
-    say "installing system packages: $missing"
+    say "installing system packages"
     export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
     as_root apt-get update -qq
     # shellcheck disable=SC2086  # a list of words on purpose
@@ -94,27 +104,32 @@ install_locked_packages() {
     fi
 }
 
-tier=${1:-}
-if [ "${1:-}" = --extended ]; then
-    install_packages "debootstrap debootstrap
-/usr/lib/wine/wine64 wine64
-/usr/lib/wine/wineapploader wine
-ld binutils"
-    set -- --test
-fi
+make_environment() {
+    # Debian's Python lacks pip without the package python3-venv. Unpacking the package with pip's wheel needs no root.
+    local download apt
+    if "$python" -c 'import ensurepip' 2>/dev/null; then
+        "$python" -m venv .venv
+        return
+    fi
+    "$python" -m venv --without-pip .venv
+    download=$PWD/.venv/download
+    mkdir -p "$download/lists/partial"
+    apt=(apt-get -qq -o "Dir::State::Lists=$download/lists" -o "Dir::Cache=$download" -o APT::Sandbox::User="$(id -un)")
+    (
+        cd "$download" && { "${apt[@]}" update 2>/dev/null || true; } && "${apt[@]}" download python3-pip-whl &&
+            dpkg-deb --extract python3-pip-whl_*.deb . && wheel=$(echo usr/share/python-wheels/pip-*.whl) &&
+            ../bin/python "$wheel/pip" install --quiet --no-index "$wheel"
+    ) || { rm -rf .venv; fail "$python has no pip. Install the package python3-venv, and run this command again."; }
+    rm -rf "$download"
+}
 
-python=$(find_python)
-version=$("$python" -c 'import sys; print(f"{sys.version_info[0]}.{sys.version_info[1]}")')
-
-packages="dockerd docker.io
+# Each line has a command or a file that proves a package, and then that package.
+TEST_PACKAGES="dockerd docker.io
 runc runc
 iptables iptables
 /bin/busybox busybox-static
 git git
-curl curl"
-"$python" -c 'import ensurepip, venv' 2>/dev/null || packages="$packages
-/nonexistent python3-venv"
-[ "${1:-}" != --test ] || packages="$packages
+curl curl
 podman podman
 crun crun
 conmon conmon
@@ -122,7 +137,7 @@ conmon conmon
 /usr/lib/podman/aardvark-dns aardvark-dns
 qemu-system-x86_64 qemu-system-x86
 qemu-img qemu-utils
-java default-jre-headless
+javac default-jdk-headless
 cc gcc
 /usr/include/stdio.h libc6-dev
 cpio cpio
@@ -132,15 +147,35 @@ fish fish
 ip iproute2
 /usr/lib/cni/bridge containernetworking-plugins
 ps procps"
-install_packages "$packages"
-if [ "${1:-}" = --test ] && ! command -v google-chrome >/dev/null; then  # Ubuntu has no such package
-    install_packages "chromium chromium" || say "no browser could be installed: the tests of the web pages are skipped"
+EXTENDED_PACKAGES="debootstrap debootstrap
+/usr/lib/wine/wine64 wine64
+/usr/lib/wine/wineapploader wine
+ld binutils"
+
+tier=${1:-}
+case $tier in
+    "" | --fast) packages="" ;;
+    --test) packages=$TEST_PACKAGES ;;
+    --extended) packages=$TEST_PACKAGES$'\n'$EXTENDED_PACKAGES ;;
+    *) fail "usage: scripts/setup.sh [--fast | --test | --extended]" ;;
+esac
+
+python=$(find_python)
+version=$("$python" -c 'import sys; print(f"{sys.version_info[0]}.{sys.version_info[1]}")')
+
+if [ -n "$packages" ]; then
+    browser="chromium chromium"
+    ! command -v google-chrome >/dev/null || browser=""
+    announce "$packages"$'\n'"$browser"
+    install_packages "$packages"
+    # Ubuntu has no such package.
+    install_packages "$browser" || say "no browser could be installed: the tests of the web pages are skipped"
 fi
 
 if [ ! -x .venv/bin/python ] || ! .venv/bin/python -c "import sys; sys.exit('$version' != '%d.%d' % sys.version_info[:2])"; then
     say "making a virtual environment with Python $version in .venv"
     rm -rf .venv
-    "$python" -m venv .venv
+    make_environment
 fi
 
 wanted=$(cat requirements.lock pyproject.toml | sha256sum | cut -d' ' -f1)
@@ -150,11 +185,13 @@ if [ "$(cat .venv/orch-installed 2>/dev/null)" != "$wanted" ]; then
     pip_install --no-deps --no-build-isolation --editable .
     echo "$wanted" >.venv/orch-installed
 fi
-if [ "${1:-}" = --test ]; then
-    install_program vault
-    install_program consul
+if [ -n "$tier" ]; then
     install_program actionlint
     install_program biome biome=2.4.10  # another version may format differently
+fi
+if [ -n "$packages" ]; then
+    install_program vault
+    install_program consul
     if [ "$tier" = --extended ]; then
         say "installing the frameworks of the examples (several GiB)"
         sed -n 's/ *\\$//; /^[a-z].*==/p' requirements.lock >.venv/constraints.txt

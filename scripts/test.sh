@@ -2,20 +2,24 @@
 # Set up, then run the checks and tests.
 #
 #   scripts/test.sh              static checks, the manual, the fast tests and the slow tests
-#   scripts/test.sh --fast       without the slow tests, which need Ray, docker or other daemons
+#   scripts/test.sh --fast       without the slow tests; needs no root, and installs only into .venv
 #   scripts/test.sh --extended   only the extended tests: a qemu guest, wine, peers, torch, long runs, whole grids and new simulation seeds
+#
+# Skipped tests are listed with their reasons. Where the variable CI is set, an unexpected skip fails the run.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 tier=${1:-}
 case $tier in
-    "" | --fast) scripts/setup.sh --test ;;
-    --extended) scripts/setup.sh --extended ;;
+    "") scripts/setup.sh --test ;;
+    --fast | --extended) scripts/setup.sh "$tier" ;;
     *) echo "usage: scripts/test.sh [--fast | --extended]" >&2; exit 2 ;;
 esac
 export PATH="$PWD/.venv/bin:$PATH"
+pytest=(pytest -rfEs -p tests.support.skips)
+[ -z "${CI:-}" ] || [ "$tier" = --fast ] || pytest+=(--strict-skips)
 export CI=1  # property tests use fixed seeds
 unset PYTHONDONTWRITEBYTECODE  # or every pytest worker compiles all test modules again
-[ "$tier" != --extended ] || exec pytest -m extended --verbose --verbose
+[ "$tier" != --extended ] || exec "${pytest[@]}" -m extended --verbose --verbose
 
 ruff check
 ruff format --check
@@ -30,7 +34,7 @@ static_checks=$!
 trap 'jobs -pr | xargs -r kill; cat .venv/static-checks.log' EXIT
 
 # The reports in .venv have the duration of each test.
-pytest -m "not slow and not extended" -n 2 --junitxml=.venv/fast-tests.xml
+"${pytest[@]}" -m "not slow and not extended" -n 2 --junitxml=.venv/fast-tests.xml
 [ -n "$(jobs -pr)" ] || wait $static_checks  # a check that has already failed ends the run here
 
 # These start whole hosts, which need both cores: beside other tests, `orch up` takes minutes.
@@ -38,7 +42,7 @@ alone=(tests/cluster/test_readme.py tests/cluster/test_teams_guide.py tests/camp
 
 # Slow tests wait for much of their time, so two cores serve five workers; tests/conftest.py defines their lanes.
 # A line for each slow test, so that a run that hangs or fails says where; a broken machine ends the run early.
-[ "$tier" = --fast ] || pytest -m "slow and not extended" -n 5 --dist loadgroup --no-loadscope-reorder \
+[ "$tier" = --fast ] || "${pytest[@]}" -m "slow and not extended" -n 5 --dist loadgroup --no-loadscope-reorder \
     "${alone[@]/#/--ignore=}" --verbose --verbose --durations=20 --maxfail=10 --junitxml=.venv/slow-tests.xml
 wait $static_checks
-[ "$tier" = --fast ] || pytest -m "not extended" "${alone[@]}" --verbose --verbose --durations=3
+[ "$tier" = --fast ] || "${pytest[@]}" -m "not extended" "${alone[@]}" --verbose --verbose --durations=3

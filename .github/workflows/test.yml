@@ -32,6 +32,6 @@ jobs:
           python-version: "3.11"
       - uses: mamba-org/setup-micromamba@v2
       # The tests of isolation and networks need root.
-      - run: sudo env "PATH=$PATH" scripts/test.sh "$TIER"
+      - run: sudo env "PATH=$PATH" CI=true scripts/test.sh "$TIER"
         env:
           TIER: ${{ inputs.extended && '--extended' || '' }}
