@@ -56,6 +56,7 @@ nav:
       - reference/cli.md
       - reference/job.md
       - reference/python.md
+      - reference/environment.md
       - configuration.md
       - metrics.md
       - public.md

@@ -53,6 +53,8 @@ class Field(NamedTuple):
     unsupported: str = ""
     """Why the key has no effect. Setting the key gives a warning, or an error if `is_fatal`."""
     is_fatal: bool = False
+    meaning: str = ""
+    """What the key does, for the job reference."""
 
 
 T = TypeVar("T")
@@ -67,7 +69,10 @@ _KINDS: Final[Mapping[object, Kind]] = {
 
 
 def fields_of(config: type) -> dict[str, Field]:
-    """The schema of a converted configuration's TypedDict. A `Field` in `Annotated` adds what the type does not say."""
+    """The schema of a converted configuration's TypedDict.
+
+    In `Annotated`, a string is the key's meaning, and a `Field` adds whatever else the type does not say.
+    """
     return {name: _field(hint) for name, hint in get_type_hints(config, include_extras=True).items()}
 
 
@@ -76,8 +81,12 @@ def _field(hint: Any) -> Field:
     if origin is Required:
         return _field(inner[0])._replace(required=True)
     if origin is Annotated:
+        extras = [Field(meaning=extra) if isinstance(extra, str) else extra for extra in inner[1:]]
         given = {
-            name: value for one in inner[1:] for name, value in one._asdict().items() if value != getattr(Field(), name)
+            name: value
+            for extra in extras
+            for name, value in extra._asdict().items()
+            if value != getattr(Field(), name)
         }
         return _field(inner[0])._replace(**given)
     if origin is UnionType:  # the other types are those of other drivers

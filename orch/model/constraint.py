@@ -35,7 +35,7 @@ class SpreadTarget(JobBlock):
     """The percentage of allocations to place on nodes that have this attribute value."""
 
     value: str = about(hcl="", is_label=True)
-    percent: UInt8 = 0
+    percent: UInt8 = about("Percentage of the allocations for the nodes whose value is the block's label.")
 
 
 class Spread(JobBlock):

@@ -63,7 +63,7 @@ class TaskGroup(JobBlock):
     affinities: Items[Affinity] = about("Preferences for or against nodes.", hcl="affinity")
     spreads: Items[Spread] = about("Node attributes to spread allocations across.", hcl="spread")
     networks: Items[NetworkResource] = about("Network mode and ports.", hcl="network")
-    consul: ConsulConfig | None = None
+    consul: ConsulConfig | None = about("Consul cluster and partition of the group.")
     services: Items[Service] = about("Services to register for discovery.", hcl="service")
     volumes: StrMap[VolumeRequest] = about(
         "Host and CSI volumes that the tasks may mount.", hcl="volume", replaces_tasks=True
@@ -104,42 +104,49 @@ class ParameterizedJobConfig(JobBlock):
 class MultiregionStrategy(JobBlock):
     """How a deployment rolls out across regions."""
 
-    max_parallel: int = about(default=0)
-    on_failure: str = about(default="")
+    max_parallel: int = about("Number of regions that deploy at a time; 0 is all.", default=0)
+    on_failure: str = about(
+        "Which regions fail with a failed region: `fail_all`, `fail_local`, or by default the later regions.",
+        default="",
+    )
 
 
 class MultiregionRegion(JobBlock):
     """One region's overrides of the job."""
 
     name: str = about(hcl="", is_label=True)
-    count: int = about(default=1)
-    datacenters: Items[str] = about(default=[])
-    node_pool: str = ""
-    meta: StrMap[str] = about(default={})
+    count: int = about("In this region, the count of every group that has `count = 0`.", default=1)
+    datacenters: Items[str] = about("Replaces the job's `datacenters` in this region.", default=[])
+    node_pool: str = about("Replaces the job's `node_pool` in this region.")
+    meta: StrMap[str] = about("Is merged over the job's `meta` in this region.", default={})
 
 
 class Multiregion(JobBlock):
     """The regions that a job is deployed to, and the rollout strategy."""
 
-    strategy: MultiregionStrategy | None = about(default={})
-    regions: Items[MultiregionRegion] = about(hcl="region", default=[])
+    strategy: MultiregionStrategy | None = about(
+        "How many regions deploy at a time, and what a failure does.", default={}
+    )
+    regions: Items[MultiregionRegion] = about("The regions, in the order of the rollout.", hcl="region", default=[])
 
 
 class JobUILink(JobBlock):
     """A link on the job's page in the web UI."""
 
-    label: str = ""
+    label: str = about("Text of the link.")
     url: str = about(json="Url")
 
     class Input:
-        url: str = about()
+        url: str = about("Target of the link.")
 
 
 class JobUI(JobBlock):
     """The description and links on the job's page in the web UI."""
 
-    description: str = ""
-    links: Items[JobUILink] = about(hcl="link", drops_empty=True)
+    description: str = about("Description of the job.")
+    links: Items[JobUILink] = about(
+        "Links that belong to the job, such as its dashboard.", hcl="link", drops_empty=True
+    )
 
 
 class JobVersionTag(JobBlock):
@@ -180,7 +187,7 @@ class Job(JobBlock):
     spreads: Items[Spread] = about("Node attributes to spread allocations across.", hcl="spread")
     task_groups: Items[TaskGroup] = about("Sets of tasks that are placed together on one node.", hcl="group")
     update: UpdateStrategy = about("Default rolling update strategy of the groups.")
-    multiregion: Multiregion | None = None
+    multiregion: Multiregion | None = about("Runs the job in several regions.")
     periodic: PeriodicConfig | None = about("Launches the job on a cron schedule.")
     parameterized_job: ParameterizedJobConfig | None = about(
         "Makes the job a template that `job dispatch` launches with input.", hcl="parameterized"

@@ -109,7 +109,7 @@ class ScalingPolicy(JobBlock):
     INPUT_ORDER = "min max policy enabled type id namespace"
 
     id: str = about(hcl="")
-    type: str = about(if_empty="horizontal")
+    type: str = about("`horizontal` for a group. In a task, the block's label sets the type.", if_empty="horizontal")
     target: StrMap[str] = about(hcl="")
     policy: Present[FreeMap] = about("Settings for the autoscaler.")
     min: int = about("Minimum count.", is_nullable=True)

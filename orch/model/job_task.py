@@ -15,8 +15,8 @@ class ConsulConfig(JobBlock):
     """The Consul cluster, namespace and partition that a group or task uses."""
 
     namespace: str = about(unsupported="Services and keys are in Consul's default namespace.")
-    cluster: str = about(if_empty="default")
-    partition: str = ""
+    cluster: str = about("Consul cluster for the services and templates.", if_empty="default")
+    partition: str = about("Runs only on nodes whose Consul agent is in this partition.")
 
 
 class VaultConfig(JobBlock):
@@ -24,16 +24,16 @@ class VaultConfig(JobBlock):
 
     INPUT_ORDER = "policies"
 
-    role: str = ""
-    namespace: str = about(default="")
-    cluster: str = about(if_empty="default")
-    env: bool = about(default=True, is_preset=True)
-    disable_file: bool = about(default=False, is_preset=True)
+    role: str = about("Role that the task logs in with. Default: the auth method's default role.")
+    namespace: str = about("Vault namespace that the task logs in to.", default="")
+    cluster: str = about("Vault cluster that the task logs in to.", if_empty="default")
+    env: bool = about("Set VAULT_TOKEN, VAULT_ADDR and VAULT_NAMESPACE.", default=True, is_preset=True)
+    disable_file: bool = about("Do not write the token to `secrets/vault_token`.", default=False, is_preset=True)
     change_mode: str = about(
         "Action when the token changes.", default="restart", choices=("noop", "restart", "signal"), is_preset=True
     )
-    change_signal: str = about(default="SIGHUP")
-    allow_token_expiration: bool = about(default=False)
+    change_signal: str = about('Signal to send with change_mode = "signal".', default="SIGHUP")
+    allow_token_expiration: bool = about("Do not renew the token.", default=False)
 
     class Input:
         policies: Items[str] = about(
@@ -50,26 +50,26 @@ class Artifact(JobBlock):
     getter_mode: str = about(
         "Whether the destination is a file or a directory.", hcl="mode", default="any", choices=("any", "file", "dir")
     )
-    getter_insecure: bool = about(hcl="insecure", default=False)
+    getter_insecure: bool = about("Accept any TLS certificate of the source.", hcl="insecure", default=False)
     relative_dest: str = about("Path in the task directory. Default: `local/`.", hcl="destination", is_nullable=True)
-    chown: bool = False
+    chown: bool = about("Give the files to the task's user.")
 
 
 class WaitConfig(JobBlock):
     """How long a template waits for its data to settle."""
 
-    min: Duration | None = None
-    max: Duration | None = None
+    min: Duration | None = about("Time for which the data must be stable before a change is rendered.")
+    max: Duration | None = about("Longest delay of a change. Default: four times `min`.")
 
 
 class ChangeScript(JobBlock):
     """A command that runs in the task when a rendered template changes."""
 
-    command: str = about(default="")
-    args: Items[str] = about(default=[], is_preset=True)
-    timeout: Duration = about(default="5s", is_preset=True)
-    fail_on_error: bool = about(default=False, is_preset=True)
-    run_on_first_render: bool = about(default=False, is_preset=True)
+    command: str = about("Program to run in the task.", default="")
+    args: Items[str] = about("Arguments of the program.", default=[], is_preset=True)
+    timeout: Duration = about("Time after which the script fails.", default="5s", is_preset=True)
+    fail_on_error: bool = about("Fail the task if the script fails.", default=False, is_preset=True)
+    run_on_first_render: bool = about("Also run the script when the task has started.", default=False, is_preset=True)
 
 
 class Template(JobBlock):
@@ -89,15 +89,15 @@ class Template(JobBlock):
     change_signal: str = about('Signal to send with change_mode = "signal".', is_nullable=True)
     change_script: ChangeScript | None = about('Script to run with change_mode = "script".')
     splay: Duration = about("Longest random delay before the action.", default="5s", is_preset=True)
-    once: bool = about(default=False)
+    once: bool = about("Render the file once, and ignore changes of the data.", default=False)
     perms: str = about('File mode in octal, such as "644".', default="0644", is_preset=True)
-    uid: int | None = None
-    gid: int | None = None
-    left_delim: str = about(hcl="left_delimiter", default="{{")
-    right_delim: str = about(hcl="right_delimiter", default="}}")
+    uid: int | None = about("Numeric user that owns the file.")
+    gid: int | None = about("Numeric group that owns the file.")
+    left_delim: str = about("Characters that open an action.", hcl="left_delimiter", default="{{")
+    right_delim: str = about("Characters that close an action.", hcl="right_delimiter", default="}}")
     envvars: bool = about("Read the rendered NAME=value lines as environment variables.", hcl="env", default=False)
     vault_grace: Duration = about(default="0s")
-    wait: WaitConfig | None = None
+    wait: WaitConfig | None = about("Delays rendering until the data is stable.")
     err_missing_key: bool = about(
         "Fail if the template uses a key that does not exist.",
         hcl="error_on_missing_key",
@@ -118,7 +118,7 @@ class Lifecycle(JobBlock):
 class DispatchPayload(JobBlock):
     """Where a dispatched job's payload is written."""
 
-    file: str = ""
+    file: str = about("Path below the task's `local/` directory.")
 
 
 class Secret(JobBlock):
@@ -126,8 +126,8 @@ class Secret(JobBlock):
 
     name: str = about(is_label=True)
     provider: str = about("Source of the secret: nomad or vault.")
-    path: str = ""
-    config: FreeMap = about(drops_empty=True)
+    path: str = about("Path of the variable or of the Vault secret.")
+    config: FreeMap = about("With the provider nomad, `namespace` names the variable's namespace.", drops_empty=True)
     env: StrMap[str] = about(
         unsupported="It configures secret plugins; orch has only the providers nomad and vault.", drops_empty=True
     )
@@ -158,11 +158,13 @@ class Schedule(JobBlock):
 class CSIPluginConfig(JobBlock):
     """Marks a task as a CSI plugin."""
 
-    id: str = ""
+    id: str = about("ID by which volumes name the plugin; the same for its controller and node tasks.")
     type: str = about("Role of the CSI plugin.", choices=("node", "controller", "monolith"))
-    mount_dir: str = about(if_empty="/csi")
-    stage_publish_base_dir: str = about(if_empty="/local/csi")
-    health_timeout: Duration = about(if_empty="30s")
+    mount_dir: str = about("Directory in the task where the plugin creates its socket.", if_empty="/csi")
+    stage_publish_base_dir: str = about(
+        "Directory in the task below which the plugin mounts volumes.", if_empty="/local/csi"
+    )
+    health_timeout: Duration = about("Time that the plugin has to become healthy after its start.", if_empty="30s")
 
 
 class Task(LazyBlock):
@@ -185,8 +187,8 @@ class Task(LazyBlock):
     config: FreeMap = about("The driver's settings.", replaces_tasks=True)
     env: StrMap[str] = about("Environment variables.", form="either", replaces_tasks=True)
     services: Items[Service] = about("Services to register for discovery.", hcl="service")
-    vault: VaultConfig | None = about(replaces_tasks=True)
-    consul: ConsulConfig | None = None
+    vault: VaultConfig | None = about("Gives the task a Vault token.", replaces_tasks=True)
+    consul: ConsulConfig | None = about("Consul cluster and partition of the task.")
     templates: Items[Template] = about(
         "Files rendered from variables, secrets and services.", hcl="template", replaces_tasks=True
     )
@@ -203,15 +205,21 @@ class Task(LazyBlock):
     leader: bool = about("Stop the other tasks when this task exits.")
     shutdown_delay: Duration = about("Delay between deregistering the task's services and the kill signal.")
     volume_mounts: Items[VolumeMount] = about("Mounts of the group's volumes.", hcl="volume_mount", replaces_tasks=True)
-    scaling_policies: Items[ScalingPolicy] = about(hcl="scaling")
+    scaling_policies: Items[ScalingPolicy] = about(
+        "Policies labelled `cpu` or `mem`, which are stored for an external autoscaler.", hcl="scaling"
+    )
     kill_signal: str = about("Signal that asks the task to stop. Default: SIGINT, or a container's own stop signal.")
     kind: str = about(unsupported="It marks the proxies of Consul Connect.")
-    csi_plugin_config: CSIPluginConfig | None = about(hcl="csi_plugin", omits_null=True, replaces_tasks=True)
+    csi_plugin_config: CSIPluginConfig | None = about(
+        "Makes the task a CSI plugin.", hcl="csi_plugin", omits_null=True, replaces_tasks=True
+    )
     identity: Identity | None = about(hcl="", replaces_tasks=True)
     identities: Items[Identity] = about(
         "Workload identities: signed tokens that identify the task.", hcl="identity", replaces_tasks=True
     )
     actions: Items[Action] = about("Named commands that operators may run in the task.", hcl="action")
     schedule: Schedule | None = None
-    secrets: Items[Secret] = about(hcl="secret", replaces_tasks=True)
+    secrets: Items[Secret] = about(
+        "Secrets that are read at the task's start, for `${secret.LABEL.KEY}`.", hcl="secret", replaces_tasks=True
+    )
     orch: TaskOptions | None = about("Settings that only orch has.")

@@ -8,7 +8,6 @@ from orch.model.constraint import Affinity, Constraint
 from orch.model.document import Items, StrMap
 from orch.model.job_fields import JobBlock, UInt, about
 from orch.model.record import Record
-from orch.model.values import NIL
 
 # --- requested --------------------------------------------------------------------------------------------------------
 
@@ -22,21 +21,21 @@ class Port(JobBlock):
     value: int = about("Static port number on the node.", hcl="static", replaces_tasks=True)
     to: int = about("Port that the task listens on.", replaces_tasks=True)
     host_network: str = about("Host network that provides the address.", replaces_tasks=True, is_always_shown=True)
-    ignore_collision: bool = False
+    ignore_collision: bool = about("Allow a static port that another allocation on the node holds.")
 
 
 class DNSConfig(JobBlock):
     """The DNS servers, search domains and resolver options of a group's network."""
 
-    servers: Items[str] = NIL
-    searches: Items[str] = NIL
-    options: Items[str] = NIL
+    servers: Items[str] = about("Addresses of the name servers.")
+    searches: Items[str] = about("Search domains.")
+    options: Items[str] = about('Options of `resolv.conf`, such as "ndots:2".')
 
 
 class CNIConfig(JobBlock):
     """Arguments for the CNI plugin of a `cni/<name>` network."""
 
-    args: StrMap[str] = about(form="attribute")
+    args: StrMap[str] = about("Arguments that the CNI plugins receive.", form="attribute")
 
 
 class NetworkResource(JobBlock):
@@ -56,7 +55,7 @@ class NetworkResource(JobBlock):
     dns: DNSConfig | None = about("Name servers, search domains and resolver options.", replaces_tasks=True)
     reserved_ports: Items[Port] = about("Static ports.")
     dynamic_ports: Items[Port] = about("Ports; the scheduler assigns a number unless `static` is set.", hcl="port")
-    cni: CNIConfig | None = about(replaces_tasks=True)
+    cni: CNIConfig | None = about("Settings for a `cni/NAME` network.", replaces_tasks=True)
 
 
 class RequestedDevice(JobBlock):
@@ -64,8 +63,10 @@ class RequestedDevice(JobBlock):
 
     name: str = about(hcl="", is_label=True)
     count: UInt = about("Number of devices.", default=1)
-    constraints: Items[Constraint] = about(hcl="constraint")
-    affinities: Items[Affinity] = about(hcl="affinity")
+    constraints: Items[Constraint] = about(
+        "Conditions that a device must meet, such as on `${device.attr.memory}`.", hcl="constraint"
+    )
+    affinities: Items[Affinity] = about("Preferences for or against devices.", hcl="affinity")
 
 
 class NUMA(JobBlock):
@@ -74,7 +75,7 @@ class NUMA(JobBlock):
     affinity: str = about(
         "Whether cores and devices must be on one NUMA node.", if_empty="none", choices=("none", "prefer", "require")
     )
-    devices: Items[str] = NIL
+    devices: Items[str] = about("Names of the requested devices that must be on the NUMA node of the cores.")
 
 
 class Resources(JobBlock):

@@ -9,7 +9,7 @@ from orch.model.gateway import Gateway
 from orch.model.job_fields import Duration, JobBlock, UInt16, about
 from orch.model.record import Record
 from orch.model.resources import Resources
-from orch.model.values import NIL, NIL_MAP
+from orch.model.values import NIL
 from orch.model.volume import VolumeMount
 
 _ON_UPDATE: Final = ("require_healthy", "ignore_warnings", "ignore")
@@ -18,16 +18,16 @@ _ON_UPDATE: Final = ("require_healthy", "ignore_warnings", "ignore")
 class Identity(JobBlock):
     """A workload identity: a signed token that identifies a task or service."""
 
-    name: str = ""
+    name: str = about("Name of the identity, in place of a label. The default identity has no name, or `default`.")
     audience: Items[str] = about("Audiences of the token.", hcl="aud")
     change_mode: str = about("Action when the token is renewed.", choices=("noop", "restart", "signal"))
-    change_signal: str = ""
+    change_signal: str = about('Signal to send with change_mode = "signal".')
     env: bool = about("Put the token in NOMAD_TOKEN.")
     file: bool = about("Write the token to the secrets directory.")
-    filepath: str = ""
+    filepath: str = about("Path of the token's file in the task directory, instead of the secrets directory.")
     service_name: str = about(unsupported="A service's identity gets the name of its service.")
     ttl: Duration = about("Lifetime of each token.")
-    extra_claims: Items[str] = NIL
+    extra_claims: Items[str] = about("Names of the namespace's `optional_extra_claims` that the token carries.")
 
 
 class CheckRestart(JobBlock):
@@ -35,7 +35,7 @@ class CheckRestart(JobBlock):
 
     limit: int = about("Number of consecutive failures that cause a restart.")
     grace: Duration = about("Time after a start in which failures are not counted.", default="1s")
-    ignore_warnings: bool = False
+    ignore_warnings: bool = about("Count the status `warning` as passing.")
 
 
 class ServiceCheck(JobBlock):
@@ -46,31 +46,31 @@ class ServiceCheck(JobBlock):
         notes tls_server_name tls_skip_verify header
     """
 
-    name: str = ""
+    name: str = about("Name of the check in status output and in Consul.")
     type: str = about("Protocol of the check.", choices=("http", "tcp", "grpc", "script"))
-    command: str = ""
-    args: Items[str] = NIL
+    command: str = about("Program that a script check runs in the task.")
+    args: Items[str] = about("Arguments of a script check's program.")
     path: str = about('Path of an HTTP check, such as "/health".')
-    protocol: str = ""
+    protocol: str = about("`http` or `https`, for an HTTP check.")
     port_label: str = about("Port to check. Default: the service's port.", hcl="port")
-    expose: bool = False
+    expose: bool = about("Let the sidecar proxy serve this HTTP or gRPC check's path outside the mesh.")
     address_mode: str = about("Which address is checked.", choices=("host", "driver", "alloc", "alloc_ipv6"))
     interval: Duration = about("Time between checks.")
     timeout: Duration = about("Time after which a check fails.")
     initial_status: str = about("Status before the first result.", choices=("passing", "warning", "critical"))
-    notes: str = ""
-    tls_server_name: str = ""
-    tls_skip_verify: bool = False
-    method: str = ""
-    header: StrMap[Items[str]] = NIL_MAP
+    notes: str = about("Free text that Consul stores with the check.")
+    tls_server_name: str = about("Name expected in the certificate of the checked server.")
+    tls_skip_verify: bool = about("Accept any certificate of the checked server.")
+    method: str = about("Method of an HTTP check. Default: GET.")
+    header: StrMap[Items[str]] = about("Request headers of an HTTP check, each with a list of values.")
     check_restart: CheckRestart | None = about("Restarts the task when the check keeps failing.")
-    grpc_service: str = ""
-    grpc_use_tls: bool = False
-    task_name: str = about(hcl="task")
-    success_before_passing: int = 0
-    failures_before_critical: int = 0
-    failures_before_warning: int = 0
-    body: str = ""
+    grpc_service: str = about("Service that a gRPC check asks about. Default: the whole server.")
+    grpc_use_tls: bool = about("Connect with TLS for a gRPC check.")
+    task_name: str = about("Task that runs a script check, and that `check_restart` restarts.", hcl="task")
+    success_before_passing: int = about("Number of consecutive successes before the check is passing.")
+    failures_before_critical: int = about("Number of consecutive failures before the check is critical.")
+    failures_before_warning: int = about("Number of consecutive failures before the check has the status `warning`.")
+    body: str = about("Request body of an HTTP check.")
     on_update: str = about("How the result counts in a deployment.", choices=_ON_UPDATE)
 
     class Input:
@@ -93,19 +93,19 @@ class LogConfig(JobBlock):
 class SidecarTask(JobBlock):
     """Overrides for the sidecar proxy task of a Connect service."""
 
-    name: str = ""
-    driver: str = ""
-    user: str = ""
-    config: FreeMap = about(drops_empty=True)
-    env: StrMap[str] = about(drops_empty=True)
-    resources: Resources | None = about(default={})
-    meta: StrMap[str] = about(drops_empty=True)
-    kill_timeout: Duration | None = about(default="5s")
-    log_config: LogConfig | None = about(hcl="logs", default={})
-    shutdown_delay: Duration | None = about(default="0s")
-    kill_signal: str = ""
+    name: str = about("Name of the proxy task.")
+    driver: str = about("Task driver of the proxy.")
+    user: str = about("User that the proxy runs as.")
+    config: FreeMap = about("The driver's settings for the proxy.", drops_empty=True)
+    env: StrMap[str] = about("Environment variables of the proxy.", drops_empty=True)
+    resources: Resources | None = about("CPU and memory to reserve for the proxy.", default={})
+    meta: StrMap[str] = about("Metadata of the proxy task.", drops_empty=True)
+    kill_timeout: Duration | None = about("Time between the proxy's kill signal and SIGKILL.", default="5s")
+    log_config: LogConfig | None = about("Log rotation of the proxy.", hcl="logs", default={})
+    shutdown_delay: Duration | None = about("Delay before the proxy gets its kill signal.", default="0s")
+    kill_signal: str = about("Signal that asks the proxy to stop.")
     volume_mounts: Items[FreeMap] = NIL
-    identities: Items[Identity] = about(hcl="identity")
+    identities: Items[Identity] = about("Workload identities of the proxy task.", hcl="identity")
 
     class Input:
         volume_mounts: Items[VolumeMount] = about(
@@ -117,7 +117,7 @@ class SidecarTask(JobBlock):
 class MeshGateway(JobBlock):
     """How traffic leaves through a mesh gateway."""
 
-    mode: str = ""
+    mode: str = about("Gateway that the traffic takes: `local`, `remote` or `none`.")
 
 
 class Upstream(JobBlock):
@@ -127,33 +127,33 @@ class Upstream(JobBlock):
         destination_name destination_namespace destination_peer destination_partition destination_type local_bind_port
     """
 
-    destination_name: str = ""
-    destination_namespace: str = ""
-    destination_peer: str = ""
-    destination_partition: str = ""
-    destination_type: str = ""
-    datacenter: str = ""
-    local_bind_address: str = ""
-    local_bind_port: int = 0
-    local_bind_socket_path: str = ""
-    local_bind_socket_mode: str = ""
-    mesh_gateway: MeshGateway = MeshGateway.model_construct()
-    config: FreeMap = about(drops_empty=True)
+    destination_name: str = about("Name of the service to reach.")
+    destination_namespace: str = about("Consul namespace of that service.")
+    destination_peer: str = about("Consul peer cluster that exports that service.")
+    destination_partition: str = about("Consul partition of that service.")
+    destination_type: str = about("`service` or `prepared_query`.")
+    datacenter: str = about("Consul datacenter of that service.")
+    local_bind_address: str = about("Address on which the proxy accepts connections for this upstream.")
+    local_bind_port: int = about("Port on which the proxy accepts connections for this upstream.")
+    local_bind_socket_path: str = about("Unix socket to listen on, instead of an address and a port.")
+    local_bind_socket_mode: str = about("File mode of that socket, in octal.")
+    mesh_gateway: MeshGateway = about("How the traffic uses Consul's mesh gateways.")
+    config: FreeMap = about("Settings of this upstream, passed to Consul unchanged.", drops_empty=True)
 
 
 class ExposePath(JobBlock):
     """An HTTP path that the proxy serves outside the mesh."""
 
-    path: str = ""
-    protocol: str = ""
-    local_path_port: int = 0
-    listener_port: str = ""
+    path: str = about('HTTP path, such as "/metrics".')
+    protocol: str = about("`http` or `http2`.")
+    local_path_port: int = about("Port on which the task serves the path.")
+    listener_port: str = about("Label of the port on which the proxy serves the path.")
 
 
 class ExposeConfig(JobBlock):
     """The HTTP paths that the proxy serves outside the mesh."""
 
-    paths: Items[ExposePath] = about(hcl="path")
+    paths: Items[ExposePath] = about("Paths that clients outside the mesh may request.", hcl="path")
 
     class Input:
         path: Items[ExposePath] = about(hcl="")
@@ -176,12 +176,14 @@ class SidecarProxy(JobBlock):
 
     INPUT_ORDER = "local_service_address local_service_port expose expose_config"
 
-    local_service_address: str = ""
-    local_service_port: int = 0
-    upstreams: Items[Upstream] = about(drops_empty=True)
-    expose: ExposeConfig | None = None
+    local_service_address: str = about("Address at which the proxy reaches the service. Default: 127.0.0.1.")
+    local_service_port: int = about("Port at which the proxy reaches the service. Default: the service's port.")
+    upstreams: Items[Upstream] = about(
+        "Other services that the proxy makes reachable on local ports.", drops_empty=True
+    )
+    expose: ExposeConfig | None = about("HTTP paths that the proxy serves outside the mesh.")
     transparent_proxy: TransparentProxy | None = None
-    config: FreeMap = about(drops_empty=True)
+    config: FreeMap = about("Settings of the proxy, passed to Consul unchanged.", drops_empty=True)
 
     class Input:
         expose_config: ExposeConfig | None = about(hcl="")
@@ -190,11 +192,13 @@ class SidecarProxy(JobBlock):
 class SidecarService(JobBlock):
     """The service registration of a sidecar proxy."""
 
-    tags: Items[str] = about(drops_empty=True)
-    port: str = ""
-    proxy: SidecarProxy | None = None
-    disable_default_tcp_check: bool = Field(default=False, alias="DisableDefaultTCPCheck")
-    meta: StrMap[str] = about(drops_empty=True)
+    tags: Items[str] = about("Tags of the proxy in Consul. Default: the service's tags.", drops_empty=True)
+    port: str = about("Label of the proxy's port. Default: a dynamic port.")
+    proxy: SidecarProxy | None = about("Upstreams and other settings of the proxy.")
+    disable_default_tcp_check: bool = about(
+        "Register the proxy without a TCP check of its port.", json="DisableDefaultTCPCheck"
+    )
+    meta: StrMap[str] = about("Metadata of the proxy in Consul. Default: the service's metadata.", drops_empty=True)
 
 
 class Connect(JobBlock):
@@ -202,17 +206,17 @@ class Connect(JobBlock):
 
     INPUT_ORDER = "native gateway"
 
-    native: bool = False
-    sidecar_service: SidecarService | None = None
-    sidecar_task: SidecarTask | None = None
+    native: bool = about("The task speaks the mesh's protocol itself, and gets no proxy.")
+    sidecar_service: SidecarService | None = about("Adds a proxy task that connects the service to the mesh.")
+    sidecar_task: SidecarTask | None = about("Changes to the proxy task.")
     gateway: Gateway | None = None
 
 
 class Weights(JobBlock):
     """A service's DNS weights while its checks are passing or warning."""
 
-    passing: int = 0
-    warning: int = 0
+    passing: int = about("Weight while all checks pass.")
+    warning: int = about("Weight while a check has the status `warning`.")
 
 
 class Service(JobBlock):
@@ -224,34 +228,37 @@ class Service(JobBlock):
     """
 
     name: str = about("Name in the service catalog.")
-    task_name: str = about(hcl="task")
+    task_name: str = about("For a group's service: the task that the service and its checks belong to.", hcl="task")
     port_label: str = about("Port label or number.", hcl="port")
     address_mode: str = about(
         "Which address is registered.", if_empty="auto", choices=("auto", "host", "driver", "alloc", "alloc_ipv6")
     )
-    address: str = ""
-    enable_tag_override: bool = False
+    address: str = about("Address to register instead of the allocation's address.")
+    enable_tag_override: bool = about("Keep the changes that others make to the tags in Consul.")
     tags: Items[str] = about("Tags in the service catalog.")
-    canary_tags: Items[str] = NIL
+    canary_tags: Items[str] = about("Tags that replace `tags` while the allocation is an unpromoted canary.")
     checks: Items[ServiceCheck] = about("Health checks.", hcl="check")
-    connect: Connect | None = None
-    meta: StrMap[str] = about(drops_empty=True)
-    canary_meta: StrMap[str] = about(drops_empty=True)
-    tagged_addresses: StrMap[str] = about(drops_empty=True)
+    connect: Connect | None = about("Makes the service a part of Consul's service mesh.")
+    meta: StrMap[str] = about("Metadata of the service in Consul.", drops_empty=True)
+    canary_meta: StrMap[str] = about(
+        "Metadata that replaces `meta` while the allocation is an unpromoted canary.", drops_empty=True
+    )
+    tagged_addresses: StrMap[str] = about("Further addresses of the service in Consul, by tag.", drops_empty=True)
     namespace: str = about(is_derived=True)
     on_update: str = about("How check results count in a deployment.", if_empty="require_healthy", choices=_ON_UPDATE)
     provider: str = about(
         "Service catalog; nomad is the built-in catalog.", if_empty="consul", choices=("consul", "nomad")
     )
-    cluster: str = about(if_empty="default")
-    identity: Identity | None = None
-    weights: Weights | None = None
+    cluster: str = about("Consul cluster that registers the service.", if_empty="default")
+    identity: Identity | None = about("Workload identity with which the service logs in to Consul.")
+    weights: Weights | None = about("Weights of the instance in Consul's DNS responses.")
     kind: str = about(
-        choices=("api-gateway", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway")
+        "Kind of the service in Consul; empty for an ordinary service.",
+        choices=("api-gateway", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway"),
     )
 
     class Input:
-        check_restart: CheckRestart | None = about()
+        check_restart: CheckRestart | None = about("Default `check_restart` of the service's checks.")
 
 
 class ServiceRegistration(Record):

@@ -8,14 +8,13 @@ import msgspec
 from orch.model.document import Items
 from orch.model.job_fields import JobBlock, about
 from orch.model.record import Record
-from orch.model.values import NIL
 
 
 class MountOptions(JobBlock):
     """How a CSI volume is mounted."""
 
-    fs_type: str = about(json="FSType")
-    mount_flags: Items[str] = NIL
+    fs_type: str = about('File system of the volume, such as "ext4".', json="FSType")
+    mount_flags: Items[str] = about('Mount flags, such as "noatime".')
 
 
 class VolumeRequest(JobBlock):
@@ -26,9 +25,9 @@ class VolumeRequest(JobBlock):
     source: str = about("Name of the host volume, or ID of the CSI volume.")
     read_only: bool = about("Mount the volume read-only.")
     sticky: bool = about("Give a replacement allocation the same host volume.")
-    access_mode: str = ""
-    attachment_mode: str = ""
-    mount_options: MountOptions | None = None
+    access_mode: str = about("Who may use the volume at once, such as `single-node-writer`. Required for CSI.")
+    attachment_mode: str = about("`file-system` or `block-device`. Required for CSI.")
+    mount_options: MountOptions | None = about("How a CSI volume is mounted.")
     per_alloc: bool = about("Give each allocation its own volume: name[0], name[1], ...")
 
 
@@ -37,11 +36,13 @@ class VolumeMount(JobBlock):
 
     volume: str = about("Label of one of the group's volumes.", is_nullable=True)
     destination: str = about("Mount point in the task.", is_nullable=True)
-    read_only: bool = about(default=False)
+    read_only: bool = about("Mount the volume read-only in this task.", default=False)
     propagation_mode: str = about(
         "Mount propagation.", default="private", choices=("private", "host-to-task", "bidirectional")
     )
-    selinux_label: str = about(json="SELinuxLabel", default="")
+    selinux_label: str = about(
+        "`z` or `Z`: relabels the volume for a container, as shared or as private.", json="SELinuxLabel", default=""
+    )
 
 
 class VolumeCapability(Record, gc=False):

@@ -14,7 +14,12 @@ from scripts import option_reference
 from scripts.docs import cli_reference, python_reference
 
 DOCS = Path(__file__).parents[2] / "docs"
-TYPES = {"text": "string", "texts": "list of strings", "any": "free-form block"}
+TYPES = {
+    "text": "string",
+    "texts": "list of strings",
+    "any": "free-form block",
+    **dict.fromkeys(("int", "int8", "uint", "uint8"), "whole number"),
+}
 
 
 def _is_unsupported(kind: str, field: Field) -> bool:
@@ -30,34 +35,42 @@ def _blocks(kind: str, seen: dict[str, None]) -> dict[str, None]:
     return seen
 
 
+def _choices(choices: tuple[str, ...]) -> str:
+    words = ", ".join(f"`{word}`" for word in choices)
+    return f" One of {words}." if words else ""
+
+
 def _field_rows(kind: str) -> Iterator[str]:
     for name, field in SCHEMA[kind].by_hcl.items():
         if _is_unsupported(kind, field) or (field.is_block and not SCHEMA[field.item].by_hcl):
             continue
         item = f"[{field.item}](#{field.item.lower()})" if field.is_block else TYPES.get(field.item, field.item)
         shape = {"one": "", "list": "list of ", "map": "map of "}[field.shape]
-        words = ", ".join(f"`{word}`" for word in field.choices)
-        text = field.meaning + (f" One of {words}." if words else "")
-        yield f"| `{name}` | {shape}{item} | {text.strip()} |\n"
+        yield f"| `{name}` | {shape}{item} | {field.meaning}{_choices(field.choices)} |\n"
 
 
 def _config_rows(driver: str, fields: Mapping[str, ConfigField], prefix: str = "") -> Iterator[str]:
     for name, field in fields.items():
         gate = field.gate.replace("{driver}", driver)
-        note = f"Limited by the node option `{gate}`." if gate not in ("", HARMLESS) else ""
-        note = f"Unsupported: {field.unsupported}." if field.unsupported else note
-        yield f"| `{prefix}{name}` | {field.kind}{', required' * field.required} | {note} |\n"
+        note = field.meaning + _choices(field.choices)
+        if field.unsupported:
+            note = f"Unsupported: {field.unsupported}."
+        elif gate not in ("", HARMLESS):
+            note += f" Limited by the node option `{gate}`."
+        kind = f"{field.kind}, required" if field.required else field.kind
+        yield f"| `{prefix}{name}` | {kind} | {note} |\n"
         yield from _config_rows(driver, field.fields, f"{prefix}{name}.")
 
 
 def job_page() -> str:
     parts = [
         '# Job reference\n\nGenerated from the job schema. A label follows the block\'s name, as in `group "web" {}`.\n'
+        'A duration is a string such as `"1h30m"`. [Job specification](../jobs.md) is the guide.\n'
     ]
     for kind in _blocks("Job", {}):
         parts.append(f"## {kind}\n| Field | Type | Meaning |\n|---|---|---|\n{''.join(_field_rows(kind))}")
     unsupported = {
-        f"{kind}.{name}": field.unsupported
+        f"{kind}.{name}": field.unsupported or "orch has no equivalent."
         for kind, block in SCHEMA.items()
         for name, field in block.by_hcl.items()
         if _is_unsupported(kind, field)
