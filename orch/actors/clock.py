@@ -10,18 +10,59 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Final
 
+from orch.model.values import SECOND
+
+SMALLEST_STEP: Final = 5 * SECOND
+"""Smaller differences add up until they matter, because a leader rebuilds its timers for each step."""
 _IDS_PER_DRAW: Final = 256
 
 
 class Clock:
-    """Wall-clock time in ns that never goes backwards, so that setting the host's clock moves no deadline."""
+    """Time in ns since the epoch. Setting the host's clock changes nothing until the clock's owner calls `step`."""
 
     def __init__(self) -> None:
-        self._offset = time.time_ns() - time.monotonic_ns()
+        self._offset = self.host_time() - self._monotonic()
+        self._doubts: dict[int, int] = {}
+        """Earlier offsets that may be the right one, each with the monotonic time at which the doubt ends."""
+        self.is_disputed = False
+        """Whether other servers disagree with the host's clock, and no quorum agrees."""
 
     def now(self) -> int:
         """Nanoseconds since the epoch."""
-        return time.monotonic_ns() + self._offset
+        return self._monotonic() + self._offset
+
+    def drift(self) -> int:
+        """How far the host's clock is ahead of `now`. A pause between the readings only brings the result nearer 0."""
+        before = self._monotonic() + self._offset
+        host_time = self.host_time()
+        after = self._monotonic() + self._offset
+        return max(host_time - after, 0) + min(host_time - before, 0)
+
+    def host_time(self) -> int:
+        """The host's clock, for a comparison with other hosts."""
+        return time.time_ns()
+
+    def step(self, by: int) -> None:
+        """Move `now`. The caller rebuilds its timers."""
+        self._offset += by
+
+    def doubt(self, lead: int, *, until: int) -> None:
+        """Until a time, allow that this clock is ahead by `lead`."""
+        monotonic = self._monotonic()
+        self._doubts = {offset: end for offset, end in self._doubts.items() if end > monotonic}
+        offset = (self._offset - lead) // SECOND * SECOND  # repeated measurements of one clock share an entry
+        self._doubts[offset] = max(until - self._offset, self._doubts.get(offset, 0))
+
+    def deletion_time(self) -> int:
+        """The time against which ages are measured for deletions: the earliest that the present can be."""
+        if self.is_disputed:
+            return 0
+        monotonic = self._monotonic()
+        doubted = (offset - self._offset for offset, end in self._doubts.items() if end > monotonic)
+        return self.now() + min((0, *doubted))
+
+    def _monotonic(self) -> int:
+        return time.monotonic_ns()
 
 
 class Ids:

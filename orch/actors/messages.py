@@ -61,6 +61,8 @@ class Work(Record):
 
     bundles: tuple[EvalBundle, ...] = ()
     changes: tuple[bytes, ...] | None = None
+    time: int = 0
+    """The leader's time in ns. The leader fires the deadlines that a scheduler sets, so both use one clock."""
 
 
 class LoadView(Record):
@@ -197,6 +199,8 @@ class NodeWork(Record):
     allocs: NodeAllocs | None = None
     is_restored: bool = False
     """The servers restored a snapshot since the node's last poll, so the node must report all its allocations again."""
+    servers: tuple[int, ...] = ()
+    """The Raft peer set."""
 
 
 class ReportAllocs(Record):

@@ -356,6 +356,7 @@ class NodeAgent:
             return
         self._ttl_ms, self._grace = work.ttl_ms, RESPONSE_GRACE
         self._has_polled = True
+        self._servers.learn(work.servers)
         self.client.heard_from_servers()
         if work.allocs is not None:
             self._is_rewinding |= work.is_restored or (not self._index and self._has_undone_stop(work.allocs))

@@ -25,7 +25,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from orch.actors.clock import Clock
+from orch.actors.clock import SMALLEST_STEP, Clock
 from orch.actors.inflight_plans import NOTHING, InflightPlans
 from orch.actors.leadership.scheduler_liveness import HEARTBEAT_SECONDS
 from orch.actors.messages import (
@@ -176,6 +176,8 @@ class Scheduler:
         return self._learn(await self._servers.call(to_server.DEQUEUE, request, timeout=WAIT_MS / 1000 + 5))
 
     def _learn(self, work: Work) -> Work:
+        if work.time and abs(skew := work.time - self._clock.now()) >= SMALLEST_STEP:
+            self._clock.step(skew)
         try:
             _catch_up(work, into=self._view)
         except ViewDrift as error:

@@ -19,7 +19,8 @@ from orch.actors.clock import Sources
 from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport
 from orch.actors.consensus.removal import removal_error
 from orch.actors.consensus.replica import Replica
-from orch.actors.consensus.server_status import clock_error, server_facts
+from orch.actors.consensus.server_status import server_facts
+from orch.actors.consensus.timekeeper import Timekeeper
 from orch.actors.history.backend import Backend
 from orch.actors.history.pieces import Pieces
 from orch.actors.leadership.leader import Leader
@@ -117,6 +118,7 @@ class Server:
         """Build the parts that need the replica, and join the cluster."""
         self.replica = replica
         self.rpc = Router(self.id, self._peers, replica, lambda: self._term.leader.refusals if self._term else None)
+        self.timekeeper = Timekeeper(replica, self.clock, facts_of=self.facts_of, on_role=self._on_role)
         self.run_data = RunDataStore(StoreHost(replica, self.rpc, self.clock, self.ids), self.settings)
         self.call_logs = calls.CallLogs(replica, self.rpc, self.run_data)
         self.history = Pieces(Backend(replica, self.rpc, self.run_data, self.clock, self.ids), self.settings)
@@ -278,9 +280,10 @@ class Server:
         }
 
     def _facts(self, _: None) -> ServerFacts:
-        problem = self.trouble or self.replica.writes_refused
+        problem = self.trouble or self.replica.writes_refused or self.timekeeper.error
         status = self.replica.core.status()
-        return server_facts(self.settings, status, since=self._since, trouble=problem, watched_at=self.watched_at)
+        facts = server_facts(self.settings, status, since=self._since, trouble=problem, watched_at=self.watched_at)
+        return replace(facts, time=self.clock.now(), host_time=self.clock.host_time())
 
     def _validate(self, document: object) -> Packed:
         return Packed(job_intake.validate(document, self.context().job_settings(self.state())))
@@ -362,7 +365,7 @@ class Server:
 
     def on_role(self, leads: bool) -> None:
         """This server gained or lost leadership."""
-        self._on_role(leads)
+        self.timekeeper.on_role(leads)
 
     def _on_role(self, leads: bool) -> None:
         if self._term is not None:
@@ -371,9 +374,6 @@ class Server:
         self.multiregion.on_role(leads)
         if leads:
             log.info("server %d is the leader", self.id)
-            if wrong := clock_error(self.state(), self.clock.now()):
-                self.trouble = wrong
-                log.error(wrong)
             self._term = Term(
                 self.replica,
                 self._peers,

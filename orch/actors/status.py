@@ -38,6 +38,10 @@ class ServerFacts(Record):
     """The API address for other regions, if `advertise.http` sets one."""
     loopback: str = ""
     """The API's loopback address, if the API listens on all addresses."""
+    time: int = 0
+    """The time with which the server stamps writes, in ns."""
+    host_time: int = 0
+    """The clock of its host, in ns."""
 
 
 class ServerHealth(Record):

@@ -66,7 +66,12 @@ def deliver_notifications(server: Server) -> None:
     server.keep([asyncio.create_task(server.replica.telemetry.supervised("notifications", notifier.run))])
 
 
-DUTIES: Final = (trim_call_logs, maintain_run_data, keep_history, deliver_notifications)
+def keep_time(server: Server) -> None:
+    """Compare the host's clock with the other servers' clocks."""
+    server.keep([asyncio.create_task(server.replica.telemetry.supervised("autopilot", server.timekeeper.run))])
+
+
+DUTIES: Final = (keep_time, trim_call_logs, maintain_run_data, keep_history, deliver_notifications)
 
 
 def start_duties(server: Server, duties: Iterable[Duty] = DUTIES) -> None:

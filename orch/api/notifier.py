@@ -118,7 +118,7 @@ class Notifier:
         except SystemFailure as error:
             if str(error) != hook.last_error:
                 log.warning('webhook "%s" of namespace "%s" failed: %s', hook.name, hook.namespace, error)
-            expired = tuple(one.id for one in backlog if one.time < self._clock.now() - MAX_AGE)
+            expired = tuple(one.id for one in backlog if one.time < self._clock.deletion_time() - MAX_AGE)
             return settle(dropped=(notice.id,) if isinstance(error, Refused) else expired, error=str(error))
         return settle(delivered=(notice.id,))
 

@@ -249,8 +249,15 @@ class GarbageCollector:
     """Runs garbage collection rounds, slice by slice."""
 
     def __init__(
-        self, *, ids: Callable[[], str], keep: Thresholds | None = None, interval: int = GC_INTERVAL.default
+        self,
+        *,
+        ids: Callable[[], str],
+        keep: Thresholds | None = None,
+        interval: int = GC_INTERVAL.default,
+        deletion_time: Callable[[], int] | None = None,
     ) -> None:
+        """`deletion_time` replaces `now` in the ages of records, except in a forced round."""
+        self._deletion_time = deletion_time
         self._ids = ids
         self._usual = self._keep = keep or Thresholds()
         self._interval = interval
@@ -297,7 +304,9 @@ class GarbageCollector:
         del keys[:number]
         if not keys:
             del self._left[0]
-        commands = tuple(collector.run(found, _Round(snapshot, self._keep, now, self._ids)))
+        is_cautious = self._keep is not AT_ONCE
+        present = self._deletion_time() if self._deletion_time is not None and is_cautious else now
+        commands = tuple(collector.run(found, _Round(snapshot, self._keep, present, self._ids)))
         self._last, self._waits_until = _last_of(commands), now + MAX_WAIT
         return commands
 

@@ -66,12 +66,22 @@ def stored_bytes(row: JobHistory) -> int:
 
 
 def trim(
-    state: Snapshot, policy: HistoryPolicy, run_data: Mapping[str, int], *, now: int, is_low: bool = False
+    state: Snapshot,
+    policy: HistoryPolicy,
+    run_data: Mapping[str, int],
+    *,
+    now: int,
+    is_low: bool = False,
+    doubt: int = 0,
 ) -> HistoryUpdate:
-    """Evict what exceeds a limit, and purge what has expired. `run_data` is what namespaces store besides history."""
+    """Evict what exceeds a limit, and purge what has expired. `run_data` is what namespaces store besides history.
+
+    Ages are `doubt` shorter than `now` says.
+    """
     rows = {key: row for key, row in histories(state).items() if not row.is_purged}
     collected = {key for key in rows if not is_in_state(state, key)}
-    retained = {key for key, row in rows.items() if row.output_bytes and row.updated_at > now - policy.output_retention}
+    retained_after = now - doubt - policy.output_retention
+    retained = {key for key, row in rows.items() if row.output_bytes and row.updated_at > retained_after}
     items = sorted(item for key, row in rows.items() for item in _items(row, policy, is_collected=key in collected))
     settled = [item for item in items if not item.is_pending]
     budget = (policy.max_mb or HISTORY_MAX_MB.default) << 20
@@ -95,7 +105,7 @@ def trim(
     surplus = _surplus(rows.values(), collected - retained if policy.max_jobs is None else collected, policy)
     archived = {key for key in surplus if policy.archive_url and _is_archived(rows[key])}
     evicted.update(item for item in settled if item.key in archived)
-    purged = (surplus - archived) | {key for key in collected if _has_expired(rows[key], policy, now)}
+    purged = (surplus - archived) | {key for key in collected if _has_expired(rows[key], policy, now - doubt)}
 
     chosen = sorted(evicted)[:MAX_KEYS]
     for item in chosen:

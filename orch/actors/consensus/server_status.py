@@ -1,4 +1,4 @@
-"""A server's own status, from its settings, its clock and its Raft state."""
+"""A server's own status, from its settings and its Raft state."""
 
 from __future__ import annotations
 
@@ -7,20 +7,17 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from orch.actors.status import ServerFacts
-from orch.model.values import MINUTE, SECOND
+from orch.model.values import SECOND
 from orch.options.server import RAFT_MULTIPLIER
 from orch.raft.core import Status
 from orch.raft.membership import members
 from orch.raft.messages import Role
-from orch.spec.durations import format_duration
-from orch.state.snapshot import Snapshot
 
 BUILD: Final = "2.0.6"
 """The Nomad version whose API orch implements; clients check it."""
 DISCARD_PORT: Final = 9
 TICK_SECONDS: Final = 0.15
 """The Raft tick, which is also the heartbeat interval. `raft_multiplier` lengthens it."""
-CLOCK_TOLERANCE: Final = MINUTE
 LOOPBACK: Final = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
 """The loopback address that each wildcard address includes."""
 
@@ -28,18 +25,6 @@ LOOPBACK: Final = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
 def tick_seconds(settings: Mapping[str, object]) -> float:
     """The configured interval between Raft heartbeats."""
     return TICK_SECONDS * RAFT_MULTIPLIER.of(settings)
-
-
-def clock_error(state: Snapshot, now: int) -> str:
-    """The error if a new leader's clock is behind the state; empty otherwise."""
-    behind = max((one.modify_time for one in state.evals()), default=0) - now
-    if behind < CLOCK_TOLERANCE:
-        return ""
-    lag = format_duration(behind // SECOND * SECOND)
-    return (
-        f"the clock of this server is {lag} behind the newest entry of the log: correct the clock and start the server "
-        "again; until then deadlines from before come that much later"
-    )
 
 
 def server_facts(

@@ -197,7 +197,8 @@ class HistoryKeeper:
         is_low = 2 * sum(status.is_low for status in statuses) > len(statuses)
         stays_low = is_low and self._was_low  # the store first deletes what nothing needs
         self._was_low = is_low
-        update = trim(self._backend.state(), self._pieces.policy, run_data, now=now, is_low=stays_low)
+        doubt = max(self._backend.clock.now() - self._backend.clock.deletion_time(), 0)
+        update = trim(self._backend.state(), self._pieces.policy, run_data, now=now, is_low=stays_low, doubt=doubt)
         if update != HistoryUpdate():
             await record_losses(self._backend, (), update)
         for key in update.evicted_checkpoints:

@@ -87,7 +87,9 @@ class Leader:
             rejections=rejection_policy(options),
         )
         self.heartbeats = Heartbeats(rng=rng, policy=heartbeat_policy(options))
-        self._collector = GarbageCollector(ids=ids, keep=thresholds(options), interval=GC_INTERVAL.of(options))
+        self._collector = GarbageCollector(
+            ids=ids, keep=thresholds(options), interval=GC_INTERVAL.of(options), deletion_time=clock.deletion_time
+        )
         self._locks = LockKeeper()
         watchers: dict[str, Watcher] = {
             "evaluations": _Queues(self.queues, replica),
@@ -299,10 +301,10 @@ class Leader:
 
     def _respond(self, request: Dequeue | Refresh, bundles: tuple[EvalBundle, ...]) -> Work:
         """Evaluations, with the changes since the scheduler's last update."""
-        store = self._replica.store
+        store, now = self._replica.store, self._clock.now()
         if not store.covers(request.view_index):
-            return Work(bundles=bundles)
-        return Work(bundles=bundles, changes=self._feed.since(request.view_index, store, now=self._clock.now()))
+            return Work(bundles=bundles, time=now)
+        return Work(bundles=bundles, changes=self._feed.since(request.view_index, store, now=now), time=now)
 
     def load_view(self, request: LoadView) -> Work:
         """One part of the cluster view, for a scheduler that has none. Raises: NotHeld when the load must restart."""

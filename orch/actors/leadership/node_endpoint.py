@@ -32,6 +32,7 @@ from orch.model.command_restore import StateRestore
 from orch.model.errors import Conflict, Forbidden, NoLeader, NotFound, UserError
 from orch.model.job import Job
 from orch.model.node import ELIGIBLE, READY, DrainStrategy, Node
+from orch.raft.membership import members
 from orch.state.purged_allocs import stopped_on
 from orch.watch import clients, nodes
 from orch.watch.gc import MAX_IDS
@@ -168,7 +169,7 @@ class NodeEndpoint:
                 raise NoLeader
             remaining = deadline - asyncio.get_running_loop().time()
             if remaining <= 0:
-                return NodeWork(ttl_ms=ttl)
+                return NodeWork(ttl_ms=ttl, servers=members(self._replica.core.member.conf))
             caller.news.clear()
             try:
                 await asyncio.wait_for(caller.news.wait(), remaining)
@@ -176,7 +177,12 @@ class NodeEndpoint:
                 continue
         is_restored = 0 < request.index < self._replica.store.restored
         gone = None if is_restored else caller.gone_since(request.index)
-        return NodeWork(ttl_ms=ttl, allocs=self._allocs(request.node_id, request.index, gone), is_restored=is_restored)
+        return NodeWork(
+            ttl_ms=ttl,
+            allocs=self._allocs(request.node_id, request.index, gone),
+            is_restored=is_restored,
+            servers=members(self._replica.core.member.conf),
+        )
 
     async def report(self, request: ReportAllocs) -> NodeResponse:
         """Write a node's allocation and service updates."""

@@ -24,7 +24,8 @@ class Servers:
         self._failed: set[str] = set()
         self._has_met = False
         self.peers = peers
-        (rng or random.Random()).shuffle(self._names)
+        self._rng = rng or random.Random()
+        self._rng.shuffle(self._names)
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -34,6 +35,15 @@ class Servers:
     def prefer(self, name: str) -> None:
         """Try this server first."""
         self._names.sort(key=lambda other: other != name)
+
+    def learn(self, peer_set: tuple[int, ...]) -> None:
+        """Use the servers that the leader has named, and resolve them while Ray's head is still there."""
+        names = [f"server-{server}" for server in peer_set]
+        added = [name for name in names if name not in self._names]
+        self._rng.shuffle(added)
+        if names:
+            self._names = [name for name in self._names if name in names] + added
+        self.peers.meet(self._names)
 
     async def call(self, method: Method[Q, R], request: Q, *, timeout: float = 10.0) -> R:
         """One attempt at one server.

@@ -36,6 +36,8 @@ class ClusterNemesis:
             process.disk_seconds = self._cluster.options.disk_seconds
             if process.held is not None:
                 cluster.loop.resume(process)
+        for name in tuple(cluster.clock_errors):
+            cluster.set_clock(name, 0.0)
         for host in cluster.hosts.values():
             host.is_healed = True
             if not host.power.is_alive:
@@ -144,6 +146,21 @@ class ClusterNemesis:
     def _power_on(self, name: str) -> None:
         self._cluster.hosts[name].switch_on()
         self._cluster.start(name)
+
+    # --- clocks -----------------------------------------------------------------------------------------------------
+
+    def _wrong_clock(self) -> None:
+        """The clock of a scheduler's host, or of one server's host, is set to a wrong time."""
+        cluster = self._cluster
+        names = [name for name in cluster.names() if name.startswith(("server", "scheduler"))]
+        name = self._rng.choice(names)
+        has_wrong_server = any(error for other, error in cluster.clock_errors.items() if other.startswith("server"))
+        if name.startswith("scheduler") or not has_wrong_server:
+            cluster.set_clock(name, self._rng.choice((-18_000.0, -120.0, 120.0, 18_000.0)))
+            self._later(60.0, "_correct_clock", name)
+
+    def _correct_clock(self, name: str) -> None:
+        self._cluster.set_clock(name, 0.0)
 
     # --- network ----------------------------------------------------------------------------------------------------
 

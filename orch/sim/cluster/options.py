@@ -61,6 +61,8 @@ def draw_cluster_options(seed: int) -> ClusterOptions:
     faults = tuple(name for name in FAULTS if rng.random() < 0.5)
     broker_rng = Random(f"broker/{seed}")
     faults += tuple(name for name in BROKER_FAULTS if broker_rng.random() < 0.4)
+    if Random(f"clock/{seed}").random() < 0.3:
+        faults += ("wrong_clock",)
     return ClusterOptions(
         seed=seed,
         nodes=rng.choice((4, 8, 20, 20)),

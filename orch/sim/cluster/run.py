@@ -137,6 +137,7 @@ class ClusterRun:
             raise self._violation
         if self._complaints.found:
             raise Violation("unexpected error", self._complaints.found[0])
+        self._check_clocks()
         leader = self.cluster.leader()
         if leader is not None:
             self.cluster.mark(f"server-{leader.id}", "leads")
@@ -148,6 +149,14 @@ class ClusterRun:
             check_deadlines(leader.state(), now=leader.clock.now())
             self._check_heartbeats(leader)
             self._check_idle(leader)
+
+    def _check_clocks(self) -> None:
+        """No pause, partition or slow network looks like a wrong clock."""
+        if any(name.startswith("server") for name in self.cluster.clock_errors):
+            return
+        for server in self.cluster.servers():
+            if server.timekeeper.error:
+                raise Violation("clocks", f"no clock was wrong, but server {server.id} says: {server.timekeeper.error}")
 
     def _check_heartbeats(self, leader: Server) -> None:
         """The leader must detect missed heartbeats."""
@@ -195,6 +204,8 @@ class ClusterRun:
             return "there is no leader"
         if self._users.active:
             return "a client request is still pending"
+        if wrong := [server.id for server in self.cluster.servers() if server.timekeeper.error]:
+            return f"servers {wrong} report a wrong clock"
         if not leader.active_broker():
             return "the leader does not use its broker actor"
         behind = [one.id for one in self.cluster.servers() if one.state().index < leader.state().index]

@@ -17,7 +17,7 @@ from orch.actors.node import NodeAgent
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.scheduler import Scheduler
 from orch.actors.server import Server
-from orch.agent.server import open_server
+from orch.agent.server import keep_time, open_server
 from orch.agent.settings import ServerSettings
 from orch.model.errors import NotFound, OrchError, Timeout
 from orch.model.node import (
@@ -51,14 +51,18 @@ BEGIN: Final = 1_800_000_000 * SECOND
 
 @final
 class VirtualClock(Clock):
-    """A virtual wall clock with a constant skew."""
+    """A process's time on a host whose clock is wrong by `skew` seconds; a change of `skew` steps the host's clock."""
 
     def __init__(self, loop: VirtualLoop, skew: float = 0.0) -> None:
         self._loop = loop
-        self._offset = BEGIN + int(skew * SECOND)
+        self.skew = skew
+        super().__init__()
 
-    def now(self) -> int:
-        return self._offset + int(self._loop.time() * SECOND)
+    def host_time(self) -> int:
+        return BEGIN + int(self.skew * SECOND) + self._monotonic()
+
+    def _monotonic(self) -> int:
+        return int(self._loop.time() * SECOND)
 
 
 @final
@@ -102,6 +106,9 @@ class Cluster:
         self.on_server: Callable[[Server], None] = lambda server: None
         """Called for each server that starts."""
         self.hosts: dict[str, Host] = {}
+        self.clock_errors: dict[str, float] = {}
+        """By how many seconds the hosts of servers and schedulers have a wrong clock, beyond the usual skew."""
+        self._clocks: dict[str, VirtualClock] = {}
         self._actors: dict[str, Running] = {}
         self._rng = Random(f"starts/{options.seed}")
         self._directory = tempfile.TemporaryDirectory(prefix="orch-sim-", dir=_memory_disk())
@@ -224,10 +231,10 @@ class Cluster:
             data_dir=str(Path(self._directory.name) / name),
             options=EAGER_COLLECTION if self.options.seed % 2 else {},
         )
-        clock = VirtualClock(self.loop, self._skew())
+        clock = self._clock_of(name)
         rng = Random(self._rng.random())
         sources = Sources(clock=clock, ids=SeededIds(rng), rng=rng, give_up=lambda reason: self.kill(name))
-        server = open_server(settings, self.network.seen_from(name), sources=sources, duties=())
+        server = open_server(settings, self.network.seen_from(name), sources=sources, duties=(keep_time,))
         running.actor = server
         self.network.add(name, server, running.process, name)
         self.on_server(server)
@@ -239,7 +246,7 @@ class Cluster:
     def _start_scheduler(self, name: str, running: Running) -> None:
         number = int(name.partition("-")[2])
         shard = Shard(number, self.options.schedulers) if self.options.is_sharded else None
-        clock = VirtualClock(self.loop, self._skew())
+        clock = self._clock_of(name)
         running.actor = scheduler = Scheduler(name, self.ask_from(name), shard=shard, clock=clock)
         self.network.add(name, scheduler, running.process, name)
         scheduler.start()
@@ -279,6 +286,17 @@ class Cluster:
     def ask_from(self, host: str) -> Servers:
         """A connection to the servers from one host."""
         return Servers(self._server_names, self.network.seen_from(host), rng=Random(self._rng.random()))
+
+    def set_clock(self, name: str, error: float) -> None:
+        """Step the clock of a server's or a scheduler's host, so that it is wrong by `error` seconds."""
+        self.trace(f"the clock of {name} is wrong by {error:g} s")
+        if name in self._clocks:
+            self._clocks[name].skew += error - self.clock_errors.get(name, 0.0)
+        self.clock_errors[name] = error
+
+    def _clock_of(self, name: str) -> VirtualClock:
+        self._clocks[name] = VirtualClock(self.loop, self._skew() + self.clock_errors.get(name, 0.0))
+        return self._clocks[name]
 
     def _skew(self) -> float:
         return self.options.clock_skew * (2 * self._rng.random() - 1)

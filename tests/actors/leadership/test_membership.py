@@ -194,3 +194,12 @@ async def test_a_server_with_a_damaged_snapshot_names_the_file_and_is_replaced(t
         new = await cluster.server.change_group(MembershipChange(what="add", host=f"h{hurt.id}"))
         await until(lambda: new in conf(cluster).voters)
         assert {job.id for job in cluster.servers[new].state().jobs()} == {"web", "meanwhile"}
+
+
+async def test_a_node_learns_the_peer_set_from_its_heartbeats(tmp_path: Path) -> None:
+    async with local_cluster(tmp_path, schedulers=0, server_options={"min_heartbeat_ttl": "1s"}) as cluster:
+        known = cluster.nodes["n1"]._servers
+        new = await cluster.server.change_group(MembershipChange(what="add", host="h4", is_reader=True))
+        await until(lambda: set(known.names) == {"server-1", f"server-{new}"})
+        await cluster.server.change_group(MembershipChange(what="remove", server=new))
+        await until(lambda: known.names == ("server-1",))
