@@ -19,7 +19,14 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from orch.actors.rpc.transport import RayPeers, Receiver, send
-from orch.agent.settings import ClusterSettings, FakeNodeSettings, NodeSettings, SchedulerSettings, ServerSettings
+from orch.agent.settings import (
+    BrokerSettings,
+    ClusterSettings,
+    FakeNodeSettings,
+    NodeSettings,
+    SchedulerSettings,
+    ServerSettings,
+)
 from orch.model.codec import unpack
 from orch.model.errors import OrchError, UserError
 from orch.platform import LINUX
@@ -45,12 +52,13 @@ def make_server(config: bytes) -> Receiver:
     from orch.actors.status import ServerFacts
     from orch.agent.collector import shorten_pauses
     from orch.agent.disks import DiskLost
+    from orch.agent.log_setup import open_host_log
 
-    _log_to_stderr()
+    settings = unpack(config, ServerSettings)
+    open_host_log(f"server-{settings.id}", Path(settings.data_dir).parent, settings.log_options)
     calm_collector()
     shorten_pauses()
     _come_first(SERVER_NICENESS)
-    settings = unpack(config, ServerSettings)
     try:
         return _open_server(settings)
     except DiskLost as error:
@@ -154,10 +162,11 @@ def _come_first(niceness: int) -> None:
 
 
 def make_broker(config: bytes) -> Receiver:
-    """An eval broker. It has no settings: the leader sends all that it needs."""
+    """An eval broker."""
     from orch.actors.broker import Broker
 
-    _log_to_stderr()
+    settings = unpack(config, BrokerSettings) if config else BrokerSettings()
+    _open_log(settings.name, settings.data_dir)
     calm_collector()
     _come_first(SERVER_NICENESS)
     return Broker()
@@ -167,21 +176,23 @@ def make_scheduler(config: bytes) -> Receiver:
     """A scheduler."""
     from orch.agent.scheduler import open_scheduler
 
-    _log_to_stderr()
+    settings = unpack(config, SchedulerSettings)
+    _open_log(settings.name, settings.data_dir)
     calm_collector()
     _come_first(SCHEDULER_NICENESS)
-    return open_scheduler(unpack(config, SchedulerSettings), RayPeers())
+    return open_scheduler(settings, RayPeers())
 
 
 def make_node(config: bytes) -> Receiver:
     """The node agent of a host."""
     from orch.agent.host.memory import with_memory_offer
+    from orch.agent.log_setup import open_host_log
     from orch.agent.node import open_node
     from orch.agent.reclaim import reclaim
 
-    _log_to_stderr()
-    calm_collector()
     settings = unpack(config, NodeSettings)
+    open_host_log(settings.actor, Path(settings.data_dir).parent, settings.log_options)
+    calm_collector()
     agent = open_node(replace(settings, options=with_memory_offer(settings.options)), RayPeers())
     _TASKS.append(asyncio.create_task(reclaim(lambda: {runner.alloc.id for runner in agent.client.runners()})))
     return agent
@@ -191,17 +202,16 @@ def make_fake_nodes(config: bytes) -> Receiver:
     """An agent for fake nodes."""
     from orch.agent.fake_nodes import open_fake_nodes
 
-    _log_to_stderr()
+    settings = unpack(config, FakeNodeSettings)
+    _open_log(settings.actor, "")
     calm_collector()
-    return open_fake_nodes(unpack(config, FakeNodeSettings), RayPeers())
+    return open_fake_nodes(settings, RayPeers())
 
 
-def _log_to_stderr() -> None:
-    """Ray keeps what a worker writes to stderr in a file of its own; `orch monitor` shows the newest lines."""
-    from orch.actors.recent_log import keep_log
+def _open_log(actor: str, data_dir: str) -> None:
+    from orch.actors.logs.output import open_log
 
-    logging.basicConfig(stream=sys.stderr, level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
-    keep_log()
+    open_log(actor, Path(data_dir) if data_dir else None)
 
 
 def calm_collector() -> None:

@@ -9,22 +9,20 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
+import time
 from collections import deque
 from functools import cache
 from typing import Final, final
 
+from orch.actors.logs.lines import LEVELS, line_of
+from orch.actors.logs.lines import LogLine as LogLine
 from orch.model.record import Record
 
 KEPT: Final = 1000
-LEVELS: Final = {
-    "trace": logging.DEBUG,
-    "debug": logging.DEBUG,
-    "info": logging.INFO,
-    "warn": logging.WARNING,
-    "error": logging.ERROR,
-}
 LONGEST_WAIT: Final = 10.0
 POLL_SECONDS: Final = 0.25
+LINGER_SECONDS: Final = 3.0
+"""How long debug lines are still made after a reader's last poll, so that none is missing from its next request."""
 
 
 class ReadLog(Record):
@@ -35,28 +33,43 @@ class ReadLog(Record):
     wait: float = 0
 
 
-class LogLine(Record):
-    """One log line: its number, time in seconds, level, logger and message."""
-
-    number: int
-    when: float
-    level: int
-    source: str
-    text: str
-
-
 @final
 class _Keeper(logging.Handler):
+    """Also decides whether orch makes debug lines. Other libraries never do: theirs may quote credentials."""
+
     def __init__(self) -> None:
         super().__init__()
         self.lines: deque[LogLine] = deque(maxlen=KEPT)
         self._numbers = itertools.count(1)
+        self._file_wants_debug = False
+        self._reader_wants_debug_until = 0.0
+        self._is_debugging = False
 
     def emit(self, record: logging.LogRecord) -> None:
         """Store a log line, with its traceback if there is one."""
-        text = self.format(record)
-        self.lines.append(LogLine(number=next(self._numbers), when=record.created, level=record.levelno,
-                                  source=record.name, text=text))  # fmt: skip
+        try:
+            self.lines.append(line_of(record, next(self._numbers)))
+        except Exception:
+            self.handleError(record)
+        self._set_level()
+
+    def debug_for_file(self, is_wanted: bool) -> None:
+        """The level of the actor's file has changed."""
+        self._file_wants_debug = is_wanted
+        self._set_level()
+
+    def debug_for_reader(self) -> None:
+        """A reader follows the log at the debug level."""
+        self._reader_wants_debug_until = time.monotonic() + LINGER_SECONDS
+        self._set_level()
+
+    def _set_level(self) -> None:
+        self.acquire()
+        is_wanted = self._file_wants_debug or time.monotonic() < self._reader_wants_debug_until
+        if is_wanted != self._is_debugging:
+            self._is_debugging = is_wanted
+            logging.getLogger("orch").setLevel(logging.DEBUG if is_wanted else logging.NOTSET)
+        self.release()
 
 
 @cache
@@ -69,13 +82,16 @@ def keep_log() -> _Keeper:
 
 async def read_log(wanted: ReadLog) -> tuple[LogLine, ...]:
     """The requested lines; empty after the timeout."""
-    lines, loop = keep_log().lines, asyncio.get_running_loop()
+    keeper, loop = keep_log(), asyncio.get_running_loop()
     deadline = loop.time() + min(wanted.wait, LONGEST_WAIT)
     while True:
+        if wanted.wait and LEVELS[wanted.level] == logging.DEBUG:
+            keeper.debug_for_reader()
+        lines = tuple(keeper.lines)
         newest = lines[-1].number if lines else 0
         # the process has restarted since the reader's last request
         after = wanted.after if wanted.after <= newest else 0
-        found = tuple(one for one in tuple(lines) if one.number > after and one.level >= LEVELS[wanted.level])
+        found = tuple(one for one in lines if one.number > after and one.level >= LEVELS[wanted.level])
         if found or loop.time() >= deadline:
             return found
         await asyncio.sleep(POLL_SECONDS)

@@ -24,7 +24,7 @@ from orch.agent.host_calls import last_line, node_dir, on_hosts, server_dir
 from orch.agent.host_checks import check_host
 from orch.agent.private_paths import named_by
 from orch.agent.running import start_call
-from orch.agent.settings import ClusterSettings, NodeSettings, SchedulerSettings, ServerSettings
+from orch.agent.settings import BrokerSettings, ClusterSettings, NodeSettings, SchedulerSettings, ServerSettings
 from orch.agent.stored import read_settings, remember_data_dir, write_settings
 from orch.agent.survey import Report, survey
 from orch.model.codec import pack
@@ -60,6 +60,7 @@ def server_settings(settings: ClusterSettings, identity: Identity, host: Host) -
         options=settings.server_options,
         fleet=pack(settings),
         http_advertise=api_address(settings, host) if settings.http_advertise else "",
+        log_options=settings.log_options,
     )
 
 
@@ -85,6 +86,7 @@ def node_settings(settings: ClusterSettings, servers: tuple[str, ...], host: Hos
         port_offset=settings.port_offset,
         ray_node=host.run,
         private_paths=(settings.data_dir, *named_by(settings.server_options)),
+        log_options=settings.log_options,
     )
 
 
@@ -108,9 +110,10 @@ def start_server(settings: ClusterSettings, identity: Identity, host: Host) -> N
     supervisor.ensure_actor(f"server-{identity.server_id}", host, "orch.entry:make_server", pack(server))
 
 
-def start_broker(server_id: int, host: Host) -> None:
+def start_broker(settings: ClusterSettings, server_id: int, host: Host) -> None:
     """Start the eval broker on a server's host, unless it is running."""
-    supervisor.ensure_actor(broker_name(server_id), host, "orch.entry:make_broker", b"")
+    broker = BrokerSettings(name=broker_name(server_id), data_dir=settings.data_dir)
+    supervisor.ensure_actor(broker.name, host, "orch.entry:make_broker", pack(broker))
 
 
 def start_schedulers(
@@ -124,6 +127,7 @@ def start_schedulers(
             servers=servers,
             number=position * settings.schedulers + number,
             schedulers=max(len(servers), position + 1) * settings.schedulers,
+            data_dir=settings.data_dir,
         )
         supervisor.ensure_actor(name, host, "orch.entry:make_scheduler", pack(scheduler))
 
@@ -254,7 +258,7 @@ class RayLauncher:
             if self._directory and (stored := read_settings(self._directory)):
                 on_hosts([(host, write_settings, (directory, stored))])
             on_hosts([(host, remember_data_dir, (host.label, settings.data_dir))])
-            start_broker(server_id, host)
+            start_broker(settings, server_id, host)
             start_server(settings, identity, host)
             names = tuple(f"server-{member}" for member in members)
             start_schedulers(settings, server_id, host, names, members.index(server_id))

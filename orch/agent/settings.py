@@ -36,6 +36,7 @@ class ServerSettings(Record):
     """The packed `ClusterSettings` of the server's host."""
     http_advertise: str = ""
     """The API address for other regions, as `HOST:PORT`; empty: derived from `http_host`."""
+    log_options: Mapping[str, str] = {}
 
 
 class ClusterSettings(Record):
@@ -62,6 +63,16 @@ class ClusterSettings(Record):
     host_networks: tuple[HostNetwork, ...] = ()
     port_offset: int = 0
     """What was added to `http_port` because several raylets share an address."""
+    log_options: Mapping[str, str] = {}
+    """The options of `options/log.py`."""
+
+
+class BrokerSettings(Record):
+    """Where an eval broker logs. The leader sends all else that the broker needs."""
+
+    name: str = "broker"
+    data_dir: str = ""
+    """The host's data directory."""
 
 
 class SchedulerSettings(Record):
@@ -71,6 +82,8 @@ class SchedulerSettings(Record):
     servers: tuple[str, ...]
     number: int = 0
     schedulers: int = 1
+    data_dir: str = ""
+    """The host's data directory, for the log."""
 
 
 class NodeSettings(Record):
@@ -102,6 +115,7 @@ class NodeSettings(Record):
     """Ray's node id when these settings were computed. Another id means that labels and files may have changed."""
     private_paths: tuple[str, ...] = ()
     """The data directory and the keys of the host's server, which isolated tasks do not see."""
+    log_options: Mapping[str, str] = {}
 
 
 class FakeNodeSettings(Record):

@@ -18,6 +18,7 @@ def _named(block: str, names: str) -> dict[str, str]:
 _SWITCHES: Final = {
     "server": "server.enabled",
     "client": "client.enabled",
+    "log-json": "log_json",
     **_named("acl", "enabled"),
     **_named("consul", "ssl verify-ssl"),
     **_named("vault", "enabled tls-skip-verify"),
@@ -33,6 +34,7 @@ _VALUES: Final = {
     "node": "name",
     "dc": "datacenter",
     "region": "region",
+    "log-level": "log_level",
     "bootstrap-expect": "server.bootstrap_expect",
     "node-class": "client.node_class",
     "node-pool": "client.node_pool",

@@ -132,7 +132,7 @@ def _start_missing(plan: Plan, progress: Callable[[str], None]) -> None:
     for host in plan.nodes:
         start_node(plan.settings[host], names, host)
     for position, (identity, host) in enumerate(plan.places):
-        start_broker(identity.server_id, host)
+        start_broker(plan.settings[host], identity.server_id, host)
         schedulers = [name for name in actors if name.startswith(f"scheduler-{identity.server_id}-")]
         if len(schedulers) != plan.settings[host].schedulers:  # their shards depend on their number
             for name in schedulers:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
@@ -15,7 +14,7 @@ from typing import Final, final
 from orch.model.errors import StorageError, Timeout
 from orch.model.values import SECOND
 from orch.options.server import AUDIT_ENABLED, AUDIT_GUARANTEE, AUDIT_MAX_FILES, AUDIT_PATH, AUDIT_ROTATE_BYTES
-from orch.platform import disk
+from orch.storage.rotation import append_line
 
 log: Final = logging.getLogger("orch.audit")
 
@@ -69,7 +68,7 @@ class AuditLog:
             log.warning("many requests are denied or fail: until %s rotates, they are recorded in %s", self.path, path)
         self._is_overflowing = True
         with suppress(OSError):  # like the request, a lost line of this kind changes nothing
-            _append(path, line, self._rotate_bytes, 1)
+            append_line(path, line, self._rotate_bytes, 1)
 
     def check_writable(self) -> None:
         """Call before an audited operation. Raises: StorageError if delivery is enforced and the file fails."""
@@ -94,38 +93,10 @@ class AuditLog:
         return True
 
     def _append(self, line: bytes) -> None:
-        before = _append(self.path, line, self._rotate_bytes, self._max_files)
+        before = append_line(self.path, line, self._rotate_bytes, self._max_files)
         if before < self._size:  # the file was rotated, here or by another program
             self._minor_bytes, self._is_overflowing = 0, False
         self._size = before + len(line)
-
-
-def _append(path: Path, line: bytes, rotate_bytes: int, max_files: int) -> int:
-    """Write a line, after rotating a full file; returns the size of the file before the line. Raises: OSError."""
-    try:
-        size = path.stat().st_size
-    except FileNotFoundError:
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        size = 0
-    if line and size and size + len(line) > rotate_bytes:
-        _rotate(path, max_files)
-        size = 0
-    descriptor = disk.open_file(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
-    try:
-        if line and os.write(descriptor, line) < len(line):
-            os.ftruncate(descriptor, size)  # a partial line would corrupt the next line
-            raise OSError(0, "the disk is full")
-    finally:
-        os.close(descriptor)
-    return size
-
-
-def _rotate(path: Path, max_files: int) -> None:
-    """`audit.log` becomes `audit.log.1`, which becomes `audit.log.2`, and so on."""
-    names = [path, *(Path(f"{path}.{number}") for number in range(1, max_files + 1))]
-    for newer, older in zip(names[-2::-1], names[::-1], strict=False):
-        with suppress(FileNotFoundError):
-            newer.replace(older)
 
 
 def outcome_of(status: int | None) -> str:

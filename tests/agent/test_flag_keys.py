@@ -20,6 +20,8 @@ KEYS: Final = {
     "agent -node=own": 'name = "own"',
     "agent -dc=own": 'datacenter = "own"',
     "agent -region=own": 'region = "own"',
+    "agent -log-level=debug": 'log_level = "debug"',
+    "agent -log-json": "log_json = true",
     "agent -data-dir=/own": 'data_dir = "/own"',
     "agent -plugin-dir=/own": 'plugin_dir = "/own"',
     "agent -bootstrap-expect=3": "server { bootstrap_expect = 3 }",

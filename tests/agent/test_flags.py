@@ -25,7 +25,7 @@ def loaded(directory: Path, text: str, *words: str) -> Config:
 
 
 def test_every_flag_is_a_setting_that_actors_read_from_the_stored_file(tmp_path: Path) -> None:
-    values = {"meta": "a.b=é", "bootstrap-expect": "3", "vault-address": "http://127.0.0.1:1"}
+    values = {"meta": "a.b=é", "bootstrap-expect": "3", "vault-address": "http://127.0.0.1:1", "log-level": "warn"}
     words = {one.name: f"-{one.name}={values.get(one.name, '1')}" for one in agent_flags.FLAGS}
     for name, word in words.items():
         config = load([], given(word))

@@ -18,6 +18,7 @@ from orch.agent.settings import ClusterSettings
 from orch.model.node import HostNetwork
 from orch.model.record import Record
 from orch.model.volume import ClientHostVolume
+from orch.options import log
 from orch.options.kinds import ABSOLUTE_PATH, DELAY, DURATION, PORT, SWITCH, Kind, Read, is_true, matching, number
 from orch.options.node import PORT_LIST
 
@@ -37,7 +38,7 @@ OPTION: Final = "option."
 SERVER_OPTION: Final = "server_option."
 ACL: Final = "server_option.acl_enabled"
 TLS: Final = "server_option.tls.http"
-_MAPS: Final = {META: "meta", OPTION: "node_options", SERVER_OPTION: "server_options"}
+_MAPS: Final = {META: "meta", OPTION: "node_options", SERVER_OPTION: "server_options", log.PREFIX: "log_options"}
 _SECRET: Final = re.compile(r"(token|secret|password|passwd|credentials?|api_?key|\.auth)$|^option\.plugin\.", re.I)
 _SERVER_COUNT: Final = matching(
     "[1357]", "1, 3, 5 or 7 (an even number tolerates no more failures than one server fewer)"
@@ -108,6 +109,9 @@ def parser_of(key: str) -> Read | None:
         return node_option_parser(name)
     if key.startswith(SERVER_OPTION):
         return server_option_parser(name)
+    if key.startswith(log.PREFIX):
+        option = log.OPTIONS.get(key.removeprefix(log.PREFIX))
+        return option.read if option else None
     if kind in _MEMBERS:
         return _MEMBERS[kind].get(name.rpartition(".")[2])
     return SWITCH if key in ROLES else FIELDS.get(key) or AGENT_ONLY.get(key)

@@ -32,6 +32,7 @@ from orch.agent.config.layers import (
 )
 from orch.agent.config.syntax import Block, ConfigError, Item, Number, Value, parse
 from orch.agent.options import NODE_OPTIONS
+from orch.options import log
 from orch.options.drivers import DOCKER_ENDPOINT, DOCKER_TLS
 from orch.options.kinds import SWITCH
 from orch.platform import WINDOWS
@@ -275,7 +276,10 @@ class _Reader:
         if is_zero and not key.startswith((META, OPTION)):
             return  # as in Nomad, an empty value does not override an earlier file
         if reason := invalid_value("http_host" if key == "bind_addr" else key, text):
-            self._problems.append(f"{source}: {dotted} {reason}")
+            if key.startswith(log.PREFIX):  # Nomad allows more values, and a log is no reason not to start
+                self.warnings.append(f"{source}: {dotted} is ignored: it {reason}")
+            else:
+                self._problems.append(f"{source}: {dotted} {reason}")
             return
         earlier, file = self._values.get(key), source.rpartition(":")[0]
         if earlier and earlier.value != text and key != "join" and earlier.source.startswith(f"{file}:"):

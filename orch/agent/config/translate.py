@@ -12,7 +12,7 @@ from typing import Final
 
 from orch.agent.config.layers import DRAIN, LEAVE_SIGNALS, META, OPTION, SERVER_OPTION, parser_of
 from orch.agent.options import NODE_OPTIONS
-from orch.options import server
+from orch.options import log, server
 
 BUILT_IN_PLUGINS: Final = {
     **{name: name for name in ("docker", "exec", "java", "qemu", "raw_exec", "podman", "nvidia")},
@@ -32,6 +32,7 @@ RENAMED: Final = {
     **{name: name for name in ("data_dir", "datacenter", "region", "server.enabled", "client.enabled")},
     **dict.fromkeys(_JOIN_KEYS, "join"),
     **{name: name for name in LEAVE_SIGNALS},
+    **{log.PREFIX + name: log.PREFIX + name for name in log.OPTIONS},
     "name": "node_name",
     "bind_addr": "bind_addr",
     "addresses.http": "http_host",
@@ -60,7 +61,6 @@ ALWAYS: Final = {
     "vault.enabled": "1",
     "tls.rpc": "0",
     "enable_syslog": "0",
-    "log_json": "0",
 }
 """Keys that orch cannot change, with the value that describes orch. That value needs no warning."""
 
@@ -76,7 +76,8 @@ _INSTEAD: Final = {
     "ports.rpc": "hosts communicate through Ray",
     "addresses.rpc": "hosts communicate through Ray",
     "rpc": "hosts communicate through Ray",
-    "log_": "read logs with `orch monitor`",
+    "log_rotate_duration": "log files rotate by size, at log_rotate_bytes",
+    "log_include_location": "each line names its actor and its logger",
     "telemetry": "scrape /v1/metrics",
     "vault.token": "tasks log in with workload identities",
 }

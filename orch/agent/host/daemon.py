@@ -7,7 +7,6 @@ import logging
 import os
 import secrets
 import shlex
-import signal
 import socket
 import sys
 import time
@@ -18,6 +17,7 @@ from orch.agent.host.bring_up import BringUp
 from orch.agent.host.discovery import TIMEOUT, Discovery, Status, versions
 from orch.agent.host.election import Election, Head
 from orch.agent.host.local_ray import ENVIRONMENT_FILE
+from orch.agent.host.log_relay import host_log
 from orch.agent.host.ray_process import SERVER_TITLE, RayProcess, client_environment, kill_own_ray
 from orch.agent.host.settings import FLAGS_FILE, AgentSettings
 from orch.agent.host.shutdown_drain import SIGNALS, ShutdownDrain, drain_plan
@@ -58,10 +58,10 @@ async def run_agent(settings: AgentSettings) -> None:
     loop = asyncio.get_running_loop()
     for number in SIGNALS:
         loop.add_signal_handler(number, signals.put_nowait, number)
-    loop.add_signal_handler(signal.SIGHUP, log.warning, "SIGHUP reloads nothing: run `orch up` to apply configuration")
     async with AsyncExitStack() as stack:
         stack.callback(os.close, _claim_directories(settings))
         _store_flags(settings)
+        stack.enter_context(host_log(settings))
         await kill_own_ray(settings.ray_dir)
         _check_ray_port(settings)
         if settings.is_server:

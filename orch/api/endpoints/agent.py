@@ -18,6 +18,7 @@ import psutil
 from aiohttp import web
 
 from orch.actors.consensus.server_status import BUILD
+from orch.actors.logs.output import log_output
 from orch.actors.server import Server
 from orch.actors.status import ServerFacts
 from orch.api.encoding.agent_config import config_json, is_debug
@@ -129,13 +130,18 @@ async def set_servers(server: Server, query: Query) -> None:
 
 @call("/v1/agent/reload", needs=AGENT_WRITE, gives=dict[str, str])
 async def reload(server: Server, query: Query) -> Any:
-    """Read this server's TLS files again, and fail if they are invalid. `orch up` applies all other settings."""
+    """Read this server's TLS files and its host's log settings again. `orch up` applies all other settings."""
     if files := files_of(server.settings):
         try:
             await asyncio.to_thread(reload_certificates, files)
             await server.regions.links.reload()
         except UserError as error:
             raise BadRequest(f"the server keeps its old certificate: {error}") from None
+    if output := log_output():
+        try:
+            await asyncio.to_thread(output.on_reload)
+        except UserError as error:
+            return {"message": f"agent configuration reloaded, except for the log settings: {error}"}
     return {"message": "agent configuration reloaded"}
 
 

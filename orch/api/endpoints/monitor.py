@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import json
-import logging
 from base64 import b64encode
 from collections.abc import Awaitable, Callable
-from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 from aiohttp import web
 
+from orch.actors.logs.lines import LEVELS, LogLine, as_json, as_text
 from orch.actors.protocols import to_node, to_server
-from orch.actors.recent_log import LEVELS, LONGEST_WAIT, LogLine, ReadLog
+from orch.actors.recent_log import LONGEST_WAIT, ReadLog
 from orch.actors.server import Server
 from orch.api.encoding.numbers import bool_param
 from orch.api.server.members import full_name, members
@@ -25,7 +24,6 @@ from orch.model.errors import BadRequest, NotFound, OrchError
 Ask = Callable[[ReadLog], Awaitable[tuple[LogLine, ...]]]
 
 PARAMS: Final = {"plain": str, "log_level": str, "log_json": str, "node_id": str, "server_id": str}
-SHOWN: Final = {logging.WARNING: "WARN", logging.CRITICAL: "ERROR"}
 SPARE_SECONDS: Final = 10.0
 
 
@@ -52,7 +50,7 @@ async def _send(server: Server, query: Query, request: web.Request, *, follows: 
             f'the log level "{query.text("log_level")}" does not exist: use trace, debug, info, warn or error'
         )
     plain = bool_param(query, "plain")
-    shown = _as_json if bool_param(query, "log_json") else _as_text
+    shown = as_json if bool_param(query, "log_json") else as_text
     ask = await _whose(server, query)
     lines = await ask(ReadLog(level=level))
     sender = Sender(request, {"Content-Type": "text/plain" if plain else "application/json"})
@@ -98,25 +96,3 @@ async def _whose(server: Server, query: Query) -> Ask:
 
 def _frame(text: bytes) -> bytes:
     return json.dumps({"Data": b64encode(text).decode()} if text else {}).encode()
-
-
-def _as_text(line: LogLine) -> str:
-    return f"{_when(line)} {f'[{_level(line)}]':<7} {line.source}: {line.text}\n"
-
-
-def _as_json(line: LogLine) -> str:
-    entry: dict[str, Any] = {
-        "@level": _level(line).lower(),
-        "@message": line.text,
-        "@module": line.source,
-        "@timestamp": _when(line),
-    }
-    return json.dumps(entry) + "\n"
-
-
-def _when(line: LogLine) -> str:
-    return datetime.fromtimestamp(line.when, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-
-
-def _level(line: LogLine) -> str:
-    return SHOWN.get(line.level, logging.getLevelName(line.level))

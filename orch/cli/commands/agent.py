@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import tempfile
 from pathlib import Path
 
@@ -52,7 +51,6 @@ def agent(call: Call) -> None:
     for warning in config.warnings:
         call.warn(f"Warning: {warning}")
     settings = agent_settings(config.host, paths, flags_file(flags))
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
     asyncio.run(run_agent(settings))
 
 
