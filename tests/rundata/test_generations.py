@@ -10,12 +10,14 @@ import pytest
 
 from orch.client.run_data import open_remote, resume
 from orch.model.run_data import INPUT_KEY
+from orch.model.shares import Pool
 from orch.model.stored import INPUT_NAME
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.core.manifest import Entry, Manifest
 from orch.rundata.core.pacing import Timing
 from orch.rundata.packing import Packer, unpack
 from orch.rundata.transfer import Sender, read_generation
+from orch.runtime.fs.disk_space import Disk
 from tests.history.conftest import batch, world_of
 from tests.history.test_history import cli
 from tests.history.test_notifications import receiver  # noqa: F401
@@ -184,6 +186,16 @@ def test_a_generation_has_what_the_run_did_to_its_upload_in_any_attempt(run):
     }
     assert [(entry.path, entry.chunks) for entry in manifest.removed] == [(b"local/code/out/gone", b"")]
     assert (manifest.left, manifest.left_count) == ((b"local/code/model.pt",), 1)
+
+
+def test_files_that_disk_pressure_deletes_are_not_named_as_left(run):
+    run.start('write("junk"), write("c/step"), wait("never")', {"script": b""})
+    wait_until(lambda: "c/step" in run.files())
+    runner = run.runner()
+    node = run.world.parts.nodes[run.allocs()[0]["NodeName"]].client
+    node._disk_watch._evict(runner, Disk(runner.folders.root, Pool.DISK), "low")
+    wait_until(lambda: runner.is_finished and not (runner.folders.task("main") / "local/code/junk").exists())
+    assert run.manifest().left_count == 0
 
 
 def test_an_uploaded_file_is_not_the_runs_output(run):

@@ -284,4 +284,5 @@ def _reason(pool: Pool, used: int, requested: int, share: int, volumes: list[Gro
     if volumes:
         sizes = " and ".join(f'{amount(volume.size)} in the volume "{volume.volume}"' for volume in volumes)
         advice = f"That includes {sizes}, whose files are kept. Delete files there, or use a volume on another disk"
-    return f"The node was running out of {pool}, and {cause}. {advice}"
+    kept = "Of its own files, only logs, checkpoint, outputs and a sticky disk are kept"
+    return f"The node was running out of {pool}, and {cause}. {kept}. {advice}"

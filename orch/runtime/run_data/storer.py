@@ -230,6 +230,8 @@ class Storer:
         """A manifest with only the new files of the working directory that are not stored."""
         if INPUT_KEY not in self._context.alloc.job.meta:
             return Manifest()
+        if self._context.alloc.fills_disk:  # the node deletes those files next
+            return Manifest()
         roots = set(self._paths.roots)
         uploads = set(self._baseline.other_uploads)
         directories = tree.ancestors(uploads)
