@@ -153,10 +153,10 @@ def test_deleting_a_namespace_names_all_obstacles(team: Run, run: Run, root: Cli
 
 
 def test_a_namesake_does_not_get_the_members_of_a_deleted_team(team: Run, root: Client) -> None:
-    actions(team, "reused")
+    actions(team, "reused", "-gpus", "8")
     member = Client(root.address, invited(team, "reused", "m").token, "reused")
     root.delete("/v1/namespace/reused")
-    actions(team, "reused")
+    assert 'Kept quota "reused", whose earlier limits apply to the new team' in team("create", "reused").out
     with pytest.raises(Forbidden):
         member.get("/v1/jobs")
     assert Client(root.address, invited(team, "reused", "m").token, "reused").get("/v1/jobs").data == []

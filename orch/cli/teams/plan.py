@@ -95,17 +95,20 @@ def revocations(tokens: Sequence[Document], noun: str = "ACL token") -> list[Ste
 def plan_team(team: Team, present: Present) -> list[Step]:
     """The steps in an order that is safe to interrupt: access is granted after the limits exist. Raises: BadRequest."""
     steps = []
-    if not exists(
-        team.name, present.namespace, present.policy
-    ):  # the members of a deleted namesake must not get access
+    is_new = not exists(team.name, present.namespace, present.policy)
+    if is_new:  # the members of a deleted namesake must not get access
         steps += revocations(invitations(team.name, present.tokens))
     quota = _quota(team, present)
     read_quota(quota)
+    quota_step = _step("quota", quota, present.quota, api.put_quota(quota))
+    if is_new and present.quota is not None and present.quota["Limits"]:
+        note = f"whose earlier limits apply to the new team: see `orch quota status {quota['Name']}`"
+        quota_step = quota_step._replace(subject=f"{quota_step.subject}, {note}")
     namespace = _namespace(team, present)
     policy = _policy(team, present)
     return [
         *steps,
-        _step("quota", quota, present.quota, api.put_quota(quota)),
+        quota_step,
         _step("namespace", namespace, present.namespace, api.put_namespace(namespace)),
         _step("ACL policy", policy, present.policy, api.put_acl_policy(policy["Name"], policy)),
         *_volumes(team, present),
