@@ -40,7 +40,7 @@ class ReadyQueues(Generic[E]):
         heappush(self._queues.setdefault(queue, []), _Entry(evaluation, self._order))
 
     def first(self, names: Iterable[str]) -> tuple[E, str] | None:
-        """The next evaluation across these queues, with its queue's name; None if all are empty."""
+        """The next evaluation across these queues, with its queue's name (R-705); None if all are empty."""
         best = ""
         first: _Entry[E] | None = None
         for name in names:

@@ -10,7 +10,7 @@ from orch.model.values import SECOND
 
 
 def next_launch(periodic: PeriodicConfig, after: int) -> int | None:
-    """The job's next launch time after an instant (ns); None if there is none.
+    """The job's next launch time after an instant (ns); None if there is none (R-775).
 
     With several expressions, the earliest time counts.
 
