@@ -59,6 +59,7 @@ nav:
       - reference/environment.md
       - configuration.md
       - metrics.md
+      - logs.md
       - public.md
   - Internals:
       - semantics.md

@@ -11,13 +11,46 @@ groups:
           summary: "Prometheus cannot scrape the orch server {{ $labels.instance }}"
           description: "Check the host, then run `orch doctor` on it."
 
+      # The next five rules show the leader's health findings, like `orch status` and the web UI.
       - alert: OrchServerUnhealthy
-        expr: min by (server) (nomad_orch_server_healthy) == 0
+        expr: max by (server) (nomad_orch_server_finding{kind=~"dead|lagging"}) == 1
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "orch server {{ $labels.server }} is dead or lags behind the leader"
-          description: "`orch operator autopilot health` shows how many more servers may fail."
+          description: "`orch status` names the host, and shows how many more servers may fail."
+
+      - alert: OrchNoFailureTolerance
+        expr: max(nomad_orch_server_finding{kind="tolerance"}) - max(nomad_nomad_autopilot_failure_tolerance) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "One more failure of an orch server stops all writes"
+          description: "Bring back or replace the server that `orch status` names."
+
+      - alert: OrchServerDegraded
+        expr: max by (server) (nomad_orch_server_finding{kind="degraded"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "orch server {{ $labels.server }} reports a problem, such as a wrong clock or a damaged log"
+          description: "`orch status` shows the report."
+
+      - alert: OrchServerDiskFilling
+        expr: max by (server) (nomad_orch_server_finding{kind="disk"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of orch server {{ $labels.server }} is nearly full"
+          description: "Free space in its data directory. `orch usage` shows the run data that jobs store."
+
+      - alert: OrchCertificateExpiring
+        expr: max by (server) (nomad_orch_server_finding{kind="certificate"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A TLS certificate of orch server {{ $labels.server }} expires within 14 days, or has expired"
+          description: "Replace the file that `orch status` names. The server loads the new file by itself."
 
       - alert: OrchNoLeader
         expr: max(nomad_orch_leader_known) == 0

@@ -42,7 +42,7 @@ from orch.actors.rpc.router import Router
 from orch.actors.rpc.transport import Peers
 from orch.actors.rpc.tunnels import TunnelEnds
 from orch.actors.secrets import Secrets, active_key
-from orch.actors.status import GroupHealth, ServerFacts
+from orch.actors.status import GroupHealth, ServerFacts, Vitals
 from orch.actors.store_host import StoreHost
 from orch.actors.tasks import end_tasks
 from orch.broker.stats import Delivery
@@ -95,6 +95,7 @@ class Server:
         self._term: Term | None = None
         self.trouble = ""
         """The error that makes this running server unusable, if any."""
+        self.vitals = Vitals()
         self.watched_at = ""
         """The address at which peers detect this process's exit at once (`agent.fast_failover`)."""
         self._hosts: dict[int, str] = {}
@@ -280,9 +281,11 @@ class Server:
         }
 
     def _facts(self, _: None) -> ServerFacts:
-        problem = self.trouble or self.replica.writes_refused or self.timekeeper.error
+        lost = self.replica.lost_entries
+        problem = self.trouble or self.replica.writes_refused or lost.trouble or self.timekeeper.error
         status = self.replica.core.status()
         facts = server_facts(self.settings, status, since=self._since, trouble=problem, watched_at=self.watched_at)
+        facts = replace(facts, vitals=self.vitals, lost_entries_term=lost.term)
         return replace(facts, time=self.clock.now(), host_time=self.clock.host_time())
 
     def _validate(self, document: object) -> Packed:

@@ -7,6 +7,15 @@ from collections.abc import Mapping
 from orch.model.record import Record
 
 
+class Vitals(Record):
+    """The bytes of a server's disk, and its first certificate to expire (ns). Zero: not known, or no TLS."""
+
+    disk_free: int = 0
+    disk_size: int = 0
+    certificate_file: str = ""
+    certificate_expiry: int = 0
+
+
 class ServerFacts(Record):
     """One server's status. `address` is its API address, and `since` its start time in ns."""
 
@@ -42,6 +51,9 @@ class ServerFacts(Record):
     """The time with which the server stamps writes, in ns."""
     host_time: int = 0
     """The clock of its host, in ns."""
+    vitals: Vitals = Vitals()
+    lost_entries_term: int = 0
+    """While its log lacks entries that it has acknowledged: the term of the leader that counts on them."""
 
 
 class ServerHealth(Record):
@@ -52,12 +64,22 @@ class ServerHealth(Record):
     stable_since: int = 0
 
 
+class HealthFinding(Record):
+    """One problem of the servers (`leadership/findings.py`). `server` is 0 for a problem of the whole peer set."""
+
+    kind: str
+    message: str
+    server: int = 0
+    is_critical: bool = False
+
+
 class GroupHealth(Record):
     """All servers, and the failure tolerance."""
 
     leader: int = 0
     tolerance: int = 0
     servers: tuple[ServerHealth, ...] = ()
+    findings: tuple[HealthFinding, ...] = ()
 
 
 class SchedulerFacts(Record):

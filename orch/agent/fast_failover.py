@@ -76,7 +76,7 @@ async def _follow_leaders(server: Server) -> None:
         has_died = death.done() and death.exception() is None
         await end_tasks((loss, death))
         if has_died:
-            log.warning("the process of the leader, server %d, has exited", leader)
+            log.info("the process of the leader, server %d, has exited", leader)
             await _succeed(leader, replica)
 
 

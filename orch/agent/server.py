@@ -15,10 +15,12 @@ from orch.actors.history.archived import Recalls
 from orch.actors.history.keeper import HistoryKeeper
 from orch.actors.history.uploads import Uploader
 from orch.actors.leadership.membership import ServerLauncher
+from orch.actors.logs.decisions import DecisionLog
 from orch.actors.rpc.transport import Peers
 from orch.actors.server import Server
 from orch.agent.disks import check_prepared, prepare
 from orch.agent.settings import ServerSettings
+from orch.agent.vitals import watch_vitals
 from orch.api.notifier import Notifier
 from orch.options.server import KEYRING_FILE
 from orch.raft.config import RaftConfig, StorageState
@@ -71,7 +73,27 @@ def keep_time(server: Server) -> None:
     server.keep([asyncio.create_task(server.replica.telemetry.supervised("autopilot", server.timekeeper.run))])
 
 
-DUTIES: Final = (keep_time, trim_call_logs, maintain_run_data, keep_history, deliver_notifications)
+def log_decisions(server: Server) -> None:
+    """Log elections, and as the leader every decision."""
+    decisions = DecisionLog(server.replica)
+    server.observe(decisions.observe)
+    server.keep([asyncio.create_task(decisions.follow_elections())])
+
+
+def measure_vitals(server: Server) -> None:
+    """Measure the disk and the certificate, for the leader's health findings."""
+    server.keep([asyncio.create_task(server.replica.telemetry.supervised("autopilot", lambda: watch_vitals(server)))])
+
+
+DUTIES: Final = (
+    log_decisions,
+    keep_time,
+    measure_vitals,
+    trim_call_logs,
+    maintain_run_data,
+    keep_history,
+    deliver_notifications,
+)
 
 
 def start_duties(server: Server, duties: Iterable[Duty] = DUTIES) -> None:

@@ -3,15 +3,28 @@
 from __future__ import annotations
 
 import json
+from typing import NamedTuple
 
 from orch.cli.command import Call
 from orch.client import api, objects
-from orch.model.errors import OrchError
+from orch.model.errors import NoLeader, OrchError
+
+
+class Problem(NamedTuple):
+    """One line. A problem that is not critical does no harm yet."""
+
+    text: str
+    is_critical: bool = True
+
+
+def graded_problems(call: Call) -> list[Problem]:
+    """The problems of the servers, the eval broker and Ray's head."""
+    return [*_server_problems(call), *map(Problem, (*_broker_problems(call), *_ray_problems(call)))]
 
 
 def cluster_problems(call: Call) -> list[str]:
-    """One line for each problem of the servers, the eval broker and Ray's head."""
-    return [*_server_problems(call), *_broker_problems(call), *_ray_problems(call)]
+    """One line for each problem."""
+    return [problem.text for problem in graded_problems(call)]
 
 
 def _ray_problems(call: Call) -> list[str]:
@@ -49,10 +62,24 @@ def server_health(call: Call) -> objects.OperatorHealthReply:
         return report
 
 
-def _server_problems(call: Call) -> list[str]:
-    """One line for each degraded server, from autopilot's health report; empty if the report is unavailable."""
+def _server_problems(call: Call) -> list[Problem]:
+    """The leader's findings; empty if the token may not read them."""
     try:
         health = server_health(call)
+    except NoLeader:
+        return _unreachable_servers(call)
     except OrchError:
         return []
-    return [f"server {one['ID']}: {one['Trouble']}" for one in health.get("Servers") or () if one.get("Trouble")]
+    if (findings := health.get("Findings")) is not None:
+        return [Problem(one["Message"], is_critical=one["Critical"]) for one in findings]
+    servers = health.get("Servers") or ()  # a server of an earlier release
+    return [Problem(f"server {one['ID']}: {one['Trouble']}") for one in servers if one.get("Trouble")]
+
+
+def _unreachable_servers(call: Call) -> list[Problem]:
+    """Without a leader to judge, the view of the server that responds."""
+    listed = call.optional(api.get_agent_members())
+    if listed is None:
+        return []
+    own = [one for one in listed["Members"] or () if one["Tags"].get("region") == listed["ServerRegion"]]
+    return [Problem(f"{one['Name']} is down, and there is no leader") for one in own if one["Status"] != "alive"]

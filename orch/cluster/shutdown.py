@@ -26,7 +26,10 @@ def down(*, stop_tasks: bool = False, progress: Callable[[str], None] = log.info
             for problem in filter(None, pool.map(stop_tasks_of, nodes)):
                 progress(problem)
     close_ledgers(nodes)
-    for name in sorted(names, key=lambda name: (name.startswith("server-"), name)):
+    # Each actor stops before those that it watches, so none reports a failure: nodes, servers, and then the rest.
+    for name in sorted(
+        names, key=lambda name: (name.startswith(("broker-", "scheduler-")), name.startswith("server-"))
+    ):
         supervisor.end_actor(name)
     for name in supervisor.actor_names():  # the leader may have started an agent meanwhile
         supervisor.end_actor(name)

@@ -36,6 +36,7 @@ class HealthSample:
     last_contact: int = 0
     last_term: int = 0
     last_index: int = 0
+    has_lost_entries: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +72,7 @@ class Autopilot:
             is_healthy = (
                 one.is_alive
                 and not one.has_lost_disk
+                and not one.has_lost_entries
                 and one.last_contact <= config.last_contact_threshold
                 and one.last_term == term
                 and one.last_index + config.max_trailing_logs >= index

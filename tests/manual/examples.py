@@ -77,6 +77,7 @@ NOT_RUN: Final = {
     ("jobs.md", 'job "shipper"'): "needs a public image",
     ("jobs.md", 'job "machine"'): "needs KVM and a disk image",
     ("jobs.md", 'job "train"'): "needs a GPU and a private image",
+    ("logs.md", "orch monitor"): "does not exit: tests/survival/test_logs.py runs this command",
     ("migration.md", "orch migrate"): "needs a Nomad cluster",
     ("multiregion.md", "multiregion {"): "needs two regions and a public image",
     ("multiregion.md", "orch { regions"): "needs two regions and a private image",

@@ -15,6 +15,7 @@ import aiohttp
 import pytest
 import yaml
 
+from orch.actors.status import Vitals
 from orch.api.encoding.metric_catalog import CATALOG
 from orch.api.server.http import serve
 from orch.model.values import HOUR, SECOND
@@ -120,6 +121,10 @@ async def test_alerts_fire_and_every_query_has_data(
         await start_workload(probe)
         await has_data(f'min_over_time(up{{instance="{targets[2]}"}}[1s]) == 1', "nomad_client_allocs_crashed")
         assert not await query('ALERTS{alertname="OrchTaskCrashLoop"}')
+        cluster.servers[2].vitals = Vitals(disk_free=1, disk_size=1 << 40, certificate_file="a", certificate_expiry=1)
+        cluster.servers[2].trouble = "its clock is wrong"
+        of_findings = ("OrchServerDiskFilling", "OrchCertificateExpiring", "OrchServerDegraded")
+        await has_data(*(f'ALERTS{{alertname="{name}", alertstate="firing", server="2"}}' for name in of_findings))
 
         forever = {"RestartPolicy": {"Attempts": 1000, "Delay": SECOND // 2, "Interval": HOUR, "Mode": "fail"}}
         await probe.run(job_of("flaky", shell_task("exit 2"), group=forever))
@@ -137,6 +142,7 @@ async def test_alerts_fire_and_every_query_has_data(
         await has_data(
             f'ALERTS{{alertname="OrchServerUnreachable", alertstate="firing", instance="{targets[2]}"}}',
             'ALERTS{alertname="OrchServerUnhealthy", alertstate="firing", server="3"}',
+            'ALERTS{alertname="OrchNoFailureTolerance", alertstate="firing"}',
         )
         await cluster.end_server(2)
         await has_data('ALERTS{alertname="OrchNoLeader", alertstate="firing"}')

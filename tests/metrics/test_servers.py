@@ -58,6 +58,7 @@ def stalled_disk(server: Server) -> Iterator[None]:
 @moves(
     "raft.state.{leader,candidate,follower}", "raft.leader.lastContact", "raft.rpc.appendEntries.storeLogs",
     "nomad.autopilot.{healthy,failure_tolerance}", "orch.server.healthy", "orch.leader_known", "orch.refused",
+    "orch.server.finding",
 )  # fmt: skip
 async def test_elections_and_dead_servers(probe: Probe) -> None:
     lateness = probe.value("raft.leader.lastContact")
@@ -79,6 +80,7 @@ async def test_elections_and_dead_servers(probe: Probe) -> None:
     await lead(probe, 1)
     await probe.sees({"nomad.autopilot.{healthy,failure_tolerance}": 0, "orch.server.healthy": 2})
     assert probe.value("orch.server.healthy", server="3") == 0
+    await probe.sees({"orch.server.finding": 1}, server="3", kind="dead")
     await probe.cluster.end_server(2)
     await probe.sees({"orch.leader_known": 0})
 

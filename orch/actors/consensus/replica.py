@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from orch.actors.consensus.large_entries import read_command
+from orch.actors.consensus.lost_entries import LostEntries
 from orch.actors.consensus.raft_metrics import RaftMetrics
 from orch.actors.consensus.raft_transport import RaftTransport
 from orch.actors.consensus.read_index import READ_RETRY_SECONDS, ReadIndex
@@ -112,6 +113,7 @@ class Replica:
         self.telemetry = Telemetry()
         self._metrics = RaftMetrics(self.telemetry, tick_seconds)
         self.node_writes = NodeWrites()
+        self.lost_entries = LostEntries(core.member.log)
         self.unapplied: dict[int, Command] = {}
         """The commands that this leader has proposed and not yet applied, by log index."""
         self._read_index = ReadIndex(self)
@@ -254,7 +256,8 @@ class Replica:
     def step(self, messages: tuple[Message, ...]) -> None:
         """Process messages of other servers."""
         for message in messages:
-            self.core.step(message)
+            if self.lost_entries.admits(message):
+                self.core.step(message)
         if messages and self.is_leader:
             self._metrics.heard(messages[-1].sender)
         if messages and (self.is_leader or messages[-1].sender == self.leader):
@@ -393,7 +396,7 @@ class Replica:
         A leader rebuilds its in-memory state, which was derived from the old state.
         """
         self.store = await asyncio.to_thread(self.store.after_restore, entry.index + self.store.offset, command)
-        log.warning("restored a snapshot; the state is now at index %d", self.store.index)
+        log.info("restored a snapshot; the state is now at index %d", self.store.index)
         self.need_snapshot()  # so that the log entries of the upload can be compacted
         if self._leads:
             self._on_role(False)

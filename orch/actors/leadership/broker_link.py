@@ -24,7 +24,7 @@ from orch.actors.rpc.transport import NoActor, Peers, send
 from orch.broker.protocol import Credit
 from orch.broker.proxy import BrokerProxy, Given
 from orch.model.backoff import Backoff
-from orch.model.errors import NoLeader, OrchError, Timeout
+from orch.model.errors import NoLeader, NotHeld, OrchError, Timeout
 from orch.model.values import MILLISECOND, SECOND
 
 log: Final = logging.getLogger("orch.leader")
@@ -212,7 +212,9 @@ class BrokerLink:
             log.info("%s is not running, so the eval broker runs in the leader's process", self._actor)
         else:
             self.failures += 1
-            log.warning("%s failed; the leader runs the eval broker until it is back: %s", self._actor, error)
+            # A broker that responds but lacks the session, as after a restore, only needs to be filled again.
+            level = logging.INFO if isinstance(error, NotHeld) else logging.WARNING
+            log.log(level, "%s failed; the leader runs the eval broker until it is back: %s", self._actor, error)
         self._fallback = Broker(self._ids)
         self._proxy.rebuild()
         if self._probe is None:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
+from orch.actors.leadership.findings import FindingLog, findings
 from orch.actors.messages import MembershipChange
 from orch.actors.status import GroupHealth, ServerFacts, ServerHealth
 from orch.model.errors import Conflict, NoLeader, NotFound, OrchError, Timeout
@@ -77,6 +78,7 @@ class Membership:
         self._suspect_host = suspect_host
         self._facts: dict[int, ServerFacts] = {}
         self._autopilot = Autopilot()
+        self._finding_log = FindingLog()
         self._change_lock = asyncio.Lock()
         self._leaving: set[asyncio.Task[None]] = set()
         self._task = asyncio.create_task(self._run())
@@ -100,7 +102,7 @@ class Membership:
             case "promote":
                 await self.promote(request.server)
             case "transfer":
-                self.transfer(request.server)
+                self.transfer(request.server, "an operator requested it")
             case _:
                 raise NotFound(f"unknown membership change {request.what!r}")
         return request.server
@@ -135,18 +137,21 @@ class Membership:
         change = peers.promotion(self._replica.core.status().conf, server)
         async with self._change_lock, self._guard(change):
             await self._write(lambda: change)
+        log.info("server %d was promoted to voter, as an operator requested", server)
 
-    def transfer(self, server: int) -> None:
+    def transfer(self, server: int, reason: str) -> None:
         """Transfer leadership."""
         rejection = self._replica.core.transfer_leader(server)
         self._replica.wake()
         if rejection is not None:
             raise _as_error(rejection)
+        log.info("transferring leadership to server %d, because %s", server, reason)
 
     async def _transfer_before_removal(self, server: int) -> None:
         voters = [voter for voter in self._replica.core.status().conf.voters if voter != server]
         results = self._autopilot.verdicts
-        self.transfer(max(voters, key=lambda voter: voter in results and results[voter].is_healthy))
+        successor = max(voters, key=lambda voter: voter in results and results[voter].is_healthy)
+        self.transfer(successor, "the leader is being removed")
         deadline = asyncio.get_running_loop().time() + CHANGE_TIMEOUT
         while self._replica.is_leader and asyncio.get_running_loop().time() < deadline:
             await asyncio.sleep(0.02)
@@ -206,15 +211,17 @@ class Membership:
                 self._suspect_host(one.host)
         now = self._clock.now()
         self._autopilot.observe(map(_health_sample, facts), config, term=status.term, index=status.last, now=now)
+        self._finding_log.observe(self.health().findings, now=now)
         if self._change_lock.locked() or not self._replica.is_leader:
             return
-        self._leave_full_disk()
+        self._step_aside()
         await self._replace_lost()
         async with self._change_lock:
             change = self._autopilot.next_change(self._replica.core.status().conf, config, now=now)
             if change is not None:
                 async with self._guard(change):
-                    log.warning("autopilot: %s", _WORDS[change.kind].format(change.server))
+                    level = logging.INFO if change.kind is ChangeKind.ADD_VOTER else logging.WARNING
+                    log.log(level, "autopilot: %s", _WORDS[change.kind].format(change.server))
                     await self._write(lambda: change)
                 if change.kind is ChangeKind.REMOVE:
                     self._stop_removed(change.server)
@@ -230,16 +237,21 @@ class Membership:
                 )
                 await self.add(lost.host, is_reader=lost.is_reader)
 
-    def _leave_full_disk(self) -> None:
-        """A leader with a full disk cannot write, so transfer leadership."""
-        if not self._replica.writes_refused:
+    def _step_aside(self) -> None:
+        """Transfer leadership if this leader cannot write, or cannot repair a follower (`consensus.lost_entries`)."""
+        term = self._replica.core.status().term
+        if self._replica.writes_refused:
+            reason = "the leader's disk is full"
+        elif damaged := [one.id for one in self._facts.values() if one.lost_entries_term == term]:
+            reason = f"only a new leader can send server {damaged[0]} its lost entries"
+        else:
             return
         conf, results = self._replica.core.status().conf, self._autopilot.verdicts
         for voter in conf.voters:
             facts = self._facts.get(voter)
-            if facts is not None and not facts.trouble and voter in results and results[voter].is_healthy:
-                log.warning("the leader's disk is full; transferring leadership to server %d", voter)
-                self.transfer(voter)
+            is_other = voter != self._replica.core.config.id
+            if is_other and facts is not None and not facts.trouble and voter in results and results[voter].is_healthy:
+                self.transfer(voter, reason)
                 return
 
     def _config(self) -> AutopilotConfig:
@@ -257,7 +269,9 @@ class Membership:
             for facts in sorted(self._facts.values(), key=lambda one: one.id)
             if facts.id in results and facts.id in members(status.conf)
         )
-        return GroupHealth(leader=status.id, tolerance=self._autopilot.tolerance(status.conf), servers=servers)
+        tolerance = self._autopilot.tolerance(status.conf)
+        listed = findings(servers, tolerance, now=self._clock.now())
+        return GroupHealth(leader=status.id, tolerance=tolerance, servers=servers, findings=listed)
 
 
 _WORDS: Final = {
@@ -279,6 +293,7 @@ def _health_sample(facts: ServerFacts) -> HealthSample:
         is_alive=facts.is_alive,
         is_reader=facts.is_reader,
         has_lost_disk=facts.has_lost_disk,
+        has_lost_entries=bool(facts.lost_entries_term),
         last_contact=facts.last_contact,
         last_term=facts.term,
         last_index=facts.last_index,

@@ -79,7 +79,9 @@ class SchedulerLiveness:
             await end_tasks((death, timeout))
         if not has_died:
             self._hangs.suspect(scheduler)
-        log.warning("%s %s; redelivering its evaluations", scheduler, "died" if has_died else "stopped responding")
+            log.warning("%s stopped responding; redelivering its evaluations", scheduler)
+        else:  # as at every stop of its host
+            log.info("%s has exited; redelivering its evaluations", scheduler)
         ended.set()
         with self._hangs.guard():  # after a fault, the deliveries time out
             while self._take_back(run):

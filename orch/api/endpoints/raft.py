@@ -184,7 +184,7 @@ async def autopilot_health(server: Server, query: Query) -> Any:
 
 
 def health_json(group: GroupHealth) -> dict[str, Any]:
-    """The autopilot health of all servers in Nomad's format; `Trouble` is an orch extension."""
+    """The autopilot health of all servers in Nomad's format; `Trouble` and `Findings` are orch's extensions."""
     return {
         "Healthy": bool(group.servers) and all(one.is_healthy for one in group.servers),
         "FailureTolerance": group.tolerance,
@@ -207,6 +207,10 @@ def health_json(group: GroupHealth) -> dict[str, Any]:
                 **({"Trouble": one.facts.trouble} if one.facts.trouble else {}),
             }
             for one in group.servers
+        ],
+        "Findings": [
+            {"Kind": one.kind, "ServerID": str(one.server or ""), "Critical": one.is_critical, "Message": one.message}
+            for one in group.findings
         ],
     }
 

@@ -13,7 +13,7 @@ import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, final
+from typing import Final, NamedTuple, final
 from weakref import WeakSet
 
 from cryptography import x509
@@ -21,8 +21,10 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from orch.actors.leadership.findings import CERTIFICATE_NOTICE
 from orch.actors.server_options import is_tls_on
 from orch.model.errors import UserError
+from orch.model.values import SECOND
 from orch.options.server import TLS_VERIFY_CLIENT
 
 log: Final = logging.getLogger("orch.api")
@@ -31,7 +33,7 @@ POLL_SECONDS: Final = 2.0
 """How often the files are polled. New files are loaded once two polls find them unchanged."""
 CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
 """The AEAD ciphers with forward secrecy, for TLS 1.2. Every cipher of TLS 1.3 qualifies."""
-SOON: Final = datetime.timedelta(days=14)
+SOON: Final = datetime.timedelta(seconds=CERTIFICATE_NOTICE // SECOND)
 """How long before expiry the server starts to log a daily warning."""
 CURVE: Final = "prime256v1"
 """The only curve offered, which every client supports. With all curves OpenSSL 3.0 takes 4 ms of CPU for a handshake
@@ -153,6 +155,25 @@ def reload_certificates(files: Files) -> None:
             certificates.reload()
 
 
+class Expiry(NamedTuple):
+    """When a certificate in a file expires."""
+
+    time: datetime.datetime
+    file: str
+
+
+def first_expiry(files: Files) -> Expiry | None:
+    """Of what was last loaded from these files; None while the API is not served."""
+    return min((one.expiry for one in tuple(_SERVED) if one.files == files), default=None)
+
+
+def _read_expiry(files: Files) -> Expiry:
+    """The certificates whose dates `open_context` checks: the server's own, and the CAs."""
+    own = [Expiry(_certificates("tls.cert_file", files.cert)[0].not_valid_after_utc, files.cert)]
+    authorities = _certificates("tls.ca_file", files.ca) if files.ca else []
+    return min(own + [Expiry(one.not_valid_after_utc, files.ca) for one in authorities])
+
+
 @final
 class Certificates:
     """The API's current certificate. Open connections keep the certificate that they started with."""
@@ -162,7 +183,7 @@ class Certificates:
         self.files = files
         self._seen = self._tried = self._marks()
         self.context = open_context(files)
-        self._end = _certificates("tls.cert_file", files.cert)[0].not_valid_after_utc
+        self.expiry = _read_expiry(files)
         self._logged: datetime.date | None = None
         _SERVED.add(self)
 
@@ -175,9 +196,9 @@ class Certificates:
     def look(self) -> None:
         """Load new files once they have stopped changing; invalid files leave the old certificate in use."""
         now = datetime.datetime.now(datetime.UTC)
-        if self._end - now < SOON and self._logged != now.date():
+        if self.expiry.time - now < SOON and self._logged != now.date():
             self._logged = now.date()
-            log.warning("TLS certificate %s expires on %s; replace it before then", self.files.cert, self._end)
+            log.warning("TLS certificate %s expires on %s; replace it before then", self.expiry.file, self.expiry.time)
         marks, before = self._marks(), self._seen
         self._seen = marks
         if marks == self._tried or marks != before:
@@ -191,7 +212,7 @@ class Certificates:
     def reload(self) -> None:
         """Load the files now. Raises: UserError."""
         self.context = open_context(self.files, now=datetime.datetime.now(datetime.UTC))
-        self._end = _certificates("tls.cert_file", self.files.cert)[0].not_valid_after_utc
+        self.expiry = _read_expiry(self.files)
         log.info("the API has a new certificate: %s", self.files.cert)
 
     def _marks(self) -> tuple[tuple[int, ...], ...]:

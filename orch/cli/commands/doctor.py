@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 from orch.agent.settings import DEFAULT_DATA_DIR
 from orch.cli.command import Call, command, option, switch
-from orch.cli.problems import cluster_problems
+from orch.cli.problems import graded_problems
 from orch.client import api
 from orch.model.errors import OrchError
 from orch.model.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT
@@ -257,8 +257,8 @@ def _cluster(call: Call) -> Iterator[Finding]:
         away = abs(parsedate_to_datetime(response.headers["Date"]).timestamp() - sent)
         if away > CLOCK_SECONDS:
             yield Finding(BAD, f"this clock and the server's are {away:.0f} s apart", "synchronize both with NTP")
-    for problem in cluster_problems(call):
-        yield Finding(BAD, problem)
+    for problem in graded_problems(call):
+        yield Finding(BAD if problem.is_critical else DOUBTFUL, problem.text)
     yield from _nodes(call)
     yield from _hardening(call)
 

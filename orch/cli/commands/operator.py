@@ -188,6 +188,8 @@ def autopilot_health(call: Call) -> int:
     voters = "\n\t".join(found["Voters"] or ())
     call.say(f"Healthy: {str(found['Healthy']).lower()}\nFailureTolerance: {found['FailureTolerance']}")
     call.say(f"Leader: {found['Leader']}\nVoters: \n\t{voters}\nServers: \n{table(rows)}\n")
+    for finding in found.get("Findings") or ():
+        call.warn(finding["Message"])
     return code
 
 

@@ -8,7 +8,7 @@ from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, load, switc
 from orch.cli.failure import Failure
 from orch.cli.flags import parse
 from orch.cli.lookup import collected_job, is_name
-from orch.cli.problems import cluster_problems
+from orch.cli.problems import graded_problems
 from orch.client import api
 
 KINDS: Final = {
@@ -40,8 +40,8 @@ def status(call: Call) -> int | None:
     terminal, the list follows the state of the cluster and what needs attention.
     """
     if not call.args:
-        for problem in cluster_problems(call):
-            call.warn(call.colour(problem, "31"))
+        for problem in graded_problems(call):
+            call.warn(call.colour(problem.text, "31" if problem.is_critical else "33"))
         from orch.cli.commands.job_status import show_list
 
         show_list(call, with_cluster=True)

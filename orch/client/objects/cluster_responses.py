@@ -154,6 +154,15 @@ class ServerHealth(TypedDict, total=False):
     Trouble: str
 
 
+class HealthFinding(TypedDict):
+    """A problem of the servers. `Kind` is dead, lagging, degraded, disk, certificate or tolerance."""
+
+    Kind: str
+    ServerID: str
+    Critical: bool
+    Message: str
+
+
 class OperatorHealthReply(TypedDict):
     """Whether all servers are healthy, and the failure tolerance."""
 
@@ -162,6 +171,7 @@ class OperatorHealthReply(TypedDict):
     Leader: str
     Voters: list[str]
     Servers: list[ServerHealth]
+    Findings: list[HealthFinding] | None
 
 
 class LeadershipTransferResponse(TypedDict):

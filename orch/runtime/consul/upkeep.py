@@ -217,7 +217,7 @@ class Upkeep:
             self._condition.notify_all()
         if is_first:  # most hosts run no Consul, so that alone is not a warning
             expected = self._attributes or self._rows or isinstance(problem, UserError)
-            log.log(logging.WARNING if expected else logging.INFO, "%s; retrying", problem)
+            log.log(logging.WARNING if expected else logging.DEBUG, "%s; retrying", problem)
         if time.monotonic() - self._responded_at > GONE_AFTER:
             self._set_attributes({})
             for listener in list(self._listeners.values()):

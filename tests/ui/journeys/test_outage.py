@@ -65,6 +65,7 @@ async def test_empty_pages_regions_and_recovery_from_a_leader_change(browser: Br
             await page.see("after-election")
             await page.click("Servers")
             await page.see("2 of ", "servers healthy")
+            await page.see("is down", "2 of 3 voters are healthy: one more failure stops all writes")
             await page.audit("servers")
             await page.click("Jobs")
             await page.see("after-election")

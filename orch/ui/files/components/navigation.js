@@ -47,13 +47,14 @@ export function useProblems() {
     {},
     { every: 10000, accept: [429] },
   ).data;
+  const named = new Set(raft?.Findings?.map((finding) => finding.ServerID).filter(Boolean));
   return {
     jobs: [broken(data?.Jobs), "broken", "bad"],
     queue: [(data?.Jobs.waiting ?? 0) + (data?.Jobs.infeasible ?? 0), "waiting", "warn"],
     allocations: [broken(data?.Allocations), "broken", "bad"],
     devices: [data?.Capacity.GPUsUnhealthy, "unhealthy", "bad"],
     clients: [data?.BrokenNodeCount, "broken", "bad"],
-    servers: [raft?.Servers.filter((server) => !server.Healthy).length, "unhealthy", "bad"],
+    servers: [named.size, "with problems", raft?.Findings?.some((finding) => finding.Critical) ? "bad" : "warn"],
   };
 }
 

@@ -9,6 +9,7 @@ import { rounded } from "../lib/messages.js";
 import { href } from "../lib/state.js";
 import { deploymentProgress } from "./deployments.js";
 import { NoJobs } from "./job-history.js";
+import { findings } from "./servers.js";
 
 export const isAboutDeployment = (job) => job.Status.startsWith("deploy") || job.Status === "needs promotion";
 
@@ -145,10 +146,9 @@ export function Overview() {
     {},
     { every: 5000, accept: [429] },
   ).data;
-  const unhealthy = health?.Servers.filter((server) => !server.Healthy) ?? [];
   return html`
     <${Header} title="Overview" />
-    ${unhealthy.length > 0 && html`<p class="callout bad">${unhealthy.length} of ${count(health.Servers.length, "server")} unhealthy. <a href=${href("servers")}>Servers</a></p>`}
+    ${findings(health, html`. <a href=${href("servers")}>Servers</a>`)}
     <${HistoryHealth} />
     <${Load} from=${useApi("ui/overview")}>${(data) => html`<${Summary} data=${data} />`}<//>`;
 }

@@ -11,6 +11,12 @@ const POLL = { every: 2000, accept: [429] }; // the health route responds with 4
 /** A column of a server's own status. A server that did not respond to the leader has term 0, and zeros for the rest. */
 const ifKnown = (column) => (server) => (server.LastTerm ? column(server) : "unknown");
 
+/** What the leader finds wrong with the servers: the same sentences as in `orch status`. */
+export const findings = (health, more) =>
+  (health?.Findings ?? []).map(
+    (finding) => html`<p class="callout ${finding.Critical ? "bad" : "warn"}">${finding.Message}${more}</p>`,
+  );
+
 function Raft({ health }) {
   const leader = health.Servers.find((server) => server.Leader);
   const transfer = (server) => () => ({
@@ -24,6 +30,7 @@ function Raft({ health }) {
     <p class="callout ${health.Healthy ? "ok" : "bad"}">
       ${health.Servers.filter((server) => server.Healthy).length} of ${count(health.Servers.length, "server")} healthy. ${count(health.FailureTolerance, "more server")} can fail without losing quorum.
     </p>
+    ${findings(health)}
     <${Table} label="Raft peers" rows=${health.Servers} empty="No servers." columns=${{
       Server: (server) => server.Name,
       Role: (server) => (server.Leader ? "leader" : server.Voter ? "follower" : "non-voter"),

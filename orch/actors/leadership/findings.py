@@ -1,0 +1,110 @@
+"""What is wrong with the servers, as the leader judges it. `orch status`, the web UI and the alerts display this."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from typing import Final, final
+
+from orch.actors.status import HealthFinding, ServerFacts, ServerHealth
+from orch.model.values import DAY, SECOND
+from orch.spec.durations import format_duration
+
+log: Final = logging.getLogger("orch.membership")
+
+DEAD: Final = "dead"
+LAGGING: Final = "lagging"
+DEGRADED: Final = "degraded"
+DISK: Final = "disk"
+CERTIFICATE: Final = "certificate"
+TOLERANCE: Final = "tolerance"
+SERVER_KINDS: Final = (DEAD, LAGGING, DEGRADED, DISK, CERTIFICATE)
+
+GRACE: Final = 5 * SECOND
+"""How long a server is unhealthy before that is a finding. An election or one late heartbeat is none."""
+LOG_AFTER: Final = 30 * SECOND
+"""How long a finding lasts before it is logged. The servers of a cluster do not all start at once."""
+CERTIFICATE_NOTICE: Final = 14 * DAY
+GIB: Final = 1 << 30
+LOW_SHARE: Final = 0.1
+LOW_BYTES: Final = (2 * GIB, 50 * GIB)
+"""Bounds of the free space that counts as low. Run data stops at 1 GiB, and a tenth of a huge disk is plenty."""
+
+
+def findings(servers: Sequence[ServerHealth], tolerance: int, *, now: int) -> tuple[HealthFinding, ...]:
+    """The findings for each server, and the failure tolerance if a server is dead or lags."""
+    leader = next((one.facts for one in servers if one.facts.is_leader), ServerFacts(id=0))
+    listed = [finding for server in servers for finding in _of_server(server, leader, now)]
+    if any(finding.kind in (DEAD, LAGGING) for finding in listed):
+        listed.append(_tolerance(servers, tolerance))
+    return tuple(listed)
+
+
+def _of_server(server: ServerHealth, leader: ServerFacts, now: int) -> Iterator[HealthFinding]:
+    facts = server.facts
+    name = f"server {facts.id} on {facts.host}" if facts.host else f"server {facts.id}"
+    if not server.is_healthy and now - server.stable_since >= GRACE:
+        duration = format_duration((now - server.stable_since) // SECOND * SECOND)
+        if facts.is_alive:
+            message = f"{name} has lagged behind the leader for {duration}: {_lag(facts, leader)}"
+            yield HealthFinding(kind=LAGGING, server=facts.id, message=message)
+        else:
+            message = f"{name} is down, and has been unhealthy for {duration}"
+            yield HealthFinding(kind=DEAD, server=facts.id, message=message, is_critical=True)
+    if facts.trouble:
+        message = f"server {facts.id}: {facts.trouble}"
+        yield HealthFinding(kind=DEGRADED, server=facts.id, message=message, is_critical=True)
+    yield from _disk(facts, name)
+    yield from _certificate(facts, name, now)
+
+
+def _lag(facts: ServerFacts, leader: ServerFacts) -> str:
+    if (behind := leader.last_index - facts.last_index) > 0:
+        return f"its log ends at entry {facts.last_index}, {behind} behind the leader's"
+    return "it does not receive the leader's heartbeats in time"
+
+
+def _disk(facts: ServerFacts, name: str) -> Iterator[HealthFinding]:
+    free, size = facts.vitals.disk_free, facts.vitals.disk_size
+    least, most = LOW_BYTES
+    if size and free < min(max(size * LOW_SHARE, least), most):
+        message = f"the disk of {name} is nearly full: {free / GIB:.1f} of {size / GIB:.1f} GiB are free"
+        yield HealthFinding(kind=DISK, server=facts.id, message=message)
+
+
+def _certificate(facts: ServerFacts, name: str, now: int) -> Iterator[HealthFinding]:
+    expiry = facts.vitals.certificate_expiry
+    if expiry and expiry - now < CERTIFICATE_NOTICE:
+        has_expired = expiry <= now
+        verb = "expired" if has_expired else "expires"
+        day = f"{datetime.fromtimestamp(expiry // SECOND, UTC):%Y-%m-%d %H:%M} UTC"
+        message = f"the TLS certificate {facts.vitals.certificate_file} of {name} {verb} on {day}: replace the file"
+        yield HealthFinding(kind=CERTIFICATE, server=facts.id, message=message, is_critical=has_expired)
+
+
+def _tolerance(servers: Sequence[ServerHealth], tolerance: int) -> HealthFinding:
+    voters = [one for one in servers if one.facts.is_voter]
+    healthy = f"{sum(one.is_healthy for one in voters)} of {len(voters)} voters are healthy"
+    outlook = f"{tolerance} more can fail" if tolerance else "one more failure stops all writes"
+    return HealthFinding(kind=TOLERANCE, message=f"{healthy}: {outlook}", is_critical=not tolerance)
+
+
+@final
+class FindingLog:
+    """Logs each lasting finding once, and its end."""
+
+    def __init__(self) -> None:
+        self._since: dict[tuple[str, int], int] = {}
+        self._logged: dict[tuple[str, int], str] = {}
+
+    def observe(self, listed: Sequence[HealthFinding], *, now: int) -> None:
+        """Take the findings of one health poll."""
+        messages = {(finding.kind, finding.server): finding.message for finding in listed}
+        self._since = {key: self._since.get(key, now) for key in messages}
+        for key in sorted(self._logged.keys() - messages.keys()):
+            log.info("no longer true: %s", self._logged.pop(key))
+        for key, message in messages.items():
+            if key not in self._logged and now - self._since[key] >= LOG_AFTER:
+                self._logged[key] = message
+                log.warning("%s", message)

@@ -1,0 +1,136 @@
+"""The leader names what is wrong with a server, and `orch status` prints the same sentences."""
+
+import asyncio
+import logging
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from orch.actors.consensus.lost_entries import LostEntries
+from orch.actors.leadership import findings as module
+from orch.actors.leadership.findings import GIB, FindingLog, findings
+from orch.actors.status import ServerFacts, ServerHealth, Vitals
+from orch.agent.server import measure_vitals, start_duties
+from orch.cli.main import main
+from orch.model.values import DAY, MINUTE, SECOND
+from orch.raft.config import StorageState
+from orch.raft.log import RaftLog
+from orch.raft.messages import Message, MessageKind
+from tests.support.certificates import SERVER, make, server_options
+from tests.support.cluster import local_cluster, until
+from tests.support.disk import small_disk
+
+NOW = 20_000 * DAY
+
+
+def judged(is_healthy=True, since=NOW - MINUTE, **facts):
+    """The findings for three servers, of which the last has these facts."""
+    servers = [
+        ServerFacts(id=number, host=f"h{number}", is_leader=number == 1, last_index=1510) for number in (1, 2, 3)
+    ]
+    health = [ServerHealth(facts=one, is_healthy=True) for one in servers[:2]]
+    health.append(ServerHealth(facts=replace(servers[2], **facts), is_healthy=is_healthy, stable_since=since))
+    return findings(health, int(is_healthy), now=NOW)
+
+
+def test_an_unhealthy_server_is_named_with_the_remaining_tolerance():
+    assert not judged() and not judged(is_healthy=False, since=NOW - SECOND)
+    assert [one.message for one in judged(is_healthy=False, last_index=52)] == [
+        "server 3 on h3 has lagged behind the leader for 1m0s: its log ends at entry 52, 1458 behind the leader's",
+        "2 of 3 voters are healthy: one more failure stops all writes",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("free", "size", "is_low"), [(1, 4, True), (3, 4, False), (9, 100, True), (11, 100, False), (60, 8000, False)]
+)
+def test_a_nearly_full_disk(free, size, is_low):
+    assert [one.kind for one in judged(vitals=Vitals(disk_free=free * GIB, disk_size=size * GIB))] == ["disk"] * is_low
+
+
+@pytest.mark.parametrize(("days", "critical"), [(15, []), (13, [False]), (-1, [True])])
+def test_a_certificate_that_expires(days, critical):
+    vitals = Vitals(certificate_file="/a.pem", certificate_expiry=NOW + days * DAY)
+    assert [one.is_critical for one in judged(vitals=vitals)] == critical
+
+
+def test_a_lasting_finding_is_logged_once_and_so_is_its_end(caplog):
+    caplog.set_level(logging.INFO, "orch.membership")
+    finding_log = FindingLog()
+    for second in (*range(10), *range(20, 200)):
+        finding_log.observe(judged(trouble="odd") if second not in (9, 199) else (), now=second * SECOND)
+    logged = [one.getMessage() for one in caplog.records if "odd" in one.getMessage()]
+    assert logged == ["server 3: odd", "no longer true: server 3: odd"]
+
+
+async def finding(cluster, kind):
+    while True:
+        if listed := [one for one in (await cluster.server.group_health()).findings if one.kind == kind]:
+            return listed[0]
+        await asyncio.sleep(0.05)
+
+
+async def test_a_server_measures_its_disk_and_its_certificate(tmp_path):
+    make(tmp_path, "-server", "-days", "3")
+    with small_disk(tmp_path / "server-1", 200):
+        async with local_cluster(
+            tmp_path, nodes=0, schedulers=0, http=True, server_options=server_options(tmp_path)
+        ) as cluster:
+            start_duties(cluster.server, [measure_vitals])
+            assert "of 0.2 GiB are free" in (await finding(cluster, "disk")).message
+            assert f"{SERVER}.pem of server 1 on h1 expires on" in (await finding(cluster, "certificate")).message
+
+
+async def test_status_names_a_dead_server_with_and_without_a_leader(tmp_path, monkeypatch, capfd):
+    monkeypatch.setattr(module, "GRACE", SECOND)
+    async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0, http=True) as cluster:
+        monkeypatch.setenv("ORCH_ADDR", cluster.address)
+        await cluster.end_server(3)
+        printed = ""
+        while "is down" not in printed or "2 of 3 voters are healthy: one more failure" not in printed:
+            await asyncio.to_thread(main, ("status",))
+            printed = capfd.readouterr().err
+            await asyncio.sleep(0.2)
+        assert "server 3" in printed
+        await cluster.end_server(2)
+        await until(lambda: not cluster.servers[1].replica.leader)
+        assert await asyncio.to_thread(main, ("status",)) != 0
+        assert "server-2.global is down, and there is no leader" in capfd.readouterr().err
+
+
+async def test_a_follower_with_a_truncated_log_catches_up_without_a_traceback(tmp_path, caplog):
+    async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
+        victim = next(number for number, server in cluster.servers.items() if server is not cluster.server)
+        for number in range(20):
+            await cluster.server.ask("namespace.upsert", {"Namespace": {"Name": f"n{number}"}})
+        await until(lambda: cluster.servers[victim].state().namespace("n19"))
+        await cluster.end_server(victim)
+        segment = min(Path(cluster.server_dir(victim), "log").glob("*.log"))
+        content = segment.read_bytes().rstrip(b"\0")
+        segment.write_bytes(content[: len(content) * 2 // 3])
+
+        restarted = cluster.start_server(victim)
+        assert restarted.replica.core.status().last < cluster.server.replica.core.status().commit
+        await until(lambda: restarted.state().namespace("n19"))
+        await cluster.server.ask("namespace.upsert", {"Namespace": {"Name": "after"}})
+        await until(lambda: restarted.state().namespace("after") and not restarted.replica.lost_entries.term)
+        assert all(restarted.state().namespace(f"n{number}") for number in range(20))
+    assert not [one for one in caplog.records if one.exc_info]
+    assert caplog.text.count("its disk has lost Raft entries") <= 1  # none after a chance election
+
+
+def test_a_server_with_lost_entries_elects_only_a_server_that_has_them():
+    guard = LostEntries(RaftLog(StorageState(), max_apply_bytes=1 << 20))
+
+    def admits(kind, **fields):
+        return guard.admits(Message(kind, to=3, sender=1, **fields))
+
+    assert admits(MessageKind.HEARTBEAT, term=4) and not guard.trouble
+    assert not admits(MessageKind.HEARTBEAT, term=4, commit=100) and "acknowledged entry 100" in guard.trouble
+    assert not admits(MessageKind.APPEND, term=4) and admits(MessageKind.APPEND, term=5)
+    for kind in (MessageKind.VOTE, MessageKind.PRE_VOTE):
+        assert admits(kind, term=5, log_term=4, index=100)
+        assert not admits(kind, term=5, log_term=4, index=99) and not admits(kind, term=5, log_term=3, index=200)
+    for kind in (MessageKind.PRE_VOTE_REPLY, MessageKind.VOTE_REPLY, MessageKind.TIMEOUT_NOW):
+        assert not admits(kind, term=5)

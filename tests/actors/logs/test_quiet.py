@@ -1,0 +1,28 @@
+"""A normal start, restore, restart and stop log no warning. tests/survival/test_logs.py does the same on Ray."""
+
+import asyncio
+import logging
+import re
+
+from orch.actors.secrets import active_key
+from orch.agent.server import start_duties
+from orch.cli.main import main
+from tests.support.cluster import local_cluster, until
+
+BUSY_MACHINE = re.compile(r"event loop|stopped responding|is unresponsive|is nearly full|is low on")
+"""Warnings that are true of a test machine under load."""
+
+
+async def test_no_warning(tmp_path, caplog, monkeypatch):
+    caplog.set_level(logging.INFO, "orch")
+    snapshot = str(tmp_path / "state.snap")
+    for command in ("save", "restore"):
+        async with local_cluster(tmp_path, http=True) as cluster:
+            start_duties(cluster.server)
+            await until(lambda: active_key(cluster.server.state()))
+            monkeypatch.setenv("ORCH_ADDR", cluster.address)
+            assert await asyncio.to_thread(main, ("operator", "snapshot", command, snapshot)) == 0
+            await until(lambda: [node.status for node in cluster.server.state().nodes()] == ["ready"])
+    assert "restored a snapshot" in caplog.text
+    warnings = [one.getMessage() for one in caplog.records if one.levelno >= logging.WARNING]
+    assert not [text for text in warnings if not BUSY_MACHINE.search(text)]
