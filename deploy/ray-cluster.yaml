@@ -41,6 +41,7 @@ setup_commands:
     RAY_memory_monitor_refresh_ms=0
     RAY_worker_oom_score_adjustment=0
     RAY_worker_niceness=0
+    RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL=minor
     RAY_health_check_timeout_ms=900000
     RAY_grpc_client_keepalive_time_ms=2147483647
     RAY_grpc_client_keepalive_timeout_ms=900000

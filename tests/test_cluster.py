@@ -28,12 +28,16 @@ from orch.agent.settings import ClusterSettings, NodeSettings, ServerSettings
 from orch.agent.stored import StoredSettings
 from orch.agent.survey import Report
 from orch.cluster import readiness
-from orch.cluster.changes import Changes, newest
+from orch.cluster.changes import KEYRING, Changes, newest
 from orch.cluster.effective import effective
 from orch.cluster.ray_checks import check_ray
-from orch.model.codec import unpack
-from orch.model.errors import OrchError, SystemFailure, UserError
+from orch.model.codec import encode_command, unpack
+from orch.model.command_secrets import RootKeyUpsert
+from orch.model.errors import OrchError, SystemFailure, Timeout, UserError
+from orch.raft.messages import Entry, EntryKind
 from orch.storage.data_dir import Identity
+from orch.storage.keyring import Keyring
+from orch.storage.wal import WriteAheadLog
 from tests.support.ports import free_port
 
 
@@ -103,6 +107,7 @@ def site(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Site:
     monkeypatch.setattr(host_calls, "try_on_hosts", lambda calls, timeout=0: [run(*call) for call in calls])
     monkeypatch.setattr(supervisor, "hosts", site.hosts)
     monkeypatch.setattr(supervisor, "actor_names", lambda: ())
+    monkeypatch.setattr("orch.cluster.startup.describe", lambda names: {})  # a call to an actor would start Ray
     monkeypatch.setattr(supervisor, "ensure_actor", lambda name, _, __, config: site.started.update({name: config}))
     monkeypatch.setattr(readiness, "call_actor", lambda *_: {"leader": 1, "trouble": "", "is_open": True})
     for module in ("orch.agent.survey", "orch.cluster.inventory"):  # never look at this machine's own data
@@ -308,3 +313,51 @@ def test_up_waits_for_a_server_that_reads_a_large_state(monkeypatch: pytest.Monk
     monkeypatch.setattr(readiness, "time", SimpleNamespace(monotonic=lambda: now, sleep=lambda _: None))
     readiness.wait_for_servers(("server-1",), lambda _: None)
     assert not responses
+
+
+def test_a_bad_server_host_does_not_keep_the_others_down(site: Site) -> None:
+    site.found({"servers": 3})
+    site.write("b", 'client { network_interface = "nope0" }')
+    site.write("c", 'server { keyring_file = "/no/such" }')
+    for name in "ab":
+        (site.root / name / "key").write_text("00" * 32)
+        (site.root / name / "etc" / "key.hcl").write_text(f'server {{ keyring_file = "{site.root / name}/key" }}')
+    assert site.up(skips_invalid_hosts=True).nodes == ("10.0.0.1",)
+    assert {"server-1", "server-2"} <= site.started.keys()
+    assert "Its server runs" in site.warnings[0] and "/no/such cannot be read" in site.warnings[1]
+    site.rejects("/no/such cannot be read", {"meta.a": 1}, skips_invalid_hosts=True)
+
+
+def test_a_new_host_with_bootstrap_expect_is_told_to_add_its_server(site: Site) -> None:
+    site.found()
+    site.write("b", "server { enabled = true  bootstrap_expect = 3 }")
+    site.up()
+    assert any("add-peer -host=b" in warning for warning in site.warnings)
+
+
+def test_recovery_takes_silent_hosts_for_lost(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    prepare_servers(site.data, (1, "x"), (2, "x"), (3, "x"))
+    run = host_calls.try_on_hosts
+
+    def only_a(calls, timeout=0):
+        return [run([call])[0] if call[0].label == "a" else Timeout(f"{call[0].label} is silent") for call in calls]
+
+    monkeypatch.setattr(host_calls, "try_on_hosts", only_a)
+    (kept,) = cluster.recover(str(site.data), (1,), (), is_sure=True, warn=site.warnings.append)
+    assert kept.is_kept and len(site.warnings) == 2
+    assert (site.data / "server-a" / "log.before-recovery-1").exists()
+
+
+def test_up_rejects_a_master_key_that_cannot_unwrap_the_root_keys(site: Site) -> None:
+    for name, text in {"old": "11" * 32, "new": "22" * 32, "both": "22" * 32 + "\n" + "11" * 32}.items():
+        (site.root / name).write_text(text)
+    site.found({KEYRING: site.root / "old"})
+    command = RootKeyUpsert(root_key=Keyring(b"\x11" * 32).make("k", now=1))
+    with WriteAheadLog(site.data / "server-a" / "log") as log:
+        log.append(None, (Entry(1, 2, EntryKind.NORMAL, encode_command(command)),))
+        log.sync()
+        for wrong in (site.root / "new", ""):
+            with pytest.raises(UserError, match="cannot unwrap the stored root keys"):
+                site.up({KEYRING: wrong})
+        site.up({KEYRING: site.root / "both"})
+    assert site.server().options["keyring_file"] == str(site.root / "both")

@@ -26,6 +26,7 @@ spec:
             env: # `orch ray-env -short-health-checks`: a replaced pod has a new address
               - { name: RAY_AUTH_MODE, value: "token" }
               - { name: RAY_worker_niceness, value: "0" }
+              - { name: RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL, value: "minor" }
               - { name: RAY_memory_monitor_refresh_ms, value: "0" }
               - { name: RAY_worker_oom_score_adjustment, value: "0" }
               - { name: RAY_gcs_rpc_server_reconnect_timeout_s, value: "3600" }

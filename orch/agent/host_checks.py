@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import shutil
 import socket
 import tempfile
 import time
@@ -77,6 +78,25 @@ def _check_server(settings: ClusterSettings, needs_port: bool) -> None:
 
         check_files(settings.server_options)
     check_port(settings.http_host, settings.http_port if needs_port else 0, timeout=RELEASE_SECONDS)
+
+
+def check_master_key(server_dir: str, keyring_file: str) -> None:
+    """Check that a keyring file unwraps the root keys on a server's disk. Raises: UserError, StorageError."""
+    from orch.agent.legacy import read_state
+    from orch.storage.keyring import Keyring, read_master
+
+    keyring, directory = Keyring(read_master(keyring_file)), Path(server_dir)
+    with tempfile.TemporaryDirectory(prefix="key-check-", dir=directory) as copy:  # a running server locks its log
+        for part in (directory / "log", directory / "snapshots"):
+            if part.exists():
+                shutil.copytree(part, Path(copy, part.name))
+        keys = tuple(read_state(Path(copy)).root_keys())
+    if not all(keyring.can_unwrap(key) for key in keys):
+        subject = f"the keyring file {keyring_file}" if keyring_file else "a server without a keyring file"
+        raise UserError(
+            f"{subject} cannot unwrap the stored root keys, so variables would be unreadable. To change the master "
+            "key, pass a file with the new key and then the current key, and run `orch operator root keyring rotate`"
+        )
 
 
 def check_port(host: str, port: int, *, timeout: float = 0.0) -> None:

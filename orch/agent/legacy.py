@@ -26,7 +26,7 @@ def infer_settings(server_dir: str) -> dict[str, Setting]:
 
     Raises: StorageError.
     """
-    state = _state(Path(server_dir))
+    state = read_state(Path(server_dir))
     values = {ACL: "1"} if state.acl_bootstrap_index() else {}
     nodes = [node for node in state.nodes() if AGENT_ATTRIBUTE in node.attributes]
     nodes = [node for node in nodes if node.status != DOWN] or nodes
@@ -45,7 +45,7 @@ def infer_settings(server_dir: str) -> dict[str, Setting]:
     return {key: Setting(value=value, source=SOURCE) for key, value in values.items()}
 
 
-def _state(directory: Path) -> Snapshot:
+def read_state(directory: Path) -> Snapshot:
     """The snapshot plus the whole log: the saved commit index may lag behind an acknowledged write."""
     with WriteAheadLog(directory / "log") as log:
         saved = log.recovered

@@ -13,6 +13,7 @@ from typing import Final
 
 REQUIRED: Final[Mapping[str, str]] = {
     "RAY_AUTH_MODE": "token",
+    "RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL": "minor",  # hosts get patch releases of Python at different times
     "RAY_worker_niceness": "0",  # a CPU-starved leader misses heartbeats and loses leadership
     "RAY_memory_monitor_refresh_ms": "0",  # tasks are not Ray workers, so the monitor could only kill orch's actors
     "RAY_worker_oom_score_adjustment": "0",  # the default of 1000 makes the kernel kill actors before any task

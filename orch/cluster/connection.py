@@ -45,6 +45,7 @@ def connect(address: str = "auto") -> None:
     """Join the running Ray cluster as a driver. Raises: UserError that says what to do."""
     if address == "auto":
         address = known_address() or address
+    os.environ.setdefault("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
     try:
         _knock(address)
         import ray

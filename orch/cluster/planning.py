@@ -24,17 +24,18 @@ from orch.agent.config.layers import (
 )
 from orch.agent.config.loader import absolute
 from orch.agent.host_calls import node_dir, server_dir
-from orch.agent.host_checks import check_host
+from orch.agent.host_checks import check_host, check_master_key
 from orch.agent.legacy import SOURCE, infer_settings
 from orch.agent.options import invalid_options
 from orch.agent.ray_launcher import host_settings
 from orch.agent.settings import ClusterSettings
 from orch.agent.survey import Survey
-from orch.cluster.changes import Changes, apply, cluster_part
+from orch.cluster.changes import KEYRING, Changes, apply, cluster_part
 from orch.cluster.inventory import Inventory, Places, take_inventory
 from orch.cluster.placement import founding_plan, planned_places
 from orch.model.codec import unpack
 from orch.model.errors import OrchError, StorageError, UserError
+from orch.options.server import KEYRING_FILE
 from orch.storage.data_dir import Identity
 
 Warn = Callable[[str], None]
@@ -51,6 +52,8 @@ class Plan:
     nodes: tuple[Host, ...]
     settings: Mapping[Host, ClusterSettings]
     """The effective settings of each host that runs a server or a node."""
+    failed_servers: frozenset[Host] = frozenset()
+    """Hosts that failed a server's checks. Such a server starts and reports its error, but is never replaced."""
 
 
 def check_changes(changes: Changes) -> None:
@@ -93,7 +96,38 @@ def make_plan(changes: Changes, warn: Warn) -> Plan:
         raise UserError("\n".join(problems))
     nodes = tuple(host for host, one in found.reports.items() if one.runs_node)
     plan = Plan(found=found, layer=layer, founding=founding, places=places, nodes=nodes, settings={})
-    return _checked_on_hosts(plan, changes, warn)
+    plan = _checked_on_hosts(plan, changes, warn)
+    if not founding:
+        _check_new_master_key(plan, before)
+        for warning in _missing_servers(plan):
+            warn(warning)
+    return plan
+
+
+def _check_new_master_key(plan: Plan, before: Layer) -> None:
+    """Only a change is rejected: a cluster that has lost its master key must still start."""
+    calls = []
+    for _, host in plan.places:
+        running, previous = plan.found.server_on(host), plan.found.reports[host].over(before)
+        old = previous[KEYRING].value if KEYRING in previous else ""
+        if running is not None:
+            old = KEYRING_FILE.text(running.options)
+        settings = plan.settings[host]
+        if (new := KEYRING_FILE.text(settings.server_options)) != old and host not in plan.failed_servers:
+            calls.append((host, check_master_key, (server_dir(settings.data_dir, host), new)))
+    results = zip(calls, host_calls.try_on_hosts(calls) if calls else [], strict=True)
+    if problems := {host: str(result) for (host, _, _), result in results if isinstance(result, OrchError)}:
+        raise UserError(_one_message(problems))
+
+
+def _missing_servers(plan: Plan) -> Iterator[str]:
+    for host, report in plan.found.reports.items():
+        expected = int(report.layer["servers"].value) if "servers" in report.layer else 0
+        if flag(report.layer, "server.enabled") and report.disk.server is None and expected > len(plan.places):
+            yield (
+                f"host {host.label} runs no server, because bootstrap_expect applies only to a new cluster: "
+                f"run `orch operator raft add-peer -host={host.label}`"
+            )
 
 
 def _inventory_and_files(changes: Changes, warn: Warn) -> tuple[Inventory, Layer]:
@@ -219,11 +253,28 @@ def _checked_on_hosts(plan: Plan, changes: Changes, warn: Warn) -> Plan:
         checked[host], warnings = result
         for warning in warnings:
             warn(f"host {host.label}: {warning}")
-    if problems and (not changes.skips_invalid_hosts or problems.keys() & servers):
+    if problems and not changes.skips_invalid_hosts:
         raise UserError(_one_message(problems))
-    for problem in problems.values():
-        warn(f"{problem}. The host is skipped")
-    return replace(plan, nodes=tuple(host for host in plan.nodes if host in checked), settings=checked)
+    nodes = tuple(host for host in plan.nodes if host in checked)
+    without_node = [
+        (host, check_host, (settings, True, False, needs_port))
+        for host, _, (settings, is_server, _, needs_port) in calls
+        if host in problems and is_server
+    ]
+    failed = {}
+    results = host_calls.try_on_hosts(without_node) if without_node else []
+    for (host, _, arguments), result in zip(without_node, results, strict=True):
+        if isinstance(result, OrchError):
+            failed[host] = problems[host]
+            checked[host] = arguments[0]
+        else:
+            checked[host] = result[0]
+    if failed and (plan.founding or changes.flags or changes.config_paths or changes.unset):
+        raise UserError(_one_message(failed))  # the new settings may be the cause
+    for host, problem in problems.items():
+        is_serving = host in servers and host not in failed
+        warn(f"{problem}. {'Its server runs, and its node' if is_serving else 'The host'} is skipped")
+    return replace(plan, nodes=nodes, settings=checked, failed_servers=frozenset(failed))
 
 
 def _one_message(problems: Mapping[Host, str]) -> str:

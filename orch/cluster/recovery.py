@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from msgspec.structs import replace
 
 from orch.actors import supervisor
 from orch.agent import disks
 from orch.agent.host_calls import on_hosts, server_dir
 from orch.cluster.inventory import take_inventory
+from orch.cluster.startup import log
 from orch.model.errors import UserError
 from orch.model.record import Record
 from orch.raft.messages import ConfState
@@ -23,7 +26,12 @@ class Survivor(Record):
 
 
 def recover(
-    data_dir: str, voters: tuple[int, ...], learners: tuple[int, ...], *, is_sure: bool
+    data_dir: str,
+    voters: tuple[int, ...],
+    learners: tuple[int, ...],
+    *,
+    is_sure: bool,
+    warn: Callable[[str], None] = log.warning,
 ) -> tuple[Survivor, ...]:
     """Rewrite the peer set on the named servers' disks and archive the other servers. orch must be down.
 
@@ -33,8 +41,10 @@ def recover(
     if running := [name for name in supervisor.actor_names() if name.startswith("server-")]:
         raise UserError(f"{', '.join(running)} still run(s): stop orch first with `orch down`; tasks keep running")
     found = take_inventory(data_dir)
-    if problems := [*found.found.invalid.values(), *found.found.skipped.values()]:
+    if problems := list(found.found.invalid.values()):
         raise UserError("\n".join(problems))  # a server that was overlooked could still form a quorum of its own
+    for reason in found.found.skipped.values():  # Ray lists a vanished host as alive for up to 15 minutes
+        warn(f"{reason}. The host counts as lost: never start a server on its old data directory")
     known = {identity.server_id: host for identity, host in found.places}
     if unknown := sorted({*voters, *learners} - known.keys()):
         there = ", ".join(f"{server} on {host.label}" for server, host in known.items()) or "none"

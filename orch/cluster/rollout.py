@@ -40,7 +40,7 @@ def replacements(plan: Plan) -> list[Replacement]:
     listed = []
     for identity, host in plan.places:
         server, wanted = found.server(identity.server_id), server_settings(plan.settings[host], identity, host)
-        if server and differs(server, wanted):
+        if server and differs(server, wanted) and host not in plan.failed_servers:
             listed.append(Replacement(f"server-{identity.server_id}", host, pack(server), pack(wanted)))
     for host in plan.nodes:
         node, wanted_node = found.node(host), node_settings(plan.settings[host], names, host)

@@ -86,18 +86,25 @@ class RotateRootKey(RecordOperation[RootKey]):
     """Store an active or prepublished root key. The response omits the key material."""
 
     key: RootKey
+    rewrapped: tuple[RootKey, ...] = ()
+    """Stored root keys, wrapped by a new master key."""
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[Stored[RootKey]]:
-        return Decision(
-            (RootKeyUpsert(root_key=self.key),), lambda index: Stored(index, replace(self.key, wrapped_keys=()))
-        )
+        commands = [
+            RootKeyUpsert(root_key=replace(stored, wrapped_keys=key.wrapped_keys))
+            for key in self.rewrapped
+            if (stored := snapshot.root_key(key.key_id)) is not None
+        ]
+        commands.append(RootKeyUpsert(root_key=self.key))
+        return Decision(tuple(commands), lambda index: Stored(index, replace(self.key, wrapped_keys=())))
 
 
 @operation("keyring.delete")
 class DeleteRootKey(Operation[WriteResponse]):
-    """Delete a root key."""
+    """Delete a root key. `is_forced`: even if running tasks may hold workload identities that it signed."""
 
     key_id: str
+    is_forced: bool = False
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
         key = snapshot.root_key(self.key_id)
@@ -107,4 +114,27 @@ class DeleteRootKey(Operation[WriteResponse]):
             raise UserError("this root key is the active key: run `orch operator root keyring rotate` first")
         if any(variable.key_id == key.key_id for variable in snapshot.variables()):
             raise UserError("variables are still encrypted with this root key: rotate with -full to re-encrypt them")
+        if context.settings.has_acl and not self.is_forced and (jobs := sorted(_jobs_signed_by(key, snapshot))):
+            raise UserError(
+                f"running tasks of {len(jobs)} job(s), such as {jobs[0]}, may hold workload identities that this root "
+                "key signed: wait until their allocations have ended, or invalidate the identities with -force"
+            )
         return write(RootKeyDelete(key_id=key.key_id))
+
+
+def _jobs_signed_by(key: RootKey, snapshot: Snapshot) -> set[str]:
+    """The jobs with a live allocation that exposes an identity, and is older than the key's last change."""
+    jobs: set[str] = set()
+    if key.state == "prepublished":
+        return jobs
+    for alloc in snapshot.allocs():
+        if alloc.is_terminal or alloc.create_index > key.modify_index:
+            continue
+        job = snapshot.job_of(alloc)
+        group = None if job is None else job.group(alloc.task_group)
+        if group is None:
+            continue
+        identities = (identity for task in group.tasks for identity in (task.identity, *task.identities))
+        if any(identity is not None and (identity.env or identity.file) for identity in identities):
+            jobs.add(f"{alloc.namespace}/{alloc.job_id}")
+    return jobs

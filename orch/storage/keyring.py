@@ -13,6 +13,7 @@ from __future__ import annotations
 import os
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
@@ -29,6 +30,7 @@ from cryptography.hazmat.primitives.serialization import (
 from joserfc import jws, jwt
 from joserfc.errors import JoseError
 from joserfc.jwk import RSAKey
+from msgspec.structs import replace
 
 from orch.model.errors import Forbidden, StorageError, UserError
 from orch.model.security import RootKey
@@ -51,8 +53,12 @@ class Keyring:
     """Unwraps root keys, caches them, and encrypts and signs with them."""
 
     def __init__(self, master: bytes = b"") -> None:
-        """`master`: 32 bytes that wrap the root keys. Without it, each root key carries its own wrapping key."""
-        self._master = master
+        """`master`: keys of 32 bytes each, of which the first wraps and all unwrap.
+
+        Without a master key, each root key carries its own wrapping key.
+        """
+        self._masters = tuple(master[start : start + KEY_BYTES] for start in range(0, len(master), KEY_BYTES))
+        self._master = master[:KEY_BYTES]
         self._opened: dict[str, _Opened] = {}
 
     def make(self, key_id: str, *, now: int) -> RootKey:
@@ -68,6 +74,24 @@ class Keyring:
             "KeyEncryptionKey": b64encode(own).decode(),
         }
         return RootKey(key_id=key_id, algorithm=ALGORITHM, state="active", wrapped_keys=(wrapped,), create_time=now)
+
+    def can_unwrap(self, key: RootKey) -> bool:
+        """Whether this keyring can use a root key."""
+        try:
+            self._wrapping_key(key)
+        except StorageError:
+            return False
+        return True
+
+    def rewrap(self, key: RootKey) -> RootKey:
+        """The root key wrapped by the first master key, if a later master key wraps it now; otherwise unchanged."""
+        if not self.can_unwrap(key) or (current := self._wrapping_key(key)) not in self._masters[1:]:
+            return key
+        wrapped = dict(key.wrapped_keys[0])
+        for name in ("WrappedDataEncryptionKey", "WrappedRSAKey"):
+            secret = _decrypt(AESGCM(current), wrapped[name], key.key_id)
+            wrapped[name] = _encrypt(AESGCM(self._master), secret, key.key_id)
+        return replace(key, wrapped_keys=(wrapped,))
 
     def seal(self, key: RootKey, place: str, data: bytes) -> bytes:
         """Encrypt data and bind the ciphertext to its place, such as a variable's path."""
@@ -112,17 +136,25 @@ class Keyring:
             found = self._opened[key.key_id] = self._unwrap(key)
         return found
 
-    def _unwrap(self, key: RootKey) -> _Opened:
+    def _wrapping_key(self, key: RootKey) -> bytes:
         (wrapped,) = key.wrapped_keys
         own = b64decode(wrapped["KeyEncryptionKey"])
-        if not (own or self._master):
+        if not (own or self._masters):
             raise StorageError(f"root key {key.key_id} is wrapped by a master key, but this server has no keyring file")
-        wrapping = AESGCM(own or self._master)
+        for candidate in (own,) if own else self._masters:
+            with suppress(InvalidTag):
+                _decrypt(AESGCM(candidate), wrapped["WrappedDataEncryptionKey"], key.key_id)
+                return candidate
+        raise StorageError(f"root key {key.key_id} was wrapped by another master key than this server's")
+
+    def _unwrap(self, key: RootKey) -> _Opened:
+        (wrapped,) = key.wrapped_keys
+        wrapping = AESGCM(self._wrapping_key(key))
         try:
             data_key = _decrypt(wrapping, wrapped["WrappedDataEncryptionKey"], key.key_id)
             signer = load_der_private_key(_decrypt(wrapping, wrapped["WrappedRSAKey"], key.key_id), None)
         except InvalidTag as error:
-            raise StorageError(f"root key {key.key_id} was wrapped by another master key than this server's") from error
+            raise StorageError(f"root key {key.key_id} is damaged") from error
         assert isinstance(signer, rsa.RSAPrivateKey), "root keys sign with RSA"
         return _Opened(AESGCM(data_key), RSAKey.import_key(signer))
 
@@ -136,7 +168,7 @@ def key_id_of(token: str) -> str:
 
 
 def read_master(path: str) -> bytes:
-    """The master key in a file: 64 hexadecimal digits, as `openssl rand -hex 32` prints. Empty without a path.
+    """The master keys in a file: 64 hexadecimal digits each, as `openssl rand -hex 32` prints. Empty without a path.
 
     Raises: UserError that describes the problem with the file.
     """
@@ -148,8 +180,8 @@ def read_master(path: str) -> bytes:
         raise UserError(f"the keyring file {path} cannot be read: {error.strerror}") from error
     except ValueError as error:
         raise UserError(f"the keyring file {path} must hold 64 hexadecimal digits (`openssl rand -hex 32`)") from error
-    if len(master) != KEY_BYTES:
-        raise UserError(f"the keyring file {path} holds {len(master)} bytes, not {KEY_BYTES}")
+    if not master or len(master) % KEY_BYTES:
+        raise UserError(f"the keyring file {path} holds {len(master)} bytes, not {KEY_BYTES} for each key")
     return master
 
 

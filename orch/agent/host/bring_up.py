@@ -79,6 +79,9 @@ class BringUp:
     def _finished(self, code: int, now: float, *, is_standby: bool) -> None:
         self._process = None
         if code == 0:
+            for line in self._log.read_text(errors="replace").splitlines():
+                if line.startswith("WARNING: "):
+                    log.warning("%s", line.removeprefix("WARNING: "))
             log.info("orch is up (details in %s)", self._log)
             self._error = ""
             return

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 import asyncio
 import hmac
-import platform
 import secrets
 import socket
+import sys
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -63,7 +63,8 @@ class RejectedError(Exception):
 
 def versions() -> str:
     """The versions that must be equal on all hosts."""
-    return f"orch {metadata.version('orch')}, Ray {metadata.version('ray')}, Python {platform.python_version()}"
+    python = f"{sys.version_info.major}.{sys.version_info.minor}"
+    return f"orch {metadata.version('orch')}, Ray {metadata.version('ray')}, Python {python}"
 
 
 def sign(status: Status, token: bytes, context: bytes) -> bytes:
@@ -163,7 +164,11 @@ class Discovery:
                 f"{address[0]} runs {status.versions}, but this host runs {own.versions}: install the same versions"
             )
         if status.name_taken_by:
-            raise RejectedError(f"{status.name_taken_by} already uses the name {own.vote.host!r}: set a unique `name`")
+            advice = "set a unique `name`"
+            directories = (self._settings.data_dir / f"{kind}-{own.vote.host}" for kind in ("node", "server"))
+            if stored := " and ".join(str(directory) for directory in directories if directory.exists()):
+                advice = f"this host takes the name from {stored}. On a clone, move that data away, and {advice}"
+            raise RejectedError(f"{status.name_taken_by} already uses the name {own.vote.host!r}: {advice}")
         self._note(status)
         return status
 

@@ -12,6 +12,7 @@ from orch.model.job import Task
 INHERITED: Final = (
     "RAY_AUTH_MODE", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "RAY_USAGE_STATS_ENABLED",
     "RAY_USE_TLS", "RAY_TLS_CA_CERT", "RAY_TLS_SERVER_CERT", "RAY_TLS_SERVER_KEY",
+    "RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL",
 )  # fmt: skip
 """Settings on which a driver must agree with its cluster."""
 

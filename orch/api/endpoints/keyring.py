@@ -62,12 +62,25 @@ async def rotate(server: Server, query: Query) -> Any:
     made = await asyncio.to_thread(server.secrets.keyring.make, server.ids(), now=server.clock.now())
     if publish_time:
         made = replace(made, state="prepublished", publish_time=publish_time)
-    reply = await ask(server, RotateRootKey(made))
+    await server.replica.read_barrier()
+    reply = await ask(server, RotateRootKey(made, _rewrapped(server)))
     await server.replica.read_barrier()
     if is_full:
         active = await server.secrets.key(server.replica)
         await _re_encrypt(server, active, {one.key_id for one in server.state().root_keys()} - {active.key_id})
     return {"Key": _shown_key(reply.record), "Index": reply.write_index}
+
+
+def _rewrapped(server: Server) -> tuple[RootKey, ...]:
+    """The root keys that move to the first master key. Raises: Rejected if variables would need two keyring files."""
+    keyring, state = server.secrets.keyring, server.state()
+    unusable = {key.key_id for key in state.root_keys() if not keyring.can_unwrap(key)}
+    if unusable and any(variable.key_id in unusable for variable in state.variables()):
+        raise Rejected(
+            "this server's keyring file cannot unwrap the root keys of existing variables: add the previous master key "
+            "to the file and restart the servers. If that key is lost, purge those variables first"
+        )
+    return tuple(rewrapped for key in state.root_keys() if (rewrapped := keyring.rewrap(key)) is not key)
 
 
 async def _re_encrypt(server: Server, key: RootKey, older: Set[str]) -> None:
@@ -103,7 +116,7 @@ async def delete_key(server: Server, query: Query) -> ApiResponse:
         await server.replica.read_barrier()
         active = await server.secrets.key(server.replica)
         await _re_encrypt(server, active, {query.path["key_id"]} - {active.key_id})
-    return written(await ask(server, DeleteRootKey(query.path["key_id"])))
+    return written(await ask(server, DeleteRootKey(query.path["key_id"], query.flag("force"))))
 
 
 @call("/v1/operator/keyring/{rest:.*}", methods=ANY_METHOD, needs=special("keyring-read"))

@@ -270,7 +270,9 @@ def recover(call: Call) -> None:
     voters, learners = _peers(call.args[0])
     cluster.connect(call.text("address"))
     rows: list[tuple[object, ...]] = [("Server", "Host", "Action", "Last entry")]
-    for one in cluster.recover(call.text("data-dir"), voters, learners, is_sure=call.on("yes")):
+    for one in cluster.recover(
+        call.text("data-dir"), voters, learners, is_sure=call.on("yes"), warn=lambda text: _warn(call, text)
+    ):
         last = f"{one.last[1]} of term {one.last[0]}" if one.last[1] else "-"
         rows.append((one.id, one.host, "kept" if one.is_kept else "archived", last))
     call.say(table(rows))

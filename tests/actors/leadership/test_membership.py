@@ -203,3 +203,23 @@ async def test_a_node_learns_the_peer_set_from_its_heartbeats(tmp_path: Path) ->
         await until(lambda: set(known.names) == {"server-1", f"server-{new}"})
         await cluster.server.change_group(MembershipChange(what="remove", server=new))
         await until(lambda: known.names == ("server-1",))
+
+
+async def test_an_abandoned_addition_finishes_and_its_repetition_adds_no_peer(tmp_path: Path, monkeypatch) -> None:
+    async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
+        await cluster.server.ask("job.register", {"Job": sleeper("before")})
+        membership, launcher = cluster.server._leading.membership, cluster.server.fleet
+        await until(lambda: cluster.server.replica.core.status().last >= 5)
+        start, may_start = launcher.start, asyncio.Event()
+
+        async def slow_start(*arguments, **keywords):
+            await may_start.wait()
+            await start(*arguments, **keywords)
+
+        monkeypatch.setattr(launcher, "start", slow_start)
+        first = asyncio.create_task(membership.add("h4", is_reader=True))
+        await until(lambda: conf(cluster).learners)
+        first.cancel()
+        may_start.set()
+        added = await membership.add("h4", is_reader=True)
+        assert conf(cluster).learners == (added,) and added in cluster.servers
