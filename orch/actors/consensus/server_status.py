@@ -12,12 +12,16 @@ from orch.options.server import RAFT_MULTIPLIER
 from orch.raft.core import Status
 from orch.raft.membership import members
 from orch.raft.messages import Role
+from orch.spec.durations import format_duration
+from orch.state.snapshot import Snapshot
+from orch.watch.clocks import TOLERANCE
 
 BUILD: Final = "2.0.6"
 """The Nomad version whose API orch implements; clients check it."""
 DISCARD_PORT: Final = 9
 TICK_SECONDS: Final = 0.15
 """The Raft tick, which is also the heartbeat interval. `raft_multiplier` lengthens it."""
+CLOCK_TOLERANCE: Final = TOLERANCE
 LOOPBACK: Final = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
 """The loopback address that each wildcard address includes."""
 
@@ -25,6 +29,22 @@ LOOPBACK: Final = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
 def tick_seconds(settings: Mapping[str, object]) -> float:
     """The configured interval between Raft heartbeats."""
     return TICK_SECONDS * RAFT_MULTIPLIER.of(settings)
+
+
+def newest_write(state: Snapshot) -> int:
+    """When an evaluation last changed; 0 without evaluations."""
+    return max((one.modify_time for one in state.evals()), default=0)
+
+
+def clock_error(state: Snapshot, now: int) -> str:
+    """The error if a server's clock is behind the state; empty otherwise."""
+    behind = newest_write(state) - now
+    if behind < CLOCK_TOLERANCE:
+        return ""
+    return (
+        f"the clock of this server is {format_duration(behind // SECOND * SECOND)} behind the newest write: correct "
+        "the clock. If the clock is right now, deadlines from before come that much later"
+    )
 
 
 def server_facts(

@@ -15,6 +15,7 @@ from typing import Final, final
 
 from orch.actors.clock import SMALLEST_STEP, Clock
 from orch.actors.consensus.replica import Replica
+from orch.actors.consensus.server_status import clock_error, newest_write
 from orch.actors.status import ServerFacts
 from orch.model.values import HOUR, SECOND
 from orch.spec.durations import format_duration
@@ -84,7 +85,7 @@ class Timekeeper:
 
     def _begin_duties(self) -> None:
         self._is_resigning = False
-        self._newest_write = max((one.modify_time for one in self._replica.store.snapshot().evals()), default=0)
+        self._newest_write = newest_write(self._replica.store.snapshot())
         if self._newest_write and (gap := self._started - self._newest_write) > TOLERANCE:
             self._clock.doubt(gap, until=self._started + START_DOUBT)
         self._on_role(True)
@@ -142,11 +143,8 @@ class Timekeeper:
                 f"{found} that of server {opponents[0]}, and no quorum agrees with either: correct the wrong clock. "
                 "Until then, nothing is deleted by age"
             )
-        if is_alone and (behind := self._newest_write - self._clock.now()) > TOLERANCE:
-            return (
-                f"the clock of its host is {_rounded(behind)} behind the newest write: correct the clock. "
-                "If the clock is right now, deadlines from before come that much later"
-            )
+        if is_alone and self._newest_write - self._clock.now() > TOLERANCE:  # spares a scan of the state at each poll
+            return clock_error(self._replica.store.snapshot(), self._clock.now())
         return ""
 
     def _report(self, error: str) -> None:

@@ -81,6 +81,8 @@ class Membership:
         self._finding_log = FindingLog()
         self._change_lock = asyncio.Lock()
         self._leaving: set[asyncio.Task[None]] = set()
+        self._additions: dict[tuple[str, bool], asyncio.Task[int]] = {}
+        """An addition outlives its request, or it would leave a peer without a server. A repeated request joins it."""
         self._task = asyncio.create_task(self._run())
 
     def close(self) -> None:
@@ -111,13 +113,20 @@ class Membership:
         """Start a server on a host. It first replicates the log; autopilot then promotes it, unless it `is_reader`."""
         if self._launcher is None:
             raise Conflict("this cluster cannot start servers by itself")
+        key = (host, is_reader)
+        if key not in self._additions:
+            self._additions[key] = asyncio.create_task(self._add(self._launcher, host, is_reader))
+            self._additions[key].add_done_callback(lambda _: self._additions.pop(key))
+        return await asyncio.shield(self._additions[key])
+
+    async def _add(self, launcher: ServerLauncher, host: str, is_reader: bool) -> int:
         async with self._change_lock:
-            await self._launcher.check(host, self._members())
+            await launcher.check(host, self._members())
             server_id = await self._write(lambda: peers.addition(self._replica.core.status().last))
             log.info("starting server %d on %s", server_id, host)
             try:
-                await self._launcher.start(server_id, host, self._members(), is_reader=is_reader)
-            except OrchError:
+                await launcher.start(server_id, host, self._members(), is_reader=is_reader)
+            except Exception:
                 await self._write(lambda: Change(ChangeKind.REMOVE, server_id))
                 raise
             return server_id
