@@ -11,6 +11,7 @@ import pytest
 
 from tests.cluster.hosts import ROOT, Hosts, fresh_hosts
 from tests.manual.examples import example
+from tests.manual.transcripts import commands
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -96,8 +97,10 @@ def check_tutorial(hosts: Hosts) -> None:
     assert code_block("A real cluster").startswith(example("tutorial.md", "ray start"))
     hosts.run("a", "mkdir project")
     hosts.write("a", "project/train.py", example("tutorial.md", "import numpy"))
-    assert hosts.run("a", f"cd project; set -e; {example('tutorial.md', 'orch run')}").endswith("model.txt\n3.000\n")
-    assert "train-" in hosts.run("a", example("tutorial.md", "orch status"))
+    assert hosts.run("a", f"cd project; set -e; {commands(example('tutorial.md', 'orch run'))}").endswith(
+        "model.txt\n3.000\n"
+    )
+    assert "train-" in hosts.run("a", commands(example("tutorial.md", "orch status")))
 
 
 def check_doctor_and_wrong_token(hosts: Hosts) -> None:

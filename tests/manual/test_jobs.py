@@ -76,15 +76,7 @@ def test_every_job_is_planned(shell: Shell, capfd: pytest.CaptureFixture[str]) -
         assert code in (0, 1), f"{place}: {capfd.readouterr()}"
 
 
-def test_the_quick_start(shell: Shell) -> None:
-    output = shell.run(example("quickstart.md", "orch job init"))
-    assert re.search(r"127\.0\.0\.1:\d+", output)
-    shell.allocation("example", "complete")
-
-
 def test_the_opening_examples_of_guides(shell: Shell) -> None:
-    ended = shell.run(example("outcomes.md", "exit code"))
-    assert "exit code 3" in ended and "dead (failed)" in ended
     batch_job("observed", "", "true", shell)
     shell.allocation("observed", "complete")
     health = shell.run(example("health.md", "orch job status").replace("example", "observed"))
@@ -174,9 +166,8 @@ def test_a_job_runs_after_its_dependency(shell: Shell) -> None:
     assert datetime.fromisoformat(finished) < datetime.fromisoformat(started)
 
 
-def test_the_queue_and_a_job_with_a_time_limit(shell: Shell) -> None:
+def test_a_job_with_a_time_limit(shell: Shell) -> None:
     require_driver(shell, "exec")
-    shell.run(example("queue.md", "$ orch queue").splitlines()[0].removeprefix("$ "))
     run_job(shell, example("queue.md", "max_run_duration").replace('job "evaluate"', 'job "limited"'))
     alloc = shell.client.get(f"/v1/allocation/{shell.allocation('limited', 'complete')}").data
     assert alloc["Job"]["TaskGroups"][0]["MaxRunDuration"] == 20 * MINUTE
