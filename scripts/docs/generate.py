@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from orch.drivers.configs import CONFIGS
@@ -35,7 +35,7 @@ def _blocks(kind: str, seen: dict[str, None]) -> dict[str, None]:
     return seen
 
 
-def _choices(choices: tuple[str, ...]) -> str:
+def _choices(choices: Sequence[str]) -> str:
     words = ", ".join(f"`{word}`" for word in choices)
     return f" One of {words}." if words else ""
 
