@@ -13,10 +13,14 @@ nav:
       - install.md
       - quickstart.md
       - tutorial.md
+      - teams.md
       - concepts.md
+      - slurm.md
   - Running work:
       - scripts.md
       - checkpoints.md
+      - large-data.md
+      - serving.md
       - python.md
       - interactive.md
       - jobs.md
@@ -40,6 +44,7 @@ nav:
       - queue.md
       - quotas.md
       - namespaces.md
+      - shares.md
       - nodes.md
       - bad-hosts.md
       - storage.md
