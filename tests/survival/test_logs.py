@@ -17,6 +17,9 @@ from tests.survival.agents import ORCH, Agents, agents
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
 
+BARE_HOST = re.compile(r"no cgroup file system is mounted|cannot read the cloud's metadata")
+"""True of a network namespace, which has neither cgroups nor the tests' metadata server."""
+
 
 def output(cluster: Agents, *names: str) -> str:
     return "".join((cluster.home / f"{name}.log").read_text() for name in names)
@@ -24,7 +27,7 @@ def output(cluster: Agents, *names: str) -> str:
 
 def warnings(text: str) -> list[str]:
     lines = re.findall(r'^.*(?:\[WARN\]|\[ERROR\]|"@level": "(?:warn|error)").*$', text, re.MULTILINE)
-    return [line for line in lines if not BUSY_MACHINE.search(line)]
+    return [line for line in lines if not BUSY_MACHINE.search(line) and not BARE_HOST.search(line)]
 
 
 def follow_a_job(cluster: Agents) -> None:

@@ -71,6 +71,7 @@ class BrokerLink:
         self._on_clean_up = on_clean_up
         self.failures = 0
         """How often a broker failed during this term."""
+        self._has_responded = False
         self._fallback: Broker | None = None
         self._waiters: dict[str, _Waiter] = {}
         self._busy_until: dict[str, int] = {}
@@ -189,6 +190,7 @@ class BrokerLink:
         is_complete = self._proxy.is_current
         if self._fallback is None:
             response = await send(self._peers, self._actor, SYNC, request, timeout=SYNC_SECONDS)
+            self._has_responded = True
         else:
             response = SYNC.decode_response(await self._fallback.handle(SYNC.name, SYNC.encode_request(request)))
         waiting = {waiter.credit.holder: name for name, waiter in self._waiters.items() if not waiter.given.done()}
@@ -212,8 +214,9 @@ class BrokerLink:
             log.info("%s is not running, so the eval broker runs in the leader's process", self._actor)
         else:
             self.failures += 1
-            # A broker that responds but lacks the session, as after a restore, only needs to be filled again.
-            level = logging.INFO if isinstance(error, NotHeld) else logging.WARNING
+            # A broker may still be starting, or may lack the session, as after a restore.
+            is_expected = isinstance(error, NotHeld) or not self._has_responded
+            level = logging.INFO if is_expected else logging.WARNING
             log.log(level, "%s failed; the leader runs the eval broker until it is back: %s", self._actor, error)
         self._fallback = Broker(self._ids)
         self._proxy.rebuild()
