@@ -10,6 +10,7 @@ import pytest
 from orch.actors.clock import Clock
 from orch.actors.messages import PlanResponse, PollNode, Proposal, ReportAllocs, SubmitPlans
 from orch.actors.server import Server
+from orch.agent.server import keep_time
 from orch.model.alloc import FAILED, Allocation
 from orch.model.codec import pack, unpack
 from orch.model.errors import NotFound, UserError
@@ -109,7 +110,8 @@ async def test_setting_the_clock_back_a_day_does_not_block_scheduling(
         monkeypatch.setattr(time, "time_ns", lambda: real() - DAY)
         await cluster.end_server(1)
         cluster.start_server(1)
-        await until(lambda: "is 23h" in cluster.server.trouble)
+        keep_time(cluster.server)
+        await until(lambda: "is 23h" in cluster.server._facts(None).trouble)
         await cluster.server.ask("job.register", {"Job": sleeper("more")})
         await until(lambda: statuses(cluster, "more") == {"running": 1})
         await until(lambda: launched(cluster) - before)
