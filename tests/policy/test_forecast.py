@@ -7,10 +7,12 @@ from itertools import count
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from benchmarks.virtual_cluster import START, VirtualCluster, job, machine
 from orch.model.errors import BadRequest
 from orch.model.forecast import AddedNodes, Forecast, WhatIf
+from orch.model.node import NodeFault
 from orch.model.values import SECOND
 from orch.requests.forecast.predict import predict
 from orch.requests.quota_spec import read_quota
@@ -106,3 +108,10 @@ def test_a_forecast_that_runs_out_of_budget_keeps_the_starts_that_it_found() -> 
 def test_a_change_without_a_subject_is_rejected(what_if: WhatIf, message: str) -> None:
     with pytest.raises(BadRequest, match=message):
         forecast(VirtualCluster([machine(1), machine(2)]), what_if)
+
+
+def test_nodes_like_a_quarantined_node_are_healthy() -> None:
+    cluster = VirtualCluster([replace(machine(1), quarantine=(NodeFault(source="check", exempt=True),))])
+    cluster.submit(job("waiting", seconds=60))
+    assert starts(forecast(cluster)) == {"waiting": "blocked"}
+    assert starts(forecast(cluster, WhatIf(nodes=(AddedNodes(1, "fake-1"),)))) == {"waiting": pytest.approx(0, abs=5)}

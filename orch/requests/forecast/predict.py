@@ -26,6 +26,7 @@ from orch.model.values import HOUR
 from orch.requests.context import Context, Settings
 from orch.requests.forecast.virtual import VirtualTime
 from orch.requests.quotas import UpsertQuota
+from orch.state.quarantine import with_quarantine
 from orch.state.quotas import namespaces_of
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
@@ -111,7 +112,7 @@ def _set_quota(quota: QuotaSpec, region: str, *, into: _Future) -> str:
 
 
 def _add_nodes(added: AddedNodes, *, into: _Future) -> str:
-    model = _find_node(into.state, added.like)
+    model = with_quarantine(_find_node(into.state, added.like), ())
     for _ in range(added.count):
         node_id = into.ids()
         unique = {
@@ -127,6 +128,8 @@ def _add_nodes(added: AddedNodes, *, into: _Future) -> str:
                 status=INITIALIZING,
                 scheduling_eligibility=ELIGIBLE,
                 drain_strategy=None,
+                failing_checks={},
+                is_restored=False,
                 reserved_resources=replace(model.reserved_resources, ray=None),
             )
         )
