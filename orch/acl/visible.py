@@ -6,7 +6,7 @@ Each method that returns records is in one of the tables below, and a test fails
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from typing import Any, Final
 
 from orch.acl.acl import ACL
@@ -16,6 +16,7 @@ from orch.model.node import Node, NodePool
 from orch.model.quota import QuotaSpec
 from orch.model.security import Namespace, StoredVariable
 from orch.model.service import ServiceRegistration
+from orch.model.stored import Chunk
 from orch.model.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
 from orch.state.snapshot import Snapshot
 
@@ -108,12 +109,43 @@ class VisibleState(Snapshot):
             return special(self._acl, record)
         if isinstance(record, ScalingPolicy):
             return self.sees(record.target.get("Namespace", ""))
+        if isinstance(record, Chunk):
+            return self.sees(record.space.partition("-")[2])
         namespace = getattr(record, "namespace", None)
         return namespace is not None and self.sees(namespace)
 
     def rows(self, table: str) -> Mapping[Any, Any]:
         """A whole table by its Nomad name."""
-        return {key: record for key, record in super().rows(table).items() if self.shows(record)}
+        return _VisibleRows(super().rows(table), self.shows)
+
+
+class _VisibleRows(Mapping[Any, Any]):
+    """A lookup checks one record. An iteration runs over a copy, which later writes leave as it is."""
+
+    def __init__(self, rows: Mapping[Any, Any], shows: Callable[[Any], bool]) -> None:
+        self._rows = rows
+        self._shows = shows
+
+    def __getitem__(self, key: Any) -> Any:
+        record = self._rows[key]
+        if not self._shows(record):
+            raise KeyError(key)
+        return record
+
+    def _copy(self) -> dict[Any, Any]:
+        return {key: record for key, record in self._rows.items() if self._shows(record)}
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._copy())
+
+    def __len__(self) -> int:
+        return len(self._copy())
+
+    def items(self) -> ItemsView[Any, Any]:
+        return self._copy().items()
+
+    def values(self) -> ValuesView[Any]:
+        return self._copy().values()
 
 
 def _one(name: str) -> Callable[..., Any]:

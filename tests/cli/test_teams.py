@@ -12,6 +12,7 @@ from orch.client.contexts import Context
 from orch.client.sync_client import Client
 from orch.model.errors import Forbidden
 from orch.model.run_data import OWN_VARIABLE_KEY
+from orch.rundata.core.pacing import Timing
 from tests.cli.conftest import Run
 from tests.cli.test_advice import use_terminal
 from tests.manual.shell import cluster_shell
@@ -117,6 +118,20 @@ def test_an_invitation_is_repeated_replaced_and_revoked(team: Run, run: Run, roo
     team("revoke", "speech", "m")
     assert "Permission denied" in run("job", "status").err
     assert "was revoked" in run("context", "add", str(file)).err
+
+
+def test_a_member_sees_when_a_checkpoint_was_stored(team: Run, run: Run, root: Client) -> None:
+    actions(team, "saving", "-network", "host")
+    token = invited(team, "saving", "m").token
+    member = Client(root.address, token, "saving")
+    code = "import os, time; open(os.environ['NOMAD_TASK_DIR'] + '/c/step', 'w').write('1'); time.sleep(300)"
+    task = {"Name": "t", "Driver": "python", "Config": {"args": ["-c", code]}, "Orch": {"Checkpoint": "local/c"}}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("orch.runtime.run_data.storer.TIMING", Timing(poll=0.1, quiet=0.3, interval=0.3))
+        member.put("/v1/jobs", {"Job": job_of("j", task, Namespace="saving", Type="batch")})
+        wait_until(lambda: member.get("/v1/health/job/j").data["Stored"])
+    assert "Last Stored" in run("job", "status", "-namespace", "saving", "-token", token, "j").out
+    member.delete("/v1/job/j", purge=True)
 
 
 def test_a_replaced_token_is_called_the_previous_token(team: Run) -> None:
