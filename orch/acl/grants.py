@@ -15,7 +15,7 @@ from orch.acl.identities import LoginSettings
 from orch.model.errors import BadRequest
 from orch.model.security import ACLAuthMethod, ACLBindingRule
 
-_HOLE: Final = re.compile(r"\$\{\s*+((?:\s*+[^{}\s]++)*+)\s*+\}")
+_HOLE: Final = re.compile(r"\$\{\s*+((?>\s*+[^{}\s]++)*+)\s*+\}")
 USUAL_NAME: Final = "${auth_method_type}-${auth_method_name}"
 MAX_NAME: Final = 256
 

@@ -62,7 +62,7 @@ def namespace_request(call: Call, where: str) -> dict[str, Any]:
     return request | rules
 
 
-_TOKEN: Final = re.compile(r'(?:#|//)[^\r\n]*|/\*.*?\*/|(?:"((?:[^"\\\r\n]|\\.)*+)"|([\w-]++))(\s*[=:{])?', re.DOTALL)
+_TOKEN: Final = re.compile(r'(?:#|//)[^\r\n]*|/\*.*?\*/|(?:"((?>[^"\\\r\n]|\\.)*+)"|([\w-]++))(\s*[=:{])?', re.DOTALL)
 """A comment, or a string or name with the sign that makes it a key."""
 
 

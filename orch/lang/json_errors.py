@@ -21,7 +21,7 @@ _PROBLEMS: Final = {
     "Unexpected UTF-8 BOM": "remove the byte order mark",
 }
 """By the start of the message of Python's decoder."""
-_BEFORE_CONSTANT: Final = re.compile(r'(?:[^"NI]++|"(?:[^"\\]++|\\.)*+")*+')
+_BEFORE_CONSTANT: Final = re.compile(r'(?>[^"NI]++|"(?>[^"\\]++|\\.)*+")*+')
 """In valid JSON, `N` and `I` occur only in strings."""
 
 

@@ -12,7 +12,7 @@ from orch.lang.text_cache import cache_short
 
 _TOKEN: Final = re.compile(
     r"(?P<quoted>\\Q.*?(?:\\E|\Z))"
-    r"|(?P<set>\[\^?+\]?+(?:\[:\^?[a-z]++:\]|\\.|[^\]])*+\]?|\\[pP](?:\{[^}]*+\}?|.)|\\[dDsSwW]|\.)"
+    r"|(?P<set>\[\^?+\]?+(?>\[:\^?[a-z]++:\]|\\.|[^\]])*+\]?|\\[pP](?:\{[^}]*+\}?|.)|\\[dDsSwW]|\.)"
     r"|(?P<repeat>(?:[?*+]|\{(?P<least>[0-9]{1,9})(?P<open>,(?P<most>[0-9]{1,9})?)?\})\??)"
     r"|(?P<flags>\(\?[imsU-]*+\))|\(\??|\\?.",
     re.DOTALL,

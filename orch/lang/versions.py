@@ -14,12 +14,12 @@ from typing import Final
 from orch.lang.text_cache import cache_short
 
 _IDENT: Final = r"[0-9A-Za-z\-~]"
-_TAIL: Final = rf"(?:\.{_IDENT}++)*+"
+_TAIL: Final = rf"(?>\.{_IDENT}++)*+"
 
 
 def _shape(dash: str) -> str:
     return (
-        r"v?([0-9]++(?:\.[0-9]++)*+)"
+        r"v?([0-9]++(?>\.[0-9]++)*+)"
         rf"(?:-([0-9]{_IDENT}*+{_TAIL})|{dash}([A-Za-z\-~]{_IDENT}*+{_TAIL}))?"
         rf"(?:\+({_IDENT}+{_TAIL}))?"
     )

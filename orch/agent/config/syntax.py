@@ -56,9 +56,9 @@ _COMMON: Final = r"""
   | (?P<name>[^\W\d][\w.-]*)
   | (?P<mark>[][{}=:,])
 """
-_HCL_TOKEN: Final = re.compile(_COMMON + r'| (?P<string>"(?:\$\{[^{}\n]{0,200}\}|\\.|[^"\\\n])*+")', re.VERBOSE)
-_JSON_TOKEN: Final = re.compile(_COMMON + r'| (?P<string>"(?:\\.|[^"\\\n])*+")', re.VERBOSE)
-_JSON_START: Final = re.compile(r"(?:\s+|#[^\n]*|//[^\n]*)*+\{")
+_HCL_TOKEN: Final = re.compile(_COMMON + r'| (?P<string>"(?>\$\{[^{}\n]{0,200}\}|\\.|[^"\\\n])*+")', re.VERBOSE)
+_JSON_TOKEN: Final = re.compile(_COMMON + r'| (?P<string>"(?>\\.|[^"\\\n])*+")', re.VERBOSE)
+_JSON_START: Final = re.compile(r"(?>\s+|#[^\n]*|//[^\n]*)*+\{")
 _ESCAPE: Final = re.compile(r"\\(?:x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-7]{3}|.)")
 _SIMPLE_ESCAPES: Final = dict(zip('abfnrtv\\"', '\a\b\f\n\r\t\v\\"', strict=True))
 

@@ -89,7 +89,7 @@ _WITHIN: Final = _token(" (not )?in ")
 _NUMBER: Final = _token(r"-?(?:0|[1-9][0-9]*+)(?:\.[0-9]++)?(?= |[)}]|\Z)")
 _FIELD: Final = re.compile(_NAME)
 _STEP: Final = re.compile(rf"\.({_NAME}|[0-9]++)")
-_POINTER: Final = re.compile(r'"((?:/[\w.~:|-]++)*+)"')
+_POINTER: Final = re.compile(r'"((?>/[\w.~:|-]++)*+)"')
 _STRING: Final = re.compile(r'"[^"]*+"|`[^`]*+`')
 _OPERATORS: Final = "an operator: ==, !=, in, contains, matches, is empty or is nil"
 

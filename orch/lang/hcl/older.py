@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_TOKEN: Final = re.compile(r'"(?:\\.|[^"\\])*+"?|#[^\n]*|//[^\n]*|/\*.*?(?:\*/|\Z)|[{}]', re.DOTALL)
+_TOKEN: Final = re.compile(r'"(?>\\.|[^"\\])*+"?|#[^\n]*|//[^\n]*|/\*.*?(?:\*/|\Z)|[{}]', re.DOTALL)
 
 
 def spread(text: str) -> str:

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 _BLANK: Final = " \t\r\v\f"
 _NAME: Final = re.compile(r"(?:export[ \t]+)?([A-Za-z_][A-Za-z0-9_./-]*)")
-_PART: Final = re.compile(r"""(?P<bare>[^"'#]+)|'(?P<single>[^']*)'|"(?P<double>(?:[^"\\]|\\.)*+)"|(?P<comment>#.*)""")
+_PART: Final = re.compile(r"""(?P<bare>[^"'#]+)|'(?P<single>[^']*)'|"(?P<double>(?>[^"\\]|\\.)*+)"|(?P<comment>#.*)""")
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 
 
