@@ -37,6 +37,8 @@ class Flag(NamedTuple):
     """Accepted only for compatibility: hidden from help, and `help` is printed as the reason when it is given."""
     is_leading: bool = False
     """After the first argument this word is an argument, because scripts have flags of the same name."""
+    section: str = "Options"
+    """The heading under which help lists the flag."""
 
 
 class Parsed(NamedTuple):

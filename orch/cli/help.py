@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterable
 from typing import Final
 
 from click import HelpFormatter
@@ -53,7 +52,8 @@ def write_command(out: HelpFormatter, name: str, command: Command, program: str)
     if name in EXAMPLES:
         with out.section("Examples"):
             out.write("".join(f"  {line}\n" for line in example_lines(name, program)))
-    _write_list(out, "Options", [flag_row(flag) for flag in own_flags(command)])
+    for title, flags in flag_sections(command).items():
+        _write_list(out, title, [flag_row(flag) for flag in flags])
     _write_list(out, "General options", [flag_row(flag) for flag in command.flags if flag in COMMON])
 
 
@@ -73,9 +73,13 @@ def is_preformatted(paragraph: str) -> bool:
     return any(line.startswith(" ") for line in paragraph.splitlines())
 
 
-def own_flags(command: Command) -> Iterable[Flag]:
-    """The flags that a command's help lists, other than the general options."""
-    return sorted((flag for flag in command.flags if flag not in COMMON and not flag.is_ignored), key=lambda f: f.name)
+def flag_sections(command: Command) -> dict[str, list[Flag]]:
+    """The flags that a command's help lists, other than the general options, by heading."""
+    sections: dict[str, list[Flag]] = {}
+    for flag in command.flags:
+        if flag not in COMMON and not flag.is_ignored:
+            sections.setdefault(flag.section, []).append(flag)
+    return {title: sorted(flags, key=lambda flag: flag.name) for title, flags in sections.items()}
 
 
 def example_lines(name: str, program: str) -> list[str]:

@@ -20,18 +20,26 @@ def name_list(
 
 
 def job_list(
-    jobs: Iterable[objects.JobListStub], *, with_namespace: bool = False, health: Sequence[objects.Health] = ()
+    jobs: Iterable[objects.JobListStub],
+    *,
+    with_namespace: bool = False,
+    health: Sequence[objects.Health] = (),
+    runs: Mapping[tuple[str, str], str] | None = None,
 ) -> str:
-    """Jobs as a table. `health` is that of the degraded jobs."""
+    """Jobs as a table. `health` is that of the degraded jobs, and `runs` describes runs by namespace and ID."""
     detail_of = job_details(health)
     space = ("Namespace",) if with_namespace else ()
     rows: list[tuple[object, ...]] = [("ID", *space, "Type", "Priority", "Status", "Submit Date")]
+    if runs:
+        rows[0] += ("Run",)
     for job in jobs:
         kind = job["Type"] + ("/periodic" if job["Periodic"] else "/parameterized" if job["ParameterizedJob"] else "")
         own = (job["Namespace"],) if with_namespace else ()
         rows.append(
             (job["ID"], *own, kind, job["Priority"], job_status(job, detail_of(job)), moment(job["SubmitTime"]))
         )
+        if runs:
+            rows[-1] += (runs.get((job["Namespace"], job["ID"]), ""),)
     return table(rows)
 
 

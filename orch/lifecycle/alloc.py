@@ -31,6 +31,7 @@ from orch.model.alloc import (
     TaskState,
 )
 from orch.model.job import JobOptions, TaskGroup
+from orch.model.run_usage import Usage
 from orch.model.stopping import DEFAULT_STOP_LIMITS, StopLimits
 from orch.options.node import MAX_KILL_TIMEOUT
 
@@ -195,6 +196,10 @@ class AllocMachine:
     def note(self, task: str, event: TaskEvent, now: int) -> None:
         """Record a task event that causes no transition."""
         self._tasks[task].note(event, now)
+
+    def measured(self, task: str, usage: Usage) -> None:
+        """Raise a task's peak usage."""
+        self._tasks[task].measured(usage)
 
     def task_started(self, task: str, now: int) -> list[Effect]:
         """A task is running."""

@@ -20,6 +20,7 @@ from orch.lifecycle.restart import ExitResult, RestartTracker, restarts_on_succe
 from orch.model.alloc import TASK_DEAD, TASK_PENDING, TASK_RUNNING, TaskEvent, TaskState
 from orch.model.job import JobOptions, Task
 from orch.model.job_policies import RestartPolicy
+from orch.model.run_usage import Usage, highest
 from orch.model.values import SECOND
 
 Phase = Literal["waiting", "starting", "running", "delayed", "dead"]
@@ -103,6 +104,11 @@ class TaskMachine:
         """Record an event. Every task event passes through here, and is redacted here."""
         kept = (*self.state.events, replace(self._redact(event), time=now))[-events.MAX_EVENTS :]
         self.state = replace(self.state, events=kept, failed=self.state.failed or event.fails_task)
+
+    def measured(self, usage: Usage) -> None:
+        """Raise the peak of a task that is running."""
+        if self.phase == "running":
+            self.state = replace(self.state, peak=highest((self.state.peak, usage)))
 
     # --- events --------------------------------------------------------------------------------------------
 

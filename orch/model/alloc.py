@@ -9,6 +9,7 @@ import msgspec
 
 from orch.model.record import Record
 from orch.model.resources import AllocatedResources
+from orch.model.run_usage import Usage
 from orch.model.values import Json
 
 # Desired status, set by the servers.
@@ -76,6 +77,8 @@ class TaskState(Record):
     paused: str = ""
     events: tuple[TaskEvent, ...] = ()
     task_handle: Json | None = None
+    peak: Usage | None = None
+    """Of a batch task with an upload: the highest usage that the node has measured, over all restarts."""
 
 
 class CheckState(Record):

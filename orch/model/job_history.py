@@ -134,6 +134,8 @@ class FinalRecord(Record):
     submission: StoredSubmission | None = None
     calls: OutcomePage | None = None
     token_names: Mapping[str, str] = {}
+    command: str = ""
+    """The command line of a run, whose upload history does not keep."""
 
 
 class LogTail(Record):

@@ -103,6 +103,8 @@ class DataRecord(Record):
     """Kept only for job history, so the record makes way at the namespace's limit."""
     alloc_id: str = ""
     """Of a generation: the allocation that committed the record."""
+    command: str = ""
+    """Of an upload: the run's command line, which is as confidential as the upload's files."""
 
     @property
     def owner(self) -> Owner:

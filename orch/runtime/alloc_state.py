@@ -17,6 +17,7 @@ from orch.interfaces import TaskHandle, Write
 from orch.lifecycle.alloc import AllocMachine
 from orch.lifecycle.effects import Effect
 from orch.model.alloc import TASK_DEAD, TaskEvent, TaskState
+from orch.model.run_usage import Usage
 from orch.options.node import stop_limits
 from orch.platform.jitter import JITTER
 from orch.runtime.context import AllocContext
@@ -99,6 +100,11 @@ class AllocState:
             for name in [task] if task else self._machine.states:
                 self._machine.note(name, event, time.time_ns())
         self._shared.changed(self._context.alloc.id)
+
+    def measured(self, task: str, usage: Usage) -> None:
+        """Raise a task's peak usage. The peak is stored and reported with the next change, and causes no write."""
+        with self.lock:
+            self._machine.measured(task, usage)
 
     def restart(self, task: str, event: TaskEvent, *, is_failure: bool = False) -> None:
         """Restart a task, or ("") all running tasks. A failure uses up a restart attempt."""

@@ -14,11 +14,14 @@ from msgspec.structs import replace
 from orch.interfaces import ExecSession, TaskUsage
 from orch.model.codec import to_json
 from orch.model.errors import DriverError, Forbidden, NotFound, OrchError, SystemFailure, UserError
+from orch.model.run_data import INPUT_KEY
+from orch.model.run_usage import LiveUsage, Usage, highest
 from orch.options.drivers import NO_REMOTE_EXEC
 from orch.platform import disk
 from orch.runtime.client import Client
 from orch.runtime.gpu.idle import UTILIZATION
 from orch.runtime.gpu.stats import SUMMARY, DeviceStats, GroupStats, InstanceStats, device_ids
+from orch.runtime.run_usage import figure_of, usage_of
 from orch.runtime.task_counters import group_key
 from orch.runtime.usage import CoreUsage, CpuTotals, HostCpu
 from orch.runtime.usage_history import Sample, UsageHistory, Use
@@ -150,6 +153,23 @@ class Operations:
             "Timestamp": max((usage.timestamp for usage in usages.values()), default=time.time_ns()),
         }
 
+    def run_usage(self, alloc_id: str) -> LiveUsage:
+        """The present and the peak usage of a run's allocation."""
+        now = self._measure_run(alloc_id, self._usages(alloc_id))
+        tasks = self._client.runner(alloc_id).state.tasks
+        return LiveUsage(now=now, peak=highest(task.peak for task in tasks.values()))
+
+    def _measure_run(self, alloc_id: str, usages: Mapping[str, TaskUsage]) -> Usage:
+        """Raise the tasks' peaks. The kernel's own peak of memory also covers the time between two samples."""
+        runner = self._client.runner(alloc_id)
+        present = []
+        for task, measured in usages.items():
+            held = device_ids(runner.alloc, task)
+            usage = usage_of(measured, self._devices.of(self._client.node, (), held))
+            runner.state.measured(task, highest((usage, Usage(memory_mb=measured.memory_max / 2**20 or None))))
+            present.append(usage)
+        return highest(present)
+
     def alloc_history(self, alloc_id: str) -> list[Any]:
         """The recent resource usage of an allocation and of its GPUs."""
         runner = self._client.runner(alloc_id)
@@ -198,7 +218,10 @@ class Operations:
         for runner in (one for one in runners if one.running_tasks()):
             held.update(name for task in runner.tasks for name in device_ids(runner.alloc, task))
             with containing("worker", "an allocation's sample"), contextlib.suppress(NotFound):  # collected meanwhile
-                usages = self._usages(runner.alloc.id).values()
+                by_task = self._usages(runner.alloc.id)
+                if INPUT_KEY in runner.job.meta:
+                    self._measure_run(runner.alloc.id, by_task)
+                usages = by_task.values()
                 used = sum(one.memory_rss for one in usages) or sum(one.memory_usage for one in usages)
                 load = sum(one.cpu_percent for one in usages) / 100 * self._core_mhz()
                 allocs[runner.alloc.id] = Use(load=load, memory_mb=used / 2**20)
@@ -245,12 +268,7 @@ class Operations:
 
 
 def _gpu_use(device: InstanceStats) -> Use:
-    def number(name: str) -> float | None:
-        value = device["Stats"]["Attributes"].get(name, {})
-        found = value.get("IntNumeratorVal", value.get("FloatNumeratorVal"))
-        return None if isinstance(found, str) else found
-
-    return Use(load=number(UTILIZATION), memory_mb=number(SUMMARY))
+    return Use(load=figure_of(device, UTILIZATION), memory_mb=figure_of(device, SUMMARY))
 
 
 def _disks() -> Iterator[dict[str, str | float]]:

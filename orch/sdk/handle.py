@@ -21,6 +21,7 @@ from orch.client.request import Request
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY
 from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Timeout, Unavailable
+from orch.model.run_summary import ZIP_RUNNER
 from orch.sdk import regions, results, threads
 from orch.sdk.call_results import CallResults, R
 from orch.sdk.logs import Source, follow_logs, read_chunks, read_lines, stderr_tail
@@ -37,8 +38,6 @@ POLL_SECONDS: Final = 1.0
 QUIET_SECONDS: Final = 5.0
 """How long a job may wait for capacity before `wait` logs the reason."""
 RUN_KEY: Final = "orch_run"
-ZIP_RUNNER: Final = "local/orch_runner.py"
-"""The template by which a run of release 0.2.0 or 0.3.0 fetches its upload."""
 
 
 def register(client: Client, job: Mapping[str, Any], reported: Sequence[str] = ()) -> tuple[JobHandle, bool]:

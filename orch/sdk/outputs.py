@@ -16,7 +16,7 @@ from orch.client.sync_client import Client
 from orch.model.errors import DataLost, Forbidden, NotFound, OrchError
 from orch.model.stored import Generation, JobKey, Part, is_restorable
 from orch.model.values import SECOND
-from orch.rundata.core.manifest import Entry, Kind, Manifest
+from orch.rundata.core.manifest import Entry, Kind, Manifest, local_path
 from orch.rundata.remote import Remote
 from orch.rundata.transfer import read_generation
 from orch.sdk.checkout import Checkout, decoded
@@ -70,11 +70,7 @@ class Download(NamedTuple):
 
 
 def local_name(path: bytes) -> str:
-    """A run's files are named from its working directory, and those of a job file from `local/`."""
-    for top in (b"local/code/", b"local/"):
-        if path.startswith(top):
-            return decoded(path[len(top) :])
-    return decoded(path.rpartition(b"/")[2])
+    return decoded(local_path(path))
 
 
 def describe(client: Client, job: JobKey, outage_seconds: float = OUTAGE_SECONDS) -> Stored:

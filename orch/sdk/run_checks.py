@@ -10,6 +10,7 @@ from typing import Final
 
 from orch.sdk.handle import JobHandle
 from orch.sdk.run_inputs import Volume
+from orch.sdk.run_names import check_name
 from orch.spec.run_settings import RunSettings
 from orch.spec.schema import SCHEMA
 
@@ -19,7 +20,6 @@ _ADVICE: Final = {
     "gpu": "write gpus=1",
     "volume": 'write volumes=["NAME:/PATH"]',
     "output": 'write outputs=["PATH"]',
-    "name": "the job is named after the function or script",
     "port": "write ports=[8888]",
 }
 _LIST_EXAMPLES: Final = {
@@ -49,6 +49,7 @@ def check_settings(settings: RunSettings, declared: type) -> None:
         if name in _LIST_EXAMPLES and is_single:
             raise TypeError(f'{name} is a list: write {name}=["{_LIST_EXAMPLES[name]}"]')
     _check_values(settings)
+    check_name(settings.get("name"))
     _check_signal(settings.get("kill_signal"))
 
 

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import logging
-import re
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from secrets import token_hex
 from typing import Any, Final, Unpack
 
 from orch.client import api, run_data
@@ -23,6 +21,7 @@ from orch.sdk.project_files import Tree, survey
 from orch.sdk.results import patiently
 from orch.sdk.run_checks import check_settings
 from orch.sdk.run_inputs import SECRET_BLOCK, Volume, inside
+from orch.sdk.run_names import command_line, new_job_id
 from orch.sdk.task.entry import PACKAGE
 from orch.sdk.task.plan import Plan
 from orch.spec import builders
@@ -189,7 +188,9 @@ class RunOptions:
             return {**kept, "checkpoint": inherited}
         return dict(kept)
 
-    def start(self, name: str, plan: Plan, entries: upload.Files, needed: tuple[Path, ...] = ()) -> JobHandle:
+    def start(
+        self, name: str, plan: Plan, entries: upload.Files, needed: tuple[Path, ...] = (), *, shown_as: str = ""
+    ) -> JobHandle:
         """Upload the input, and register the job that runs it. `needed`: files to upload even if they are ignored."""
         env = {key: str(value) for key, value in (self.task.get("env") or {}).items()}
         requirements = self.settings.get("requirements", ())
@@ -218,14 +219,15 @@ class RunOptions:
         }
         if self.gang_size:
             plan["nodes"] = self.gang_size
-        files_to_send = upload.Upload(plan, entries, self._tree((*needed, *packages.paths)))
-        job_id = f"{re.sub(r'[^A-Za-z0-9_-]', '', name)[:40] or 'run'}-{token_hex(6)}"
+        tree = self._tree((*needed, *packages.paths))
+        files_to_send = upload.Upload(plan, entries, tree, shown_as or command_line(plan, name))
+        job_id = new_job_id(self.settings.get("name"), name)
         meta = {CALLS_KEY: str(plan["calls"])} if "calls" in plan else {}
         if self.uploads_directory and (git := git_state.state_of(self.root)):
             meta[COMMIT_KEY] = git.label
         job = self._job(job_id, plan.get("workers", 1), {**meta, INPUT_KEY: "manifest"}, volumes, kept)
         job.checked()
-        document = {**job.to_json()["Job"], "Namespace": namespace}
+        document = {**job.to_json()["Job"], "Namespace": namespace, "Name": self.settings.get("name") or job_id}
         return _submit(client, (namespace, job_id), document, files_to_send, secrets, self._earlier_id)
 
 

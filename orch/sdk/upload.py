@@ -16,6 +16,8 @@ from importlib.util import MAGIC_NUMBER, source_hash
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
+from msgspec.structs import replace
+
 from orch.client.sync_client import Client
 from orch.model.errors import BadRequest, ChunksMissing, DiskFull
 from orch.model.stored import INPUT_NAME, DataRecord, JobKey, split_digests
@@ -57,7 +59,8 @@ def library(directory: Path, package: str) -> Mapping[str, bytes]:
 class Upload:
     """A working directory's tree, and further files. The tree decides about the paths that it has or excludes."""
 
-    def __init__(self, plan: Mapping[str, object], files: Files, tree: Tree) -> None:
+    def __init__(self, plan: Mapping[str, object], files: Files, tree: Tree, command: str = "") -> None:
+        self._command = command
         self._tree = tree
         self._files: dict[str, bytes | Path] = {
             **library(Path(task_entry.__file__).parent, task_entry.PACKAGE),
@@ -105,7 +108,7 @@ class Upload:
         with Meter(action, self._bytes) as meter, Sender(sink, meter.advance) as sender:
             entries = (*self._directories_and_links(), *self._pack_files(sender), *self._pack_tree(sender, meter))
             manifest = Manifest(entries=tuple(sorted(entries, key=lambda entry: entry.path)))
-            return sender.finish(manifest, "input", INPUT_NAME)
+            return replace(sender.finish(manifest, "input", INPUT_NAME), command=self._command)
 
     def _directories_and_links(self) -> Collection[Entry]:
         root = self._tree.root

@@ -35,6 +35,9 @@ class About(NamedTuple):
 class OwnSettings(TypedDict, total=False):
     """Code, data and environment."""
 
+    name: Annotated[
+        str | None, About("Name of the run, which starts its job's ID. Default: the program's.", "name name")
+    ]
     pip: Annotated[
         Sequence[str],
         About("Requirement to install before the run starts.", "pip requirement", "texts", is_leading=False),

@@ -29,6 +29,7 @@ from orch.model.job_history import (
 )
 from orch.model.node import AGENT_ATTRIBUTE, DOWN
 from orch.state.snapshot import Snapshot
+from orch.state.stored import command_of
 from orch.state.tables import Tables
 
 MAX_EVALS: Final = 20
@@ -269,4 +270,5 @@ def final_record(state: Snapshot, job: Job) -> FinalRecord:
         hold=state.job_hold(*key),
         submission=submission,
         token_names={one.accessor_id: one.name for one in tokens if one is not None},
+        command=command_of(state, (*key, job.create_index)),
     )

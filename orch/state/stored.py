@@ -13,6 +13,7 @@ from orch.model.stored import (
     CHUNKS,
     CLOCK,
     FINAL_NUMBER,
+    INPUT_NAME,
     RECORDS,
     USAGE,
     Chunk,
@@ -57,6 +58,12 @@ def owner_of(state: Snapshot, job: JobKey) -> Owner:
     """The present bearer of a job's name."""
     registered = state.job(*job)
     return *job, 0 if registered is None else registered.create_index
+
+
+def command_of(state: Snapshot, owner: Owner) -> str:
+    """The command line of a run; empty if its upload has none."""
+    upload = records(state).get((*owner, INPUT_NAME))
+    return "" if upload is None else upload.command
 
 
 def partial_generations(job_records: Iterable[DataRecord], kind: str = "generation") -> list[Generation]:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from orch.cli import tree
 from orch.cli.command import COMMON, load
 from orch.cli.flags import Flag
-from orch.cli.help import description, example_lines, flag_row, is_preformatted, own_flags
+from orch.cli.help import description, example_lines, flag_row, flag_sections, is_preformatted
 
 INTRODUCTION = """# CLI reference
 
@@ -60,7 +60,10 @@ def _command(name: str) -> Iterator[str]:
     yield _code("text", f"orch {name} {command.usage}".rstrip())
     for paragraph in description(command).split("\n\n"):
         yield _code("text", paragraph) if is_preformatted(paragraph) else _text(paragraph)
-    if flags := list(own_flags(command)):
+    sections = flag_sections(command)
+    for title, flags in sections.items():
+        if len(sections) > 1:
+            yield f"{title}:"
         yield _flags(flags)
     if ignored := [f"`-{flag.name}`" for flag in command.flags if flag.is_ignored]:
         yield f"Accepted for compatibility, with a warning and no effect: {', '.join(ignored)}."

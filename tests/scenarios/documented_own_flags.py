@@ -31,6 +31,7 @@ _GROUP_SETTINGS: Final = {
 }
 _JOB_SETTINGS: Final = {
     "-node-pool $J": ".NodePool == env.J",
+    "-name own": '.Name == "own" and (.ID | startswith("own-"))',
     "-priority 70": ".Priority == 70",
     "-meta a=own": '.Meta.a == "own"',
     "-min-run-duration 3m": "any(.. | objects; .MinRunDuration == 180e9)",

@@ -91,6 +91,7 @@ class HostEndpoint:
 
         yield blocking(to_node.ALLOC_STATS, lambda request: operations.alloc_stats(**request))
         yield blocking(to_node.ALLOC_HISTORY, lambda request: operations.alloc_history(**request))
+        yield blocking(to_node.RUN_USAGE, lambda request: operations.run_usage(**request))
         yield blocking(to_node.CHECKS, lambda request: operations.checks(**request))
         yield blocking(to_node.SIGNAL, lambda request: operations.signal(**request))
         yield blocking(to_node.RESTART, lambda request: operations.restart(**request))

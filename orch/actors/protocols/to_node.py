@@ -11,6 +11,7 @@ from orch.actors.recent_log import LogLine, ReadLog
 from orch.actors.rpc.streams import Parts
 from orch.model.job_history import HistoryKey, LogTail
 from orch.model.method import Method
+from orch.model.run_usage import LiveUsage
 from orch.model.stored import Content
 
 Json: TypeAlias = Mapping[str, Any]
@@ -77,6 +78,7 @@ class OfFile(OfAlloc):
 
 ALLOC_STATS: Final = Method("host.usage", OfAlloc, Json)
 ALLOC_HISTORY: Final = Method("host.alloc_history", OfAlloc, list[Json])
+RUN_USAGE: Final = Method("host.run_usage", OfAlloc, LiveUsage)
 CHECKS: Final = Method("host.checks", OfAlloc, Json)
 SIGNAL: Final = Method("host.signal", Signal, None)
 RESTART: Final = Method("host.restart", Restart, None)

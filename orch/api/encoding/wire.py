@@ -87,7 +87,7 @@ HIDDEN: Final[Mapping[type, frozenset[str]]] = {
     Evaluation: frozenset({"Waiting"}),
     Node: frozenset({"IsRestored"}),
     NodeEvent: frozenset({"SetsEligibility"}),
-    TaskState: frozenset({"TaskHandle"}),
+    TaskState: frozenset({"TaskHandle", "Peak"}),
     CSIVolume: frozenset({"PastClaims"}),
 }
 """Fields that exist only in orch, and are left out of the JSON."""

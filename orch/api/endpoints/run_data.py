@@ -20,6 +20,7 @@ from orch.api.server.query import Query
 from orch.api.server.routes import call, raw
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.record import Record
+from orch.model.run_summary import shortened_command
 from orch.model.stored import DIGEST_BYTES, INPUT_NAME, DataRecord
 from orch.rundata.core import protocol
 from orch.rundata.core.blobs import check_name
@@ -113,6 +114,7 @@ async def commit(server: Server, query: Query) -> None:
         needs=given.needs,
         file_bytes=given.file_bytes,
         is_upload=True,
+        command=shortened_command(given.command),
     )
     await server.run_data.ask(protocol.COMMIT, protocol.Commit(job=job, records=(record,)))
 

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from orch.api.encoding.wire import full
+from orch.api.runs.labels import label_of
 from orch.api.server.query import Query
 from orch.api.summaries.allocs import BROKEN, CRASH_LOOP, FAILING_CHECK, FAILING_STORE, alloc_row, health
 from orch.api.summaries.paging import ListPage, natural, page_of
@@ -17,6 +18,7 @@ from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, RUNNING, UNKNOWN, 
 from orch.model.deployment import Deployment
 from orch.model.holds import dependencies_of
 from orch.model.job import DEAD, Job
+from orch.model.run_data import INPUT_KEY
 from orch.model.schedule import next_launch
 from orch.model.values import MINUTE
 from orch.model.waiting import INFEASIBLE, Waiting
@@ -204,13 +206,23 @@ def _urgency(one: JobHealth) -> tuple[int, int]:
     return ATTENTION.index(one.status) if one.status in ATTENTION else len(ATTENTION), -one.job.submit_time
 
 
+def _matches(state: Snapshot, query: Query, job: Job, search: str) -> bool:
+    """A run is also found by its name, and by as much of its label as the caller may read."""
+    if search in job.id.lower():
+        return True
+    if INPUT_KEY not in job.meta:
+        return False
+    label = label_of(state, query, job)
+    return any(search in text.lower() for text in (job.name, label.command)) or label.commit.startswith(search)
+
+
 def job_page(state: Snapshot, query: Query, now: int) -> Steps[ListPage]:
     """A page of jobs, worst first. Child jobs are listed under their `parent`, and in searches and status filters."""
     search, parent = query.text("search").lower(), query.text("parent")
     jobs = state.jobs_by_parent(query.namespace, parent) if parent else state.jobs(query.namespaces)
     if query.flag("mine"):
         jobs = (job for job in jobs if job.nomad_token_id == query.principal.accessor)
-    rows = yield from _healths(state, (job for job in jobs if search in job.id.lower()), now)
+    rows = yield from _healths(state, (job for job in jobs if _matches(state, query, job, search)), now)
     if not (parent or search or query.flag("mine") or query.text("status")):
         rows = [one for one in rows if not one.job.parent_id or one.status in ATTENTION]
     return page_of(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from orch.api.runs.labels import is_run, label_of
 from orch.api.server.query import Query
 from orch.api.summaries.allocs import alloc_row
 from orch.broker.demand import gpus_of
@@ -17,12 +18,17 @@ MAX_MEMBERS: Final = 256
 
 
 def workload(state: Snapshot, query: Query, job: Job) -> dict[str, str | float]:
-    """The owner and GPUs; for a batch job also the start, the end and the earliest time limit, or 0."""
+    """The owner, the GPUs and a run's label; for a batch job also the start, the end and the time limit, or 0."""
     allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False) if job.type.endswith("batch") else ()
     current = [alloc for alloc in allocs if alloc.job_version == job.version or not alloc.is_terminal]
     start = min((alloc.create_time for alloc in current), default=0)
     deadlines = (deadline_of(state, alloc) for alloc in current if not alloc.is_terminal)
+    label = label_of(state, query, job)
     return {
+        "Name": job.name,
+        "IsRun": is_run(job),
+        "Command": label.command,
+        "Commit": label.commit,
         "Owner": owner(state, query, job),
         "GPUs": sum(group.count * gpus_of(task) for group in job.task_groups for task in group.tasks),
         "StartTime": start,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from orch.cli import attention, regions
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
@@ -20,8 +20,14 @@ from orch.cli.tables import (
     job_status,
 )
 from orch.client import api, objects
+from orch.model.errors import NotFound, OrchError
+
+if TYPE_CHECKING:
+    from orch.model.run_summary import RunSummary
 
 MOST_FAILED_GROUPS = 5
+LEADING_FIELDS: Final = ("ID", "Name", "Status", "Status Description", "Outcome", "Health")
+"""A run's own fields follow these."""
 
 
 @command(
@@ -43,7 +49,7 @@ def status(call: Call) -> None:
 
 
 def show_list(call: Call, *, with_cluster: bool = False) -> None:
-    """List the jobs. Only a terminal is shown which jobs are degraded: scripts match the status column."""
+    """List the jobs. Only a terminal is shown degraded jobs and the runs' commands: scripts match the columns."""
     with call.trying("Error: cannot list the jobs"):
         jobs = list_jobs(call)
         if call.prints_data(lambda: [_facts(call, job["ID"], job["Namespace"]) for job in jobs]):
@@ -51,7 +57,13 @@ def show_list(call: Call, *, with_cluster: bool = False) -> None:
     degraded = attention.degraded_jobs(call) if call.is_terminal else ()
     if with_cluster and call.is_terminal and call.program != "nomad":
         attention.show_cluster(call, jobs, degraded)
-    call.say(job_list(jobs, with_namespace=call.namespace == "*", health=degraded) if jobs else "No running jobs")
+    runs = {}
+    if call.is_terminal and call.program != "nomad" and any(job["Type"] == "batch" for job in jobs):
+        from orch.cli.run_summary import listed_runs
+
+        runs = listed_runs(call)
+    listing = job_list(jobs, with_namespace=call.namespace == "*", health=degraded, runs=runs)
+    call.say(listing if jobs else "No running jobs")
     call.hint("All jobs in the web UI", "jobs")
 
 
@@ -77,7 +89,11 @@ def _one(call: Call, prefix: str) -> None:
         job = call.read(api.get_job(job_id, namespace=namespace))
         summary = read_or_none(call, api.get_job_summary(job_id, namespace=namespace))
         health = attention.job_health(call, job)
-        call.say(pairs(_head(job, finished_outcome(call, job), health) + ([("Region", region)] if region else [])))
+        fields = _head(job, finished_outcome(call, job), health) + ([("Region", region)] if region else [])
+        if (run := _run_summary(call, job)) is None:
+            call.say(pairs(fields))
+        else:
+            _show_run(call, job_id, fields, run)
         if not call.on("short"):
             if health and health["Problems"]:
                 attention.show_problems(call, health)
@@ -87,6 +103,35 @@ def _one(call: Call, prefix: str) -> None:
     from urllib.parse import quote
 
     call.hint("This job in the web UI", f"jobs/{quote(job_id, safe='')}@{namespace}")
+
+
+def _run_summary(call: Call, job: objects.Job) -> RunSummary | None:
+    """None for a job that is no run, and from a server of an earlier release."""
+    if job["Type"] != "batch" or call.program == "nomad":
+        return None
+
+    def request() -> object:
+        return call.client.get("/v1/runs/summary", job=job["ID"], namespace=job["Namespace"]).data
+
+    try:
+        first = request()
+        from orch.cli.run_summary import completed  # other jobs need not import the summary's records
+
+        return completed(call, first, request)
+    except NotFound:
+        return None
+    except OrchError as error:
+        call.warn(f"Warning: cannot read the summary of a run: {error}")
+        return None
+
+
+def _show_run(call: Call, job_id: str, fields: Sequence[tuple[str, object]], run: RunSummary) -> None:
+    from orch.cli.run_summary import run_facts, show_sections
+
+    leading = [field for field in fields if field[0] in LEADING_FIELDS]
+    call.say(pairs([*leading, *run_facts(run), *(field for field in fields if field not in leading)]))
+    if not call.on("short"):
+        show_sections(call, job_id, run)
 
 
 def _head(job: objects.Job, outcome: objects.Outcome | None, health: objects.Health | None) -> list[tuple[str, object]]:

@@ -33,16 +33,26 @@ FLAGS: Final = (
     *RUN_FLAGS,
     Flag("command", "The arguments are a command. A -- before the first argument implies this.", is_leading=True),
 )
-_OUTPUT_PATH: Final = Flag("output-path", "Alias of -output for a script.", (), "path", is_leading=True)
-_OUTPUT: Final = Flag(
-    "output",
-    "With a job file: print the job as JSON. With a script, -output PATH: download PATH at the end. Repeatable.",
+_OUTPUT_PATH: Final = Flag(
+    "output-path",
+    "Also -output <path>. File or directory to download when the run ends. Repeatable.",
+    (),
+    "path",
     is_leading=True,
 )
 _SCRIPT_FLAGS: Final = (*(flag for flag in FLAGS if flag.name != "output"), _OUTPUT_PATH)
-_JOB_FLAGS: Final = tuple(_OUTPUT if one.name == "output" else one for one in job_run.run.flags if one not in COMMON)
+_JOB_FLAGS: Final = tuple(
+    flag._replace(is_leading=True) if flag.name == "output" else flag
+    for flag in job_run.run.flags
+    if flag not in COMMON
+)
 _BOTH: Final = ("detach", "wait", "logs")
 """Flags of `job run` that also fit a script, which is always followed unless it is detached."""
+_LISTED_FLAGS: Final = (
+    *(flag._replace(section="Options for a script or a command") for flag in _SCRIPT_FLAGS),
+    *(flag._replace(section="Options for both") for flag in _JOB_FLAGS if flag.name in _BOTH),
+    *(flag._replace(section="Options for a job file") for flag in _JOB_FLAGS if flag.name not in _BOTH),
+)
 _JOB_FILES: Final = (".hcl", ".nomad", ".json")
 STOPPED: Final = 130
 SAME_OUTAGE_SECONDS: Final = 60.0
@@ -85,8 +95,7 @@ def _is_command(words: Sequence[str]) -> bool:
 
 @command(
     "[options] <job file> | <script.py> [-- <args>] | -- <command> [<args>]",
-    *_JOB_FLAGS,
-    *_SCRIPT_FLAGS,
+    *_LISTED_FLAGS,
     takes=(1, 10_000),
     rewrite=_rewrite,
 )

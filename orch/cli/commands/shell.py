@@ -64,7 +64,7 @@ def shell(call: Call) -> int:
         options = RunOptions.in_current_directory(settings)
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
-    job = options.start("shell", {"command": ["sh", "-c", HOLD]}, {})
+    job = options.start("shell", {"command": ["sh", "-c", HOLD]}, {}, shown_as="orch shell")
     call.warn(f"Starting job {job.id}, with a time limit of {settings['time_limit']}")
     try:
         with ExitStack() as stack:

@@ -79,6 +79,14 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         return [entry for entry in self.entries if (entry.path + b"/").startswith(prefixes)]
 
 
+def local_path(path: bytes) -> bytes:
+    """A run's files are named from its working directory, and those of a job file from `local/`."""
+    for top in (b"local/code/", b"local/"):
+        if path.startswith(top):
+            return path[len(top) :]
+    return path.rpartition(b"/")[2]
+
+
 def file_digest(block_digests: Sequence[bytes]) -> bytes:
     """A file's digest, given the digest of each block of `CHUNK_BYTES`. Packing does not change a file's digest."""
     return block_digests[0] if len(block_digests) == 1 else digest_of(b"".join(block_digests))

@@ -29,7 +29,7 @@ async def audit_both_widths(page: Page, name: str) -> None:
         await page.audit(f"{name}-narrow")
 
 
-async def test_a_map_shows_its_progress_and_each_exception(page: Page, api: Secured) -> None:
+async def test_a_map_shows_its_progress_and_groups_its_failures(page: Page, api: Secured) -> None:
     cluster = orch.Cluster(orch.Client(api.cluster.address, token=api.root))
 
     @orch.function(cluster=cluster, cpu=50, memory="200MiB")
@@ -42,12 +42,13 @@ async def test_a_map_shows_its_progress_and_each_exception(page: Page, api: Secu
 
     handle = await asyncio.to_thread(score.map, range(40), max_parallel=1)
     await sign_in(page, api.root, f"jobs/{handle.id}@default")
-    await page.click("Item 0 ValueError: <b>bad</b> item 0")
-    await page.see("Traceback")
+    await page.see("ValueError: <b>bad</b> item 0")
+    await page.evaluate("document.querySelector('.failure summary').click()")
+    await page.see("Traceback of item 0")
     [alloc] = await api.ok("GET", f"/v1/job/{handle.id}/allocations")
     [directory] = api.cluster.folder.glob(f"*/*/{alloc['ID']}/alloc")
     (directory / "gate").touch()
-    await page.see("38 of 40 done, 2 failed", "Item 7 ValueError")
+    await page.see("38 of 40 done, 2 failed", "2 items ValueError", "Items 0, 7", "<b>bad</b> item 7")
     await page.wait("/Average rate [0-9.]+ per (second|minute)/.test(words(document.body))")
     await page.wait("control('Purge') && !control('Scale') && !control('Edit')")
     await audit_both_widths(page, "map")
@@ -173,7 +174,7 @@ async def test_history_has_calls_owner_pipeline_and_attempts(browser: Browser, t
         sweep = await asyncio.to_thread(fill, world)
         async with browser.page(world.address) as page:
             await sign_in(page, world.token, f"jobs/{sweep}@default")
-            await page.see("From history", "night shift", "39 of 40 done, 1 failed", "Item 7 ValueError: bad item 7")
+            await page.see("From history", "night shift", "39 of 40 done, 1 failed", "1 item ValueError: bad item 7")
             await page.audit("map-history")
             await page.open("jobs/report@default")
             await page.wait("document.querySelector('.graph')?.textContent.includes('gang complete')")

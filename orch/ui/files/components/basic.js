@@ -51,14 +51,16 @@ export function chip(status, text = status) {
   return html`<span class="chip ${tone}"><i aria-hidden="true">${status === "complete" ? "✓" : GLYPHS[tone]}</i> ${text}</span>`;
 }
 
-/** Counts by status, as a stacked bar and as a legend. `linkTo` gives the URL of a status. */
-export function Counts({ counts, empty = "none", linkTo }) {
-  const parts = Object.entries(counts)
-    .filter(([, value]) => value > 0)
-    .sort(([, a], [, b]) => b - a);
+/**
+ * Counts by status, as a stacked bar and as a legend. `linkTo` gives the URL of a status.
+ * The largest count is first. With `isProgress` the counts keep their order, and the neutral part is the empty track.
+ */
+export function Counts({ counts, empty = "none", linkTo, isProgress }) {
+  const parts = Object.entries(counts).filter(([, value]) => value > 0);
+  if (!isProgress) parts.sort(([, a], [, b]) => b - a);
   if (!parts.length) return html`<span class="muted">${empty}</span>`;
   const total = sum(parts.map(([, value]) => value));
-  return html`<div class="gauge">
+  return html`<div class="gauge ${isProgress ? "progress" : ""}">
     <div class="bar">${parts.map(([status, value]) => html`<span class=${toneOf(status)} style=${{ flexGrow: value / total }} />`)}</div>
     <ul class="legend">${parts.map(
       ([status, value]) => html`<li>

@@ -9,6 +9,7 @@ export const count = (value, noun, plural = `${noun}s`) => `${number(value, 2)} 
 export const fraction = (value) => number(value, 2);
 export const sum = (values) => values.reduce((total, value) => total + value, 0);
 export const short = (id) => id.slice(0, 8);
+export const shortCommit = (commit) => short(commit) + (commit.endsWith("-dirty") ? "-dirty" : "");
 export const mhz = (value) => (value >= 1000 ? `${number(value / 1000, 1)} GHz` : `${number(value)} MHz`);
 
 export function mib(value) {

@@ -1,76 +1,35 @@
 // The work of a batch job: the calls of a function run, and the members of a gang.
 import { logLink } from "../components/allocations.js";
 import { Code, Counts, Facts, Load, Table, chip } from "../components/basic.js";
-import { get, useApi } from "../lib/api.js";
-import { allocLink, duration, fromBase64, jobHref, millis, nodeLink, now, number } from "../lib/format.js";
-import { html, useEffect, useState } from "../lib/html.js";
+import { useApi } from "../lib/api.js";
+import { allocLink, count, duration, jobHref, millis, nodeLink, now, number, sum } from "../lib/format.js";
+import { html, useState } from "../lib/html.js";
 import { rounded } from "../lib/messages.js";
 
 const POLL_MS = 2000;
 const RATE_WINDOW_MS = 60000;
 const MIN_RATE_WINDOW_MS = 10000;
-const FAILURES_AT_ONCE = 50;
-const PAGES_AT_ONCE = 5; // a page also carries the results of the other calls, up to several MiB
 
 /** The number of calls of a function run; 0 for another job. */
 export const callsOf = (job) => Number(job.Meta?.orch_calls) || 0;
 
-/** An outcome's head is a line of checksums, followed by the traceback unless that is stored in parts. */
-function tracebackOf({ Head = "" }) {
-  const text = new TextDecoder().decode(fromBase64(Head));
-  return (
-    text.slice(text.indexOf("\n") + 1).trimEnd() || "The traceback is too large for this page. Read it with results()."
-  );
+function FailureGroup({ group }) {
+  const more = group.Count - group.Calls.length;
+  return html`<details class="failure">
+    <summary class="wrap"><b>${count(group.Count, "item")}</b> <span class="bad">${group.Exception}</span>${group.OtherExceptions && html` <span class="muted">and the same with other numbers</span>`}</summary>
+    <p>${group.Count === 1 ? "Item" : "Items"} ${group.Calls.join(", ")}${more > 0 && ` and ${number(more)} more`}</p>
+    ${group.OtherExceptions?.map((exception) => html`<p class="bad wrap">${exception}</p>`)}
+    <p class="muted">Traceback of item ${group.ExampleCall}</p>
+    <${Code} label="Traceback of item ${group.ExampleCall}">${group.Traceback}<//>
+  </details>`;
 }
 
-/** The last exception of a traceback: the first unindented line after the last frame. */
-function exceptionOf(traceback) {
-  const lines = traceback.split("\n");
-  const frame = lines.findLastIndex((line) => line.startsWith('  File "'));
-  return (lines.slice(frame + 1).find((line) => /^\S/.test(line)) ?? lines.at(-1)).slice(0, 300);
-}
-
-/** Reads on through the call log until it has found all failed calls, or has used up its allowance. */
-function Failures({ job, failed, collected }) {
-  const [read, setRead] = useState({ found: {}, cursor: "", pages: 0 });
-  const [allowance, setAllowance] = useState(1);
-  const calls = Object.keys(read.found);
-  const limit = allowance * FAILURES_AT_ONCE;
-  const isWanted =
-    calls.length < Math.min(failed, limit) && read.pages < allowance * PAGES_AT_ONCE && !read.error && !read.isAll;
-  useEffect(() => {
-    if (!isWanted) return;
-    const stop = new AbortController();
-    get(
-      "calls",
-      { job: job.ID, namespace: job.Namespace, cursor: read.cursor, collected },
-      { signal: stop.signal },
-    ).then(
-      ({ Outcomes = [], Cursor, HasMore }) => {
-        const errors = Outcomes.filter((one) => one.IsError).map((one) => [one.Call ?? 0, tracebackOf(one)]);
-        const pages = read.pages + (HasMore || !errors.length ? 1 : 0);
-        setRead({
-          found: { ...read.found, ...Object.fromEntries(errors) },
-          cursor: Cursor,
-          pages,
-          isAll: Boolean(collected),
-        });
-      },
-      (error) => stop.signal.aborted || setRead({ ...read, error }),
-    );
-    return () => stop.abort();
-  }, [isWanted, read]);
-  const shown = calls.slice(0, limit);
-  const more = () => (setAllowance(allowance + 1), setRead({ ...read, error: null }));
+/** The failed calls, as the server has grouped them. */
+function Failures({ calls: { Failed, Groups = [], IsReading } }) {
+  const rest = Failed - sum(Groups.map((group) => group.Count));
   return html`
-    ${read.error && html`<p class="callout bad" role="alert">${read.error.message}</p>`}
-    ${shown.map(
-      (call) => html`<details key=${call}>
-      <summary class="wrap"><b>Item ${call}</b> <span class="bad">${exceptionOf(read.found[call])}</span></summary>
-      <${Code} label="Traceback of item ${call}">${read.found[call]}<//>
-    </details>`,
-    )}
-    ${!isWanted && shown.length < failed && html`<p>${number(shown.length)} of ${number(failed)} failed items are shown. ${read.isAll && shown.length === calls.length ? "History has no more." : html`<button onClick=${more}>Load more</button>`}</p>`}`;
+    ${Groups.map((group) => html`<${FailureGroup} key=${group.ExampleCall} group=${group} />`)}
+    ${rest > 0 && html`<p class="muted">${IsReading ? `Reading ${count(rest, "more failure")}…` : `${count(rest, "other failure")}: results(return_errors=True) has them all.`}</p>`}`;
 }
 
 function perTime(perSecond) {
@@ -97,7 +56,7 @@ function Rate({ job, health, finished }) {
   }} />`;
 }
 
-export function Calls({ job, health, isCollected }) {
+export function Calls({ job, health, isCollected, failures }) {
   const collected = isCollected ? "true" : "";
   const isOver = job.Status === "dead";
   const params = { job: job.ID, namespace: job.Namespace, counts_only: "true", collected };
@@ -108,10 +67,10 @@ export function Calls({ job, health, isCollected }) {
       const running = isOver ? 0 : Claimed;
       return html`
         <p class="figure">${number(done)} of ${number(callsOf(job))} done${failed > 0 && `, ${number(failed)} failed`}</p>
-        <${Counts} counts=${{ successful: done, failed, "in progress": running, [isOver ? "unfinished" : "queued"]: callsOf(job) - done - failed - running }} />
+        <${Counts} isProgress counts=${{ successful: done, failed, "in progress": running, [isOver ? "unfinished" : "queued"]: callsOf(job) - done - failed - running }} />
         <${Rate} job=${job} health=${health} finished=${done + failed} />
         ${Trouble && html`<p class="callout bad">${Trouble}</p>`}
-        ${failed > 0 && html`<${Failures} key=${job.Meta.orch_round} job=${job} failed=${failed} collected=${collected} />`}`;
+        ${failures && html`<${Failures} calls=${failures} />`}`;
     }}<//>
   </section>`;
 }

@@ -31,6 +31,7 @@ import { GangLog } from "./gang-log.js";
 import { JobActions, Revert, Scale, isParent } from "./job-actions.js";
 import { useIsCollected } from "./job-history.js";
 import { Pipeline } from "./job-pipeline.js";
+import { RunDetails, RunHead, useRun } from "./job-run.js";
 import { Calls, Gang, callsOf } from "./job-work.js";
 import { JobList, runTime } from "./jobs.js";
 import { evidence, isAboutDeployment } from "./overview.js";
@@ -52,6 +53,9 @@ function resources(group) {
 
 function Summary({ job, health, isCollected }) {
   const { cause, link } = evidence(health);
+  const run = useRun(job, health);
+  const exception = run.data?.Log?.Exception;
+  const hasCalls = callsOf(job) > 0 && !job.Orch?.Gang && isCollected !== undefined;
   const isDeploying = health.Deployment && !["successful", "cancelled"].includes(health.Deployment.Status) && !job.Stop;
   const isScalable =
     !isParent(job) &&
@@ -60,12 +64,16 @@ function Summary({ job, health, isCollected }) {
     !callsOf(job) &&
     !(job.Type === "batch" && job.Status === "dead");
   return html`
-    ${cause && !(isDeploying && isAboutDeployment(health)) && html`<p class="callout ${toneOf(health.Status)}">${rounded(cause)} ${link}</p>`}
+    ${health.IsRun && html`<${RunHead} job=${job} health=${health} run=${run} />`}
+    ${cause && !(isDeploying && isAboutDeployment(health)) && html`<p class="callout ${toneOf(health.Status)}">${exception && html`<b class="exception">${exception}</b>`}${rounded(cause)} ${link}</p>`}
+    ${hasCalls && html`<${Calls} key="${job.Version} ${isCollected}" job=${job} health=${health} isCollected=${isCollected} failures=${run.data?.Calls} />`}
+    ${health.IsRun && html`<${RunDetails} job=${job} run=${run} />`}
+    ${health.IsRun && html`<h2>Job</h2>`}
     <${Facts} facts=${{
       Type: job.Type,
-      Owner: health.Owner,
+      Owner: !health.IsRun && health.Owner,
       GPUs: health.GPUs > 0 && number(health.GPUs, 2),
-      Duration: runTime(health),
+      Duration: !health.IsRun && runTime(health),
       "Time left": health.Deadline > 0 && `about ${duration((millis(health.Deadline) - now()) / 1000)}`,
       Version: `v${job.Version}`,
       Priority: job.Priority,
@@ -78,7 +86,6 @@ function Summary({ job, health, isCollected }) {
       Allocations: !isParent(job) && html`<${Counts} counts=${health.Allocations} />`,
     }} />
     ${isDeploying && html`<${Deployment} job=${job} deployment=${health.Deployment} health=${health} />`}
-    ${callsOf(job) > 0 && !job.Orch?.Gang && isCollected !== undefined && html`<${Calls} key="${job.Version} ${isCollected}" job=${job} health=${health} isCollected=${isCollected} />`}
     ${health.Gang && html`<${Gang} job=${job} gang=${health.Gang} />`}
     ${(job.Type.endsWith("batch") || job.Orch?.After?.length > 0) && html`<${Pipeline} job=${job} />`}
     <h2>Task groups</h2>

@@ -14,7 +14,7 @@ import {
   listParams,
 } from "../components/basic.js";
 import { lacks, listedNamespace, useApi } from "../lib/api.js";
-import { ago, duration, jobLink, millis, now, number } from "../lib/format.js";
+import { ago, duration, jobLink, millis, now, number, shortCommit } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { app, href, param, setParams } from "../lib/state.js";
 import { CollectedJobs, NoJobs } from "./job-history.js";
@@ -23,8 +23,13 @@ import { CollectedJobs, NoJobs } from "./job-history.js";
 export const runTime = ({ StartTime, EndTime }) =>
   StartTime ? duration(((millis(EndTime) || now()) - millis(StartTime)) / 1000) : "";
 
+/** What tells a run from other runs of its script. */
+const runLabel = ({ Command, Commit }) => html`<span class="run-label">
+  ${Command && html`<code title=${Command}>${Command}</code>`}${Commit && html`<span>commit ${shortCommit(Commit)}</span>`}
+</span>`;
+
 const COLUMNS = {
-  Job: (job) => jobLink(job.ID, job.Namespace),
+  Job: (job) => html`${jobLink(job.ID, job.Namespace)}${job.IsRun && runLabel(job)}`,
   Status: (job) => chip(job.Status),
   Namespace: (job) => job.Namespace,
   Owner: (job) => job.Owner,

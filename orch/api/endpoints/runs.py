@@ -1,0 +1,63 @@
+"""What the CLI and the web UI show of runs. These routes are not part of the stable API."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import msgspec
+from aiohttp import web
+
+from orch.actors.server import Server
+from orch.api.endpoints.blobs import job_of
+from orch.api.endpoints.client import NO_SCRIPTS
+from orch.api.runs.files import content_of, find_output
+from orch.api.runs.labels import label_of
+from orch.api.runs.summary import find_run, summarize
+from orch.api.server.node_proxy import Sender
+from orch.api.server.permissions import READ_JOB, spaces
+from orch.api.server.query import Query
+from orch.api.server.routes import Found, call, raw, read
+from orch.model.errors import OrchError
+from orch.model.run_data import INPUT_KEY
+from orch.state.snapshot import Snapshot
+from orch.state.steps import Steps, batches
+
+DOWNLOAD: Final = {"Content-Type": "application/octet-stream", "Content-Disposition": "attachment", **NO_SCRIPTS}
+
+
+@read("/v1/runs/labels", needs=READ_JOB)
+def run_labels(state: Snapshot, query: Query) -> Found:
+    """The command line and the commit of each current run."""
+
+    def body() -> Steps[list[object]]:
+        labels = []
+        for batch in batches(tuple(state.jobs(query.namespaces))):
+            labels += [msgspec.to_builtins(label_of(state, query, job)) for job in batch if INPUT_KEY in job.meta]
+            yield
+        return labels
+
+    return Found(body, state.index)
+
+
+@call("/v1/runs/summary", methods=("GET",), needs=READ_JOB)
+async def run_summary(server: Server, query: Query) -> Any:
+    """The `RunSummary` of the `job`, also from history."""
+    return msgspec.to_builtins(await summarize(server, query, await find_run(server, job_of(query))))
+
+
+@raw("GET", "/v1/runs/output", needs=spaces("read-logs", "read-fs"))
+async def run_output(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
+    """The content of the output file that the summary of the `job` lists under this `name`."""
+    run = await find_run(server, job_of(query))
+    space, entry = await find_output(server, run.owner, query.text("name"))
+    parts = content_of(server, space, entry)
+    first = await anext(parts, b"")  # a lost file gets an error status
+    sender = Sender(request, DOWNLOAD, may_compress=False)
+    await sender.begin()
+    await sender.send(first)
+    try:
+        async for part in parts:
+            await sender.send(part)
+    except OrchError:
+        return sender.abort()
+    return await sender.end()

@@ -1,0 +1,10 @@
+"""The summary of a run, which `orch job status` and the web UI both display.
+
+- `summary.py`   assembles the parts that the caller may read
+- `labels.py`    the command line and the commit
+- `failures.py`  a map's failed calls, in groups
+- `files.py`     the checkpoint and the outputs
+- `nodes.py`     the end of the log and the usage, which come from the nodes
+- `recent.py`    a cache of the runs that were read last
+- `text.py`      the last lines of a log, and the exception of a traceback
+"""

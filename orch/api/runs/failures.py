@@ -1,0 +1,134 @@
+"""Groups the failed calls of a function run. A server keeps its place in the call log between two requests."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from collections.abc import Sequence
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from orch.actors.messages import CallRequest
+from orch.actors.protocols import to_server
+from orch.actors.server import Server
+from orch.api.runs.recent import Recent
+from orch.api.runs.text import Raised, last_raised, lines_of
+from orch.api.server.callers import rest
+from orch.model.calls import CALLS_KEY, ROUND_KEY, Outcome, OutcomePage
+from orch.model.job import Job
+from orch.model.run_summary import Calls, FailureGroup
+
+MAX_SHOWN: Final = 20
+MAX_GROUPS: Final = 200
+MAX_SAMPLE_CALLS: Final = 10
+MAX_OTHER_EXCEPTIONS: Final = 3
+TRACEBACK_BYTES: Final = 16 << 10
+"""Only the end of a traceback is kept."""
+READ_SECONDS: Final = 2.0
+"""How long one request reads the call log."""
+TOO_LARGE: Final = "The traceback is too large for a summary: read it with results()"
+_NUMBER: Final = re.compile(r"\b0x[0-9a-f]+|\d+(?:\.\d+)?(?:e[+-]?\d+)?")
+
+
+@final
+class FailureGroups:
+    """The failed calls so far. Calls beyond `MAX_GROUPS` kinds of failure are only counted."""
+
+    def __init__(self) -> None:
+        self._calls: set[int] = set()
+        self._groups: dict[Raised, FailureGroup] = {}
+
+    @property
+    def count(self) -> int:
+        return len(self._calls)
+
+    def add(self, outcome: Outcome) -> None:
+        """An outcome may come again. That of a gang's attempt is provisional, and does not count."""
+        if not outcome.is_error or outcome.attempt or outcome.call in self._calls:
+            return
+        self._calls.add(outcome.call)
+        data = outcome.head.partition(b"\n")[2][-TRACEBACK_BYTES:]
+        lines = lines_of(data) or [TOO_LARGE]
+        raised = last_raised(lines) or Raised(lines[-1])
+        kind, colon, message = raised.exception.partition(":")
+        key = Raised(kind + colon + _NUMBER.sub("0", message), raised.frame)
+        if key in self._groups:
+            self._groups[key] = _joined(self._groups[key], outcome.call, raised.exception)
+        elif len(self._groups) < MAX_GROUPS:
+            self._groups[key] = FailureGroup(
+                count=1,
+                calls=(outcome.call,),
+                example_call=outcome.call,
+                exception=raised.exception,
+                traceback=data.decode(errors="replace").rstrip() or TOO_LARGE,
+            )
+
+    def largest(self) -> tuple[FailureGroup, ...]:
+        return tuple(sorted(self._groups.values(), key=lambda group: (-group.count, group.calls))[:MAX_SHOWN])
+
+
+def _joined(group: FailureGroup, call: int, exception: str) -> FailureGroup:
+    others = group.other_exceptions
+    if exception not in (group.exception, *others):
+        others = (*others, exception)[:MAX_OTHER_EXCEPTIONS]
+    calls = tuple(sorted((*group.calls, call))[:MAX_SAMPLE_CALLS])
+    return replace(group, count=group.count + 1, calls=calls, other_exceptions=others)
+
+
+@final
+class _Reader:
+    def __init__(self) -> None:
+        self.groups = FailureGroups()
+        self.cursor = ""
+        self.lock = asyncio.Lock()
+
+
+class _Readers(Recent[tuple[str, str, int, str], _Reader]):
+    """By namespace, job ID, create index and round."""
+
+
+async def _add(outcomes: Sequence[Outcome], *, into: FailureGroups) -> None:
+    for outcome in outcomes:
+        if outcome.is_error:
+            into.add(outcome)
+            await rest()
+
+
+def _calls(job: Job, page: OutcomePage, groups: FailureGroups, *, is_reading: bool = False) -> Calls | None:
+    if not page.is_logged:
+        return None
+    total = int(job.meta[CALLS_KEY])
+    return Calls(
+        total=total, succeeded=page.succeeded, failed=page.failed, groups=groups.largest(), is_reading=is_reading
+    )
+
+
+async def collected_calls(job: Job, page: OutcomePage) -> Calls | None:
+    """From the page that history has kept."""
+    groups = FailureGroups()
+    await _add(page.outcomes, into=groups)
+    return _calls(job, page, groups)
+
+
+async def current_calls(server: Server, job: Job) -> Calls | None:
+    """None before a worker has reported. Raises: OrchError."""
+
+    async def read(*, counts_only: bool) -> OutcomePage:
+        request = CallRequest(job=(job.namespace, job.id), cursor=reader.cursor, counts_only=counts_only)
+        return await server.call_logs.ask(to_server.READ_OUTCOMES, request)
+
+    readers = server.api_state.of(_Readers)
+    key = (job.namespace, job.id, job.create_index, job.meta.get(ROUND_KEY, ""))
+    reader = readers.get(key) or readers.put(key, _Reader())
+    deadline = time.monotonic() + READ_SECONDS
+    async with reader.lock:
+        page = await read(counts_only=True)
+        while page.has_more and reader.groups.count < page.failed:
+            if time.monotonic() > deadline:
+                return _calls(job, page, reader.groups, is_reading=True)
+            page = await read(counts_only=False)
+            await _add(page.outcomes, into=reader.groups)
+            reader.cursor = page.cursor
+        return _calls(job, page, reader.groups)

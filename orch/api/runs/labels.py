@@ -1,0 +1,27 @@
+"""The command line and the commit of a run."""
+
+from __future__ import annotations
+
+from orch.api.server.query import Query
+from orch.model.job import Job
+from orch.model.run_data import COMMIT_KEY, INPUT_KEY
+from orch.model.run_summary import ZIP_RUNNER, RunLabel
+from orch.state.snapshot import Snapshot
+from orch.state.stored import command_of
+
+
+def is_run(job: Job) -> bool:
+    templates = (template for group in job.task_groups for task in group.tasks for template in task.templates)
+    return INPUT_KEY in job.meta or any(template.dest_path == ZIP_RUNNER for template in templates)
+
+
+def may_read_command(query: Query, job: Job) -> bool:
+    """Arguments may hold secrets, so the command line needs the capability of the upload that contains it."""
+    return query.principal.acl.allows(job.namespace, "read-fs")
+
+
+def label_of(state: Snapshot, query: Query, job: Job) -> RunLabel:
+    """Empty for a job that is no run."""
+    is_shown = INPUT_KEY in job.meta and may_read_command(query, job)
+    command = command_of(state, (job.namespace, job.id, job.create_index)) if is_shown else ""
+    return RunLabel(id=job.id, namespace=job.namespace, command=command, commit=job.meta.get(COMMIT_KEY, ""))

@@ -1,0 +1,110 @@
+"""Assembles a run's summary. Each part needs the capability of its source, and a part that fails becomes a note."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from typing import Final, NamedTuple, TypeVar
+
+from orch.actors.server import Server
+from orch.api.runs import failures, files, nodes
+from orch.api.runs.labels import is_run, label_of, may_read_command
+from orch.api.server.history import last_state
+from orch.api.server.query import Query
+from orch.model.calls import CALLS_KEY, OutcomePage
+from orch.model.errors import NotFound, OrchError
+from orch.model.job import Job
+from orch.model.job_history import FinalRecord
+from orch.model.run_summary import Calls, RunSummary
+from orch.model.stored import JobKey, Owner
+from orch.state.job_history import collected_job
+from orch.state.snapshot import Snapshot
+
+T = TypeVar("T")
+
+PART_SECONDS: Final = 10.0
+
+
+class Run(NamedTuple):
+    """A run, and the state that has its allocations. `record` is set for a garbage-collected run."""
+
+    job: Job
+    state: Snapshot
+    record: FinalRecord | None = None
+
+    @property
+    def owner(self) -> Owner:
+        return self.job.namespace, self.job.id, self.job.create_index
+
+
+async def find_run(server: Server, key: JobKey) -> Run:
+    """Raises: NotFound."""
+    await server.run_data.catch_up()
+    state = server.state()
+    record = None
+    if (row := collected_job(state, *key)) is not None and (past := await last_state(server, row)) is not None:
+        state = past.snapshot()
+        record = await server.history.record(row)
+    job = state.job(*key)
+    if job is None:
+        raise NotFound("job not found")
+    if not is_run(job):
+        raise NotFound("the job is no run of a script, a command or a function")
+    return Run(job, state, record)
+
+
+async def _calls(server: Server, run: Run) -> Calls | None:
+    if not run.job.meta.get(CALLS_KEY, "").isdecimal() or run.job.is_gang:
+        return None
+    if run.record is not None:
+        return await failures.collected_calls(run.job, run.record.calls or OutcomePage())
+    return await failures.current_calls(server, run.job)
+
+
+async def summarize(server: Server, query: Query, run: Run) -> RunSummary:
+    """For a caller who may read the job."""
+    job = run.job
+    notes = []
+
+    async def part(what: str, reading: Awaitable[T]) -> T | None:
+        try:
+            return await asyncio.wait_for(reading, PART_SECONDS)
+        except TimeoutError:
+            notes.append(f"Cannot read {what} within {PART_SECONDS:g} s.")
+        except OrchError as error:
+            notes.append(f"Cannot read {what}: {error}.")
+        return None
+
+    label = label_of(run.state, query, job)
+    command = label.command
+    if not may_read_command(query, job):
+        notes.append(f"The command line needs the read-fs capability in namespace {job.namespace}.")
+    elif run.record is not None:
+        command = run.record.command
+    usage = part("the usage", nodes.resources_of(server, run.state, job))
+    if not query.principal.acl.allows(job.namespace, "read-logs", "read-fs"):
+        notes.append(f"The log, the files and the failures need the read-logs capability in namespace {job.namespace}.")
+        return RunSummary(command=command, commit=label.commit, resources=await usage, notes=tuple(notes))
+    resources, log, stored, calls = await asyncio.gather(
+        usage,
+        part("the log", nodes.log_end(server, run.state, job)),
+        part("the stored files", files.stored_files(server, run.owner)),
+        part("the calls", _calls(server, run)),
+    )
+    checkpoint, outputs = stored or (None, None)
+    if stored and outputs is None and run.record is not None and _declares_outputs(job):
+        notes.append(f"The servers list no outputs. If the archive has some, `orch job outputs {job.id}` gets them.")
+    return RunSummary(
+        command=command,
+        commit=label.commit,
+        log=log,
+        checkpoint=checkpoint,
+        outputs=outputs,
+        resources=resources,
+        calls=calls,
+        notes=tuple(notes),
+    )
+
+
+def _declares_outputs(job: Job) -> bool:
+    return any(task.orch and task.orch.outputs for group in job.task_groups for task in group.tasks)

@@ -1,0 +1,138 @@
+"""Displays the summary that the servers compute for a run."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+
+from orch.cli.command import Call
+from orch.cli.render import age, size
+from orch.cli.terminal import one_line
+from orch.model.errors import OrchError
+from orch.model.run_summary import Calls, LogEnd, Outputs, Resources, RunLabel, RunSummary
+
+MAX_FILES: Final = 10
+GROUPING_SECONDS: Final = 10.0
+"""How long the command lets the server read a large map's failures."""
+LISTED_COMMAND_LENGTH: Final = 60
+LISTED_HASH_LENGTH: Final = 8
+
+
+def completed(call: Call, response: object, request: Callable[[], object]) -> RunSummary:
+    """The summary of a response. The request is repeated while the server still reads failures. Raises: OrchError."""
+    deadline = time.monotonic() + GROUPING_SECONDS
+    summary = msgspec.convert(response, RunSummary)
+    while summary.calls and summary.calls.is_reading and not call.on("short") and time.monotonic() < deadline:
+        summary = msgspec.convert(request(), RunSummary)
+    return summary
+
+
+def listed_runs(call: Call) -> dict[tuple[str, str], str]:
+    """By namespace and job ID, the start of each run's command line, and its commit."""
+    try:
+        labels = msgspec.convert(call.client.get("/v1/runs/labels").data or (), list[RunLabel])
+    except OrchError:  # the token may only list jobs, or the server is of an earlier release
+        return {}
+    return {(label.namespace, label.id): text for label in labels if (text := _listed(label))}
+
+
+def _listed(label: RunLabel) -> str:
+    command = label.command
+    if len(command) > LISTED_COMMAND_LENGTH:
+        half = LISTED_COMMAND_LENGTH // 2
+        command = f"{command[:half]}...{command[-half:]}"
+    full_hash, dash, suffix = label.commit.partition("-")
+    commit = f" @{full_hash[:LISTED_HASH_LENGTH]}{dash}{suffix}" if label.commit else ""
+    return (command + commit).strip()
+
+
+def run_facts(summary: RunSummary) -> list[tuple[str, object]]:
+    """The fields that the run has."""
+    facts = {"Command": summary.command, "Commit": summary.commit}
+    if summary.log:
+        facts["Exception"] = summary.log.exception
+    if (calls := summary.calls) and calls.total > 1:
+        facts["Calls"] = f"{calls.succeeded} of {calls.total} done, {calls.failed} failed"
+    if checkpoint := summary.checkpoint:
+        facts["Checkpoint"] = f"{age(checkpoint.time)}, {size(checkpoint.size)} in {_files(checkpoint.file_count)}"
+    if summary.resources:
+        facts |= _resource_facts(summary.resources)
+    return [(name, one_line(text)) for name, text in facts.items() if text]
+
+
+def _files(count: int) -> str:
+    return "1 file" if count == 1 else f"{count} files"
+
+
+def _mib(amount: float | None) -> str:
+    return "" if amount is None else size(amount * 2**20)
+
+
+def _percent(amount: float | None) -> str:
+    return "" if amount is None else f"{amount:.0f}%"
+
+
+def _used(now: str, peak: str) -> str:
+    parts = [f"{figure} {word}" for figure, word in ((now, "now"), (peak, "at peak")) if figure]
+    return ", ".join(parts) or "not measured"
+
+
+def _resource_facts(resources: Resources) -> dict[str, str]:
+    now = resources.now
+    peak = resources.peak
+    scope = f" (highest of {resources.alloc_count} allocations)" if resources.alloc_count > 1 else ""
+    memory = _used(_mib(now.memory_mb), _mib(peak.memory_mb))
+    if resources.is_out_of_memory and now.memory_mb is None:
+        memory = "ran out"
+    facts = {"Memory": f"{memory}, of {_mib(resources.memory_mb)} reserved{scope}"}
+    if resources.is_gpu_shared:
+        scope += " (whole card)"
+    if resources.gpus:
+        utilization = _used(_percent(now.gpu_percent), _percent(peak.gpu_percent))
+        facts["GPU"] = f"{utilization}, of {resources.gpus:g} reserved{scope}"
+    if peak.gpu_installed_mb:
+        used = _used(_mib(now.gpu_memory_mb), _mib(peak.gpu_memory_mb))
+        facts["GPU Memory"] = f"{used}, of {_mib(peak.gpu_installed_mb)}{scope}"
+    return facts
+
+
+def show_sections(call: Call, job_id: str, summary: RunSummary) -> None:
+    """Print the failures, the end of the log and the outputs. User text is indented, so it cannot pass for a field."""
+    if summary.notes:
+        call.say("\n" + "\n".join(map(one_line, summary.notes)))
+    if summary.calls and summary.calls.failed:
+        _show_failures(call, summary.calls)
+    if summary.log:
+        _show_log(call, summary.log)
+    if summary.outputs:
+        _show_outputs(call, job_id, summary.outputs)
+
+
+def _show_failures(call: Call, calls: Calls) -> None:
+    call.title("Failed Calls")
+    for group in calls.groups:
+        items = ", ".join(map(str, group.calls))
+        more = f" and {group.count - len(group.calls)} more" if group.count > len(group.calls) else ""
+        call.say(f"{group.count:>6}  {one_line(group.exception)}")
+        for exception in group.other_exceptions:
+            call.say(f"        also {one_line(exception)}")
+        call.say(f"        {'item' if group.count == 1 else 'items'} {items}{more}")
+    if (rest := calls.failed - sum(group.count for group in calls.groups)) > 0:
+        call.say(f"{rest:>6}  {'not read yet: repeat the command' if calls.is_reading else 'other failures'}")
+
+
+def _show_log(call: Call, log: LogEnd) -> None:
+    for kind, lines in (("stdout", log.stdout), ("stderr", log.stderr)):
+        if lines:
+            call.title(f"End of {kind} ({one_line(log.alloc_name)})")
+            call.say("\n".join(f"  {line}" for line in lines))
+
+
+def _show_outputs(call: Call, job_id: str, outputs: Outputs) -> None:
+    call.title("Outputs" if outputs.is_final else f"Outputs (not final, stored {age(outputs.time)})")
+    for file in outputs.files[:MAX_FILES]:
+        call.say(f"{'link' if file.is_link else size(file.size):>10}  {one_line(file.name)}")
+    call.say(f"To download {_files(outputs.file_count)} ({size(outputs.size)}): {call.program} job outputs {job_id}")

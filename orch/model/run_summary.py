@@ -1,0 +1,112 @@
+"""What `orch job status` and the web UI show first of a run. The servers compute the summary."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from orch.model.record import Record
+from orch.model.run_usage import Usage
+
+MAX_COMMAND_LENGTH: Final = 2000
+ZIP_RUNNER: Final = "local/orch_runner.py"
+"""The template by which a run of release 0.2.0 or 0.3.0 fetches its upload."""
+
+
+class RunLabel(Record):
+    """What tells a run from other runs of its script. `command` is empty for a token that may not read the upload."""
+
+    id: str
+    namespace: str
+    command: str = ""
+    commit: str = ""
+
+
+class LogEnd(Record):
+    """The last lines of one allocation's streams, without colours. `exception` is from the stderr of a failed run."""
+
+    alloc_id: str
+    alloc_name: str
+    task: str
+    stdout: tuple[str, ...] = ()
+    stderr: tuple[str, ...] = ()
+    exception: str = ""
+
+
+class Checkpoint(Record):
+    """The checkpoint from which a new attempt would start. `time` is when its newest file was written, in ns."""
+
+    time: int
+    size: int
+    file_count: int
+
+
+class OutputFile(Record):
+    name: str
+    size: int
+    is_link: bool = False
+
+
+class Outputs(Record):
+    """The first of `file_count` files, which have `size` bytes in all, and were stored at `time`."""
+
+    files: tuple[OutputFile, ...]
+    file_count: int
+    size: int
+    time: int
+    is_final: bool
+
+
+class Resources(Record):
+    """What each of `alloc_count` allocations reserves, and the most that any of them uses.
+
+    With `is_gpu_shared`, the GPU's figures include the other tasks on the card.
+    """
+
+    alloc_count: int
+    memory_mb: int
+    gpus: float
+    now: Usage
+    peak: Usage
+    is_gpu_shared: bool = False
+    is_out_of_memory: bool = False
+
+
+class FailureGroup(Record):
+    """Calls that raised an exception at the same line, with messages that differ at most in their numbers.
+
+    `exception` and `traceback` are those of `example_call`. `calls` and `other_exceptions` are samples.
+    """
+
+    count: int
+    calls: tuple[int, ...]
+    example_call: int
+    exception: str
+    traceback: str
+    other_exceptions: tuple[str, ...] = ()
+
+
+class Calls(Record):
+    """The largest groups of a function's failed calls. With `is_reading`, another request groups more calls."""
+
+    total: int
+    succeeded: int
+    failed: int
+    groups: tuple[FailureGroup, ...] = ()
+    is_reading: bool = False
+
+
+class RunSummary(Record):
+    """A part is absent if the run has no such part, or else `notes` says why."""
+
+    command: str = ""
+    commit: str = ""
+    log: LogEnd | None = None
+    checkpoint: Checkpoint | None = None
+    outputs: Outputs | None = None
+    resources: Resources | None = None
+    calls: Calls | None = None
+    notes: tuple[str, ...] = ()
+
+
+def shortened_command(command: str) -> str:
+    return command if len(command) <= MAX_COMMAND_LENGTH else f"{command[: MAX_COMMAND_LENGTH - 3]}..."

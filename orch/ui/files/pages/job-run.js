@@ -1,0 +1,127 @@
+// What the page of a run leads with: its command line, its usage, the end of its log, and its files.
+import { Code, Facts, Load, Table } from "../components/basic.js";
+import { apiUrl, send, useApi } from "../lib/api.js";
+import { ago, bytes, count, download, encode, jobHref, mib, number, shortCommit } from "../lib/format.js";
+import { html, useState } from "../lib/html.js";
+import { href, notify } from "../lib/state.js";
+import { runTime } from "./jobs.js";
+
+const POLL_MS = 3000;
+const FINISHED_POLL_MS = 20000;
+const FIRST_FILES = 10;
+const MAX_DOWNLOAD_BYTES = 2 ** 30; // the browser holds the whole file before it saves the file
+
+/** The server's summary of a run. The parameter `status` only makes the page read the summary again at the run's end. */
+export function useRun(job, health) {
+  const params = { job: job.ID, namespace: job.Namespace, status: job.Status };
+  const every = job.Status === "dead" ? FINISHED_POLL_MS : POLL_MS;
+  return useApi(health.IsRun && "runs/summary", params, { every, keep: true });
+}
+
+export function RunHead({ job, health, run }) {
+  const command = health.Command || run.data?.Command;
+  const changes = health.Commit.endsWith("-dirty") && " with uncommitted changes";
+  return html`
+    ${command && html`<pre class="code wrap command" tabindex="0" role="group" aria-label="Command line">${command}</pre>`}
+    <${Facts} facts=${{
+      Name: job.Name !== job.ID && job.Name,
+      Commit:
+        health.Commit &&
+        html`<code title=${health.Commit}>${shortCommit(health.Commit).replace("-dirty", "")}</code>${changes}`,
+      Owner: health.Owner,
+      Started: ago(health.StartTime),
+      Duration: runTime(health),
+    }} />`;
+}
+
+/** Use against `total`: the present figure in full colour, and the peak behind that. */
+function UsageTile({ title, now, peak, total, unit, of, isExceeded, children }) {
+  const share = (value) => `${Math.min(100, (100 * value) / total)}%`;
+  let figure = "Not measured";
+  if (now !== undefined) figure = unit(now);
+  else if (isExceeded) figure = html`<span class="bad">Ran out</span>`;
+  else if (peak !== undefined) figure = `${unit(peak)} at peak`;
+  const filled = now ?? (isExceeded ? total : (peak ?? 0));
+  return html`<section class="card"><h2>${title}</h2>
+    <p class="figure">${figure}</p>
+    <div class="bar">
+      <span class=${isExceeded && now === undefined ? "bad" : "start"} style=${{ width: share(filled) }} />
+      ${peak > filled && html`<span class="start peak" style=${{ width: share(peak - filled) }} />`}
+    </div>
+    <p class="muted">of ${of}${now !== undefined && peak !== undefined && `, peak ${unit(peak)}`}</p>
+    ${children}
+  </section>`;
+}
+
+function UsageTiles({ resources }) {
+  const { Now: now, Peak: peak, MemoryMB: memory, Gpus: gpus } = resources;
+  const scope =
+    resources.AllocCount > 1 && html`<p class="muted">Highest of ${count(resources.AllocCount, "allocation")}</p>`;
+  const gpuScope = html`${scope}${resources.IsGpuShared && html`<p class="muted">Whole card, with its other tasks</p>`}`;
+  const percent = (value) => `${number(value)}%`;
+  return html`
+    <${UsageTile} title="Memory" now=${now.MemoryMB} peak=${peak.MemoryMB} total=${memory} unit=${mib} of="${mib(memory)} reserved" isExceeded=${resources.IsOutOfMemory}>${scope}<//>
+    ${gpus > 0 && html`<${UsageTile} title="GPU utilization" now=${now.GpuPercent} peak=${peak.GpuPercent} total=${100} unit=${percent} of="${count(gpus, "GPU")} reserved">${gpuScope}<//>`}
+    ${peak.GpuInstalledMB > 0 && html`<${UsageTile} title="GPU memory" now=${now.GpuMemoryMB} peak=${peak.GpuMemoryMB} total=${peak.GpuInstalledMB} unit=${mib} of=${mib(peak.GpuInstalledMB)}>${gpuScope}<//>`}`;
+}
+
+const CheckpointTile = ({ checkpoint }) => html`<section class="card"><h2>Checkpoint</h2>
+  <p class="figure">${ago(checkpoint.Time)}</p>
+  <p class="muted">${bytes(checkpoint.Size)} in ${count(checkpoint.FileCount, "file")}</p>
+</section>`;
+
+function LogEnd({ job, log }) {
+  const streams = Object.entries({ stdout: log.Stdout, stderr: log.Stderr }).filter(([, lines]) => lines);
+  const type = log.Exception || !log.Stdout ? "stderr" : "";
+  const isOneOfMany = job.TaskGroups[0].Count > 1;
+  const whole = job.Orch?.Gang
+    ? jobHref(job.ID, job.Namespace, "log")
+    : href(`allocations/${log.AllocID}/${encode(log.Task)}/logs`, { type });
+  if (!streams.length && job.Meta?.orch_calls) return null;
+  return html`<section class="card">
+    <div class="head"><h2>End of the log${isOneOfMany && ` of ${log.AllocName}`}</h2><a href=${whole}>Whole log</a></div>
+    ${streams.map(([name, lines]) => html`<p class="stream">${name}</p><${Code} label="End of ${name}">${lines.join("\n")}<//>`)}
+    ${!streams.length && html`<p class="muted">The run has written nothing.</p>`}
+  </section>`;
+}
+
+function DownloadButton({ job, file }) {
+  const [isLoading, setLoading] = useState(false);
+  if (file.IsLink) return html`<span class="muted">symbolic link</span>`;
+  if (file.Size > MAX_DOWNLOAD_BYTES) return html`<span class="muted">too large for the browser</span>`;
+  const save = () => {
+    setLoading(true);
+    send("GET", apiUrl("runs/output", { job: job.ID, namespace: job.Namespace, name: file.Name }))
+      .then((response) => download(response, file.Name.split("/").at(-1)))
+      .catch((error) => notify(`Cannot download ${file.Name}: ${error.message}`))
+      .finally(() => setLoading(false));
+  };
+  return html`<button onClick=${save} disabled=${isLoading} aria-label="Download ${file.Name}">${isLoading ? "Downloading…" : "Download"}</button>`;
+}
+
+function Outputs({ job, outputs }) {
+  const [showsAll, setShowsAll] = useState(false);
+  const files = showsAll ? outputs.Files : outputs.Files.slice(0, FIRST_FILES);
+  const namespace = job.Namespace === "default" ? "" : `-namespace ${job.Namespace} `;
+  return html`<section class="card">
+    <div class="head"><h2>Outputs</h2><span class="muted">${count(outputs.FileCount, "file")}, ${bytes(outputs.Size)}, stored ${ago(outputs.Time)}${!outputs.IsFinal && ", not final"}</span></div>
+    <${Table} label="Outputs" kind="outputs" rows=${files} rowKey=${(file) => file.Name} columns=${{
+      File: (file) => file.Name,
+      Size: (file) => html`<span class="nowrap">${file.IsLink ? "" : bytes(file.Size)}</span>`,
+      Action: (file) => html`<${DownloadButton} job=${job} file=${file} />`,
+    }} />
+    <p class="wrap">${files.length < outputs.Files.length && html`<button onClick=${() => setShowsAll(true)}>Show ${number(outputs.Files.length)} files</button> `}To download all: <code>orch job outputs ${namespace}${job.ID}</code></p>
+  </section>`;
+}
+
+export function RunDetails({ job, run }) {
+  return html`<${Load} from=${run}>${({ Resources, Checkpoint, Log, Outputs: outputs, Notes }) => html`
+    <div class="cards run-tiles">
+      ${Resources && html`<${UsageTiles} resources=${Resources} />`}
+      ${Checkpoint && html`<${CheckpointTile} checkpoint=${Checkpoint} />`}
+    </div>
+    ${Notes && html`<p class="callout">${Notes.join("\n")}</p>`}
+    ${Log && html`<${LogEnd} job=${job} log=${Log} />`}
+    ${outputs && html`<${Outputs} job=${job} outputs=${outputs} />`}`}
+  <//>`;
+}

@@ -1,0 +1,119 @@
+"""The pages of runs: running, failed and finished, a map in progress, and the list."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from pathlib import Path
+
+import pytest
+
+import orch
+from tests.devices.nvml import FakeNvml
+from tests.support.cluster import until
+from tests.support.secured import Secured
+from tests.ui.chromium import Page
+from tests.ui.journeys.steps import JOURNEY, cells, sign_in
+
+pytestmark = JOURNEY
+TRAIN = """
+import os, pathlib, sys, time
+weights = b"w" * (60 << 20)
+pathlib.Path("out").mkdir()
+pathlib.Path("out/<i>metrics.json").write_text('{"loss": 0.25}')
+pathlib.Path(os.environ["ORCH_CHECKPOINT_DIR"], "model.pt").write_bytes(weights[:3 << 20])
+for step in range(15):
+    print(f"step {step} <b>loss</b> {1 / (step + 1):.3f}")
+while not pathlib.Path(os.environ["NOMAD_ALLOC_DIR"], "gate").exists():
+    time.sleep(0.05)
+if "--fail" in sys.argv:
+    raise RuntimeError("the loss is <i>nan</i>")
+"""
+SAVED = """
+window.URL.createObjectURL = (blob) => (blob.text().then((text) => (window.saved = text)), "#");
+HTMLAnchorElement.prototype.click = () => {};
+"""
+
+
+async def open_gate(api: Secured, job_id: str) -> None:
+    alloc = await api.alloc(job_id)
+    [directory] = api.cluster.folder.glob(f"*/*/{alloc.id}/alloc")
+    (directory / "gate").touch()
+
+
+async def purge(page: Page, api: Secured, *job_ids: str) -> None:
+    await page.leave()
+    for job_id in job_ids:
+        await api.ok("DELETE", f"/v1/job/{job_id}?purge=true")
+    agents = api.cluster.nodes.values()
+    await until(
+        lambda: all(
+            runner.is_finished for agent in agents for runner in agent.client.runners() if runner.job.id in job_ids
+        )
+    )
+
+
+async def start(api: Secured, directory: Path, *args: str, **settings: object) -> str:
+    (directory / "train.py").write_text(TRAIN)
+    cluster = orch.Cluster(orch.Client(api.cluster.address, token=api.root))
+    settings = {"cluster": cluster, "working_dir": directory, "cpu": 50, "memory": 256, "outputs": ["out"], **settings}
+    return (await asyncio.to_thread(orch.run_script, directory / "train.py", *args, **settings)).id
+
+
+async def test_a_run_leads_with_its_command_usage_log_and_files(
+    page: Page, api: Secured, nvml: FakeNvml, tmp_path: Path
+) -> None:
+    for card in range(4):  # another journey leaves a card idle
+        nvml.set(f"utilization.{card}", 87)
+    meta = {"orch_commit": "0123456789" * 4 + "-dirty"}
+    job_id = await start(api, tmp_path, "--fail", "--note", "<b>a b</b>", name="lr=0.1", gpus=1, meta=meta)
+    await sign_in(page, api.root, f"jobs/{job_id}@default")
+    await page.see("train.py --fail --note '<b>a b</b>'", "lr=0.1", "01234567 with uncommitted changes")
+    await page.see("step 14 <b>loss</b>", "of 256 MiB reserved, peak", "87%", "of 1 GPU reserved", "of 141 GiB")
+    await page.audit("run-running")
+    await open_gate(api, job_id)
+    await page.see("RuntimeError: the loss is <i>nan</i> Task main", "87% at peak", "3 MiB in 1 file")
+    assert await cells(page, "Outputs") == [["out/<i>metrics.json", "14 B", "Download"]]
+    await page.evaluate(f"void (() => {{{SAVED}}})()")
+    await page.evaluate("document.querySelector('.outputs button').click()")
+    assert await page.wait("window.saved") == '{"loss": 0.25}'
+    await page.audit("run-failed")
+    await page.open("jobs?search=--note")
+    await page.see("train.py --fail", "commit 01234567-dirty", row=job_id)
+    await purge(page, api, job_id)
+
+
+@pytest.mark.extended
+async def test_three_runs_of_one_script_differ_in_the_list(page: Page, api: Secured, tmp_path: Path) -> None:
+    rates = ("0.1", "0.01", "0.001")
+    job_ids = [await start(api, tmp_path, "--config", "configs/base.yaml", "--lr", rate) for rate in rates]
+    await open_gate(api, job_ids[0])
+    await until(lambda: api.state.job("default", job_ids[0]).status == "dead")
+    await sign_in(page, api.root, f"jobs/{job_ids[0]}@default")
+    await page.see("complete", "Outputs", "Checkpoint", "step 14")
+    await page.audit("run-complete")
+    await page.open("jobs")
+    for job_id, rate in zip(job_ids, rates, strict=True):
+        await page.see(f"--lr {rate}", row=job_id)
+    await page.audit("runs")
+    await purge(page, api, *job_ids)
+
+
+@pytest.mark.extended
+async def test_the_bar_of_a_map_fills_from_the_left(page: Page, api: Secured) -> None:
+    cluster = orch.Cluster(orch.Client(api.cluster.address, token=api.root))
+
+    @orch.function(cluster=cluster, cpu=50, memory="200MiB", reuse=True)
+    def score(item: int) -> float:
+        time.sleep(0.1 if item < 30 else 600)
+        if item % 10 == 3:
+            raise FileNotFoundError(f"shard-{item}.parquet")
+        return 1 / (item % 5)
+
+    handle = await asyncio.to_thread(score.map, range(100), max_parallel=1)
+    await sign_in(page, api.root, f"jobs/{handle.id}@default")
+    await page.see("items ZeroDivisionError: division by zero", "items FileNotFoundError: shard-3.parquet and the same")
+    bar = "[...document.querySelectorAll('.progress .bar span')].map((part) => part.className).join()"
+    await page.wait(f"{bar} === 'ok,bad,start,done'")
+    await page.audit("map-running")
+    await purge(page, api, handle.id)
