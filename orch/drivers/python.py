@@ -11,7 +11,7 @@ import logging
 import os
 import shutil
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -21,12 +21,13 @@ from msgspec.structs import replace
 from orch.drivers.policy import DEFAULT_USER, RUNTIMES
 from orch.drivers.process_schema import PYTHON
 from orch.drivers.python_cache import PythonCaches
+from orch.drivers.python_interpreters import find_interpreters, prefix_of
 from orch.drivers.schema import Written, check_config, is_true
 from orch.drivers.supervised import user_identity
 from orch.interfaces import Driver, Mount, TaskConfig, TaskHandle
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
-from orch.options.drivers import PYTHON_CACHE_MB, PYTHON_ISOLATE
+from orch.options.drivers import PYTHON_CACHE_MB, PYTHON_DOWNLOADS, PYTHON_INTERPRETERS, PYTHON_ISOLATE
 from orch.platform import LINUX, users
 from orch.runtime import cgroups
 from orch.runtime.executor import SYSTEM_PATH
@@ -57,10 +58,10 @@ def _interpreter_paths() -> Iterator[Path]:
         yield Path(uv)
 
 
-def interpreter_mounts() -> tuple[Mount, ...]:
-    """Read-only mounts of these paths, without those that `exec` shows anyway."""
+def interpreter_mounts(others: Iterable[Path]) -> tuple[Mount, ...]:
+    """Read-only mounts of these paths and of the other interpreters, without those that `exec` shows anyway."""
     chosen = [Path("/usr"), Path("/bin")]
-    for path in sorted(set(_interpreter_paths())):
+    for path in sorted({*_interpreter_paths(), *map(prefix_of, others)}):
         if path.exists() and path != Path("/") and not any(path.is_relative_to(other) for other in chosen):
             chosen.append(path)
     return tuple(Mount(host_path=str(path.resolve()), task_path=str(path), read_only=True) for path in chosen[2:])
@@ -100,6 +101,8 @@ class PythonDriver:
         self._has_plain = plain is not None
         self.caches = PythonCaches(cache, PYTHON_CACHE_MB.of(options), is_isolated=self._runner.has_own_root)
         self.files = self.caches
+        self._interpreters = find_interpreters(PYTHON_INTERPRETERS.of(options))
+        self._downloads = str(int(PYTHON_DOWNLOADS.of(options) and bool(_uv())))
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._runner, name)
@@ -113,9 +116,12 @@ class PythonDriver:
                 else ", and raw_exec is off"
             )
             return replace(info, health_description=f"cannot isolate tasks ({info.health_description}){advice}")
+        version = "{}.{}.{}".format(*sys.version_info)
         attributes = {
             "driver.python": "1",
-            "driver.python.version": "{}.{}.{}".format(*sys.version_info),
+            "driver.python.version": version,
+            "driver.python.versions": ",".join(dict.fromkeys([version, *self._interpreters])),
+            "driver.python.downloads": self._downloads,
             "driver.python.isolated": str(int(self._runner.has_own_root)),
         }
         if not self._runner.has_own_root:
@@ -129,10 +135,17 @@ class PythonDriver:
         if problems := self.validate(task.config):
             raise DriverError("; ".join(problems))
         is_isolated, cache = self._runner.has_own_root, self._own_cache(task)
-        env = {"ORCH_PYTHON_CACHE": CACHE_INSIDE if is_isolated else str(cache), "ORCH_UV": _uv(), **task.env}
-        mounts: tuple[Mount, ...] = (
-            (*interpreter_mounts(), Mount(host_path=str(cache), task_path=CACHE_INSIDE)) if is_isolated else ()
-        )
+        env = {
+            "ORCH_PYTHON_CACHE": CACHE_INSIDE if is_isolated else str(cache),
+            "ORCH_PYTHON_INTERPRETERS": json.dumps(self._interpreters, default=str),
+            "ORCH_PYTHON_DOWNLOADS": self._downloads,
+            "ORCH_UV": _uv(),
+            **task.env,
+        }
+        mounts: tuple[Mount, ...] = ()
+        if is_isolated:
+            cache_mount = Mount(host_path=str(cache), task_path=CACHE_INSIDE)
+            mounts = (*interpreter_mounts(self._interpreters.values()), cache_mount)
         arguments = list(task.config.get("args") or ())
         if plan := _plan(task.config):
             if "project" in plan and ("pip" in plan or "requirements" in plan):

@@ -1,6 +1,7 @@
 """Node options for task drivers and allocation networks."""
 
 from ipaddress import IPv4Network
+from posixpath import isabs
 from typing import Final
 
 from orch.options.kinds import COUNT, DELAY, DURATION, Kind, listed, matching, number, one_of
@@ -214,6 +215,13 @@ JAVA = tuple(
     for one in (EXEC_CAPS, EXEC_PID_MODES, EXEC_IPC_MODES, EXEC_PID_MODE, EXEC_IPC_MODE)
 )
 PYTHON_ISOLATE = switch("python.isolate", "1", "`0`: `python` tasks run unisolated where `raw_exec` is enabled")
+PYTHON_INTERPRETERS = Option(
+    "python.interpreters",
+    Kind("comma-separated absolute paths or globs", listed, lambda paths: all(map(isabs, paths))),
+    "/usr/local/bin/python3*,/usr/bin/python3*",
+    "Further Pythons that runs may ask for, such as `/opt/pyenv/versions/*/bin/python3`",
+)
+PYTHON_DOWNLOADS = switch("python.downloads", "1", "`0`: runs do not download a Python that the node lacks")
 PYTHON_CACHE_MB = Option(
     "python.cache_mb",
     COUNT,

@@ -26,6 +26,8 @@ _LIST_EXAMPLES: Final = {
     "secrets": "HF_TOKEN",
     "volumes": "data:/data",
     "outputs": "out/",
+    "extras": "cuda",
+    "groups": "train",
     "include": "data/",
     "exclude": "data/",
 }

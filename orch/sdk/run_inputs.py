@@ -1,12 +1,10 @@
-"""The packages, secrets and volumes of a run: checked before anything is queued, and turned into parts of its job."""
+"""The secrets and volumes of a run: checked before anything is queued, and turned into parts of its job."""
 
 from __future__ import annotations
 
 import os
 import re
-import subprocess
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
@@ -14,9 +12,7 @@ from orch.client import api
 from orch.client.sync_client import Client
 from orch.lang.hcl.suggest import did_you_mean
 from orch.model.errors import BadRequest, Forbidden, NotFound
-from orch.sdk.task.requirements import Sources
 
-LOCK_SECONDS: Final = 60
 SECRET_BLOCK: Final = "run"
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
@@ -28,63 +24,6 @@ def inside(root: Path, given: str | Path, what: str) -> str:
     if not path.is_relative_to(root):
         raise BadRequest(f"{what} {given} is outside the working directory {root}, which is what is uploaded")
     return path.relative_to(root).as_posix()
-
-
-class Packages(NamedTuple):
-    """What a task installs. Names are relative to the working directory."""
-
-    pip: list[str]
-    requirements: list[str]
-    project: str
-    paths: tuple[Path, ...]
-    """What the installation reads, which is uploaded even if it is ignored."""
-
-
-def packages_of(
-    root: Path, pip: Sequence[str], files: Sequence[str | Path], project: str | Path | None, env: Mapping[str, str]
-) -> Packages:
-    """A `pip` entry such as `-r FILE` or `FILE.txt` is a requirements file. Raises: BadRequest."""
-    named = {one: found[1] or found[2] for one in pip if (found := re.fullmatch(r"-r\s*(.+)|([^@]+\.txt)", one))}
-    packages = [one for one in pip if one not in named]
-    names = [inside(root, one, "the requirements file") for one in (*files, *named.values())]
-    if project is not None:
-        if packages or names:
-            raise BadRequest("a project names its own packages: add them with `uv add`, without pip or requirements")
-        name = inside(root, project, "the project")
-        return Packages([], [], name, _project_files(root, root / name, env))
-    for name in names:
-        if not (root / name).is_file():
-            raise BadRequest(f"there is no requirements file {root / name}")
-    paths = Sources(root, [*packages, *(f"-r {name}" for name in names)], env).paths
-    for path in paths:
-        if path.is_relative_to(root) and not path.exists():
-            raise BadRequest(f"the requirements name {path}, which does not exist")
-    for one in packages:
-        if one.startswith(".."):
-            inside(root, one, "the package")
-    return Packages(packages, names, "", tuple(path for path in paths if path.is_relative_to(root)))
-
-
-def _project_files(root: Path, project: Path, env: Mapping[str, str]) -> tuple[Path, ...]:
-    if not (project / "pyproject.toml").is_file():
-        raise BadRequest(f"the project {project} has no pyproject.toml; for a list of packages use requirements")
-    above = [one for one in (project, *project.parents) if one.is_relative_to(root)]
-    locks = [one / "uv.lock" for one in above if (one / "uv.lock").is_file()][:1]
-    if locks and _is_stale(project, env):
-        raise BadRequest(f"{locks[0]} does not match pyproject.toml: run `uv lock` in {project}, and try again")
-    return (project / "pyproject.toml", *locks)
-
-
-def _is_stale(project: Path, env: Mapping[str, str]) -> bool:
-    """False also if that cannot be decided here, as without the index: then the node decides."""
-    from uv import find_uv_bin
-
-    with suppress(OSError, subprocess.TimeoutExpired):
-        command = [find_uv_bin(), "lock", "--check", "--no-python-downloads", "--project", str(project)]
-        variables = {"UV_SYSTEM_CERTS": "1", **os.environ, **{k: v for k, v in env.items() if k.startswith("UV_")}}
-        done = subprocess.run(command, env=variables, capture_output=True, timeout=LOCK_SECONDS, check=False)
-        return done.returncode != 0 and b"needs to be updated" in done.stderr
-    return False
 
 
 def secret_values(secrets: Sequence[str] | Mapping[str, str]) -> dict[str, str]:

@@ -16,7 +16,9 @@ from orch.model.errors import BadRequest, Conflict, Forbidden, OrchError, System
 from orch.model.run_data import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY, variable_path
 from orch.sdk import git_state, run_inputs, upload
 from orch.sdk.cluster import current
+from orch.sdk.git_directory import git_directory
 from orch.sdk.handle import JobHandle, register
+from orch.sdk.pins.run_environment import RunEnvironment
 from orch.sdk.project_files import Tree, survey
 from orch.sdk.results import patiently
 from orch.sdk.run_checks import check_settings
@@ -192,12 +194,7 @@ class RunOptions:
         self, name: str, plan: Plan, entries: upload.Files, needed: tuple[Path, ...] = (), *, shown_as: str = ""
     ) -> JobHandle:
         """Upload the input, and register the job that runs it. `needed`: files to upload even if they are ignored."""
-        env = {key: str(value) for key, value in (self.task.get("env") or {}).items()}
-        requirements = self.settings.get("requirements", ())
-        files = [requirements] if isinstance(requirements, str | Path) else requirements
-        packages = run_inputs.packages_of(
-            self.root, self.settings.get("pip", ()), files, self.settings.get("project"), env
-        )
+        environment = RunEnvironment(self.root, self.settings, plan, uploads_directory=self.uploads_directory)
         secrets = run_inputs.secret_values(self.settings.get("secrets", ()))
         kept = self._kept(is_single=plan.get("calls", 1) == 1)
         if secrets and self.job.get("regions"):
@@ -209,9 +206,7 @@ class RunOptions:
         volumes = [run_inputs.volume_block(client, namespace, volume) for volume in self._volumes]
         plan = {
             **plan,
-            "pip": packages.pip,
-            "requirements": packages.requirements,
-            "project": packages.project,
+            **environment.plan(client),
             "retries": self.settings.get("retries", 0),
             "python": "{}.{}".format(*sys.version_info),
             "ray": self.settings.get("ray", False),
@@ -219,15 +214,20 @@ class RunOptions:
         }
         if self.gang_size:
             plan["nodes"] = self.gang_size
-        tree = self._tree((*needed, *packages.paths))
+        tree = self._tree((*needed, *environment.packages.paths))
+        git = git_state.state_of(self.root) if self.uploads_directory else None
+        repository = git_directory(self.root, git, tree) if git else {}
+        entries = {**entries, **environment.packages.outside, **repository}
         files_to_send = upload.Upload(plan, entries, tree, shown_as or command_line(plan, name))
         job_id = new_job_id(self.settings.get("name"), name)
         meta = {CALLS_KEY: str(plan["calls"])} if "calls" in plan else {}
-        if self.uploads_directory and (git := git_state.state_of(self.root)):
+        if git:
             meta[COMMIT_KEY] = git.label
         job = self._job(job_id, plan.get("workers", 1), {**meta, INPUT_KEY: "manifest"}, volumes, kept)
         job.checked()
         document = {**job.to_json()["Job"], "Namespace": namespace, "Name": self.settings.get("name") or job_id}
+        if environment.constraints:
+            document["Constraints"] = [*(document.get("Constraints") or ()), *environment.constraints]
         return _submit(client, (namespace, job_id), document, files_to_send, secrets, self._earlier_id)
 
 

@@ -175,7 +175,11 @@ def _pack_file(packer: Packer, path: bytes, source: bytes) -> Stamp:
     descriptor = os.open(source, os.O_RDONLY | BINARY)
     try:
         status = os.fstat(descriptor)
-        entry = Entry(path, Kind.FILE, status.st_mode & MODE_BITS, status.st_mtime_ns, status.st_size)
+        mode = status.st_mode & MODE_BITS
+        if WINDOWS:  # which has no execute bit
+            mode |= 0o111 * os.read(descriptor, 4).startswith((b"#!", b"\x7fELF"))
+            os.lseek(descriptor, 0, os.SEEK_SET)
+        entry = Entry(path, Kind.FILE, mode, status.st_mtime_ns, status.st_size)
         packer.add_file(entry, functools.partial(os.read, descriptor))
     except OSError as error:
         error.filename = source

@@ -42,10 +42,17 @@ class OwnSettings(TypedDict, total=False):
         Sequence[str],
         About("Requirement to install before the run starts.", "pip requirement", "texts", is_leading=False),
     ]
-    requirements: Annotated[str | Path | Paths, About("Requirements file to install.", "requirements file", "texts")]
+    requirements: Annotated[
+        str | Path | Paths, About("Requirements file or environment.yml to install.", "requirements file", "texts")
+    ]
     project: Annotated[
         str | Path | None,
-        About("Directory with a pyproject.toml, and maybe a uv.lock, to install.", "project directory"),
+        About("Directory of a uv, Poetry or setup.py project to install.", "project directory"),
+    ]
+    extras: Annotated[Sequence[str], About("Extra of the project to install.", "extra name", "texts")]
+    groups: Annotated[Sequence[str], About("Dependency group of the project to install.", "group name", "texts")]
+    python: Annotated[
+        str | None, About("Python version, such as 3.12. Default: the project's, or the node's.", "python version")
     ]
     image: Annotated[
         str, About("Container image to run in. Default: the node's Python.", "image image", is_leading=False)

@@ -103,6 +103,10 @@ NAMED: Final = {
     ),
     "sdk/test_round_trip.py::test_a_shell_takes_the_same_flags": "shell -resume -include -exclude",
     "sdk/test_runs.py::test_a_command_runs_in_a_locked_project_with_the_src_layout": "run -project",
+    "sdk/test_run_environment.py::test_a_workspace_member_gets_its_lock_siblings_extras_and_groups": (
+        "run -extra -group, shell -extra -group -python"
+    ),
+    "sdk/test_run_environment.py::test_a_project_gets_its_python_and_a_plain_script_is_warned": "run -python",
     "sdk/test_runs.py::test_a_requeued_script_continues_from_its_checkpoint_without_a_retry": (
         "run -requeue-on-exit-code"
     ),

@@ -30,7 +30,7 @@ def build_wheel(directory, *_, **__):
     return _wheel(directory, {one.name: one.read_text() for one in pathlib.Path("src").glob("*.py")})
 
 def build_editable(directory, *_, **__):
-    return _wheel(directory, {"own.pth": str(pathlib.Path("src").resolve())})
+    return _wheel(directory, {pathlib.Path.cwd().name + ".pth": str(pathlib.Path("src").resolve())})
 """  # noqa: E501
 """A build backend without dependencies, so that no test needs an index."""
 
@@ -101,3 +101,20 @@ def write_upload(tree, directory, files=None):
     """Write an upload as a task's `local`."""
     store = Chunks()
     Checkout(directory, "job").apply(store, uploaded(tree, store, files, b"local/"), {})
+
+
+def release(directory, name, version, needs=()):
+    """A wheel whose module has its version as `V`."""
+    directory.mkdir(parents=True, exist_ok=True)
+    metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
+    with zipfile.ZipFile(directory / f"{name}-{version}-py3-none-any.whl", "w") as made:
+        made.writestr(f"{name}.py", f"V = {version!r}")
+        info = f"{name}-{version}.dist-info"
+        made.writestr(f"{info}/METADATA", metadata + "".join(f"Requires-Dist: {need}\n" for need in needs))
+        made.writestr(f"{info}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+        made.writestr(f"{info}/RECORD", "")
+
+
+def git(root, *words):
+    identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
+    return subprocess.check_output(["git", *identity, *words], cwd=root, text=True).strip()

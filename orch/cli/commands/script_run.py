@@ -85,10 +85,18 @@ def _is_script(word: str) -> bool:
     return word.lower().endswith(".py")
 
 
+def _names_interpreter(file: Path) -> bool:
+    """A program from Windows has no execute bit. A job file may have a `#!` line that submits the job."""
+    with suppress(OSError), file.open("rb") as opened:
+        line = opened.readline(256)
+        return line.startswith(b"#!") and not re.search(rb"\b(orch|nomad) ", line)
+    return False
+
+
 def _is_command(words: Sequence[str]) -> bool:
     """Whether the arguments after `--` are neither a script nor one job file."""
     first = words[0]
-    is_file = Path(first).is_file() and not os.access(first, os.X_OK)
+    is_file = Path(first).is_file() and not os.access(first, os.X_OK) and not _names_interpreter(Path(first))
     is_job = first == "-" or first.endswith(_JOB_FILES) or "://" in first or is_file
     return not _is_script(first) and (len(words) > 1 or not is_job)
 

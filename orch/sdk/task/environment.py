@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import os
+import shutil
 import site
 from contextlib import suppress
 from pathlib import Path
@@ -29,6 +30,15 @@ def cpus() -> int:
 def gpus() -> int:
     """The GPUs of a gang's member."""
     return int(os.environ.get("ORCH_GANG_GPUS") or 0)
+
+
+def cache(local: Path) -> Path:
+    """The namespace's cache on this node, or else a directory of the task."""
+    return Path(os.environ.get("ORCH_PYTHON_CACHE") or local / "packages")
+
+
+def uv() -> str | None:
+    return os.environ.get("ORCH_UV") or shutil.which("uv")
 
 
 def limit_threads(processes: int) -> None:

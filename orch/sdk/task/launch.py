@@ -5,10 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 import sys
+from codecs import BOM_UTF8
 from pathlib import Path
 
 from . import environment
 from .plan import Plan
+
+FIRST_LINE_BYTES = 4096
 
 
 def start(plan: Plan, local: Path) -> int:
@@ -54,16 +57,18 @@ def start(plan: Plan, local: Path) -> int:
 
 def _interpreter(plan: Plan, local: Path) -> str:
     """The interpreter that has the run's packages."""
-    python = sys.executable
-    environment.prefer(python)
-    if plan.get("project") or plan.get("pip") or plan.get("requirements"):
-        from . import packages
+    python, pins = sys.executable, plan.get("pins", {})
+    if "python" in pins:
+        from .interpreters import choose
 
-        if plan.get("project"):
-            made = packages.with_project(Path(plan["project"]), local)
-        else:
-            made = packages.with_requirements(plan.get("pip") or (), plan.get("requirements") or (), local)
-        python = str(made / "bin/python")
+        python = choose(pins["python"], local)
+    if python == sys.executable or plan.get("project"):  # or the node's launchers would start another version
+        environment.prefer(sys.executable)
+    has_packages = plan.get("project") or plan.get("pip") or plan.get("requirements") or pins.get("inline")
+    if has_packages or "poetry" in pins or python != sys.executable:
+        from .packages import prepare
+
+        python = str(prepare(plan, python, local) / "bin/python")
         environment.prefer(python)
     if not Path(python).with_name("python").exists():  # a system has only `python3`
         (local / "bin").mkdir(exist_ok=True)
@@ -73,7 +78,25 @@ def _interpreter(plan: Plan, local: Path) -> str:
     return python
 
 
+def _repair(program: Path) -> None:
+    """Windows has no execute bit, and git there may end lines with CRLF, which Linux reads as part of a name."""
+    if not (
+        program.is_file() and program.resolve().is_relative_to(Path.cwd()) and os.access(program, os.R_OK | os.W_OK)
+    ):
+        return
+    with program.open("rb") as file:
+        line = file.readline(FIRST_LINE_BYTES)
+    if not line.removeprefix(BOM_UTF8).startswith((b"#!", b"\x7fELF")):
+        return
+    if line.startswith(BOM_UTF8) or (line.startswith(b"#!") and line.endswith(b"\r\n")):
+        print(f"warning: {program} has CRLF line endings or a BOM; the run uses a converted copy", file=sys.stderr)
+        program.write_bytes(program.read_bytes().removeprefix(BOM_UTF8).replace(b"\r\n", b"\n"))
+    if not os.access(program, os.X_OK):
+        program.chmod(program.stat().st_mode | 0o111)
+
+
 def _program(name: str) -> str:
+    _repair(Path(shutil.which(name) or name))
     if (found := shutil.which(name)) is None and not Path(name).exists():
         print(f"{name}: command not found; add its package with -pip, -requirements or -project", file=sys.stderr)
         sys.exit(127)

@@ -12,11 +12,14 @@ import subprocess
 import sys
 import sysconfig
 import time
-import venv
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
-from .requirements import Sources
+from . import environment, layers
+from .layers import Base
+from .pins import SURROUNDINGS, Pins
+from .plan import Plan
+from .requirements import Sources, installer_arguments
 
 UNUSED_SECONDS = 7 * 86400
 COMPLETE = ".complete"
@@ -24,130 +27,192 @@ LOCAL_PACKAGES = "local-packages.txt"
 """In the environment of a project's dependencies: the project's own packages, which each task installs."""
 PROJECT_FILES = ("pyproject.toml", "uv.lock", "uv.toml", "setup.py", "setup.cfg", "requirements*.txt")
 """The files that determine a project's dependencies."""
+MIB_PER_INSTALLER = 256
+"""Each of uv's installers starts an interpreter to compile bytecode."""
 
 
-def with_requirements(packages: Sequence[str], files: Sequence[str], local: Path) -> Path:
-    """An environment with these packages in front of the packages of this interpreter."""
+class InstallFailed(Exception):
+    """The installer has printed the reason."""
+
+
+def prepare(plan: Plan, python: str, local: Path) -> Path:
+    """The environment that the plan describes, made from this interpreter. Exits if the installation fails."""
+    base, pins = Base.of(python), plan.get("pins", {})
+    packages, files = plan.get("pip") or (), plan.get("requirements") or ()
+    try:
+        if plan.get("project"):
+            return _with_project(base, plan["project"], pins, local)
+        if "poetry" in pins:
+            return _with_poetry(base, packages, pins, local)
+        if pins.get("inline"):
+            try:
+                return _with_requirements(base, [*packages, *pins["inline"]], files, local)
+            except InstallFailed as failure:
+                _warn(f"{failure}. The run starts without the dependencies in the script's inline metadata")
+        return _with_requirements(base, packages, files, local)
+    except InstallFailed as failure:
+        sys.exit(str(failure))
+
+
+def _with_requirements(
+    base: Base, packages: Sequence[str], files: Sequence[str], local: Path, constraints: Sequence[str] = ()
+) -> Path:
+    """An environment with these packages in front of the packages of the base."""
     root, includes = Path.cwd(), [word for name in files for word in ("-r", name)]
     sources = Sources(root, [*packages, *(f"-r {name}" for name in files)], os.environ)
     configuration = [root / "uv.toml", *(path for path in [root / "pyproject.toml"] if _configures_uv(path))]
-    parents = [one for one in sys.path if one.endswith(("site-packages", "dist-packages"))]
+    parents = base.site_packages
 
     def build(target: Path) -> None:
-        _create(target, parents)
+        layers.create(target, base, parents)
+        arguments = [*includes, *installer_arguments(packages)]
+        if constraints:
+            (target / "constraints.txt").write_text("\n".join(constraints))
+            arguments = ["-c", str(target / "constraints.txt"), *arguments]
         what, python = " ".join([*packages, *includes]), str(target / "bin/python")
-        command = [python, "-m", "pip", "install"]
-        if uv := _uv():
-            command = [uv, "pip", "install", "--python", python, "--compile-bytecode"]
-        _install(what, [*command, *includes, "--", *packages], target)
+        uv = environment.uv()
+        if what and uv:
+            if sources.has_extra_index and "UV_INDEX_STRATEGY" not in os.environ:
+                # As with pip, a version that the extra index lacks comes from the default index.
+                arguments = ["--index-strategy", "unsafe-first-match", *arguments]
+            with layers.showing(parents, target):
+                _install(what, [uv, "pip", "install", "--python", python, "--compile-bytecode", *arguments], target)
+        elif what:
+            _install(what, [python, "-m", "pip", "install", *arguments], target)
+        if parents:
+            layers.inherit_launchers(base, target)
 
-    key = [sorted(packages), list(files), sources.settings, parents, _digest([*sources.paths, *configuration], root)]
-    return _cached(key, local / "packages" if sources.can_change else _cache(local), build)
+    inherited = [str(path) for path in layers.distributions(parents).values()]
+    content = _digest([*sources.paths, *configuration], root)
+    key = [sorted(packages), list(files), list(constraints), sources.settings, parents, inherited, content]
+    made = _cached(base, key, local / "packages" if sources.can_change else environment.cache(local), build)
+    if replaced := layers.replaced(parents, made):
+        _warn(f"the run's requirements replace the preinstalled {', '.join(replaced)}")
+    return made
 
 
-def with_project(project: Path, local: Path) -> Path:
+def _with_poetry(base: Base, packages: Sequence[str], pins: Pins, local: Path) -> Path:
+    """The environment of a Poetry project, which the submitter has turned into requirements and constraints."""
+    uv = environment.uv() or _installed_uv(local)
+    dependencies = _with_requirements(base._replace(site_packages=[]), packages, (), local, pins["constraints"])
+    if not pins["is_package"]:
+        return dependencies
+    try:
+        return _with_own(base, dependencies, [uv, "pip", "install", "-e", str(Path(pins["poetry"]).resolve())], local)
+    except InstallFailed as failure:  # many applications are no package, and do not say so
+        _warn(f"{failure}. The run starts with only the dependencies, as after `poetry install --no-root`")
+        return dependencies
+
+
+def _with_project(base: Base, name: str, pins: Pins, local: Path) -> Path:
     """The environment of a uv project: its dependencies are cached, and its own packages are this task's."""
-    project, uv = project.resolve(), _uv() or _installed_uv(local)
-    if project.is_dir() and not os.access(project, os.W_OK):  # uv and build backends write there
-        project = shutil.copytree(project, local / "project-copy", dirs_exist_ok=True, copy_function=shutil.copyfile)
-    locks = [one for one in (project, *project.parents) if one.is_relative_to(local) and (one / "uv.lock").exists()]
-    top = (locks or [project])[0]
-    root = local / "code" if project.is_relative_to(local / "code") else top
-    common = ["--project", str(project), "--python", sys.executable]
+    uv = environment.uv() or _installed_uv(local)
+    project, top, root = _locate(name, pins, local)
+    selection = [f"--extra={extra}" for extra in pins.get("extras", ())]
+    selection += [f"--group={group}" for group in pins.get("groups", ())]
+    common = ["--project", str(project), "--python", base.python, *selection]
 
     def build_dependencies(target: Path) -> None:
-        what, locked = "the project's dependencies", ["--locked"] * bool(locks)
-        _install(what, [uv, "sync", *common, *locked, "--no-install-local", "--compile-bytecode"], target)
+        # To check the lock, uv may build workspace members that were not uploaded.
+        locked = ["--frozen" if "place" in pins else "--locked"] * (top / "uv.lock").exists()
+        command = [uv, "sync", *common, *locked, "--no-install-local", "--compile-bytecode"]
+        _install("the project's dependencies", command, target)
         listed = subprocess.check_output([uv, "export", *common, "--frozen", "--no-hashes", "--no-annotate"], text=True)
         own = [line for line in listed.splitlines() if line.startswith(("-e ", ".", "/"))]
         (target / LOCAL_PACKAGES).write_text("\n".join(own))
 
-    described = [path for pattern in PROJECT_FILES for path in sorted(root.rglob(pattern))]
+    roots = dict.fromkeys([root, local / "code"] if "place" in pins else [root])
+    described = [path for pattern in PROJECT_FILES for tree in roots for path in sorted(tree.rglob(pattern))]
     sources = Sources(Path.cwd(), (), os.environ)
-    key = [os.path.relpath(project, root), sources.settings, _digest([*described, *sources.paths], root)]
-    dependencies = _cached(key, _cache(local), build_dependencies)
-
-    def build_own(target: Path) -> None:
-        _create(target, [str(_site_packages(dependencies))])
-        _copy_scripts(dependencies, target)
-        if (dependencies / LOCAL_PACKAGES).read_text():
-            command = [uv, "pip", "install", "--directory", str(top), "--python", str(target / "bin/python")]
-            _install("the project", [*command, "--no-deps", "-r", str(dependencies / LOCAL_PACKAGES)], target)
-
-    return _cached([str(dependencies)], local / "packages", build_own)
+    key = [os.path.relpath(project, root), selection, sources.settings, _digest([*described, *sources.paths], root)]
+    dependencies = _cached(base, key, environment.cache(local), build_dependencies)
+    own = dependencies / LOCAL_PACKAGES
+    command = [uv, "pip", "install", "--directory", str(top), "-r", str(own)]
+    return _with_own(base, dependencies, command if own.read_text() else [], local)
 
 
-def _cache(local: Path) -> Path:
-    return Path(os.environ.get("ORCH_PYTHON_CACHE") or local / "packages")
+def _locate(name: str, pins: Pins, local: Path) -> tuple[Path, Path, Path]:
+    """The directories of a project, of its lock, and of all that the project may refer to."""
+    if "place" in pins:
+        place = local / SURROUNDINGS / pins["place"]
+        if not place.is_symlink():
+            place.parent.mkdir(parents=True, exist_ok=True)
+            place.symlink_to(local / "code")
+        return place / name, Path(os.path.normpath(place / pins["workspace"])), local / SURROUNDINGS
+    project = Path(name).resolve()
+    if project.is_dir() and not os.access(project, os.W_OK):  # uv and build backends write there
+        project = shutil.copytree(project, local / "project-copy", dirs_exist_ok=True, copy_function=shutil.copyfile)
+        return project, project, project
+    above = [path for path in (project, *project.parents) if path.is_relative_to(local)]
+    top = next((path for path in above if (path / "uv.lock").exists()), project)
+    if "workspace" in pins:
+        top = Path(pins["workspace"]).resolve()
+    return project, top, local / "code" if project.is_relative_to(local / "code") else top
 
 
-def _uv() -> str | None:
-    return os.environ.get("ORCH_UV") or shutil.which("uv")
+def _with_own(base: Base, dependencies: Path, command: Sequence[str], local: Path) -> Path:
+    """This task's environment in front of `dependencies`. The command, if any, installs the project's packages."""
+
+    def build(target: Path) -> None:
+        layers.create(target, base, [str(layers.site_packages(dependencies))])
+        layers.copy_scripts(dependencies, target)
+        if command:
+            _install("the project", [*command, "--no-deps", "--python", str(target / "bin/python")], target)
+
+    return _cached(base, [str(dependencies)], local / "packages", build)
 
 
 def _installed_uv(local: Path) -> str:
     """For an image without uv."""
-    return str(with_requirements(["uv"], (), local) / "bin/uv")
+    return str(_with_requirements(Base.of(sys.executable), ["uv"], (), local) / "bin/uv")
 
 
 def _configures_uv(pyproject: Path) -> bool:
     return pyproject.is_file() and b"tool.uv" in pyproject.read_bytes()
 
 
+def _warn(text: str) -> None:
+    print(f"warning: {text}", file=sys.stderr, flush=True)
+
+
+def concurrency() -> dict[str, str]:
+    """uv's defaults follow the CPUs of the host, whose interpreters may not fit in the run's memory."""
+    affordable = int(os.environ.get("NOMAD_MEMORY_LIMIT") or 0) // MIB_PER_INSTALLER
+    installs = max(min(affordable, os.cpu_count() or 1), 1)
+    return {"UV_CONCURRENT_INSTALLS": str(installs), "UV_CONCURRENT_BUILDS": str(min(installs, environment.cpus()))}
+
+
 def _install(what: str, command: Sequence[str], target: Path) -> None:
     print(f"installing {what}", file=sys.stderr, flush=True)
-    cache = _cache(target.parents[1])
+    cache = environment.cache(target.parents[1])
     defaults = {"UV_SYSTEM_CERTS": "1", "UV_CACHE_DIR": str(cache / "uv"), "UV_PYTHON_DOWNLOADS": "never"}
     if target.parent != cache:
         defaults["UV_LINK_MODE"] = "copy"  # hard links do not cross mounts
-    environment = {**defaults, **os.environ, "UV_PROJECT_ENVIRONMENT": str(target)}
-    environment.pop("VIRTUAL_ENV", None)  # uv warns if this names another environment
-    if subprocess.call(command, stdout=sys.stderr, env=environment):
-        sys.exit(f"could not install {what}: see the installer's output above")
-
-
-def _create(target: Path, parents: Iterable[str]) -> None:
-    """A virtual environment that also imports from `parents`, after its own packages."""
-    venv.EnvBuilder(symlinks=True).create(target)
-    lines = "".join(f"import site; site.addsitedir({parent!r})\n" for parent in parents)
-    (_site_packages(target) / "zz_orch_parents.pth").write_text(lines)  # .pth files are read in the order of names
-
-
-def _site_packages(environment: Path) -> Path:
-    return environment / "lib/python{}.{}/site-packages".format(*sys.version_info)
-
-
-def _copy_scripts(source: Path, target: Path) -> None:
-    """A console script such as `torchrun` names its interpreter, which must be the one that sees the project."""
-    for path in (source / "bin").iterdir():
-        copy = target / "bin" / path.name
-        if path.is_file() and not copy.exists():
-            with path.open("rb") as file:
-                is_script = file.read(2) == b"#!"
-            if is_script:
-                copy.write_bytes(path.read_bytes().replace(bytes(source / "bin/python"), bytes(target / "bin/python")))
-                copy.chmod(0o755)
-            else:
-                copy.symlink_to(path)
+    variables = {**defaults, **concurrency(), **os.environ, "UV_PROJECT_ENVIRONMENT": str(target)}
+    variables.pop("VIRTUAL_ENV", None)  # uv warns if this names another environment
+    if subprocess.call(command, stdout=sys.stderr, env=variables):
+        raise InstallFailed(f"could not install {what}: see the installer's output above")
 
 
 # --- the cache ---------------------------------------------------------------------------------------------------
 
 
-def _cached(key: Sequence[object], cache: Path, build: Callable[[Path], None]) -> Path:
+def _cached(base: Base, key: Sequence[object], cache: Path, build: Callable[[Path], None]) -> Path:
     """The environment with this key, built by one task while the others wait."""
-    interpreter = [sys.executable, sys.version, sysconfig.get_platform(), platform.machine(), platform.libc_ver()]
+    interpreter = [base.python, base.version, sysconfig.get_platform(), platform.machine(), platform.libc_ver()]
     target = cache / hashlib.sha256(json.dumps([interpreter, key], sort_keys=True).encode()).hexdigest()[:24]
     cache.mkdir(parents=True, exist_ok=True)
     os.set_inheritable(_lock(target.with_suffix(".used"), shared=True), True)
     target.with_suffix(".used").touch()
     building = _lock(target.with_suffix(".lock"))
-    if not (target / COMPLETE).exists():
-        _evict(cache)
-        shutil.rmtree(target, ignore_errors=True)
-        build(target)
-        (target / COMPLETE).touch()
-    os.close(building)
+    try:
+        if not (target / COMPLETE).exists():
+            _evict(cache)
+            shutil.rmtree(target, ignore_errors=True)
+            build(target)
+            (target / COMPLETE).touch()
+    finally:
+        os.close(building)
     return target
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TypedDict
 
+from .pins import Pins
+
 
 class Plan(TypedDict, total=False):
     """A plan has `script` (arguments of the interpreter), `command`, or else `calls` of a function."""
@@ -21,6 +23,7 @@ class Plan(TypedDict, total=False):
     pip: Sequence[str]
     requirements: Sequence[str]
     project: str
+    pins: Pins
     writable: list[str]
     nodes: int
     ray: bool

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -28,6 +28,7 @@ class Sources:
         """The local files and directories that are named, whether or not they exist."""
         self.can_change = False
         """Whether the same lines, settings and files can install other content next time."""
+        self.has_extra_index = False
         self._read(lines, root)
         for name, value in self.settings.items():
             if name.endswith(PATH_SETTINGS):
@@ -38,6 +39,7 @@ class Sources:
         for line in lines:
             found = _OPTION.fullmatch(line)
             option, value = found.groups() if found else ("", line)
+            self.has_extra_index |= option == "--extra-index-url"
             if option in INCLUDES:
                 self._include(value, directory)
             elif option in ("-f", "--find-links"):
@@ -63,11 +65,34 @@ class Sources:
             self.can_change |= is_editable or (path is None and not is_pinned)
 
 
-def lines_of(path: Path) -> Iterator[str]:
-    """The lines of a requirements file, without comments. PowerShell writes such files in UTF-16."""
+def lines_relative_to(directory: str, lines: Iterable[str]) -> Iterator[str]:
+    """Lines whose paths start in `directory`, with paths that start in the working directory."""
+    for line in lines:
+        parts = _OPTION.fullmatch(line)
+        option, value = parts.groups() if parts else ("", line)
+        value = re.sub(r"^file:(?!//)", "", value)
+        is_path = option in (*INCLUDES, *EDITABLE, "-f", "--find-links") or value.startswith(".")
+        if is_path and ":" not in value and not value.startswith("/"):
+            value = f"./{directory}/{value}"
+        yield f"{option} {value}".strip()
+
+
+def installer_arguments(lines: Sequence[str]) -> list[str]:
+    """Lines of requirements, such as `numpy` and `-e .`, as the last arguments of pip or uv."""
+    options = [match for match in map(_OPTION.fullmatch, lines) if match]
+    packages = [line for line in lines if not _OPTION.fullmatch(line)]
+    return [*(word for option in options for word in option.groups() if word), "--", *packages]
+
+
+def text_of(path: Path) -> str:
+    """The text of a file that a user has written. PowerShell writes such files in UTF-16."""
     data = path.read_bytes()
-    text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
-    for line in re.sub(r"\\\r?\n", " ", text).splitlines():
+    return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
+
+
+def lines_of(path: Path) -> Iterator[str]:
+    """The lines of a requirements file, without comments."""
+    for line in re.sub(r"\\\r?\n", " ", text_of(path)).splitlines():
         if line := re.split(r"(?:^|\s)#", line)[0].strip():
             yield line
 

@@ -1,0 +1,160 @@
+"""The Python that a run asks for, and whether the nodes offer that Python."""
+
+from __future__ import annotations
+
+import itertools
+import re
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from orch.client.sync_client import Client
+from orch.model.errors import BadRequest, OrchError
+from orch.sdk.pins import poetry
+from orch.sdk.pins.documents import load, text
+from orch.sdk.task import interpreters
+from orch.sdk.task.pins import PythonRequest
+from orch.sdk.task.requirements import lines_of
+from orch.sdk.task.versions import allows, is_specifier, numbers, shown
+
+VERSION_FILE: Final = ".python-version"
+SAMPLED_NODES: Final = 50
+"""If so many nodes all run the wanted Python, the other nodes are not listed."""
+
+
+class PythonPin(NamedTuple):
+    specifier: str
+    source: str
+
+
+class Offer(NamedTuple):
+    """The Pythons of a node."""
+
+    own: str
+    versions: list[str]
+    downloads: bool
+
+
+def specifier_of(version: str) -> str:
+    """`3.12` as `==3.12.*`; a specifier stays as it is. Empty if the text is neither."""
+    if plain := re.fullmatch(r"(?:c?python[-@]?)?(\d(?:\.\d{1,3}){0,2})", version.strip()):
+        return f"=={plain[1]}" + ".*" * (plain[1].count(".") < 2)
+    return version.strip() if is_specifier(version) else ""
+
+
+def version_file(directory: Path) -> PythonPin | None:
+    """The nearest `.python-version`, up to the top of the repository. Raises: BadRequest."""
+    directories = [directory, *directory.parents]
+    tops = [
+        index for index, above in enumerate(directories) if (above / ".git").exists() or (above / "uv.lock").exists()
+    ]
+    for above in directories[: tops[0] + 1 if tops else 1]:
+        try:
+            line = next(lines_of(above / VERSION_FILE), "system")
+        except OSError:
+            continue
+        if line == "system":
+            return None
+        if specifier := specifier_of(line.split()[0].partition("/envs/")[0]):
+            return PythonPin(specifier, VERSION_FILE)
+        raise BadRequest(f"{above / VERSION_FILE} names {line!r}, which is no version of CPython such as 3.12")
+    return None
+
+
+def project_range(directory: Path) -> PythonPin | None:
+    """The versions that a project supports. Raises: BadRequest."""
+    document = load(directory / "pyproject.toml")
+    if specifier := text(document, "project", "requires-python"):
+        return PythonPin(specifier, "requires-python in pyproject.toml")
+    if specifier := poetry.specifier(text(document, "tool", "poetry", "dependencies", "python")):
+        return PythonPin(specifier, "pyproject.toml")
+    return None
+
+
+def caller_pin() -> PythonPin:
+    """Pickled code needs the minor version that has compiled it."""
+    return PythonPin("=={}.{}.*".format(*sys.version_info), "a function from this program")
+
+
+def preferring(pins: Sequence[PythonPin], required: PythonPin | None, *, may_switch: bool) -> PythonRequest:
+    """The first pin that a node can meet decides. Another patch release comes before another minor version."""
+    specifiers = []
+    for pin in pins:
+        specifiers.append(pin.specifier)
+        if patch := re.fullmatch(r"==(\d+\.\d+)\.\d+(\.\*)?", pin.specifier):
+            specifiers.append(f"=={patch[1]}.*")
+    specifiers.append(required.specifier if required else "")
+    source = next(pin.source for pin in (*pins, required) if pin)
+    return {"specifiers": list(dict.fromkeys(specifiers)), "source": source, "may_switch": may_switch}
+
+
+def offers(client: Client, request: PythonRequest, pool: str | None) -> list[Offer]:
+    """What the nodes offer; empty if the token may not list nodes."""
+    try:
+        nodes = iter(client.pages("/v1/nodes", per_page=SAMPLED_NODES))
+        sample = _offers(itertools.islice(nodes, SAMPLED_NODES), pool)
+        if sample and all(allows(request["specifiers"][0], offer.own) for offer in sample):
+            return sample
+        return sample + _offers(nodes, pool)
+    except OrchError:
+        return []
+
+
+def _offers(nodes: Iterable[Mapping[str, Any]], pool: str | None) -> list[Offer]:
+    listed = []
+    for node in nodes:
+        attributes = ((node.get("Drivers") or {}).get("python") or {}).get("Attributes") or {}
+        own = attributes.get("driver.python.version")
+        if own and node.get("Status") != "down" and pool in (None, "all", node.get("NodePool")):
+            versions = attributes.get("driver.python.versions", own).split(",")
+            listed.append(Offer(own, versions, attributes.get("driver.python.downloads") == "1"))
+    return listed
+
+
+class Placement(NamedTuple):
+    """The request for the task, without what the submitter has been warned about, and the nodes that can meet it."""
+
+    request: PythonRequest
+    warning: str = ""
+    constraint: Mapping[str, str] | None = None
+
+
+def place(request: PythonRequest, nodes: Sequence[Offer], *, may_download: bool) -> Placement:
+    """Raises: BadRequest if no node can run the request."""
+    specifiers = request["specifiers"]
+    present = sorted({version for node in nodes for version in _usable(node, request)}, key=numbers)
+    downloads = [may_download and request["may_switch"] and node.downloads for node in nodes]
+    for index, specifier in enumerate(specifiers):
+        matching = [version for version in present if allows(specifier, version)]
+        if not matching and not any(downloads):
+            continue
+        if index:
+            used = matching if specifier else sorted({node.own for node in nodes}, key=numbers)
+            remaining: PythonRequest = {**request, "specifiers": specifiers[index:]}
+            warning = interpreters.unmet(request, " or ".join(used))
+            return Placement(remaining, warning, _constraint(remaining, nodes, downloads))
+        warning = ""
+        if not matching:
+            warning = f"no node has Python {shown(specifier)} for {request['source']}, so the run downloads it with uv"
+        return Placement(request, warning, _constraint(request, nodes, downloads))
+    raise BadRequest(interpreters.unavailable(request, f"the nodes have only {', '.join(present)}"))
+
+
+def _usable(node: Offer, request: PythonRequest) -> list[str]:
+    return node.versions if request["may_switch"] else [node.own]
+
+
+def _constraint(request: PythonRequest, nodes: Sequence[Offer], downloads: Sequence[bool]) -> dict[str, str] | None:
+    """Keeps the run off the nodes on which the run would fail, if there are such nodes."""
+    required = request["specifiers"][-1]
+    matching = [[version for version in node.versions if allows(required, version)] for node in nodes]
+    if all(versions or can_download for versions, can_download in zip(matching, downloads, strict=True)):
+        return None
+    versions = {version for versions in matching for version in versions}
+    if not versions:
+        return {"LTarget": "${attr.driver.python.downloads}", "Operand": "=", "RTarget": "1"}
+    # A node of an earlier release reports only its own version.
+    attribute = "version" if versions <= {node.own for node in nodes} else "versions"
+    target = f"${{attr.driver.python.{attribute}}}"
+    return {"LTarget": target, "Operand": "set_contains_any", "RTarget": ",".join(sorted(versions))}

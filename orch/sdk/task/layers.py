@@ -1,0 +1,133 @@
+"""A virtual environment in front of an interpreter's own packages, which installers and launchers also see."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import sysconfig
+import venv
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+_DESCRIBE = "import json, sys, sysconfig; print(json.dumps([sys.version, sys.path, sysconfig.get_path('scripts')]))"
+_DISTRIBUTION = re.compile(
+    r"([A-Za-z0-9][\w.]*)-(\d+(?:\.\d+)*(?:(?:a|b|rc|\.post|\.dev)\d+)*(?:\+[\w.]+)?)\.dist-info"
+)
+_STAND_IN = "orch-stand-in"
+_HEAD_BYTES = 1024
+
+
+class Base(NamedTuple):
+    """The interpreter that an environment is made from."""
+
+    python: str
+    version: str
+    site_packages: list[str]
+    scripts: str
+
+    @classmethod
+    def of(cls, python: str) -> Base:
+        version, path, scripts = sys.version, sys.path, sysconfig.get_path("scripts")
+        if python != sys.executable:
+            version, path, scripts = json.loads(subprocess.check_output([python, "-I", "-c", _DESCRIBE]))
+        return cls(
+            python, version, [name for name in path if name.endswith(("site-packages", "dist-packages"))], scripts
+        )
+
+
+def create(target: Path, base: Base, parents: Iterable[str]) -> None:
+    """A virtual environment that also imports from `parents`, after its own packages."""
+    if base.python == sys.executable:
+        venv.EnvBuilder(symlinks=True).create(target)
+    else:
+        subprocess.check_call([base.python, "-I", "-m", "venv", "--without-pip", str(target)])
+    lines = "".join(f"import site; site.addsitedir({parent!r})\n" for parent in parents)
+    (site_packages(target) / "zz_orch_parents.pth").write_text(lines)  # .pth files are read in the order of names
+
+
+def site_packages(environment: Path) -> Path:
+    return next(environment.glob("lib/*/site-packages"))
+
+
+def distributions(directories: Iterable[str | Path]) -> dict[str, Path]:
+    """The `.dist-info` directory of each installed package, by normalized name. The first directory decides."""
+    installed: dict[str, Path] = {}
+    for directory in directories:
+        for path in sorted(Path(directory).glob("*.dist-info")):
+            if parts := _DISTRIBUTION.fullmatch(path.name):
+                installed.setdefault(re.sub(r"[_.]+", "-", parts[1]).lower(), path)
+    return installed
+
+
+@contextlib.contextmanager
+def showing(parents: Sequence[str], target: Path) -> Iterator[None]:
+    """Make the parents' packages look installed in `target`, because uv looks nowhere else.
+
+    A stand-in has the metadata and lists no other file, so uv can replace it without touching the parent.
+    """
+    site = site_packages(target)
+    for source in distributions(parents).values():
+        if not os.access(source / "METADATA", os.R_OK):
+            continue
+        stand_in = site / source.name
+        stand_in.mkdir()
+        shutil.copyfile(source / "METADATA", stand_in / "METADATA")
+        (stand_in / _STAND_IN).touch()
+        (stand_in / "RECORD").write_text(
+            "".join(f"{source.name}/{name},,\n" for name in ("METADATA", "RECORD", _STAND_IN))
+        )
+    yield
+    for marker in list(site.glob(f"*.dist-info/{_STAND_IN}")):
+        shutil.rmtree(marker.parent)
+
+
+def replaced(parents: Sequence[str], target: Path) -> list[str]:
+    """The parents' packages that `target` hides with another version, such as `torch 2.6.0+cu124 with 2.1.0`."""
+    inherited = distributions(parents)
+    return [
+        f"{name} {_version(inherited[name])} with {_version(path)}"
+        for name, path in distributions([site_packages(target)]).items()
+        if name in inherited and _version(path) != _version(inherited[name])
+    ]
+
+
+def _version(distribution: Path) -> str:
+    return distribution.stem.partition("-")[2]
+
+
+def inherit_launchers(base: Base, target: Path) -> None:
+    """A console script such as `torchrun` names the base interpreter, which lacks the packages of `target`."""
+    names_base = re.compile(re.escape(os.fsencode(Path(base.python).parent)) + rb"/python[\d.]*['\"\s]")
+    for directory in dict.fromkeys([Path(base.scripts), Path(base.python).parent]):
+        for script in sorted(directory.glob("*")):
+            launcher = target / "bin" / script.name
+            if os.path.lexists(launcher) or not (script.is_file() and os.access(script, os.R_OK | os.X_OK)):
+                continue
+            with script.open("rb") as file:
+                first, second = file.readline(_HEAD_BYTES), file.readline(_HEAD_BYTES)
+            # An installer starts an interpreter with a long path through the shell, on the second line.
+            line = second if second.startswith(b"'''exec'") else first
+            if first.startswith(b"#!") and names_base.search(line):
+                launcher.write_text(f'#!/bin/sh\nexec {shlex.join([str(target / "bin/python"), str(script)])} "$@"\n')
+                launcher.chmod(0o755)
+
+
+def copy_scripts(source: Path, target: Path) -> None:
+    """Give `target` all programs of the environment `source`, with the interpreter of `target`."""
+    for path in (source / "bin").iterdir():
+        copy = target / "bin" / path.name
+        if path.is_file() and not copy.exists():
+            with path.open("rb") as file:
+                is_script = file.read(2) == b"#!"
+            if is_script:
+                copy.write_bytes(path.read_bytes().replace(bytes(source / "bin/python"), bytes(target / "bin/python")))
+                copy.chmod(0o755)
+            else:
+                copy.symlink_to(path)
