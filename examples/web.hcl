@@ -1,4 +1,4 @@
-# A web service in a container. `scripts/demo.sh` makes its small image; any image with a web server will do.
+# A web service in a container.
 job "web" {
   type = "service"
 
@@ -32,9 +32,9 @@ job "web" {
       driver = "docker"
 
       config {
-        image   = "orch-demo:1"
-        command = "/bin/busybox"
-        args    = ["httpd", "-f", "-p", "8080", "-h", "/www"]
+        image   = "busybox:1"
+        command = "/bin/sh"
+        args    = ["-c", "mkdir -p /www && echo hello > /www/index.html && exec httpd -f -p 8080 -h /www"]
         ports   = ["http"]
       }
 

@@ -118,7 +118,7 @@ make_environment() {
     (
         cd "$download" && { "${apt[@]}" update 2>/dev/null || true; } && "${apt[@]}" download python3-pip-whl &&
             dpkg-deb --extract python3-pip-whl_*.deb . && wheel=$(echo usr/share/python-wheels/pip-*.whl) &&
-            ../bin/python "$wheel/pip" install --quiet --no-index "$wheel"
+            ../bin/python "$wheel/pip" install --quiet --no-index --no-warn-script-location "$wheel"
     ) || { rm -rf .venv; fail "$python has no pip. Install the package python3-venv, and run this command again."; }
     rm -rf "$download"
 }
