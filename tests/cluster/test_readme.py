@@ -18,7 +18,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 JOB = """
 job "data" {
-  node_pool = "gpu"
   group "g" {
     network {
       port "p" { host_network = "private" }
@@ -69,21 +68,21 @@ def api(hosts: Hosts, path: str, host: str = "a") -> Any:
 
 
 def test_the_readme_gives_a_cluster_that_runs_the_tutorial(hosts: Hosts) -> None:
-    check_pools_and_examples(hosts)
+    check_nodes_and_examples(hosts)
     check_tutorial(hosts)
 
 
 @pytest.mark.extended
 def test_the_readme_gives_a_cluster_that_can_be_reconfigured(hosts: Hosts) -> None:
-    check_pools_and_examples(hosts)
+    check_nodes_and_examples(hosts)
     check_tutorial(hosts)
     check_new_settings(hosts)
     check_doctor_and_wrong_token(hosts)
 
 
-def check_pools_and_examples(hosts: Hosts) -> None:
+def check_nodes_and_examples(hosts: Hosts) -> None:
     nodes = {node["Name"]: (node["NodePool"], node["Status"]) for node in api(hosts, "/v1/nodes")}
-    assert nodes == {"a": ("default", "ready"), "b": ("gpu", "ready"), "c": ("batch", "ready")}
+    assert nodes == dict.fromkeys("abc", ("default", "ready"))
     assert {one["ClientStatus"] for one in api(hosts, "/v1/job/example/allocations")} == {"running"}
     assert hosts.run("a", "python -c 'import orch; print(orch.__file__)'").startswith(f"{hosts.root}/a/venv/")
     hosts.write("a", "snippet.py", code_block("From Python"))
@@ -101,6 +100,7 @@ def check_tutorial(hosts: Hosts) -> None:
         "model.txt\n3.000\n"
     )
     assert "train-" in hosts.run("a", commands(example("tutorial.md", "orch status")))
+    assert hosts.run("a", "cd project; orch run -nodes 3 -memory 256MiB train.py").count("trained") == 3
 
 
 def check_doctor_and_wrong_token(hosts: Hosts) -> None:
