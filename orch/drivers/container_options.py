@@ -20,6 +20,7 @@ from orch.drivers.resources import VISIBLE_GPUS, limits_of, locked_memory, nvidi
 from orch.drivers.schema import config_of, whole_number
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
+from orch.model.mapped_user import mapped_user
 from orch.model.sizes import MIB
 
 DAEMON_CAPS: Final = (*DEFAULT_CAPS, "NET_RAW")
@@ -31,7 +32,8 @@ OWN_IPC: Final = ("", "private", "shareable")
 OTHER_TASK: Final = "task:"
 """The prefix of a network mode that names another task of the allocation."""
 DEFAULT_LOGGING: Final[Logging] = {"type": "json-file", "config": {"max-file": "2", "max-size": "2m"}}
-READABLE_LOGS: Final = ("", "json-file", "local", "journald", "k8s-file")
+BINARY_LOGS: Final = "local"
+READABLE_LOGS: Final = ("", "json-file", BINARY_LOGS, "journald", "k8s-file")
 
 
 def container_request(task: TaskConfig, policy: ContainerPolicy, cpuset: str = "") -> CreateRequest:
@@ -45,6 +47,10 @@ def container_request(task: TaskConfig, policy: ContainerPolicy, cpuset: str = "
     task = replace(task, config={**task.config, **defaults})
     config, ports = config_of(task, ContainerConfig), _ports(task)
     host = {**_limits(task, cpuset), **_isolation(task, policy), **_network(task), **container_mounts(task, policy)}
+    if mapped := mapped_user(task.user):  # a setuid program of the image must not lead to other IDs
+        host["GroupAdd"] = [str(group) for group in mapped.groups]
+        host["SecurityOpt"] = [*security_options(config), "no-new-privileges"]
+        task = replace(task, user=f"{mapped.uid}:{mapped.gid}", env={"USER": str(mapped.uid), **task.env})
     request = {
         "Image": config["image"],
         "Env": [f"{name}={value}" for name, value in _environment(task).items()],
@@ -141,7 +147,7 @@ def _isolation(task: TaskConfig, policy: ContainerPolicy) -> dict[str, object]:
     config = config_of(task, ContainerConfig)
     locked = {"memlock": str(locked_memory())} if task.resources.devices else {}
     ulimits = {**locked, **policy.extra_ulimits, **config.get("ulimit", {})}
-    logging = config.get("logging") or DEFAULT_LOGGING
+    logging = config.get("logging") or _default_logging(task)
     allocated = [
         {"PathOnHost": node.host_path, "PathInContainer": node.task_path, "CgroupPermissions": node.permissions}
         for node in task.devices
@@ -167,6 +173,14 @@ def _isolation(task: TaskConfig, policy: ContainerPolicy) -> dict[str, object]:
             "Config": logging.get("config") or logging.get("options") or {},
         },
     })  # fmt: skip
+
+
+def _default_logging(task: TaskConfig) -> Logging:
+    """`json-file` replaces bytes that are not UTF-8, and small files rotate faster than the supervisor reads them."""
+    if not task.logs.is_whole:
+        return DEFAULT_LOGGING
+    size = f"{task.logs.max_files * task.logs.max_bytes // MIB // 2 + 1}m"
+    return {"type": BINARY_LOGS, "config": {"max-file": "2", "max-size": size, "compress": "false"}}
 
 
 def _capabilities(config: ContainerConfig, policy: ContainerPolicy) -> dict[str, list[str]]:

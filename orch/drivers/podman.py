@@ -11,7 +11,13 @@ from typing import Any, Final, final
 
 from orch.drivers.container import ContainerDriver
 from orch.drivers.container_api import CreateRequest, HostConfig, Ulimit
-from orch.drivers.container_options import DEFAULT_LOGGING, ContainerPolicy, amount_of_memory, container_request
+from orch.drivers.container_options import (
+    BINARY_LOGS,
+    DEFAULT_LOGGING,
+    ContainerPolicy,
+    amount_of_memory,
+    container_request,
+)
 from orch.drivers.container_schema import PODMAN, PodmanConfig
 from orch.drivers.cores import Cores
 from orch.drivers.schema import config_of
@@ -90,7 +96,7 @@ class PodmanDriver(ContainerDriver):
         config, host = config_of(task, PodmanConfig), request["HostConfig"]
         given = {limit["Name"] for limit in host.get("Ulimits", ())}
         host["Ulimits"] = [*host.get("Ulimits", ()), *(_limit(name) for name in LIMITS if name not in given)]
-        if host["LogConfig"] == _BY_DEFAULT or host["LogConfig"]["Type"] == OUR_LOGS:
+        if host["LogConfig"] == _BY_DEFAULT or host["LogConfig"]["Type"] in (OUR_LOGS, BINARY_LOGS):
             host["LogConfig"] = {"Type": "k8s-file", "Config": {}}
         if "memory_swappiness" in config:
             host["MemorySwappiness"] = config["memory_swappiness"]

@@ -31,6 +31,8 @@ class LogFiles(Value):
     max_files: int = 10
     max_bytes: int = 10 * 1024 * 1024
     disabled: bool = False
+    is_whole: bool = False
+    """A reader needs every byte, unchanged."""
 
 
 class Mount(Value):

@@ -42,6 +42,15 @@ class IdleGPURule(Record):
     action: str = ""
 
 
+class RunAsRule(Record):
+    """The IDs of the tasks that a token submits, if the token's name fits the pattern `token`."""
+
+    token: str = ""
+    uid: int = msgspec.field(default=0, name="UID")
+    gid: int = msgspec.field(default=0, name="GID")
+    groups: tuple[int, ...] = ()
+
+
 class NamespacePolicy(Record):
     """Defaults and limits for a namespace's jobs. Durations are in ns, and 0 or () sets no rule.
 
@@ -59,6 +68,7 @@ class NamespacePolicy(Record):
     idle_gpu: IdleGPURule | None = msgspec.field(default=None, name="IdleGPU")
     max_stored_bytes: int = 0
     default_network: str = ""
+    run_as: tuple[RunAsRule, ...] = ()
 
 
 NO_POLICY: Final = NamespacePolicy()

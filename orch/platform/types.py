@@ -15,6 +15,8 @@ class User(NamedTuple):
     uid: int
     gid: int
     home: str
+    groups: tuple[int, ...] | None = None
+    """If set, these replace the groups that the host has for the account."""
 
 
 class ProcessUsage(NamedTuple):

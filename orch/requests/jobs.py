@@ -19,6 +19,7 @@ from orch.model.history import JobSubmission
 from orch.model.holds import dependencies_of
 from orch.model.job import SERVICE, Job, Task, TaskGroup
 from orch.model.job_policies import ScalingPolicy
+from orch.model.security import policy_of
 from orch.model.write_responses import JobDeregisterResponse, JobRegisterResponse
 from orch.requests.base import Decision, JobOperation, operation
 from orch.requests.context import CheckedJob, Context
@@ -32,6 +33,7 @@ from orch.spec.diff import update_problem
 from orch.spec.faults import Fault
 from orch.spec.policy import check_eval_priority
 from orch.spec.prepare import PreparedJob, prepare
+from orch.spec.run_as import as_submitter
 from orch.spec.settings import ServerSettings
 from orch.state.holds import dependency_problem, unmet
 from orch.state.job_history import histories
@@ -63,6 +65,12 @@ def accept(document: Any, snapshot: Snapshot, context: Context) -> PreparedJob:
         raise prepared.rejection()
     check_webhooks(snapshot, prepared.job)
     return prepared
+
+
+def with_user(snapshot: Snapshot, job: Job, submitter: str, *, is_manager: bool) -> Job:
+    """The job with the user that its namespace gives the token with this accessor ID. Raises: Forbidden."""
+    policy = policy_of(snapshot.namespace(job.namespace))
+    return as_submitter(job, policy, snapshot.acl_token(submitter), is_manager=is_manager)
 
 
 def check_registration_open(snapshot: Snapshot, request: JobOperation[Any]) -> None:
@@ -131,6 +139,7 @@ def store_job(
     snapshot: Snapshot, job: Job, context: Context, *, warnings: str, options: RegisterJob
 ) -> Decision[JobRegisterResponse]:
     """Write an accepted job with its evaluation; an unchanged job is only evaluated (R-106)."""
+    job = with_user(snapshot, job, options.submitter, is_manager=options.is_manager)
     existing = snapshot.job(job.namespace, job.id)
     if options.enforce_index:
         enforce_index(existing, options.job_modify_index)

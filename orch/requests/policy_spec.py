@@ -7,18 +7,22 @@ limit nothing.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from difflib import get_close_matches
 from typing import Final, NamedTuple
 
 from orch.model.errors import BadRequest
 from orch.model.glob import fits
-from orch.model.security import IdleGPURule, NamespacePolicy, NamespacePools
+from orch.model.mapped_user import MAX_ID
+from orch.model.security import IdleGPURule, NamespacePolicy, NamespacePools, RunAsRule
 from orch.model.sizes import parse_bytes
 from orch.model.values import SECOND
 from orch.spec.durations import format_duration, parse_duration
 from orch.spec.gpus import idle_rule_problems
 
 MAX_ENTRIES: Final = 100
+MAX_RUN_AS: Final = 10_000
+MAX_GROUPS: Final = 1000
 MAX_LENGTH: Final = 256
 MAX_NUMBER: Final = 2**62
 MAX_PRIORITY: Final = 2**15 - 1
@@ -54,6 +58,7 @@ def read_policy(data: object, key: str = "Policy") -> NamespacePolicy:
         idle_gpu=None if fields["idle_gpu"].value is None else _idle_rule(fields["idle_gpu"]),
         max_stored_bytes=_size(fields["max_stored_bytes"]),
         default_network=_text(fields["default_network"]),
+        run_as=_run_as_rules(fields["run_as"]),
     )
     if policy.default_network not in ("", "bridge", "host"):
         raise fields["default_network"].error('must be "bridge" or "host"')
@@ -85,6 +90,39 @@ def _idle_rule(block: _Field) -> IdleGPURule:
     for name, problem in idle_rule_problems(rule.below, rule.after, rule.action):
         raise fields[name].error(problem)
     return rule
+
+
+def _run_as_rules(field: _Field) -> tuple[RunAsRule, ...]:
+    if field.value is None:
+        return ()
+    blocks = field.value if isinstance(field.value, list | tuple) else [field.value]
+    if len(blocks) > MAX_RUN_AS:
+        raise field.error(f"has more than {MAX_RUN_AS} blocks")
+    rules: dict[str, RunAsRule] = {}
+    for block in blocks:
+        rule = _run_as_rule(field._replace(value=block))
+        if rules.setdefault(rule.token, rule) is not rule:
+            raise field.error(f'has two blocks for the token "{rule.token}": keep one')
+    return tuple(rules.values())
+
+
+def _run_as_rule(block: _Field) -> RunAsRule:
+    fields = _fields(block, "token", "uid", "gid", "groups")
+    if not (token := _text(fields["token"])):
+        raise fields["token"].error('must be the name of an ACL token, or a pattern such as "vision/*"')
+    groups = fields["groups"]
+    numbers = () if groups.value is None else groups.value
+    if not isinstance(numbers, list | tuple) or len(numbers) > MAX_GROUPS:
+        raise groups.error(f"must be a list of at most {MAX_GROUPS} group IDs, such as [2000, 2001]")
+    ids = tuple(_id(groups._replace(value=number)) for number in numbers)
+    return RunAsRule(token=token, uid=_id(fields["uid"]), gid=_id(fields["gid"]), groups=ids)
+
+
+def _id(field: _Field) -> int:
+    with suppress(BadSetting):
+        if number := _whole(field, MAX_ID):
+            return number
+    raise field.error(f"must be a numeric ID from 1 to {MAX_ID}, as `id` prints it; root's 0 is not allowed")
 
 
 def _fields(block: _Field, *names: str) -> dict[str, _Field]:

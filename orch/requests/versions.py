@@ -57,7 +57,8 @@ class RevertJob(JobOperation[JobRegisterResponse]):
         prepared = context.prepared(old, settings) or check_version(old, settings).prepared
         if not prepared.is_accepted:
             raise prepared.rejection()
-        options = RegisterJob(submission=snapshot.job_submission(namespace, job_id, version), submitter=self.submitter)
+        submission = snapshot.job_submission(namespace, job_id, version)
+        options = RegisterJob(submission=submission, submitter=self.submitter, is_manager=self.is_manager)
         return store_job(snapshot, prepared.job, context, warnings=prepared.warnings, options=options)
 
 

@@ -13,6 +13,7 @@ from orch.interfaces import DeviceReservation, Driver, NetworkSpec, TaskHandle
 from orch.lifecycle.redact import Redactor
 from orch.model.alloc import Allocation, NetworkStatus, TaskEvent
 from orch.model.job import Job, Task, TaskGroup
+from orch.model.mapped_user import mapped_user
 from orch.model.resources import TaskResources
 from orch.model.values import SECOND
 from orch.platform import users
@@ -162,8 +163,11 @@ class TaskContext:
 
     @property
     def user(self) -> str:
-        """The task's `user`, interpolated."""
-        return self.environment().replace(self.task.user) if "${" in self.task.user else self.task.user
+        """The task's `user`, interpolated. Only the servers give a mapped user, so a variable cannot."""
+        if "${" not in self.task.user:
+            return self.task.user
+        user = self.environment().replace(self.task.user)
+        return self.task.user if mapped_user(user) else user
 
     @property
     def effective_user(self) -> str:

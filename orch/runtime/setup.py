@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import threading
 from collections.abc import Callable, Mapping
 from typing import Final, final
@@ -12,6 +13,7 @@ from orch.interfaces import LogFiles, NetworkSpec, TaskConfig
 from orch.lifecycle import events
 from orch.model.alloc import Allocation, TaskEvent
 from orch.model.job import Job, Task, TaskGroup
+from orch.model.run_data import WHOLE_OUTPUT_KEY
 from orch.model.sizes import MIB
 from orch.options.drivers import MAX_PROCESSES
 from orch.runtime import cgroups
@@ -40,6 +42,8 @@ from orch.runtime.task_hooks.vault import VaultHook
 from orch.runtime.task_hooks.volume_mounts import VolumeMountHook
 from orch.spec.env_ports import ports_of
 
+WHOLE_OUTPUT_SHARE: Final = 4
+"""A log that a reader needs whole may take one in this many parts of the free disk space."""
 TASK_HOOKS: Final[tuple[type[TaskHook], ...]] = (
     DirectoryHook,
     ApiSocketHook,
@@ -124,7 +128,7 @@ def task_config(context: TaskContext) -> TaskConfig:
         node_name=shared.node().name,
         config=config,
         env=environment.variables,
-        user=environment.replace(task.user),
+        user=context.user,
         task_dir=str(context.directory),
         alloc_dir=str(context.alloc.directories.shared),
         logs=_log_files(context),
@@ -148,11 +152,18 @@ def _network(context: TaskContext) -> NetworkSpec:
 
 def _log_files(context: TaskContext) -> LogFiles:
     logs = context.task.log_config
+    max_files = (logs.max_files if logs else 0) or 10
+    max_bytes = ((logs.max_file_size_mb if logs else 0) or 10) * MIB
+    is_whole = WHOLE_OUTPUT_KEY in context.alloc.job.meta
+    if is_whole:
+        spare = shutil.disk_usage(context.alloc.directories.root).free // WHOLE_OUTPUT_SHARE
+        max_bytes = max(max_bytes, spare // max_files)
     return LogFiles(
         folder=str(context.alloc.directories.logs),
         name=context.name,
-        max_files=(logs.max_files if logs else 0) or 10,
-        max_bytes=((logs.max_file_size_mb if logs else 0) or 10) * MIB,
+        max_files=max_files,
+        max_bytes=max_bytes,
+        is_whole=is_whole,
         disabled=logs is not None and logs.disabled,
     )
 

@@ -23,8 +23,11 @@ from orch.api.server.node_proxy import ask_host, node_of_alloc, opened, parts_of
 from orch.api.server.permissions import EXEC
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import raw
-from orch.model.errors import BadRequest, NotFound, OrchError, UserError
+from orch.model.errors import BadRequest, Forbidden, NotFound, OrchError, UserError
 from orch.model.job import Task
+from orch.model.mapped_user import mapped_user
+from orch.model.security import policy_of
+from orch.spec.run_as import user_of
 
 MAX_MESSAGE: Final = 4 << 20
 MAX_REASON: Final = 123
@@ -95,6 +98,19 @@ def _task_of(server: Server, query: Query) -> Task:
     return task
 
 
+def _check_user(server: Server, query: Query, alloc_id: str) -> None:
+    """A command has its task's user, so a mapped user's tasks are closed to other members. Raises: Forbidden."""
+    state = server.state()
+    alloc = state.alloc(alloc_id)
+    job = state.job_of(alloc) if alloc is not None else None
+    if job is None or query.principal.acl.is_management:
+        return
+    policy = policy_of(state.namespace(job.namespace))
+    users = {task.user for group in job.task_groups for task in group.tasks}
+    if (policy.run_as or any(map(mapped_user, users))) and users != {user_of(query.principal.token, policy) or None}:
+        raise Forbidden("Permission denied: the task does not run as the user that the namespace gives your token")
+
+
 async def _session(
     server: Server, query: Query, request: web.Request, alloc_id: str, wanted: Callable[[], Command]
 ) -> web.StreamResponse:
@@ -115,6 +131,7 @@ async def _session(
         if not arguments["task"]:
             raise BadRequest("pass the task's name as the parameter task")
         node_id = node_of_alloc(server, alloc_id)
+        _check_user(server, query, alloc_id)
         async with opened(server, node_id, to_node.OPEN_EXEC, to_node.Exec(alloc_id=alloc_id, **arguments)) as flow:
             await _talk(server, node_id, flow, socket)
     except ConnectionError:

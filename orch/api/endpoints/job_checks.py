@@ -29,14 +29,14 @@ from orch.api.server.worker_process import ParseRequest, ValidateRequest, run_in
 from orch.api.server.worker_process import parse as parse_file
 from orch.client import objects
 from orch.model.codec import pack
-from orch.model.errors import BadRequest, UserError
+from orch.model.errors import BadRequest, Forbidden, UserError
 from orch.model.evaluation import Evaluation
 from orch.model.record import Record
 from orch.model.schedule import next_launch
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.options.server import JOB_DEFAULT_PRIORITY
 from orch.requests.dry_run import DryRun, prepare_run, run
-from orch.requests.jobs import accept, check_ahead
+from orch.requests.jobs import accept, check_ahead, with_user
 from orch.scheduling.timing import timed_eval
 from orch.state.snapshot import Snapshot
 
@@ -71,8 +71,10 @@ async def plan(server: Server, query: Query) -> Any:
         now = context.now
         try:
             prepared = accept(document, state, context)
-            bundle = prepare_run(state, prepared.job, context, queue)
-        except BadRequest:
+            caller = query.principal
+            job = with_user(state, prepared.job, caller.accessor, is_manager=caller.acl.is_management)
+            bundle = prepare_run(state, job, context, queue)
+        except (BadRequest, Forbidden):
             raise
         except UserError as error:
             raise Rejected(str(error)) from error

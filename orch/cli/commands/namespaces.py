@@ -18,6 +18,7 @@ from orch.cli.render import as_json, go_duration, pairs, size, table
 from orch.cli.tables import name_list
 from orch.client import api, objects
 from orch.model.errors import OrchError, short_list
+from orch.model.mapped_user import MappedUser
 
 _FILE_KEYS: Final = {
     "Quota": "quota",
@@ -113,6 +114,10 @@ def _policy_facts(policy: objects.NamespacePolicy) -> list[tuple[str, object]]:
         ("Required Meta", ",".join(policy["RequiredMeta"] or ())),
         ("Idle GPU", idle and f"{idle['Action'] or 'fail'} after {go_duration(idle['After'])} below {idle['Below']}%"),
         ("Max Stored Bytes", policy["MaxStoredBytes"] and size(policy["MaxStoredBytes"])),
+        *(
+            (f"Run As ({rule['Token']})", str(MappedUser(rule["UID"], rule["GID"], tuple(rule["Groups"] or ()))))
+            for rule in policy.get("RunAs") or ()
+        ),
     )
     return [(title, value) for title, value in facts if value]
 

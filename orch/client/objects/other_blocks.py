@@ -473,6 +473,15 @@ class IdleGPURule(TypedDict, total=False):
     Action: str
 
 
+class RunAsRule(TypedDict, total=False):
+    """The IDs of the tasks that a token submits, if the token's name fits the pattern `token`."""
+
+    Token: str
+    UID: int
+    GID: int
+    Groups: list[int] | None
+
+
 class NamespacePolicy(TypedDict, total=False):
     """Defaults and limits for a namespace's jobs. Durations are in ns, and 0 or () sets no rule."""
 
@@ -486,3 +495,4 @@ class NamespacePolicy(TypedDict, total=False):
     IdleGPU: IdleGPURule | None
     MaxStoredBytes: int
     DefaultNetwork: str
+    RunAs: list[RunAsRule] | None

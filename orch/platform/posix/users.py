@@ -6,6 +6,7 @@ import os
 import pwd
 import sys
 
+from orch.model.mapped_user import mapped_user
 from orch.platform.types import Owner, StrPath, User
 
 assert sys.platform != "win32"
@@ -22,7 +23,10 @@ def current() -> Owner:
 
 
 def find(user: str) -> User | None:
-    """The account with this name or number."""
+    """The account with this name or number, or the IDs of a mapped user, who needs no account."""
+    if mapped := mapped_user(user):
+        account = find(str(mapped.uid)) or User(str(mapped.uid), mapped.uid, mapped.gid, "/")
+        return account._replace(gid=mapped.gid, groups=mapped.groups)
     try:
         found = pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)
     except (KeyError, ValueError, OverflowError):
@@ -32,7 +36,7 @@ def find(user: str) -> User | None:
 
 def groups(user: User) -> list[int]:
     """All groups of an account."""
-    found = os.getgrouplist(user.name, user.gid)
+    found = os.getgrouplist(user.name, user.gid) if user.groups is None else [user.gid, *user.groups]
     return found[:16] if sys.platform == "darwin" else found  # macOS rejects a longer list
 
 

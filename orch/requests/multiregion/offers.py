@@ -17,7 +17,7 @@ from orch.model.job import DEAD, Job
 from orch.model.multiregion import Message, Offer, OfferUpsert, Report
 from orch.requests import dry_run
 from orch.requests.context import Context
-from orch.requests.jobs import accept
+from orch.requests.jobs import RegisterJob, accept, with_user
 from orch.requests.multiregion import documents
 from orch.requests.multiregion.messages import Outcome, handles
 from orch.scheduling.view import ClusterView
@@ -42,7 +42,7 @@ NO_FIT, PARTIAL_FIT, FULL_FIT, PRESENT = range(4)
 def measure_begin(snapshot: Snapshot, message: Message, context: Context) -> Report | EvalBundle:
     """The job's fit, or the input of the dry run that `measure` needs to find the fit."""
     try:
-        job = accept(documents.authorized_request(snapshot, message, context).job, snapshot, context).job
+        job = _job_of(documents.authorized_request(snapshot, message, context), snapshot, context)
         if _is_present(snapshot, job, message, context):
             return Report(fit=PRESENT)
     except UserError as error:
@@ -64,6 +64,12 @@ def measure(bundle: EvalBundle, view: ClusterView, *, now: int) -> Report:
     metrics = evaluation.failed_tg_allocs.values()
     exhausted = sorted({name for one in metrics for name in (*one.dimension_exhausted, *one.quota_exhausted)})
     return Report(fit=NO_FIT, description=f"exhausted: {', '.join(exhausted)}" if exhausted else "no feasible node")
+
+
+def _job_of(request: RegisterJob, snapshot: Snapshot, context: Context) -> Job:
+    """The job as this region would store it. Raises: UserError."""
+    job = accept(request.job, snapshot, context).job
+    return with_user(snapshot, job, request.submitter, is_manager=request.is_manager)
 
 
 def _is_present(snapshot: Snapshot, job: Job, message: Message, context: Context) -> bool:
@@ -117,7 +123,7 @@ def offer(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
     is_live = existing is not None and existing.status != DEAD and _is_from_origin(existing, message, context)
     try:
         request = documents.authorized_request(snapshot, message, context)
-        is_present = _is_present(snapshot, accept(request.job, snapshot, context).job, message, context)
+        is_present = _is_present(snapshot, _job_of(request, snapshot, context), message, context)
         if not is_present and min(message.report.fit, FULL_FIT) < message.need:
             raise Conflict(message.report.description or "the job is not running there")
         decision = request.decide(snapshot, context)

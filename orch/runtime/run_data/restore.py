@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from orch.lifecycle import events
 from orch.model.errors import BadRequest, DataLost, NotFound
+from orch.model.mapped_user import mapped_user
 from orch.model.run_data import INPUT_KEY
 from orch.model.sizes import MIB
 from orch.model.stored import Generation, is_restorable
@@ -201,7 +202,8 @@ class Restore:
 def _ownership(context: TaskContext) -> Ownership:
     """The node does not know an image's users. No other user of the host can enter such a task's directory."""
     uid, _, gid = context.user.partition(":")
-    if context.has_own_root and context.task.driver not in ("exec", "java", "python"):
+    is_container = context.has_own_root and context.task.driver not in ("exec", "java", "python")
+    if is_container and not (mapped_user(context.user) and users.is_root()):
         if uid.isdecimal() and (gid or uid).isdecimal() and max(int(uid), int(gid or uid)) < 1 << 31:
             return Ownership((int(uid), int(gid or uid)), is_shared=not users.is_root())
         return Ownership(users.current(), is_shared=True)

@@ -21,7 +21,8 @@ def start(plan: Plan, local: Path) -> int:
         if not os.access(path, os.W_OK):
             print(
                 f"warning: user {os.environ.get('USER', '')} cannot write to the volume at {path}. Create the volume "
-                'with parameters { mode = "0777" }, or add :ro if the run only reads it',
+                'with parameters { mode = "0777" }, ask an operator for a run_as block in the namespace, or add :ro if '
+                "the run only reads it",
                 file=sys.stderr,
             )
     python = _interpreter(plan, local)

@@ -1,0 +1,161 @@
+"""A namespace maps the token that submits a job to a uid and groups."""
+
+import os
+
+import pytest
+
+import orch
+from orch.model.errors import Forbidden, OrchError
+from orch.model.mapped_user import MappedUser, mapped_user
+from orch.model.volume import ClientHostVolume
+from orch.requests.policy_spec import BadSetting, read_policy
+from tests.sdk.conftest import Running
+from tests.sdk.projects import cli, write
+
+NAMESPACE = """
+    name = "lab"
+    policy {
+      run_as {
+        token  = "lab/first"
+        uid    = 41001
+        gid    = 41001
+        groups = [42000]
+      }
+      run_as {
+        token = "lab/s*"
+        uid   = 41002
+        gid   = 41002
+      }
+    }
+"""
+RULES = """
+    namespace "*" { policy = "write" }
+    host_volume "shared" { policy = "write" }
+"""
+PROGRAM = """
+    import getpass, os, pathlib
+    print(os.getuid(), os.getgid(), 42000 in os.getgroups(), getpass.getuser())
+    checkpoint = pathlib.Path("ckpt/step")
+    print(checkpoint.exists())
+    for path in (checkpoint, "out/model", "/shared/model", pathlib.Path.home() / ".cache/model"):
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        open(path, "a").write("x")
+"""
+
+
+def start_lab(directory, node_options=None):
+    """A cluster with the namespace, and with a volume that only the group 42000 may enter."""
+    volume = directory / "shared"
+    volume.mkdir()
+    volume.chmod(0o770)
+    os.chown(volume, 0, 42000)
+    running = Running(directory, node_options, host_volumes=(ClientHostVolume(name="shared", path=str(volume)),))
+    try:
+        write(directory, {"lab.hcl": NAMESPACE})
+        applied = cli(running, directory, "namespace", "apply", "lab.hcl")
+        assert applied.returncode == 0, applied.stderr
+        running.cluster.client.put("/v1/acl/policy/lab", {"Name": "lab", "Rules": RULES})
+    except BaseException:
+        running.close()
+        raise
+    return running
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    running = start_lab(tmp_path_factory.mktemp("lab"))
+    yield running
+    running.close()
+
+
+def member(running, name):
+    token = running.cluster.client.put("/v1/acl/token", {"Name": name, "Type": "client", "Policies": ["lab"]}).data
+    return orch.Cluster(orch.Client(running.address, token=token["SecretID"], namespace="lab"))
+
+
+def check_a_mapped_run(running, directory, **settings):
+    write(directory, {"main.py": PROGRAM})
+    settings |= {"cluster": member(running, "lab/first"), "working_dir": directory, "memory": 200}
+    settings |= {"volumes": ["shared:/shared"], "outputs": ["out"], "checkpoint": "ckpt"}
+    first = orch.run_script(directory / "main.py", **settings).wait("complete", 120)
+    assert list(first.logs()) == ["41001 41001 True 41001", "False"]
+    second = orch.run_script(directory / "main.py", resume=first, **settings).wait("complete", 120)
+    assert list(second.logs())[1] == "True"
+    second.download(directory / "results")
+    assert (directory / "results/out/model").read_text() == "xx"
+    assert (running.directory / "shared/model").stat().st_uid == 41001
+
+
+@pytest.mark.slow
+def test_a_run_has_its_submitters_ids(lab, tmp_path):
+    check_a_mapped_run(lab, tmp_path)
+
+
+def document(namespace="lab", config=None, **task):
+    task = {"Name": "main", "Driver": "exec", "Config": {"command": "sleep", "args": ["300"], **(config or {})}, **task}
+    groups = [{"Name": "main", "Tasks": [task], "RestartPolicy": {"Attempts": 0}}]
+    return {"Job": {"ID": "sleeper", "Namespace": namespace, "Type": "batch", "TaskGroups": groups}}
+
+
+@pytest.mark.slow
+def test_a_submitter_cannot_choose_the_ids(lab, tmp_path):
+    first, second, unknown = (member(lab, name).client for name in ("lab/first", "lab/second", "lab/third"))
+
+    def stored_user():
+        return first.get("/v1/job/sleeper").data["TaskGroups"][0]["Tasks"][0]["User"]
+
+    for client, job, error in (
+        (unknown, document(), "has no user for the token"),
+        (second, document(User="41001"), "remove `user`"),
+        (second, document(config={"cap_add": ["setuid"]}), "remove `cap_add`"),
+        (second, document("default", User="uid=41001,gid=41001"), "only a run_as block"),
+    ):
+        with pytest.raises(Forbidden, match=error):
+            client.put("/v1/jobs", job, namespace=job["Job"]["Namespace"])
+    second.put("/v1/jobs", document(User="uid=41001,gid=41001"))
+    assert stored_user() == "uid=41002,gid=41002"
+    assert second.put("/v1/job/sleeper/plan", {**document(), "Diff": True}).data["Diff"]["Type"] == "None"
+    orch.Cluster(second).job("sleeper").wait("running", 60)
+    for client, output in ((second, "41002\n"), (first, "")):
+        env = {"NOMAD_TOKEN": client.token, "ORCH_NAMESPACE": "lab"}
+        done = cli(lab, tmp_path, "alloc", "exec", "-job", "sleeper", "id", "-u", env=env, stdin="")
+        assert done.stdout == output, done.stderr
+    assert "Permission denied" in done.stderr
+    first.put("/v1/jobs", document())
+    assert stored_user() == "uid=41001,gid=41001,groups=42000"
+    second.put("/v1/jobs", document(Env={"A": "b"}))
+    second.put("/v1/job/sleeper/revert", {"JobID": "sleeper", "JobVersion": 1})
+    assert stored_user() == "uid=41002,gid=41002"
+    second.delete("/v1/job/sleeper")
+
+
+@pytest.mark.slow
+def test_a_variable_gives_no_mapped_user(lab, tmp_path):
+    settings = {"cluster": lab.cluster, "working_dir": tmp_path, "meta": {"who": "uid=41001,gid=41001"}}
+    with pytest.raises(OrchError, match="does not exist on this node"):
+        orch.run_command("true", user="${NOMAD_META_who}", **settings).wait("complete", 60)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"uid": 0},
+        {"gid": 0},
+        {"groups": [5, 0]},
+        {"uid": None},
+        {"uid": 2**32},
+        {"uid": -1},
+        {"groups": 5},
+        {"token": ""},
+    ],
+)
+def test_a_rule_needs_a_token_and_ids_other_than_roots(change):
+    with pytest.raises(BadSetting, match=f"run_as.{next(iter(change))}"):
+        read_policy({"run_as": {"token": "a", "uid": 1, "gid": 1, **change}})
+
+
+def test_a_node_reads_no_id_of_root():
+    for user in (MappedUser(1, 2), MappedUser(1, 2, (3, 4))):
+        assert mapped_user(str(user)) == user
+    for user in (MappedUser(0, 1), MappedUser(1, 0), MappedUser(1, 1, (0,)), MappedUser(2**32, 1), "uid=1", "1:1"):
+        assert mapped_user(str(user)) is None
