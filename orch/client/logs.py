@@ -25,6 +25,8 @@ T = TypeVar("T")
 Source = TypeVar("Source", bound=Hashable)
 
 POLL_SECONDS: Final = 0.2
+QUEUED_ITEMS: Final = 500
+"""How far `follow_all` reads ahead of a slow reader. An item may be a frame of 64 KiB."""
 ARCHIVE_UNREADABLE: Final = b"[orch: earlier output is in the archive, which cannot be read now]\n"
 """The first line of a stored log whose start is missing for now."""
 IN_ARCHIVE: Final = "their start is in the archive, which cannot be read now"
@@ -32,10 +34,32 @@ IN_ARCHIVE: Final = "their start is in the archive, which cannot be read now"
 LINE_END: Final = re.compile(rb"\n")
 
 
-def log_chunks(client: Client, alloc_id: str, task: str, kind: str, **params: Any) -> Iterator[bytes]:
-    """The bytes of one task's `stdout` or `stderr`, as they arrive."""
+class Rotation:
+    """Finds what rotation has removed, from the numbers of a log's files. `on_gap` gets a description of each gap."""
+
+    def __init__(self, on_gap: Callable[[str], None]) -> None:
+        self._on_gap = on_gap
+        self._expected = 0
+
+    def see(self, file: str) -> None:
+        """Note the file of the next bytes, in a log that is read from its start."""
+        suffix = file.rpartition(".")[2]
+        if not suffix.isdecimal():
+            return
+        if (count := int(suffix) - self._expected) > 0:
+            place = "in the middle" if self._expected else "at the start"
+            self._on_gap(f"log rotation has removed {count} {'file' if count == 1 else 'files'} {place}")
+        self._expected = max(self._expected, int(suffix) + 1)
+
+
+def log_chunks(
+    client: Client, alloc_id: str, task: str, kind: str, *, on_gap: Callable[[str], None] | None = None, **params: Any
+) -> Iterator[bytes]:
+    """The bytes of one task's `stdout` or `stderr`, as they arrive. `on_gap` is for a read from the start."""
+    rotation = Rotation(on_gap or (lambda _: None))
     for frame in log_frames(client, alloc_id, task, kind, **params):
         if frame.get("Data"):
+            rotation.see(frame.get("File", ""))
             yield base64.b64decode(frame["Data"])
 
 
@@ -93,7 +117,7 @@ def follow_all(
 
     `after` names an earlier source whose output must be complete first.
     """
-    lines: queue.Queue[T | Exception | None] = queue.Queue(maxsize=10_000)
+    lines: queue.Queue[T | Exception | None] = queue.Queue(maxsize=QUEUED_ITEMS)
     closed = threading.Event()
 
     def put(item: T | Exception | None) -> bool:

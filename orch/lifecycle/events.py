@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from orch.lifecycle.restart import WITHIN_POLICY, ExitResult
 from orch.model.alloc import NETWORK_FAILURE, TaskEvent, TaskState
+from orch.model.run_data import LOST_OUTPUT_KEY
 from orch.spec.durations import format_duration
 
 STORE_FAILURE: Final = "Store Failure"
@@ -60,6 +63,12 @@ def driver_message(message: str) -> TaskEvent:
     """A driver's progress, such as an image pull."""
     details = {"driver_message": message}
     return TaskEvent(type="Driver", driver_message=message, display_message=message, details=details)
+
+
+def lost_output(size: int) -> TaskEvent:
+    """The task's logs lack this many bytes."""
+    event = driver_message(f"{size} bytes of the task's output are lost: writing to the disk failed")
+    return replace(event, details={**event.details, LOST_OUTPUT_KEY: str(size)})
 
 
 def downloading_artifacts() -> TaskEvent:

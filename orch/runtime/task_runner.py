@@ -300,8 +300,7 @@ class TaskRunner:
             watch.stop()
         self._shared.timers.set(self._context.timer("stop"), None, self.call_off)
         if result.lost_output:
-            text = f"{result.lost_output} bytes of the task's output are lost: writing to the disk failed"
-            self._note(events.driver_message(text))
+            self._note(events.lost_output(result.lost_output))
         if hooks := [hook for hook in self._hooks if hook.works_at_exit]:
             if result.is_successful and self._context.alloc.group.max_run_duration:
                 self._state.step(lambda machine, now: machine.task_storing(self._name, now))

@@ -5,12 +5,16 @@ from __future__ import annotations
 import base64
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from threading import Event
 from typing import Any, Final, TypeVar
 
-from orch.client.logs import log_frames
+from orch.client.logs import Rotation, log_frames
 from orch.model.errors import NotFound, OrchError, SystemFailure, Unavailable
+from orch.model.job_history import CUT
+from orch.model.run_data import LOST_OUTPUT_KEY
 from orch.model.shares import INTERRUPTED_EVENT
 from orch.sdk.handle import JobHandle
 from orch.sdk.logs import Source, follow_logs
@@ -19,12 +23,17 @@ T = TypeVar("T")
 
 RETRY_SECONDS: Final = 1.0
 HEAD_BYTES: Final = 64
+HISTORY_MARK: Final = CUT[: CUT.index(b" output")]
+"""The start of each line that history puts in place of a log's start."""
 
 
 class LogPosition:
     """How much of each file of a log was delivered. An offset in the whole log would shift with each rotation."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_gap: Callable[[str], None] = lambda _: None) -> None:
+        self._on_gap = on_gap
+        self._rotation = Rotation(on_gap)
+        self._newest = ""
         self._delivered: Counter[str] = Counter()
         self._heads: dict[str, bytes] = {}
 
@@ -38,7 +47,10 @@ class LogPosition:
                 continue
             file = frame["File"]
             data = base64.b64decode(frame["Data"])
+            if not received:
+                self._check_start(file, data)
             if not received[file]:
+                self._rotation.see(file)
                 if not data.startswith(self._heads.get(file, b"")):  # history has only the log's end
                     self._delivered[file] = 0
                 self._heads[file] = data[:HEAD_BYTES]
@@ -46,29 +58,44 @@ class LogPosition:
             received[file] += len(data)
             self._delivered[file] += len(rest)
             if rest:
+                self._newest = file
                 yield rest
+
+    def _check_start(self, file: str, data: bytes) -> None:
+        if data.startswith(HISTORY_MARK):
+            self._on_gap("the node no longer has the log, and history has only its end")
+        elif self._newest and file not in self._delivered:
+            self._on_gap("log rotation has removed a file during an outage")
 
 
 @dataclass(frozen=True)
 class AttachedOutput:
-    """Retries until `over` is set, and then once more. `on_pause` gets the reason for each retry."""
+    """Retries until `over` is set, and then once more. `on_pause` gets the reason for each retry.
+
+    `on_gap` gets a description of each part of the output that cannot be delivered.
+    """
 
     job: JobHandle
     over: Event
     on_pause: Callable[[OrchError], None]
+    on_gap: Callable[[str], None]
 
     def chunks(self, kind: str) -> Iterator[bytes]:
         """The `stdout` or `stderr` of all tasks, as in `JobHandle.output`."""
-        return follow_logs(lambda: self._retry(lambda: self.job._sources("")), lambda source: self._read(source, kind))
+        yield from follow_logs(lambda: self._retry(lambda: self.job._sources("")), partial(self._read, kind=kind))
+        with suppress(SystemFailure):  # the output has ended in order
+            self._check_disks()
 
     def _read(self, source: Source, kind: str) -> Iterator[bytes]:
         alloc_id, task = source
-        position = LogPosition()
+        position = LogPosition(self.on_gap)
         status = "running"
         while status != "lost":
             is_last_try = self.over.is_set() or status in ("complete", "failed")
             try:
-                yield from position.new_bytes(log_frames(self.job.client, alloc_id, task, kind, follow=True))
+                for chunk in position.new_bytes(log_frames(self.job.client, alloc_id, task, kind, follow=True)):
+                    is_last_try = False  # a slow reader may be far behind the end of the run
+                    yield chunk
                 return
             except (SystemFailure, NotFound) as error:  # a node whose agent is restarting is not found
                 if is_last_try:
@@ -78,6 +105,13 @@ class AttachedOutput:
             status = statuses.get(alloc_id, "lost")
             if status == "unknown" and self.over.is_set():  # an error would cut off the replacement's output
                 return
+
+    def _check_disks(self) -> None:
+        """A task whose node cannot write its logs continues, and gets an event at its exit."""
+        states = (state for alloc in self.job._allocations() for state in (alloc["TaskStates"] or {}).values())
+        for event in (event for state in states for event in state["Events"] or ()):
+            if size := (event["Details"] or {}).get(LOST_OUTPUT_KEY):
+                self.on_gap(f"the node could not write {size} bytes of the task's output to its disk")
 
     def _retry(self, request: Callable[[], T]) -> T:
         while not self.over.is_set():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Callable, Iterator
 from typing import Any, AnyStr, Final
@@ -10,6 +11,8 @@ from orch.client.logs import LINE_END, follow_all, is_archive_marker, lines_of, 
 from orch.client.sync_client import Client
 from orch.model.errors import NotFound, OrchError
 from orch.sdk import threads
+
+log: Final = logging.getLogger("orch.sdk")
 
 TAIL_BYTES: Final = 2000
 _LINE_OR_BAR: Final = re.compile(rb"\n|(?<=[^\r\n])\r(?=[^\n])")
@@ -20,8 +23,13 @@ Source = tuple[str, str]
 def read_chunks(client: Client, source: Source, kind: str, **params: Any) -> Iterator[bytes]:
     """The bytes of one task's `stdout` or `stderr`. Raises: NotFound if its node has removed them."""
     alloc_id, task = source
+
+    def warn(gap: str) -> None:
+        if params.get("origin") != "end":
+            log.warning("the %s of task %r in allocation %s is incomplete: %s", kind, task, alloc_id[:8], gap)
+
     try:
-        yield from log_chunks(client, alloc_id, task, kind, **params)
+        yield from log_chunks(client, alloc_id, task, kind, on_gap=warn, **params)
     except NotFound as error:
         raise NotFound(
             f"the output of task {task!r} in allocation {alloc_id[:8]} is gone ({error}). Nodes garbage-collect "

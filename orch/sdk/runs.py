@@ -26,6 +26,7 @@ from orch.sdk.run_inputs import SECRET_BLOCK, Volume, inside
 from orch.sdk.run_names import command_line, new_job_id
 from orch.sdk.task.entry import PACKAGE
 from orch.sdk.task.plan import Plan
+from orch.sdk.task.stopping import KILL_SIGNAL
 from orch.spec import builders
 from orch.spec.run_settings import JobSettings, RunSettings, TaskSettings
 
@@ -128,6 +129,8 @@ class RunOptions:
         }
         secret_env = {name: f"${{secret.{SECRET_BLOCK}.{name}}}" for name in self.settings.get("secrets", ())}
         settings["env"] = {"PYTHONUNBUFFERED": "1", **(settings.get("env") or {}), **secret_env}
+        if kill_signal := settings.get("kill_signal"):
+            settings["env"][KILL_SIGNAL] = kill_signal
         secret = builders.Block(Name=SECRET_BLOCK, Provider="nomad", Path=variable_path(job_id))
         mounts = [
             {"volume": f"volume{at}", "destination": volume.destination, "read_only": volume.read_only}
@@ -274,16 +277,26 @@ def _discard(client: Client, job: tuple[str, str], *, has_secrets: bool) -> None
 
 def run_script(script: str | Path, *args: str, **settings: Unpack[RunSettings]) -> JobHandle:
     """Upload the working directory, by default the current one, and run a script of it. Settings as for `function`."""
+    return start_script(settings, {}, script, *args)
+
+
+def start_script(settings: RunSettings, files: upload.Files, script: str | Path, *args: str) -> JobHandle:
+    """`run_script`, with further files in the upload."""
     options = RunOptions.in_current_directory(settings)
     root, path = options.root, Path(script).resolve()
     if not path.is_file():
         raise BadRequest(f"there is no file {script}")
     if not path.is_relative_to(root):
         raise BadRequest(f"{script} is outside the working directory {root}, which is what is uploaded")
-    return options.start(path.stem, {"script": ["--", path.relative_to(root).as_posix(), *args]}, {}, (path,))
+    return options.start(path.stem, {"script": ["--", path.relative_to(root).as_posix(), *args]}, files, (path,))
 
 
 def run_command(program: str, *args: str, **settings: Unpack[RunSettings]) -> JobHandle:
     """As `run_script`, for any program of the run's environment, such as `torchrun`. It runs once on each node."""
+    return start_command(settings, {}, program, *args)
+
+
+def start_command(settings: RunSettings, files: upload.Files, program: str, *args: str) -> JobHandle:
+    """`run_command`, with further files in the upload."""
     options = RunOptions.in_current_directory(settings)
-    return options.start(Path(program).stem, {"command": [program, *args]}, {})
+    return options.start(Path(program).stem, {"command": [program, *args]}, files)

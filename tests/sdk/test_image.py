@@ -1,6 +1,8 @@
 """A function in a container image, on a real docker daemon."""
 
 import contextlib
+import os
+import random
 import re
 import subprocess
 import sys
@@ -13,7 +15,9 @@ from docker import APIClient
 
 import orch
 from orch.model.errors import OrchError
-from tests.sdk.conftest import Running
+from tests.sdk.projects import write
+from tests.sdk.test_run_as import check_a_mapped_run, start_lab
+from tests.sdk.test_streams import LINES, check_a_stop
 from tests.support.docker import IMAGE, docker_daemon
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
@@ -24,11 +28,14 @@ TIMEOUT = 120
 def _make_image(address, archive):
     """An image with this interpreter, its standard library and their shared libraries, but no installed package."""
     python, library = Path(sys.executable).resolve(), Path(sysconfig.get_path("stdlib"))
-    linked = subprocess.run(["ldd", python, *library.glob("lib-dynload/*.so")], capture_output=True, text=True).stdout
+    programs = [python, "/bin/bash", "/usr/bin/tee"]
+    linked = subprocess.run(
+        ["ldd", *programs, *library.glob("lib-dynload/*.so")], capture_output=True, text=True
+    ).stdout
     unused = {"site-packages", "test", "__pycache__", "idlelib"}
     with tarfile.open(archive, "w", dereference=True) as tar:
         tar.add(library, filter=lambda one: None if Path(one.name).name in unused else one)
-        for path in {str(python), *re.findall(r"(/\S+) \(0x", linked)}:
+        for path in {*map(str, programs), *re.findall(r"(/\S+) \(0x", linked)}:
             tar.add(path)
         link = tarfile.TarInfo("usr/local/sbin/python3")
         link.type, link.linkname = tarfile.SYMTYPE, str(python)
@@ -38,15 +45,20 @@ def _make_image(address, archive):
 
 
 @pytest.fixture(scope="module")
-def remote(tmp_path_factory):
+def running(tmp_path_factory):
     directory = tmp_path_factory.mktemp("image")
     with docker_daemon() as address:
         _make_image(address, directory / "image.tar")
-        running = Running(directory, {"docker.endpoint": address})
+        running = start_lab(directory, {"docker.endpoint": address})
         try:
-            yield orch.function(cluster=running.cluster, cpu=100, memory="200MiB", image=PYTHON_IMAGE)
+            yield running
         finally:
             running.close()
+
+
+@pytest.fixture(scope="module")
+def remote(running):
+    return orch.function(cluster=running.cluster, cpu=100, memory="200MiB", image=PYTHON_IMAGE)
 
 
 def test_function_runs_in_an_image_without_orch(remote, tmp_path):
@@ -72,3 +84,24 @@ def test_image_without_python_or_pip_is_reported(remote):
         remote(abs).options(image=IMAGE).submit(1).result(TIMEOUT)
     with pytest.raises(OrchError, match=r"(?s)No module named pip.*could not install anything"):
         remote(abs).options(pip=["anything"]).submit(1).result(TIMEOUT)
+
+
+@pytest.mark.parametrize("kill_signal", ["SIGINT", "SIGTERM"])
+def test_a_stop_reaches_the_program_behind_a_script(running, tmp_path, kill_signal):
+    check_a_stop(running.cluster, tmp_path, kill_signal, image=PYTHON_IMAGE)
+
+
+def test_a_run_has_its_submitters_ids(running, tmp_path):
+    check_a_mapped_run(running, tmp_path, image=PYTHON_IMAGE)
+
+
+def test_piped_and_redirected_bytes_are_unchanged(running, tmp_path):
+    write(tmp_path, {"project/lines.py": LINES + "\nsys.stdout.buffer.write(sys.stdin.buffer.read())"})
+    data = random.Random(0).randbytes(1 << 20) + b"x" * 100_000
+    env = {**os.environ, "ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token}
+    command = [Path(sys.executable).with_name("orch"), "run", "-image", PYTHON_IMAGE, "lines.py", "120000"]
+    done = subprocess.run(command, cwd=tmp_path / "project", env=env, input=data, capture_output=True, timeout=300)
+    assert done.returncode == 0, done.stderr
+    expected = b"".join(b"%09d" % number + b"\xff" * 990 + b"\n" for number in range(120_000)) + data
+    is_same = done.stdout == expected  # pytest would take minutes for a diff
+    assert is_same, (len(done.stdout), len(expected))

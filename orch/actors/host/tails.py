@@ -15,7 +15,7 @@ from orch.rundata.remote import Remote
 from orch.rundata.transfer import Sender
 from orch.runtime.client import Client
 from orch.runtime.fs.files import AllocFiles
-from orch.runtime.fs.follow import LOGS, follow_logs, written_logs
+from orch.runtime.fs.follow import LOGS, follow_logs, has_lost_start, written_logs
 from orch.runtime.fs.spool import Spool
 from orch.runtime.workers import containing
 
@@ -105,7 +105,7 @@ def _blocks(files: AllocFiles, name: str) -> Iterator[bytes]:
     try:
         size, allocated = _measure(files, name)
         left = min(size, SPARSE_BYTES + COMPRESSION * allocated)
-        block = bytearray(CUT if left < size else b"")
+        block = bytearray(CUT if left < size or has_lost_start(files, name) else b"")
         for piece in follow_logs(files, name, offset=size - left, follow=False):
             block += piece.data[:left]
             left -= len(piece.data)

@@ -20,7 +20,7 @@ from orch.api.server.routes import call, raw
 from orch.model.calls import LOG_PREFIX, MAX_BATCH, Exchange
 from orch.model.errors import BadRequest, NotFound, OrchError
 from orch.model.job_history import DIRECTORY
-from orch.model.run_data import ARCHIVE_PREFIXES
+from orch.model.run_data import ARCHIVE_PREFIXES, STDIN_PREFIX
 from orch.model.stored import DataRecord, JobKey, Owner, split_digests
 from orch.model.values import SECOND
 from orch.rundata.core import protocol
@@ -63,6 +63,10 @@ async def put_blob(server: Server, query: Query) -> None:
         raise BadRequest(f"blob names that start with {LOG_PREFIX} are reserved for the servers")
     if query.path["name"].startswith(ARCHIVE_PREFIXES):
         raise BadRequest(f"blob names that start with {' or '.join(ARCHIVE_PREFIXES)} are reserved for the nodes")
+    if query.path["name"].startswith(STDIN_PREFIX):  # another member's input would act with the submitter's uid
+        await existing_job(server, query)
+        job = server.state().job(*job_of(query))
+        query.demand(job is not None and job.nomad_token_id == query.principal.accessor)
     await server.run_data.write(job_of(query), query.path["name"], query.body or b"")
 
 

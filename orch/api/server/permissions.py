@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from orch.acl.acl import ACL
 from orch.api.server.query import Query
-from orch.model.run_data import PRIVATE_PREFIX
+from orch.model.run_data import PRIVATE_PREFIX, STDIN_PREFIX
 from orch.state.snapshot import Snapshot
 
 Check = Callable[[ACL, Snapshot, Query], bool]
@@ -148,7 +148,7 @@ def _may_read_chunks(acl: ACL, state: Snapshot, query: Query) -> bool:
 
 def _may_write_blob(acl: ACL, state: Snapshot, query: Query) -> bool:
     """Submitters upload input. Only the job's own tasks write results, which the caller will unpickle."""
-    is_input = query.path["name"].startswith("part-")
+    is_input = query.path["name"].startswith(("part-", STDIN_PREFIX))
     return _is_own_job(acl, query) or (is_input and acl.allows(query.namespace, "submit-job", "register-job"))
 
 

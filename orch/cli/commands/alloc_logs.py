@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
 from orch.cli.command import VERBOSE, Call, command, option, switch
 from orch.cli.failure import Failure, said
@@ -45,11 +46,20 @@ def logs(call: Call) -> int:
         out = call.stdout if kind == "stdout" or len(kinds) == 1 else call.stderr
         source = alloc["ID"], task, kind
         try:
-            for part in _tail(call, *source) if call.on("tail") else log_chunks(call.client, *source):
+            for part in _tail(call, *source) if call.on("tail") else _whole(call, *source, follow=False):
                 out.write_raw(part)
         except OrchError as error:
             raise Failure(f"Error: cannot read the task's {kind}: {said(error)}") from error
     return 0
+
+
+def warn_of_gap(call: Call, alloc_id: str, task: str, kind: str, gap: str) -> None:
+    call.warn(f'Warning: the {kind} of task "{task}" in allocation {alloc_id[:8]} is incomplete: {gap}')
+
+
+def _whole(call: Call, alloc_id: str, task: str, kind: str, *, follow: bool) -> Iterator[bytes]:
+    on_gap = partial(warn_of_gap, call, alloc_id, task, kind)
+    return log_chunks(call.client, alloc_id, task, kind, on_gap=on_gap, follow=follow)
 
 
 def _tail(call: Call, alloc_id: str, task: str, kind: str) -> Iterator[bytes]:
@@ -72,9 +82,12 @@ def _follow(call: Call, alloc_id: str, task: str, kinds: list[str]) -> int:
 
     def read(kind: str) -> Iterator[tuple[Output, bytes]]:
         out = call.stdout if kind == "stdout" or len(kinds) == 1 else call.stderr
-        first = b"".join(_tail(call, alloc_id, task, kind)) if call.on("tail") else b""
-        start = {"origin": "end", "offset": len(first)} if call.on("tail") else {}
-        return ((out, part) for part in log_chunks(call.client, alloc_id, task, kind, follow=True, **start))
+        if call.on("tail"):
+            size = sum(map(len, _tail(call, alloc_id, task, kind)))
+            parts = log_chunks(call.client, alloc_id, task, kind, follow=True, origin="end", offset=size)
+        else:
+            parts = _whole(call, alloc_id, task, kind, follow=True)
+        return ((out, part) for part in parts)
 
     with call.trying("Error: cannot read the logs"):
         for out, part in follow_all(lambda: (kinds, False), read):

@@ -6,10 +6,12 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final
 
 from orch.cli import outcome
 from orch.cli.command import Call, command, option, switch
+from orch.cli.commands.alloc_logs import warn_of_gap
 from orch.cli.failure import Failure, has_responded
 from orch.cli.lookup import find_job
 from orch.cli.render import nanoseconds
@@ -192,8 +194,9 @@ class _Streams:
 
     def _lines(self, key: Key) -> Iterator[tuple[str, bytes]]:
         prefix, follows = self._streams[key]
+        on_gap = partial(warn_of_gap, self._call, *key)
         try:
-            for number, line in enumerate(lines_of(log_chunks(self._call.client, *key, follow=follows))):
+            for number, line in enumerate(lines_of(log_chunks(self._call.client, *key, on_gap=on_gap, follow=follows))):
                 if number == 0 and is_archive_marker(line):
                     self._errors[key[0]] = OrchError(IN_ARCHIVE)
                 yield prefix, line

@@ -6,11 +6,10 @@ import math
 import os
 import re
 import sys
-import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from threading import Event, Lock, Thread
+from threading import Event, Thread
 from typing import TYPE_CHECKING, Final
 
 from orch.cli.command import COMMON, Call, command
@@ -19,18 +18,18 @@ from orch.cli.commands.port_forward import forward_run
 from orch.cli.failure import Failure
 from orch.cli.flags import Flag, normalize
 from orch.cli.run_flags import RUN_FLAGS, settings_of
-from orch.cli.terminal import Output
 from orch.client import api, objects
-from orch.client.interruptible import join
 from orch.model.errors import Forbidden, OrchError
 from orch.model.termination import Reason
 
 if TYPE_CHECKING:
     from orch.sdk.handle import JobHandle
     from orch.sdk.outputs import Stored
+    from orch.sdk.piped_input import PipedInput
 
 FLAGS: Final = (
     *RUN_FLAGS,
+    Flag("stdin", "Read the standard input to its end, and upload it before the run starts.", is_leading=True),
     Flag("command", "The arguments are a command. A -- before the first argument implies this.", is_leading=True),
 )
 _OUTPUT_PATH: Final = Flag(
@@ -55,7 +54,6 @@ _LISTED_FLAGS: Final = (
 )
 _JOB_FILES: Final = (".hcl", ".nomad", ".json")
 STOPPED: Final = 130
-SAME_OUTAGE_SECONDS: Final = 60.0
 REQUEUE_POLL_SECONDS: Final = 0.5
 
 
@@ -131,14 +129,15 @@ def run(call: Call) -> int:
 
 
 def _run_script(call: Call) -> int:
-    from orch.sdk.runs import run_command, run_script
+    from orch.cli.run_streams import start_with_streams
+    from orch.sdk.runs import start_command, start_script
 
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
-    start = run_command if call.on("command") else run_script
+    start = start_command if call.on("command") else start_script
     settings = settings_of(call)
     settings["outputs"] = call.texts("output")
     try:
-        job = start(*call.args, **settings)
+        job, piped = start_with_streams(call, start, settings)
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
     if call.on("detach"):
@@ -148,7 +147,7 @@ def _run_script(call: Call) -> int:
     try:
         with ExitStack() as stack:
             forward_run(call, job, call.texts("port"), into=stack)
-            problem = _follow(call, job)
+            problem, stream_error = _follow(call, job, piped)
     except KeyboardInterrupt:
         job.stop()
         call.warn(f"Stopped job {job.id}")
@@ -166,6 +165,8 @@ def _run_script(call: Call) -> int:
         call.warn(f"The run has a checkpoint. To continue from it, put `-resume {job.id}` after `{call.program} run`")
     if note := stored.left_note:
         call.warn(note)
+    if stream_error:
+        raise Failure(stream_error, code=code or 1)
     return code
 
 
@@ -201,33 +202,13 @@ def _explain_failure(call: Call, job: JobHandle, problem: str) -> int:
     return until_end(call, job.id, with_logs=False) or 1  # also prints why the script failed
 
 
-def _follow(call: Call, job: JobHandle) -> str:
-    """Copy the script's output until the script exits. Returns why it failed; empty if it succeeded."""
-    from orch.sdk.attached_output import AttachedOutput
-
-    last_seen: dict[str, float] = {}
-    lock = Lock()
-
-    def warn_once(what: str, error: Exception) -> None:
-        """Both streams, and all of their retries, meet the same outage."""
-        with lock:
-            if time.monotonic() - last_seen.get(what, -math.inf) > SAME_OUTAGE_SECONDS:
-                call.warn(f"{what}: {error}")
-            last_seen[what] = time.monotonic()
-
-    def copy(target: Output) -> None:
-        output = AttachedOutput(job, over, lambda error: warn_once("Output paused, reconnecting", error))
-        try:
-            for chunk in output.chunks("stderr" if target is call.stderr else "stdout"):
-                target.write_raw(chunk)
-        except (OrchError, BrokenPipeError) as error:
-            warn_once("No more output", error)
+def _follow(call: Call, job: JobHandle, piped: PipedInput) -> tuple[str, str]:
+    """Copy the script's streams until the script exits. Returns why the script failed, and why a stream did."""
+    from orch.cli.run_streams import RunStreams
 
     over = Event()
     Thread(target=_announce_requeues, args=(call, job, over), daemon=True).start()
-    copiers = [Thread(target=copy, args=(target,), daemon=True) for target in (call.stdout, call.stderr)]
-    for copier in copiers:
-        copier.start()
+    streams = RunStreams(call, job, piped, over)
     problem = ""
     try:
         job.wait("complete", timeout=math.inf)
@@ -237,9 +218,7 @@ def _follow(call: Call, job: JobHandle) -> str:
         problem = str(error).partition("\n")[0]  # the rest is the end of stderr, which is on the screen
     finally:
         over.set()
-    for copier in copiers:
-        join(copier)
-    return problem
+    return problem, streams.finish()
 
 
 def _announce_requeues(call: Call, job: JobHandle, over: Event) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
 from typing import Final, Literal, NamedTuple
 
 from orch.model.errors import NotFound, UserError
@@ -74,20 +75,24 @@ def follow_logs(
     number, at = _find(_sizes(files, name), offset, origin)
     while True:
         path = f"{LOGS}/{name}.{number}"
-        for piece in _read_log(files, path, at):
-            yield piece
-            at = piece.offset + len(piece.data)
-        newer = [other for other in _sizes(files, name) if other > number]
-        if newer:
-            yield from _read_log(files, path, at)  # data written between the last read and the rotation
-            number, at = newer[0], 0
-            continue
-        ended = is_over()
-        if not follow or ended:
-            yield from _read_log(files, path, at)
-            return
-        yield Piece(path, at)
-        time.sleep(POLL)
+        with ExitStack() as stack:
+            handle = None  # stays open, because rotation may remove the file before a slow reader has its end
+            while True:
+                is_last_read = not follow or is_over()
+                newer = [other for other in _sizes(files, name) if other > number]
+                if handle is None:
+                    with suppress(NotFound):  # not there yet, or rotated away
+                        handle = stack.enter_context(files.reading(path))
+                while handle is not None and (data := disk.read_at(handle, READ_SIZE, at)):
+                    yield Piece(path, at, data)
+                    at += len(data)
+                if newer:
+                    break
+                if is_last_read:
+                    return
+                yield Piece(path, at)
+                time.sleep(POLL)
+        number, at = newer[0], 0
 
 
 def written_logs(files: AllocFiles) -> frozenset[str]:
@@ -98,14 +103,9 @@ def written_logs(files: AllocFiles) -> frozenset[str]:
         return frozenset()
 
 
-def _read_log(files: AllocFiles, path: str, at: int) -> Iterator[Piece]:
-    try:
-        with files.reading(path) as handle:
-            while data := disk.read_at(handle, READ_SIZE, at):
-                yield Piece(path, at, data)
-                at += len(data)
-    except NotFound:  # not there yet, or rotated away while we were slow
-        return
+def has_lost_start(files: AllocFiles, name: str) -> bool:
+    """Whether rotation has removed the first file of a log."""
+    return min(_sizes(files, name), default=0) > 0
 
 
 def _sizes(files: AllocFiles, name: str) -> dict[int, int]:

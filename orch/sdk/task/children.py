@@ -13,6 +13,9 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import IO
 
+from .standard_input import open_input
+from .stopping import Stop, stop_signals
+
 POLL_SECONDS = 0.1
 GRACE_SECONDS = 10.0
 DRAIN_SECONDS = 2.0
@@ -35,19 +38,25 @@ def run_all(command: Sequence[str], environments: Sequence[Mapping[str, str]], c
     """
     children: list[subprocess.Popen[bytes]] = []
     signals: list[int] = []
+    stops: list[Stop] = []
     copiers: list[threading.Thread] = []
+    inputs = [open_input() for _ in environments]  # forks, so before any thread or handler exists
+    stop_numbers = stop_signals()
 
     def forward(number: int, _: object) -> None:
         signals.append(number)
+        if number in stop_numbers:
+            stops.append(Stop(number, _running(children), stops[-1] if stops else None))
+            return
         for child in children:
             child.send_signal(number)
 
     for name in FORWARDED:
         signal.signal(getattr(signal, name), forward)
     try:
-        for variables in environments:
+        for variables, stdin in zip(environments, inputs):  # noqa: B905  # an image may have Python 3.9
             pipe = subprocess.PIPE if variables.get("WORLD_SIZE", "1") != "1" else None
-            children.append(child := subprocess.Popen(command, env=variables, stdout=pipe, stderr=pipe))
+            children.append(child := subprocess.Popen(command, env=variables, stdin=stdin, stdout=pipe, stderr=pipe))
             for source, target in ((child.stdout, sys.stdout), (child.stderr, sys.stderr)):
                 if source is not None:
                     arguments = source.fileno(), target.buffer, f"[rank {variables['RANK']}] ".encode()
@@ -56,7 +65,7 @@ def run_all(command: Sequence[str], environments: Sequence[Mapping[str, str]], c
     except OSError as error:
         _end(children, None)
         return cannot_start(command, error)
-    code = _wait(children, signals, check)
+    code = _wait(children, signals, stops, check)
     for copier in copiers:
         copier.join(DRAIN_SECONDS)  # a process that was left behind may hold the pipe
     return code
@@ -75,11 +84,18 @@ def copy_lines(source: int, target: IO[bytes], prefix: bytes) -> None:
         is_start = data.endswith((b"\n", b"\r"))
 
 
-def _wait(children: Sequence[subprocess.Popen[bytes]], signals: Sequence[int], check: Callable[[], str]) -> int:
+def _running(children: Sequence[subprocess.Popen[bytes]]) -> list[int]:
+    return [child.pid for child in children if child.returncode is None]
+
+
+def _wait(
+    children: Sequence[subprocess.Popen[bytes]], signals: Sequence[int], stops: Sequence[Stop], check: Callable[[], str]
+) -> int:
     while True:
         codes = [child.poll() for child in children]
+        is_stopping = bool(stops) and stops[-1].advance()
         failure = next((128 - code if code < 0 else code for code in codes if code), 0)
-        if None not in codes:
+        if None not in codes and not is_stopping:
             return failure
         if not signals:  # after a stop signal, each process has the task's kill timeout to save its work
             problem = "" if failure else check()
@@ -92,11 +108,9 @@ def _wait(children: Sequence[subprocess.Popen[bytes]], signals: Sequence[int], c
 def _end(children: Sequence[subprocess.Popen[bytes]], problem: str | None) -> None:
     if problem:
         print(problem, file=sys.stderr, flush=True)
-    for child in children:
-        child.terminate()
+    stop = Stop(signal.SIGTERM, _running(children))
     deadline = time.monotonic() + GRACE_SECONDS
+    while time.monotonic() < deadline and (stop.advance() or any(child.poll() is None for child in children)):
+        time.sleep(POLL_SECONDS)
     for child in children:
-        try:
-            child.wait(max(deadline - time.monotonic(), 0))
-        except subprocess.TimeoutExpired:
-            child.kill()
+        child.kill()

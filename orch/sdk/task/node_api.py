@@ -88,14 +88,30 @@ def _until_accepted(what: str, attempt: Callable[[], tuple[int, bytes]]) -> byte
         time.sleep(min(0.5 + (now - begun) / 20, 5))
 
 
+def _job_query() -> str:
+    return urlencode({"job": os.environ["NOMAD_JOB_ID"], "namespace": os.environ["NOMAD_NAMESPACE"]})
+
+
 def request(method: str, path: str, body: bytes = b"") -> bytes:
     """Call the task API. Raises: Rejected."""
-    query = urlencode({"job": os.environ["NOMAD_JOB_ID"], "namespace": os.environ["NOMAD_NAMESPACE"]})
-    return _until_accepted(f"{method} {path}", lambda: exchange(method, f"{path}?{query}", body))
+    return _until_accepted(f"{method} {path}", lambda: exchange(method, f"{path}?{_job_query()}", body))
 
 
 def get(name: str) -> bytes:
     return request("GET", f"/v1/blob/{name}")
+
+
+def find(name: str) -> bytes | None:
+    """As `get`, but None for a blob that does not exist yet."""
+    status = 0
+
+    def attempt() -> tuple[int, bytes]:
+        nonlocal status
+        status, data = exchange("GET", f"/v1/blob/{name}?{_job_query()}", b"")
+        return 200 if status == 404 else status, data
+
+    content = _until_accepted(f"GET /v1/blob/{name}", attempt)
+    return None if status == 404 else content
 
 
 def put(name: str, data: bytes) -> None:
