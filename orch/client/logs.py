@@ -73,16 +73,21 @@ def log_frames(client: Client, alloc_id: str, task: str, kind: str, **params: An
 
 
 def lines_of(chunks: Iterable[bytes], ends: re.Pattern[bytes] = LINE_END) -> Iterator[bytes]:
-    """The lines of a log, without their ends. An unfinished line is the last, also before an error."""
-    rest = b""
+    """The lines of a log, without their ends of one byte. An unfinished line is the last, also before an error."""
+    rest = bytearray()
     try:
         for chunk in chunks:
-            *lines, rest = ends.split(rest + chunk)
-            yield from lines
+            unsearched = max(len(rest) - 1, 0)  # whether the last byte is an end may depend on the next byte
+            rest += chunk
+            start = 0
+            for end in ends.finditer(rest, unsearched):
+                yield bytes(rest[start : end.start()])
+                start = end.end()
+            del rest[:start]
     except OrchError:
-        yield from filter(None, (rest,))
+        yield from filter(None, (bytes(rest),))
         raise
-    yield from filter(None, (rest,))
+    yield from filter(None, (bytes(rest),))
 
 
 def is_archive_marker(line: bytes) -> bool:
