@@ -30,7 +30,10 @@ file_mounts:
   /root/.ray/auth_token: ~/.ray/auth_token
 
 setup_commands:
-  - apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y python3-venv runc iptables containernetworking-plugins docker.io
+  # torch.compile needs g++ and python3-dev. Debian's runc and docker.io would replace a host's Docker CE.
+  - apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y python3-venv python3-dev g++ iptables containernetworking-plugins
+  - command -v runc > /dev/null || DEBIAN_FRONTEND=noninteractive apt-get install -y runc
+  - command -v dockerd > /dev/null || DEBIAN_FRONTEND=noninteractive apt-get install -y docker.io
   - python3 -m venv /opt/orch && /opt/orch/bin/pip install -c /opt/orch-constraints.txt /opt/orch-wheel/orch-*.whl
   - chmod 600 /root/.ray/auth_token
   - >-

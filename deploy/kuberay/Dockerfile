@@ -6,8 +6,8 @@
 # Ray needs one Python patch release in all pods, so a rebuilt image must replace all pods together.
 FROM python:3.12-slim
 
-# KubeRay's probes call wget, and need the dashboard agent of ray[default].
-RUN apt-get update && apt-get install -y --no-install-recommends wget && rm -rf /var/lib/apt/lists/*
+# KubeRay's probes call wget, and need the dashboard agent of ray[default]. torch.compile needs a compiler.
+RUN apt-get update && apt-get install -y --no-install-recommends wget g++ && rm -rf /var/lib/apt/lists/*
 COPY deploy/constraints.txt dist/orch-*.whl /tmp/install/
 RUN pip install --no-cache-dir -c /tmp/install/constraints.txt /tmp/install/orch-*.whl 'ray[default]'
 

@@ -1,4 +1,5 @@
-# A KubeRay cluster for orch: a Ray head, three servers with volumes, and two workers. It has not been run on Kubernetes.
+# A KubeRay cluster for orch: a Ray head, three servers with volumes, and two workers.
+# It needs KubeRay 1.5 or newer, and has not been run on Kubernetes.
 # Build the image with the Dockerfile here, replace `orch:local` with its name in your registry, then:
 #
 #   kubectl create secret generic orch-ray-token --from-literal=token="$(openssl rand -hex 32)"
@@ -11,10 +12,10 @@ metadata:
   name: orch
 spec:
   headGroupSpec:
+    labels: { orch/enabled: "false" }
     rayStartParams:
       num-cpus: "0"
       object-store-memory: "134217728"
-      labels: orch/enabled=false
     template:
       spec:
         containers:
@@ -43,9 +44,9 @@ spec:
       replicas: 1
       minReplicas: 1
       maxReplicas: 1
+      labels: { orch/server: "true" }
       rayStartParams:
         object-store-memory: "134217728"
-        labels: orch/server=true
         resources: '"{\"orch_host_a\": 1}"'
       template:
         metadata:
@@ -62,9 +63,9 @@ spec:
       replicas: 1
       minReplicas: 1
       maxReplicas: 1
+      labels: { orch/server: "true" }
       rayStartParams:
         object-store-memory: "134217728"
-        labels: orch/server=true
         resources: '"{\"orch_host_b\": 1}"'
       template:
         metadata:
@@ -81,9 +82,9 @@ spec:
       replicas: 1
       minReplicas: 1
       maxReplicas: 1
+      labels: { orch/server: "true" }
       rayStartParams:
         object-store-memory: "134217728"
-        labels: orch/server=true
         resources: '"{\"orch_host_c\": 1}"'
       template:
         metadata:
@@ -100,15 +101,15 @@ spec:
       replicas: 2
       minReplicas: 2
       maxReplicas: 2
+      labels: { orch/server: "false" }
       rayStartParams:
         object-store-memory: "134217728"
-        labels: orch/server=false
       template:
         spec:
           containers:
             - <<: *container
               resources:
-                limits: { cpu: "4", memory: 8Gi }
+                limits: { cpu: "4", memory: 8Gi } # for GPUs, add nvidia.com/gpu, and raise cpu and memory
 ---
 apiVersion: v1
 kind: Service

@@ -32,9 +32,14 @@ locals {
     },
   )
 
+  # These packages would replace a host's Docker CE, so they are installed only if their program is missing.
+  engines = { for name, program in { "runc" = "runc", "docker.io" = "dockerd" } : name => program if contains(var.packages, name) }
+
   install = <<-EOT
     #!/bin/sh
     set -eu
+    export DEBIAN_FRONTEND=noninteractive
+    ${join("\n", [for name, program in local.engines : "command -v ${program} > /dev/null || apt-get install -y ${name}"])}
     python3 -m venv /opt/orch
     /opt/orch/bin/pip install -c /opt/orch-constraints.txt '${replace(var.wheel_url, "'", "%27")}'
     ln -sf /opt/orch/bin/orch /usr/local/bin/orch
@@ -48,7 +53,7 @@ locals {
   documents = {
     for name, config in local.configs : name => "#cloud-config\n${yamlencode({
       package_update = true
-      packages       = distinct(concat(["python3-venv"], var.packages))
+      packages       = distinct(concat(["python3-venv"], [for name in var.packages : name if !contains(keys(local.engines), name)]))
       write_files = [
         { path = "/etc/orch/agent.json", permissions = "0644", content = config },
         { path = "/etc/orch/extra.hcl", permissions = "0600", content = var.extra_config },

@@ -77,9 +77,9 @@ variable "servers_run_tasks" {
 }
 
 variable "packages" {
-  description = "Debian or Ubuntu packages for the task drivers and for token_command."
+  description = "Debian or Ubuntu packages for the task drivers, torch.compile and token_command. A host keeps its own runc and Docker."
   type        = list(string)
-  default     = ["runc", "iptables", "containernetworking-plugins", "docker.io"]
+  default     = ["runc", "iptables", "containernetworking-plugins", "docker.io", "g++", "python3-dev"]
 }
 
 variable "extra_config" {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -55,6 +56,9 @@ def node_option_parser(name: str) -> Read | None:
     block, _, key = name.partition(".logging.")
     if option := NODE_OPTIONS.get(f"{block}.logging.{key.partition('.')[0]}.NAME"):
         return option.read if key.partition(".")[2] else None
+    if device := re.fullmatch(r"(device\.\w+)\.[\w-]+(/[\w-]+)?", name):
+        option = NODE_OPTIONS.get(f"{device[1]}.NAME")
+        return option.read if option else None
     return _plugin_settings if name.startswith("plugin.") else host_checks.parser_of(name)
 
 

@@ -88,7 +88,7 @@ def _task_kind(task: Task) -> Hashable:
     asked = task.resources or NO_RESOURCES
     return (
         *(task.driver, task.constraints, task.lifecycle, tuple(secret.provider for secret in task.secrets)),
-        task.orch if task.orch is None or task.orch.is_share else bool(task.orch.gpus),
+        task.orch if task.orch is None or task.orch.is_share else (bool(task.orch.gpus), task.orch.gpu_model),
         *(asked.cores, asked.secrets_mb, asked.memory_max_mb, asked.networks, asked.numa),
         tuple((device.name, device.constraints) for device in asked.devices),
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 import time
 import uuid
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from importlib.resources import files
@@ -33,7 +34,17 @@ class Result(NamedTuple):
 def check_gpus(client: Calls, image: str = IMAGE) -> Iterator[Result]:
     """Check this host if it is a GPU node, else the first GPU node. Raises: OrchError."""
     stubs = client.get("/v1/nodes", resources=True).data
-    ready = [stub for stub in stubs if stub["Status"] == "ready" and _has_gpus(stub)]
+    for stub in stubs:
+        gpus = (*_gpus(stub, "nvidia"), *_gpus(stub, "amd"))
+        for reason, count in Counter(gpu["HealthDescription"] for gpu in gpus if not gpu["Healthy"]).items():
+            yield Result(None, f"{count} GPU(s) of node {stub['Name']} get no tasks: {reason}")
+    with_cuda = [stub for stub in stubs if _gpus(stub, "nvidia")]
+    ready = [
+        stub for stub in with_cuda if stub["Status"] == "ready" and any(gpu["Healthy"] for gpu in _gpus(stub, "nvidia"))
+    ]
+    if not with_cuda and any(_gpus(stub, "amd") for stub in stubs):
+        yield Result(None, "the cluster has AMD's GPUs and none of NVIDIA's, so CUDA was not checked")
+        return
     if not ready:
         hint = "`orch node status -verbose` shows NVML errors as unique.device_error.nvidia"
         yield Result(False, f"no ready node has a healthy NVIDIA GPU; {hint}")
@@ -55,9 +66,9 @@ def check_gpus(client: Calls, image: str = IMAGE) -> Iterator[Result]:
         yield Result(passed, f"{result} {where}{detail and ': '}{detail}")
 
 
-def _has_gpus(node: Mapping[str, Any]) -> bool:
+def _gpus(node: Mapping[str, Any], vendor: str) -> list[Mapping[str, Any]]:
     groups = node["NodeResources"]["Devices"] or ()
-    return any(item["Healthy"] for group in groups if group["Vendor"] == "nvidia" for item in group["Instances"])
+    return [item for group in groups if group["Vendor"] == vendor for item in group["Instances"]]
 
 
 def _job(node: Mapping[str, Any], driver: str, image: str) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import threading
+import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -15,7 +16,7 @@ import pynvml
 from msgspec.structs import replace
 
 from orch.devices import nvml
-from orch.devices.nvidia_files import device_files
+from orch.devices.nvidia_files import UVM, device_files, has_device_files, provide_uvm
 from orch.interfaces import DeviceNode, DeviceReservation
 from orch.interfaces.drivers import Measurements
 from orch.model.errors import DriverError
@@ -26,12 +27,16 @@ T = TypeVar("T")
 
 LOCK_TIMEOUT: Final = 10.0
 """Seconds to wait for another thread's NVML call, which can hang on a failing GPU."""
+SLOW_START: Final = 1.0
+"""Seconds. Without persistence mode, each initialization of NVML starts every idle GPU, which takes far longer."""
+NO_UVM: Final = f"{UVM} is missing, and CUDA needs it; install nvidia-modprobe, or load the module nvidia-uvm"
 
 
 @dataclass(frozen=True, slots=True)
 class _Problem:
     description: str
     is_unreadable: bool = False
+    """The device keeps its tasks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,14 +78,19 @@ class NvidiaDevice:
         self._root = root
         self._lock = threading.Lock()
         self._cards: dict[str, _Card] = {}
+        self._is_kept_open = False
 
     def fingerprint(self) -> tuple[DeviceGroup, ...]:
         """Raises: DriverError if the host has an NVIDIA driver but NVML fails."""
         by_model: dict[str, list[_Device]] = defaultdict(list)
         with self._session() as has_driver:
-            for device in self._scan() if has_driver else ():
-                if device.instance.id not in self._ignored:
-                    by_model[device.model].append(device)
+            devices = self._scan() if has_driver else []
+        lacks_uvm = bool(devices) and has_device_files(self._root) and not provide_uvm(self._root)
+        for device in devices:
+            if lacks_uvm and device.instance.healthy:
+                device = device.unhealthy(_Problem(NO_UVM, is_unreadable=True))
+            if device.instance.id not in self._ignored:
+                by_model[device.model].append(device)
         return tuple(
             DeviceGroup(
                 vendor="nvidia",
@@ -143,7 +153,7 @@ class NvidiaDevice:
 
     @contextlib.contextmanager
     def _session(self) -> Iterator[bool]:
-        """Initialize NVML briefly, so that the agent never blocks a driver reload. False: the host has no driver."""
+        """Initialize NVML briefly, so that the agent blocks no driver reload. False: the host has no driver."""
         if not self._lock.acquire(timeout=LOCK_TIMEOUT):
             raise DriverError("NVML does not respond")
         try:
@@ -156,19 +166,31 @@ class NvidiaDevice:
             else:
                 yield False
         except nvml.NvmlError as error:
+            self._close_kept_session()
             hint = "; reboot to finish the driver update" if error.value == 18 else ""
             raise DriverError(f"NVML failed with {nvml.error_name(error)}{hint}") from None
         finally:
             self._lock.release()
 
     def _initialize(self) -> bool:
+        """NVML counts its initializations, so one more keeps a slow driver initialized between queries."""
         try:
+            begun = time.monotonic()
             pynvml.nvmlInit()
+            if time.monotonic() - begun > SLOW_START and not self._is_kept_open:
+                pynvml.nvmlInit()
+                self._is_kept_open = True
         except nvml.NvmlError as error:
             if error.value in nvml.NO_DRIVER and not self._cards and not (self._root / "proc/driver/nvidia").exists():
                 return False
             raise
         return True
+
+    def _close_kept_session(self) -> None:
+        if self._is_kept_open:
+            self._is_kept_open = False
+            with contextlib.suppress(nvml.NvmlError):
+                pynvml.nvmlShutdown()
 
     def _scan(self) -> list[_Device]:
         """Every device, including those of cards that have failed or disappeared."""
@@ -215,6 +237,8 @@ def _read_card(uuid: str, handles: Mapping[str, tuple[int, Any]]) -> tuple[_Devi
     """The card itself, or its MIG instances. Raises: NvmlError."""
     index, card = handles[uuid]
     errors = nvml.memory_errors(card)
+    parts = nvml.mig_instances(card)
+    problem = nvml.cuda_problem(card, is_partitioned=parts is not None)
     minor = nvml.optional(pynvml.nvmlDeviceGetMinorNumber, card)
     locality: dict[str, int | str | list[str]] = {"Index": index}
     if pci := nvml.optional(pynvml.nvmlDeviceGetPciInfo, card):
@@ -228,9 +252,9 @@ def _read_card(uuid: str, handles: Mapping[str, tuple[int, Any]]) -> tuple[_Devi
             locality={**locality, **more},
         )
         model = nvml.text(pynvml.nvmlDeviceGetName(handle))
-        return _Device(instance, model, nvml.attributes(handle), minor, capabilities)
+        read = _Device(instance, model, nvml.attributes(handle), minor, capabilities)
+        return read.unhealthy(_Problem(problem, is_unreadable=True)) if problem and not errors else read
 
-    parts = nvml.mig_instances(card)
     if parts is not None:
         return tuple(device(part, {"Parent": uuid}, _capabilities(part, minor)) for part in parts)
     peers = [other for other, (_, handle) in handles.items() if other != uuid and nvml.has_nvlink(card, handle)]

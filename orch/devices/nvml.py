@@ -7,12 +7,14 @@ that the GPU or driver lacks the feature. Any other error says nothing about the
 from __future__ import annotations
 
 import contextlib
+import ctypes
+import uuid
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 import pynvml as nvml
 
-from orch.model.node import DeviceAttribute
+from orch.model.node import NVLINK_DOMAIN, DeviceAttribute
 from orch.model.sizes import MIB
 
 HARDWARE_ERRORS: Final = {
@@ -83,6 +85,8 @@ def attributes(handle: Any) -> dict[str, DeviceAttribute]:
     found = {name: DeviceAttribute(int_=int(value), unit=unit) for name, (value, unit) in numbers.items() if value}
     if (version := optional(nvml.nvmlSystemGetDriverVersion)) is not None:
         found["driver_version"] = DeviceAttribute(string=text(version))
+    if domain := nvlink_domain(handle):
+        found[NVLINK_DOMAIN] = DeviceAttribute(string=domain)
     switches = {"display_state": nvml.nvmlDeviceGetDisplayMode, "persistence_mode": nvml.nvmlDeviceGetPersistenceMode}
     for name, query in switches.items():
         if (state := optional(query, handle)) is not None:
@@ -94,6 +98,38 @@ def memory_errors(handle: Any) -> int:
     """Uncorrected ECC errors since the driver was loaded."""
     kind = nvml.NVML_MEMORY_ERROR_TYPE_UNCORRECTED
     return int(optional(nvml.nvmlDeviceGetTotalEccErrors, handle, kind, nvml.NVML_VOLATILE_ECC) or 0)
+
+
+def fabric(handle: Any) -> Any:
+    """The GPU's registration with its NVLink fabric; None without a fabric. Raises: NvmlError."""
+    info = nvml.c_nvmlGpuFabricInfo_t()
+    optional(nvml.nvmlDeviceGetGpuFabricInfo, handle, ctypes.byref(info))
+    return None if info.state == nvml.NVML_GPU_FABRIC_STATE_NOT_SUPPORTED else info
+
+
+def cuda_problem(handle: Any, *, is_partitioned: bool) -> str:
+    """Why a GPU that responds cannot start CUDA programs; empty if it can. Raises: NvmlError."""
+    if optional(nvml.nvmlDeviceGetComputeMode, handle) == nvml.NVML_COMPUTEMODE_PROHIBITED:
+        return "its compute mode is prohibited; run nvidia-smi -c DEFAULT"
+    if (rows := optional(nvml.nvmlDeviceGetRemappedRows, handle)) and rows[3]:
+        return "it could not remap a faulty row of its memory, and must be replaced"
+    if is_partitioned or (info := fabric(handle)) is None:  # MIG instances use no NVLink
+        return ""
+    if info.state != nvml.NVML_GPU_FABRIC_STATE_COMPLETED:
+        return "it has not joined its NVLink fabric, so CUDA fails with error 802; start nvidia-fabricmanager"
+    if info.status not in (nvml.NVML_SUCCESS, nvml.NVML_ERROR_NOT_SUPPORTED):
+        reason = _ERROR_NAMES.get(info.status, info.status)
+        return f"it could not join its NVLink fabric ({reason}); see the log of nvidia-fabricmanager"
+    return ""
+
+
+def nvlink_domain(handle: Any) -> str:
+    """The name of the GPUs, on any host, that this GPU reaches through NVLink; empty without multi-node NVLink."""
+    info = fabric(handle)
+    if info is None or info.state != nvml.NVML_GPU_FABRIC_STATE_COMPLETED:
+        return ""
+    cluster = ctypes.string_at(ctypes.addressof(info), 16)  # older bindings cut the field at a zero byte
+    return f"{uuid.UUID(bytes=cluster)}.{info.cliqueId}" if any(cluster) else ""
 
 
 def has_nvlink(first: Any, second: Any) -> bool:

@@ -6,7 +6,6 @@ zero. A host-wide index is therefore right only for a task that sees every devic
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -31,8 +30,8 @@ class Kind(NamedTuple):
     files: Callable[[Path], list[str]]
     """The first file is required; without it the kernel driver is not bound."""
     shared_files: tuple[str, ...] = ()
-    order: Callable[[Path, Path], int | None] = lambda root, directory: 0
-    """Sort key of the vendor's runtime, before the PCI address. None: the runtime does not list the device."""
+    order: Callable[[Path], int] = lambda directory: 0
+    """Sort key of the vendor's runtime, before the PCI address. AMD's GPUs are in KFD order instead."""
     environment: Callable[[Sequence[int], int], DeviceReservation] = lambda mine, total: DeviceReservation()
     """From the task's indexes and the number of devices on the host."""
 
@@ -66,17 +65,7 @@ def _intel_fpga_files(directory: Path) -> list[str]:
     return sorted(f"/dev/{port.name}" for port in ports)
 
 
-def _kfd_node(root: Path, directory: Path) -> int | None:
-    """ROCm numbers GPUs in the order of the kernel's KFD topology, which need not be PCI order."""
-    minors = {path.name.removeprefix("renderD") for path in directory.glob("drm/renderD*")}
-    for node in (root / "sys/class/kfd/kfd/topology/nodes").glob("[0-9]*"):
-        minor = re.search(r"^drm_render_minor (\d+)$", read(node / "properties"), re.MULTILINE)
-        if minor and minor[1] in minors:
-            return int(node.name)
-    return None
-
-
-def _accel_number(root: Path, directory: Path) -> int:
+def _accel_number(directory: Path) -> int:
     return next((int(path.name.removeprefix("accel")) for path in directory.glob("accel/accel[0-9]*")), 0)
 
 
@@ -126,7 +115,6 @@ KINDS: Final = (
         lambda directory: _is(directory, "0x1002", "0x03", "0x12"),
         _drm_files,
         shared_files=("/dev/kfd",),
-        order=_kfd_node,
         environment=_amd_environment,
     ),
     Kind(

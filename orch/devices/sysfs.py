@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
+from orch.devices.amd import INTEGRATED_MEMORY, KfdNode, kfd_nodes
 from orch.devices.pci_kinds import KINDS, Kind, read
 from orch.interfaces import DeviceNode, DeviceReservation
 from orch.interfaces.drivers import Measurements
@@ -28,11 +29,18 @@ class _PciDevice(NamedTuple):
     files: tuple[str, ...]
     number: int | None
     problem: str
+    kfd: KfdNode | None = None
+    partition: int | None = None
+    """Which part of a partitioned card the device is."""
+
+    @property
+    def id(self) -> str:
+        return f"{self.directory.name}-{self.partition}" if self.partition else self.directory.name
 
 
 @final
 class PciDevices:
-    """Accelerators on the PCI bus, except NVIDIA's. A device's ID is its PCI address."""
+    """Accelerators on the PCI bus, except NVIDIA's. An ID is a PCI address, with `-N` for a later partition."""
 
     name = "pci"
 
@@ -41,8 +49,11 @@ class PciDevices:
 
     def fingerprint(self) -> tuple[DeviceGroup, ...]:
         groups: dict[tuple[str, str, str], list[_PciDevice]] = defaultdict(list)
-        for device in self._all():
-            groups[device.kind.vendor, device.kind.type, read(device.directory / "device")].append(device)
+        models = [(device, read(device.directory / "device")) for device in self._all()]
+        whole = {model for device, model in models if device.partition is None and not device.problem}
+        for device, model in models:
+            is_mixed = device.partition is not None and model in whole  # a group's devices are interchangeable
+            groups[device.kind.vendor, device.kind.type, f"{model}-partition" if is_mixed else model].append(device)
         return tuple(
             DeviceGroup(
                 vendor=vendor,
@@ -59,7 +70,7 @@ class PciDevices:
 
     def reserve(self, device_ids: Sequence[str]) -> DeviceReservation:
         """The files and environment for devices of one kind. Raises: DriverError."""
-        usable = {device.directory.name: device for device in self._all() if device.number is not None}
+        usable = {device.id: device for device in self._all() if device.number is not None}
         if missing := [name for name in device_ids if name not in usable]:
             raise DriverError(f"PCI device {missing[0]} is missing or has no kernel driver", recoverable=True)
         if not device_ids:
@@ -74,34 +85,55 @@ class PciDevices:
         )
 
     def stats(self) -> Measurements:
-        return {device.directory.name: found for device in self._all() if (found := _statistics(device.directory))}
+        return {device.id: found for device in self._all() if (found := _statistics(device.directory))}
 
     def _all(self) -> Iterator[_PciDevice]:
         directories = sorted((self._root / "sys/bus/pci/devices").glob("*"))
         for kind in KINDS:
             usable = []
-            for directory in filter(kind.matches, directories):
-                own = kind.files(directory)
-                files = tuple(path for path in (*kind.shared_files, *own) if self._exists(path))
-                missing = [path for path in (*kind.shared_files, *own[:1]) if path not in files]
-                order = kind.order(self._root, directory)
-                if not own or order is None:
-                    yield _PciDevice(kind, directory, (), None, "no kernel compute driver is bound to it")
+            for order, device in self._of_kind(kind, list(filter(kind.matches, directories))):
+                files = tuple(path for path in (*kind.shared_files, *device.files) if self._exists(path))
+                missing = [path for path in (*kind.shared_files, *device.files[:1]) if path not in files]
+                if not device.files:
+                    yield device._replace(problem="no kernel compute driver is bound to it")
                 elif missing:
-                    yield _PciDevice(kind, directory, (), None, f"{missing[0]} does not exist")
+                    yield device._replace(files=(), problem=f"{missing[0]} does not exist")
                 else:
-                    usable.append((order, directory, files))
-            for index, (_, directory, files) in enumerate(sorted(usable)):
-                yield _PciDevice(kind, directory, files, index, "")
+                    usable.append((order, device._replace(files=files)))
+            for index, (_, device) in enumerate(sorted(usable, key=lambda item: item[0])):
+                yield device._replace(number=index)
+
+    def _of_kind(self, kind: Kind, directories: Sequence[Path]) -> Iterator[tuple[int, _PciDevice]]:
+        """The devices with their own files, each after its sort key in the vendor's runtime."""
+        nodes = kfd_nodes(self._root) if kind.vendor == "amd" and directories else []
+        for directory in directories:
+            device = _PciDevice(kind, directory, tuple(kind.files(directory)), None, "")
+            if kind.vendor != "amd":
+                yield kind.order(directory), device
+                continue
+            first = next((node for node in nodes if node.render_file in device.files), None)
+            if first is None:
+                yield 0, device._replace(files=())
+                continue
+            functions = [other for other in directories if other.name[:-1] == directory.name[:-1]]
+            others = [node for node in nodes if node.card == first.card and node != first and len(functions) == 1]
+            yield first.number, device._replace(kfd=first, partition=0 if others else None)
+            for partition, node in enumerate(others, 1):
+                yield node.number, device._replace(files=(node.render_file,), kfd=node, partition=partition)
 
     def _exists(self, path: str) -> bool:
         return (self._root / path.lstrip("/")).exists()
 
 
 def _instance(device: _PciDevice) -> DeviceInstance:
-    address = device.directory.name
-    locality = {"PciBusID": address} if device.number is None else {"PciBusID": address, "Index": device.number}
-    return DeviceInstance(id=address, healthy=not device.problem, health_description=device.problem, locality=locality)
+    locality: dict[str, int | str] = {"PciBusID": device.directory.name}
+    if device.number is not None:
+        locality["Index"] = device.number
+    if device.partition is not None:
+        locality["Parent"] = device.directory.name
+    return DeviceInstance(
+        id=device.id, healthy=not device.problem, health_description=device.problem, locality=locality
+    )
 
 
 def _number(path: Path) -> int | None:
@@ -110,10 +142,23 @@ def _number(path: Path) -> int | None:
 
 
 def _attributes(devices: Sequence[_PciDevice]) -> dict[str, DeviceAttribute]:
-    if devices[0].kind.vendor == "intel" and devices[0].directory.name == INTEL_INTEGRATED:
-        return {"integrated": DeviceAttribute(bool_=True)}
-    sizes = [size for device in devices if (size := _number(device.directory / "mem_info_vram_total"))]
-    return {"memory": DeviceAttribute(int_=min(sizes) // MIB, unit="MiB")} if sizes else {}
+    first, attributes = devices[0], {}
+    sizes = [size for device in devices if (size := _memory(device))]
+    if sizes:
+        attributes["memory"] = DeviceAttribute(int_=min(sizes) // MIB, unit="MiB")
+    if product := read(first.directory / "product_name"):
+        attributes["product"] = DeviceAttribute(string=product)
+    is_intels = first.kind.vendor == "intel" and first.directory.name == INTEL_INTEGRATED
+    is_amds = any(device.kfd and device.kfd.is_integrated for device in devices)
+    if is_intels or is_amds or (sizes and max(sizes) <= INTEGRATED_MEMORY):
+        attributes["integrated"] = DeviceAttribute(bool_=True)
+    return attributes
+
+
+def _memory(device: _PciDevice) -> int | None:
+    if device.partition is not None and device.kfd is not None:
+        return device.kfd.memory
+    return _number(device.directory / "mem_info_vram_total")
 
 
 def _statistics(directory: Path) -> dict[str, int | str]:

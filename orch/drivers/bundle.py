@@ -92,10 +92,16 @@ def bundle_config(
     }
 
 
+def open_files() -> tuple[int, int]:
+    """A task's soft and hard limit on open files."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return max(soft, min(hard, OPEN_FILES)), hard
+
+
 def _rlimits(task: TaskConfig) -> list[dict[str, object]]:
     """The container runtime may lower the limit on open files that it inherits, so the limit is stated."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    limits = [{"type": "RLIMIT_NOFILE", "soft": max(soft, min(hard, OPEN_FILES)), "hard": hard}]
+    soft, hard = open_files()
+    limits = [{"type": "RLIMIT_NOFILE", "soft": soft, "hard": hard}]
     if task.resources.devices:
         locked = locked_memory() % 2**64
         limits.append({"type": "RLIMIT_MEMLOCK", "soft": locked, "hard": locked})

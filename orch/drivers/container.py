@@ -22,6 +22,7 @@ from docker.utils import version_gte
 
 from orch.drivers.container_api import CreateRequest, HostConfig
 from orch.drivers.container_disk import ContainerDisk, open_disk
+from orch.drivers.container_files_limit import add_open_files, has_few_files
 from orch.drivers.container_mounts import ignored_options, pin_read_only_binds, pin_sources
 from orch.drivers.container_network import driver_network, ignored_keys, with_own_files
 from orch.drivers.container_options import READABLE_LOGS, ContainerPolicy, container_request
@@ -277,7 +278,18 @@ class ContainerDriver(WatchedDriver):
 
     def _request(self, task: TaskConfig, cpuset: str = "") -> CreateRequest:
         """The create request; a subclass adapts it to its daemon."""
-        return container_request(task, self._policy, cpuset)
+        request = container_request(task, self._policy, cpuset)
+        if self._is_local_with_few_files:
+            add_open_files(request)
+        return request
+
+    @cached_property
+    def _is_local_with_few_files(self) -> bool:
+        """Whether the daemon is on this host, whose limits it then has, and gives containers few open files."""
+        try:
+            return self._address.startswith("unix:") and has_few_files(self.facts(self._client)["version"])
+        except (APIError, requests.RequestException) as error:
+            raise DriverError(f"the {self.name} daemon is unreachable: {error}", recoverable=True) from None
 
     def _has_log(self, container: str, log_driver: str, report: Callable[[str], None]) -> bool:
         """Whether the daemon can return the container's output. Docker keeps a copy of what it sends elsewhere."""

@@ -1,8 +1,13 @@
 """The `orch` blocks of a job, a group and a task, which hold what Nomad's job specification does not have."""
 
+from typing import Final
+
 from orch.model.document import Items
 from orch.model.job_fields import Duration, JobBlock, about
 from orch.model.sizes import parse_mib
+
+ACCELERATORS: Final = ("gpu", "tpu", "fpga")
+"""The device types that `host_share` counts."""
 
 
 class OrchBlock(JobBlock):
@@ -35,6 +40,13 @@ class TaskOptions(OrchBlock):
     )
     gpu_memory: str = about(
         "A share of one GPU by memory, such as `12GiB`.", json="GPUMemory", replaces_tasks=True, is_always_shown=True
+    )
+    gpu_model: str = about(
+        "Words of the GPUs' vendor or model, such as `H100` or `amd`.", json="GPUModel", replaces_tasks=True
+    )
+    host_share: Items[str] = about(
+        "`cpu`, `memory` or both: raises the request to the task's share of its host's GPUs, TPUs or FPGAs.",
+        replaces_tasks=True,
     )
     ray_driver: bool = about(
         "Lets the task connect to the Ray cluster as a driver.", replaces_tasks=True, is_always_shown=True

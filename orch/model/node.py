@@ -24,6 +24,8 @@ STATE_UNKNOWN: Final = "state unknown: "
 """Prefix of the health description of a device that cannot be queried."""
 UNIDENTIFIED: Final = "unidentified-"
 """Prefix of the ID of a device whose real ID cannot be read."""
+NVLINK_DOMAIN: Final = "nvlink_domain"
+"""A device attribute that names the GPUs of several hosts that NVLink joins. The node has it as `gpu.nvlink_domain`."""
 
 MIN_DYNAMIC_PORT: Final = 20000
 MAX_DYNAMIC_PORT: Final = 32000

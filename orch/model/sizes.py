@@ -6,6 +6,8 @@ from math import ceil
 from typing import Final
 
 MIB: Final = 1 << 20
+MHZ_PER_CPU: Final = 2000
+"""The CPU share that counts as one CPU."""
 _SIZE: Final = re.compile(r"\s*([0-9]{1,15}(?:\.[0-9]{1,15})?)\s*([kmgt])(i?)b?\s*", re.IGNORECASE | re.ASCII)
 
 

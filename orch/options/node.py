@@ -1,6 +1,7 @@
 """Node options for the host's resources, stops, garbage collection, artifacts and devices."""
 
 import re
+import shlex
 from collections.abc import Mapping
 from math import inf
 from typing import Final
@@ -21,6 +22,21 @@ def _xids(text: str) -> frozenset[int]:
     return frozenset(map(int, re.findall(r"[0-9]+", text)))
 
 
+def _assignments(text: str) -> tuple[str, ...]:
+    try:
+        pairs = tuple(shlex.split(text))
+    except ValueError:
+        pairs = ("",)
+    if not all(re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*=[^\0]*", pair) for pair in pairs):
+        raise ValueError("variables as in a shell, such as A=1 B='two words'")
+    return pairs
+
+
+_PATHS: Final = Kind(
+    "comma-separated absolute paths, which may have * and ?",
+    listed,
+    lambda paths: all(re.fullmatch(r"(/[^/\0]+)+/?", path) and "**" not in path and "/." not in path for path in paths),
+)
 PORT_LIST: Final = Kind("ports such as 22,80,8500-8600", str, lambda text: parse_ports(text) is not None)
 _AMOUNT: Final = number(0, 10**12)
 _CORE_TEXT: Final = matching(r"( *[0-9]{1,4}(-[0-9]{1,4})? *(,|$))*", "core numbers such as 0-1,4")
@@ -138,6 +154,14 @@ SHARE_GRACE = Option(
     "nvidia.share_grace", DURATION, "30s", "How long a task may stay over its GPU share before it is stopped"
 )
 RDMA_SLOTS = Option("rdma.slots", number(0, 1024), "64", "How many tasks may use the node's RDMA adapters at once")
+DEVICE_FILES = Option(
+    "device.files.NAME", _PATHS, "", "More device files for tasks with a device `NAME`, such as `nvidia/gpu` or `rdma`"
+)
+DEVICE_DIRECTORIES = Option("device.directories.NAME", _PATHS, "", "Host directories that such tasks see, read-only")
+DEVICE_ENV = Option("device.env.NAME", _assignments, "", "Default variables of such tasks: `A=1 B='two words'`")
+CDI_DIRECTORIES = Option(
+    "device.cdi_dirs", listed, "/etc/cdi,/var/run/cdi", "Comma-separated directories with CDI specifications"
+)
 
 RAY_LEDGER = Option("ray.ledger", SWITCH, "1", "`0`: do not reserve allocations' resources in Ray")
 RAY_IDLE_TIMEOUT = Option(

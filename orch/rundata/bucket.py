@@ -27,6 +27,7 @@ RETRY: Final[Any] = {"max_retries": 2, "retry_timeout": timedelta(seconds=30)}
 MARKER: Final = "orch-run-data"
 """An object that tells the store from an empty mount point, or from a mistyped bucket."""
 _STATUS: Final = re.compile(r"status code: (\d{3})")
+_ERROR_CODE: Final = re.compile(r"<Code>([A-Za-z.]{1,64})</Code>")
 
 
 def is_cloud(url: str) -> bool:
@@ -79,7 +80,8 @@ def failure_reason(error: Exception, key_option: str) -> str:
     if isinstance(error, KeyError):
         return f"{key_option} has no {error}"
     if status := _STATUS.search(str(error)):
-        return f"status {status[1]}"
+        code = _ERROR_CODE.search(str(error))
+        return f"status {status[1]} ({code[1]})" if code else f"status {status[1]}"
     return re.sub(r"https?://\S+", "<url>", str(error).partition("\n")[0])
 
 

@@ -17,6 +17,7 @@ from orch.model.node import (
     ELIGIBLE,
     INELIGIBLE,
     INITIALIZING,
+    NVLINK_DOMAIN,
     STATE_UNKNOWN,
     DeviceGroup,
     DriverInfo,
@@ -54,6 +55,8 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
     attributes[KILL_LIMIT_ATTRIBUTE] = format_duration(config.max_kill_timeout)
     devices, failed = probe_devices(shared)
     attributes |= device_errors(failed)
+    domains = (group.attributes.get(NVLINK_DOMAIN) for group in devices)
+    attributes |= {f"gpu.{NVLINK_DOMAIN}": domain.string for domain in domains if domain and domain.string}
     if stands_in(config.options):
         attributes |= CONSUL_ATTRIBUTES
     for consul in shared.consuls.values():

@@ -8,6 +8,8 @@
           ranking/select.py        the best feasible node for one allocation
           ranking/bulk.py          the best nodes for a whole group at once
             view.py, overlay.py    the cluster as columns, and the cluster with the plan so far applied
+          gpu_choice.py            whole cards before lesser GPUs, and one vendor for a gang
+          extras.py                a share of the host, and a gang's RDMA adapters, once the nodes are chosen
 
     feasibility/     whether a group may run on a node: constraints, drivers, volumes
     assignment/      which ports, devices, GPU shares and cores an allocation gets

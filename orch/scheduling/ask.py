@@ -22,6 +22,7 @@ from orch.model.resources import (
     TaskLifecycle,
     TaskResources,
 )
+from orch.scheduling.assignment.cards import CardRequest, Pin
 from orch.scheduling.assignment.shares import device_requests
 from orch.scheduling.feasibility.targets import escapes_class
 
@@ -48,14 +49,16 @@ class Ask:
     """
 
     def __init__(
-        self, job: Job, group: TaskGroup, oversubscribe: bool = False, card_peers: tuple[str, ...] = ()
+        self, job: Job, group: TaskGroup, oversubscribe: bool = False, card_peers: tuple[str, ...] = (), pin: Pin = ()
     ) -> None:
         self.job, self.group, self.oversubscribe, self.card_peers = job, group, oversubscribe, card_peers
-        tasks = group.tasks
+        self._pin, tasks = pin, group.tasks
         asked = [task.resources for task in tasks if task.resources is not None]
         self.network: NetworkResource | None = group.networks[0] if group.networks else None
         """The group's network. As in Nomad, only the first network counts."""
-        self.devices: tuple[RequestedDevice, ...] = tuple([item for task in tasks for item in device_requests(task)])
+        self.devices: tuple[RequestedDevice, ...] = tuple(
+            [item for task in tasks for item in device_requests(task, pin)]
+        )
         """All device requests of the group's tasks, in order."""
         self.cores = sum([item.cores for item in asked])
         """Number of cores that its tasks reserve."""
@@ -79,6 +82,16 @@ class Ask:
         """Drivers of default sidecar proxies, which a node with Consul's built-in proxy does not use."""
         self.secret_providers = tuple(sorted({secret.provider for task in tasks for secret in task.secrets}))
         """Secret providers that the node must have."""
+
+    @cached_property
+    def devices_by_task(self) -> dict[str, tuple[RequestedDevice, ...]]:
+        """The device requests of each task."""
+        return {task.name: device_requests(task, self._pin) for task in self.group.tasks}
+
+    @property
+    def wants_cards(self) -> bool:
+        """Whether the scheduler chooses the grade, the vendor and the model of the group's GPUs."""
+        return bool(self.devices) and any(isinstance(request, CardRequest) for request in self.devices)
 
     @cached_property
     def plain(self) -> AllocatedResources:

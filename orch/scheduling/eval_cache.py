@@ -23,6 +23,7 @@ from orch.reconcile.view import ids_from
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.draw import draw_from, many_ids, ties_of
 from orch.scheduling.explanation.metrics import Eligibility
+from orch.scheduling.extras import follows_host
 from orch.scheduling.generic import attempt_generic
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.placing import placer_for
@@ -53,7 +54,7 @@ def attempt_cached(
             return attempt
     attempt = attempt_generic(bundle, view, now=now, seed=seed, shard=shard)
     known.pop(id(job.task_groups), None)
-    if _is_single(attempt):
+    if _is_single(attempt) and not any(follows_host(task) for group in job.task_groups for task in group.tasks):
         if len(known) >= MAX_CACHED_EVALS:
             del known[next(iter(known))]
         known[id(job.task_groups)] = CachedEval(bundle, job, view, attempt, shard)

@@ -1,13 +1,13 @@
 """Places all members of a gang, or none.
 
 Each trial places the whole gang on a plan of its own, which is discarded if one member finds no node. With
-`gang_within` there is a trial for each value of the attribute. Preemption is tried only after every value has failed
-without it.
+`gang_within` there is a trial for each value of the attribute, and on mixed hardware for each model and vendor of GPUs.
+Preemption is tried only after every trial has failed without it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
 import numpy as np
@@ -21,24 +21,31 @@ from orch.reconcile.changes import Placement
 from orch.reconcile.gang import NextAttempt
 from orch.scheduling.arrays import Bools, Ints
 from orch.scheduling.ask import Ask
+from orch.scheduling.assignment.cards import Pin
 from orch.scheduling.feasibility.feasible import ready_nodes
 from orch.scheduling.feasibility.targets import resolve
+from orch.scheduling.gpu_choice import GangCards
 from orch.scheduling.placing import Placing
 from orch.scheduling.view import ClusterView
 
-NewPlacing: TypeAlias = Callable[[Bools | None, bool], Placing]
-"""Makes a `Placing` with an empty plan, given the rows that it may use (None: all) and whether it may preempt."""
+NewPlacing: TypeAlias = Callable[[Bools | None, bool, Pin], Placing]
+"""Makes a `Placing` with an empty plan, given its rows (None: all), whether it may preempt, and its GPUs."""
 
 
 def place_gang(
-    job: Job, places: Sequence[Placement], upcoming: NextAttempt, view: ClusterView, new: NewPlacing
+    job: Job,
+    places: Sequence[Placement],
+    upcoming: NextAttempt,
+    cards: Sequence[GangCards],
+    view: ClusterView,
+    new: NewPlacing,
 ) -> Placing:
     """The trial that placed every member; otherwise the trial that came closest, whose plan must not be used."""
     closest: Placing | None = None
-    for rows, may_preempt in _trials(job, upcoming, view):
+    for rows, may_preempt, pin in _with_cards(_trials(job, upcoming, view), cards):
         order = sorted((group for group in job.task_groups if group.count), key=lambda g: _size(job, g), reverse=True)
         for _ in order:
-            placing = new(rows, may_preempt)
+            placing = new(rows, may_preempt, pin)
             placing.place_all((), [one for group in order for one in places if one.group.name == group.name], {})
             if not placing.failed:
                 return placing
@@ -76,6 +83,26 @@ def failures(job: Job, closest: Placing, view: ClusterView) -> dict[str, AllocMe
 def _size(job: Job, group: TaskGroup) -> tuple[int, ...]:
     ask = Ask(job, group)
     return sum(device.count or 1 for device in ask.devices), ask.cores, ask.usage.memory, ask.usage.cpu
+
+
+def _with_cards(
+    trials: Iterable[tuple[Bools | None, bool]], cards: Sequence[GangCards]
+) -> Iterator[tuple[Bools | None, bool, Pin]]:
+    """Each trial with each choice of GPUs that its rows have."""
+    if len(cards) == 1:
+        yield from ((rows, may_preempt, cards[0].pin) for rows, may_preempt in trials)
+        return
+    trials = list(trials)
+    idle = [rows for rows, may_preempt in trials if rows is None or not may_preempt]
+    preemptible = [rows for rows, may_preempt in trials if may_preempt]
+    possible = [
+        (rows, may_preempt, choice.pin)
+        for may_preempt, domains in ((False, idle), (True, preemptible))
+        for choice in cards
+        for rows in domains
+        if rows is None or choice.rows is None or (rows & choice.rows).any()
+    ]
+    yield from possible or [(trials[0][0], False, cards[0].pin)]
 
 
 def _trials(job: Job, upcoming: NextAttempt, view: ClusterView) -> Iterator[tuple[Bools | None, bool]]:

@@ -21,10 +21,12 @@ from orch.reconcile.gang import reconcile_gang
 from orch.reconcile.limit import limited
 from orch.reconcile.view import ClusterReconcileInput, VersionKey, ids_from, tainted_nodes, version_of, versions_by_key
 from orch.scheduling.arrays import Bools
+from orch.scheduling.assignment.cards import Pin
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.draft import PlanDraft
 from orch.scheduling.explanation.metrics import Eligibility
 from orch.scheduling.gang import as_gang, failures, place_gang
+from orch.scheduling.gpu_choice import gang_cards
 from orch.scheduling.in_place import update_decider
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.placing import Placing
@@ -121,15 +123,19 @@ def _attempt_gang(
     eligibility = Eligibility()
     eligibility.escaped = len(job.task_groups) > 1  # capacity for one group may free the nodes that another needs
 
-    def new_placing(rows: Bools | None, may_preempt: bool) -> Placing:
+    def new_placing(rows: Bools | None, may_preempt: bool, pin: Pin) -> Placing:
         trial = PlanDraft(Overlay(view, job), facts.now)
         _write_changes(result, "", into=trial)
         return Placing(
             bundle, job, None, trial, eligibility,
-            versions=facts.versions, now=facts.now, seed=seed, shard=shard, rows=rows, may_preempt=may_preempt,
+            versions=facts.versions, now=facts.now, seed=seed, shard=shard, rows=rows, may_preempt=may_preempt, pin=pin,
         )  # fmt: skip
 
-    placing = place_gang(job, result.places, upcoming, view, new_placing) if result.places and upcoming else None
+    placing = None
+    if result.places and upcoming:
+        cards = gang_cards(job, view)
+        eligibility.escaped |= bool(cards[0].pin)  # a node that one trial rules out may serve another trial
+        placing = place_gang(job, result.places, upcoming, cards, view, new_placing)
     if placing is not None and not placing.failed:
         draft = placing.draft
     else:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 import numpy as np
 from msgspec.structs import replace
@@ -18,6 +18,7 @@ from orch.reconcile.view import DecideUpdates, UpdateDecisions, VersionKey, vers
 from orch.scheduling.ask import Ask
 from orch.scheduling.draft import PlanDraft
 from orch.scheduling.draw import draw_from
+from orch.scheduling.extras import follows_host
 from orch.scheduling.ranking.select import Placer
 from orch.scheduling.settings import settings_for
 
@@ -109,17 +110,23 @@ def stay(placer: Placer, alloc: Allocation) -> AllocatedResources | None:
         placer.overlay.restore(alloc)
     if grant is None:
         return None
-    return _keep_own(grant.resources, alloc.allocated_resources)
+    grown = [task.name for task in placer.ask.group.tasks if follows_host(task)]
+    return _keep_own(grant.resources, alloc.allocated_resources, grown)
 
 
-def _keep_own(new: AllocatedResources, old: AllocatedResources | None) -> AllocatedResources:
-    """The new CPU, memory and disk, with the ports, devices and cores that the allocation already has."""
+def _keep_own(new: AllocatedResources, old: AllocatedResources | None, grown: Container[str]) -> AllocatedResources:
+    """The new CPU, memory and disk, with the ports, devices and cores that the allocation already has.
+
+    The `grown` tasks keep their share of the host.
+    """
     if old is None:
         return new
     tasks = {}
     for name, task in new.tasks.items():
         before = old.tasks.get(name)
-        if before is not None:
+        if before is not None and name in grown:
+            task = before
+        elif before is not None:
             cpu = replace(task.cpu, reserved_cores=before.cpu.reserved_cores)
             task = replace(task, cpu=cpu, networks=before.networks, devices=before.devices)
         tasks[name] = task

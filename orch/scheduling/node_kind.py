@@ -20,7 +20,7 @@ def kind_key(node: Node) -> tuple[str, *tuple[Hashable, ...]]:
             for network in resources.node_networks
         ),
         node.reserved_resources.networks.reserved_host_ports,
-        tuple(sum(item.healthy for item in group.instances) for group in resources.devices),
+        tuple((len(group.instances), sum(item.healthy for item in group.instances)) for group in resources.devices),
         ray and (bool(ray.cpu), bool(ray.memory_mb)),
         ray and tuple(sum(item.id in ray.device_ids for item in group.instances) for group in resources.devices),
     )

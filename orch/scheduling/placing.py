@@ -26,10 +26,12 @@ from orch.reconcile.reschedule import marked, tracker_of_replacement
 from orch.reconcile.view import VersionKey
 from orch.scheduling.arrays import Bools
 from orch.scheduling.ask import Ask, Grant
+from orch.scheduling.assignment.cards import Pin
 from orch.scheduling.assignment.network import Draw
 from orch.scheduling.draft import PlanDraft
 from orch.scheduling.draw import draw_from, many_ids, ties_of
 from orch.scheduling.explanation.metrics import Eligibility, failure, one_more
+from orch.scheduling.extras import add_extras
 from orch.scheduling.feasibility.feasible import ready_nodes
 from orch.scheduling.feasibility.volumes import volume_check
 from orch.scheduling.job_versions import Version, Versions
@@ -76,10 +78,11 @@ class Placing:
         shard: Shard | None = None,
         rows: Bools | None = None,
         may_preempt: bool = True,
+        pin: Pin = (),
         admissions: Mapping[str, Admission] | None = None,
     ) -> None:
-        """`rows` restricts the candidate nodes."""
-        self._only, self._may_preempt = rows, may_preempt
+        """`rows` restricts the candidate nodes, and `pin` the GPUs."""
+        self._only, self._may_preempt, self._pin = rows, may_preempt, pin
         self.bundle, self.job, self.deployment, self.draft = bundle, job, deployment, draft
         self.view: ClusterView = draft.overlay.view
         self.eligibility, self.versions = eligibility, versions
@@ -131,6 +134,8 @@ class Placing:
         if self.job.all_at_once:
             for name in self.failed:
                 self._take_back(name)
+        if not (self.failed and self.job.is_gang):
+            add_extras(self.job, self._quota, into=self.draft)
 
     def failed_placers(self) -> dict[str, Placer]:
         """The selectors of the groups that found no node among all nodes of the job's current version."""
@@ -138,7 +143,7 @@ class Placing:
         return {
             name: placer
             for name, placer in found
-            if placer is not None and self._only is None and self.failed_stable is None
+            if placer is not None and self._only is None and not self._pin and self.failed_stable is None
         }
 
     def _take_back(self, group: str) -> None:
@@ -267,7 +272,7 @@ class Placing:
         placer = self._placers.get(key)
         if placer is None:
             overlay = self.draft.overlay
-            placer = placer_for(overlay, self.bundle, job, group, self._draw, self._shard, self._only)
+            placer = placer_for(overlay, self.bundle, job, group, self._draw, self._shard, self._only, self._pin)
             self._placers[key] = placer
         return placer
 
@@ -399,13 +404,14 @@ def placer_for(
     draw: Draw,
     shard: Shard | None,
     rows: Bools | None = None,
+    pin: Pin = (),
 ) -> Placer:
     """The node selector for one group of a job."""
     view, quota = overlay.view, bundle.quota
     settings = settings_for(job, view.config, view.pools.get(job.node_pool))
     return Placer(
         overlay,
-        Ask(job, group, settings.oversubscribe, quota.namespaces if quota and quota.card_limit else ()),
+        Ask(job, group, settings.oversubscribe, quota.namespaces if quota and quota.card_limit else (), pin),
         ready_nodes(view, job).rows if rows is None else rows,
         draw,
         volumes=volume_check(bundle, group),

@@ -149,6 +149,25 @@ class QuotaGate:
             return False
         return not (ask.cores or ask.group.volumes) or bool(self._whole_job or self._over(self._least_cost(ask), None))
 
+    @property
+    def status(self) -> QuotaStatus:
+        """The quota before this plan."""
+        return self._quota
+
+    def left(self, dimension: str) -> int:
+        """What remains of a limit after the plan so far."""
+        return self._quota.limit[dimension] - self._quota.used[dimension] - self._change.get(dimension, 0)
+
+    def admit_growth(self, changes: Iterable[tuple[Allocation, Allocation]]) -> bool:
+        """Count the step from each counted allocation to its larger version, unless that would break a limit."""
+        growth: dict[str, int] = {}
+        for alloc, larger in changes if self._quota.limit else ():
+            add_amounts(self._net(self._held(larger), alloc), into=growth)
+        if self._over(growth, None):
+            return False
+        add_amounts(growth, into=self._change)
+        return True
+
     def failure(self, ask: Ask, admission: Admission, explain: Callable[[], AllocMetric]) -> AllocMetric:
         """Why a placement failed. `explain` examines the nodes, which is skipped if the quota alone decided."""
         if admission.searched:

@@ -23,6 +23,7 @@ from orch.model.values import HOUR
 from orch.model.waiting import Claim, Reservation
 from orch.scheduling.arrays import Bools, Ints
 from orch.scheduling.ask import Ask, Grant
+from orch.scheduling.assignment.cards import Pin
 from orch.scheduling.assignment.devices import matches
 from orch.scheduling.assignment.shares import ShareRequest
 from orch.scheduling.draw import draw_from
@@ -47,6 +48,7 @@ class Need(NamedTuple):
 
     group: TaskGroup
     number: int
+    pin: Pin = ()
 
 
 class _Ending(NamedTuple):
@@ -74,16 +76,18 @@ def fits_empty_cluster(
 ) -> bool:
     """Whether each group would fit on the ready nodes if nothing ran there. True does not prove that the job fits."""
 
-    def most_of(group: TaskGroup) -> Ints:
-        placer = known.get(group.name) or placer_for(Overlay(view, job), bundle, job, group, draw_from(job.id), None)
+    def most_of(group: TaskGroup, pin: Pin) -> Ints:
+        placer = known.get(group.name) or placer_for(
+            Overlay(view, job), bundle, job, group, draw_from(job.id), None, pin=pin
+        )
         return _most_per_node(placer)
 
     if job.orch is None or not job.orch.gang_within:
-        return all(most_of(group).sum() >= number for group, number in needs)
+        return all(most_of(group, pin).sum() >= number for group, number, pin in needs)
     domains = _domains(view, job)
     possible = np.ones(int(domains.max(initial=-1)) + 1, np.bool_)
-    for group, number in needs:
-        most = np.where(domains >= 0, most_of(group), 0)
+    for group, number, pin in needs:
+        most = np.where(domains >= 0, most_of(group, pin), 0)
         possible &= np.bincount(np.maximum(domains, 0), most, len(possible))[: len(possible)] >= number
     return bool(possible.any())
 
@@ -206,7 +210,9 @@ class _Search:
 
     def place(self, need: Need) -> bool:
         """Place a group, ending as few allocations as possible. Returns whether the whole group fits."""
-        placer = placer_for(self._overlay, self._bundle, self._job, need.group, draw_from(self._job.id), None)
+        placer = placer_for(
+            self._overlay, self._bundle, self._job, need.group, draw_from(self._job.id), None, pin=need.pin
+        )
         free = np.flatnonzero(self._rows & placer.static & (self._overlay.fit(placer.size) != NO_FIT)).tolist()
         left = need.number
         for row in self._rows_to_try(sorted(free, key=lambda row: row not in self._preferred)):

@@ -12,6 +12,7 @@ from orch.model.job import Job
 from orch.model.waiting import INFEASIBLE, NO_CAPACITY, RESOURCES, Waiting
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.explanation.holders import HELD_BY_RAY
+from orch.scheduling.gpu_choice import gang_cards
 from orch.scheduling.headroom import headroom_of
 from orch.scheduling.quota_wait import waiting_for_quota
 from orch.scheduling.reservation import Need, fits_empty_cluster, has_given_up, reserve
@@ -43,7 +44,7 @@ def _reason(attempt: Attempt, bundle: EvalBundle, job: Job, view: ClusterView, n
         return known
     if attempt.missing_resources:
         return Waiting(reason=RESOURCES, message=f"waiting for {', '.join(attempt.missing_resources)}")
-    steps = _alternatives(job, attempt)
+    steps = _alternatives(job, attempt, view)
     possible = [needs for needs in steps if fits_empty_cluster(bundle, job, view, needs, attempt.placers)]
     if not possible and attempt.failed_stable is not None:  # the current version may be waiting too
         return NO_CAPACITY
@@ -62,10 +63,11 @@ def _reason(attempt: Attempt, bundle: EvalBundle, job: Job, view: ClusterView, n
     )
 
 
-def _alternatives(job: Job, attempt: Attempt) -> list[tuple[Need, ...]]:
+def _alternatives(job: Job, attempt: Attempt, view: ClusterView) -> list[tuple[Need, ...]]:
     """The smallest steps that the job can make: a whole gang, a whole `all_at_once` group, or one allocation."""
     if job.is_gang:
-        return [tuple(Need(group, group.count) for group in job.task_groups if group.count)]
+        groups = [group for group in job.task_groups if group.count]
+        return [tuple(Need(group, group.count, cards.pin) for group in groups) for cards in gang_cards(job, view)]
     return [
         (Need(group, attempt.failed[group.name].coalesced_failures + 1 if job.all_at_once else 1),)
         for group in job.task_groups

@@ -29,7 +29,7 @@ from typing import Any, ClassVar, Final, Protocol, final
 
 from orch.lang.hcl.suggest import did_you_mean
 from orch.model import job as model
-from orch.model.sizes import parse_mib
+from orch.model.sizes import MHZ_PER_CPU, parse_mib
 from orch.spec.faults import Faults
 from orch.spec.load import valid_job
 from orch.spec.read_json import read_block
@@ -38,7 +38,6 @@ from orch.spec.settings import ANY_CLUSTER, ServerSettings
 from orch.spec.to_hcl import to_hcl
 
 Duration = str | timedelta
-MHZ_PER_CPU: Final = 2000
 
 
 class Block(dict[str, Any]):

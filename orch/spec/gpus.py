@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from orch.model.job import Task, TaskOptions
+from orch.model.job import SYSBATCH, SYSTEM, Task, TaskOptions
+from orch.model.job_options import ACCELERATORS
 from orch.model.resources import RequestedDevice
 from orch.model.sizes import parse_mib
 from orch.model.values import SECOND
@@ -34,7 +35,7 @@ def with_gpu_request(task: Task) -> Task:
     return task.changed(resources=task.resources.changed(devices=(*task.resources.devices, request)))
 
 
-def check_gpus(task: Task, *, into: Faults) -> None:
+def check_gpus(task: Task, job_type: str, *, into: Faults) -> None:
     """Check the amounts, and that a `device` block beside them asks for the same number of GPUs."""
     options = task.orch
     if options is None:
@@ -46,6 +47,12 @@ def check_gpus(task: Task, *, into: Faults) -> None:
             into.add(f"idle_gpu: {field} {problem}", f"Orch.IdleGPU.{field.capitalize()}")
         if not has_whole_gpus(task):
             into.add("idle_gpu needs whole GPUs: utilization is measured for a card, not for a share", "Orch.IdleGPU")
+    if options.gpu_model and not gpu_requests(task):
+        into.add("gpu_model chooses among GPUs, but the task requests none: set gpus", "Orch.GPUModel")
+    elif options.gpu_model and not any(map(str.isalnum, options.gpu_model)):
+        into.add('gpu_model needs a word of a vendor or a model, such as "H100"', "Orch.GPUModel")
+    if options.host_share and (problem := _host_share_problem(task, options, job_type)):
+        into.add(f"host_share {problem}", "Orch.HostShare")
     gpus = options.gpus
     if not (gpus == 0 or MIN_SHARE <= gpus < 1 or (1 <= gpus <= MAX_GPUS and gpus == int(gpus))):
         allowed = f"a whole number up to {MAX_GPUS}, or a share of one GPU from {MIN_SHARE} to below 1"
@@ -63,6 +70,23 @@ def check_gpus(task: Task, *, into: Faults) -> None:
             )
         elif options.is_share and not requests[0].name.startswith(("nvidia/", "gpu")):
             into.add("shares are measured with NVML, so only NVIDIA GPUs can be shared", "Orch")
+
+
+def _host_share_problem(task: Task, options: TaskOptions, job_type: str) -> str:
+    if not set(options.host_share) <= {"cpu", "memory"}:
+        return 'may list only "cpu" and "memory"'
+    if job_type in (SYSTEM, SYSBATCH):
+        return "needs a batch or service job"
+    if task.resources is None or not any(map(is_accelerator, task.resources.devices)):
+        return "needs a GPU, a TPU or an FPGA, but the task requests none"
+    if task.resources.cores and "cpu" in options.host_share:
+        return 'cannot list "cpu" for a task that reserves cores'
+    return ""
+
+
+def is_accelerator(request: RequestedDevice) -> bool:
+    """Whether a `device` block asks for GPUs, TPUs or FPGAs."""
+    return not set(ACCELERATORS).isdisjoint(request.name.split("/")[:2])
 
 
 def has_whole_gpus(task: Task) -> bool:

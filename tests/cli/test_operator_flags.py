@@ -113,6 +113,12 @@ def test_doctor(run: Run, address: str, tmp_path: Path, monkeypatch: pytest.Monk
     # An image is used only on a node with a GPU and a container driver.
     monkeypatch.setattr(gpu_doctor, "check_gpus", lambda _, image: [(True, f"checked with {image}")])
     assert "checked with own:1" in run("doctor", "-gpu", "-gpu-image=own:1").out
+    monkeypatch.setattr("orch.cli.gang_doctor.check_gang", lambda _, image, pip: [(True, f"installed {pip}")])
+    assert "installed ['torch']" in run("doctor", "-gpu", "-gpu-pip=torch").out
+    (tmp_path / "firewall-cmd").write_text('#!/bin/sh\n[ "$1" = --state ] && echo running || echo public\n')
+    (tmp_path / "firewall-cmd").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert "--zone=trusted --add-interface=orch0" in run("doctor").out
 
 
 def test_the_simulator_starts_at_the_first_seed_and_stops_at_its_budget(

@@ -56,6 +56,23 @@ def test_the_launcher_starts_ray_with_the_settings_that_orch_needs(tmp_path: Pat
     assert exported["PATH"] == f"/opt/orch/bin:{os.defpath}"
 
 
+def packages_installed(script: str, programs: tuple[str, ...], directory: Path) -> set[str]:
+    """What the script's apt-get lines install on a host that has these programs."""
+    directory.mkdir()
+    for name in ("apt-get", *programs):
+        (directory / name).write_text('#!/bin/sh\necho "$@"\n')
+        (directory / name).chmod(0o755)
+    lines = "\n".join(line for line in script.splitlines() if "apt-get" in line)
+    return set(subprocess.check_output(["/bin/sh", "-ec", lines], env={"PATH": str(directory)}, text=True).split())
+
+
+def test_the_launcher_installs_a_compiler_and_keeps_a_hosts_docker(tmp_path: Path) -> None:
+    script = "\n".join(LAUNCHER["setup_commands"])
+    bare = packages_installed(script, (), tmp_path / "bare")
+    assert {"g++", "python3-dev"} <= bare
+    assert bare - packages_installed(script, ("runc", "dockerd"), tmp_path / "docker") == {"runc", "docker.io"}
+
+
 def test_every_recipe_installs_the_locked_versions() -> None:
     locked = re.findall(r"^([a-z].*==.*?) *\\$", (DEPLOY.parent / "requirements.lock").read_text(), re.MULTILINE)
     pinned = [line for line in (DEPLOY / "constraints.txt").read_text().splitlines() if not line.startswith("#")]
@@ -71,7 +88,8 @@ def test_kuberay_pods_have_rays_settings_and_each_server_has_a_name_and_a_volume
     for group in groups:
         (container,) = group["template"]["spec"]["containers"]
         assert ray_variables("short").items() <= {one["name"]: one.get("value") for one in container["env"]}.items()
-    servers = [group for group in groups if group["rayStartParams"]["labels"] == "orch/server=true"]
+        assert "labels" not in group["rayStartParams"], "KubeRay 1.5 and later reject that key"
+    servers = [group for group in groups if group["labels"] == {"orch/server": "true"}]
     names = [json.loads(json.loads(group["rayStartParams"]["resources"])) for group in servers]
     assert names == [{f"orch_host_{name}": 1} for name in "abc"]
     volumes = [group["template"]["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"] for group in servers]
@@ -101,6 +119,10 @@ def write_files(document: str, root: Path) -> Path:
         path.write_text(file["content"])
         path.chmod(int(file["permissions"], 8))
     subprocess.run(["sh", "-n", root / parsed["runcmd"][0][0].lstrip("/")], check=True)
+    script = (root / parsed["runcmd"][0][0].lstrip("/")).read_text()
+    assert {"g++", "python3-dev", "runc", "docker.io"} & set(parsed["packages"]) == {"g++", "python3-dev"}
+    assert {"runc", "docker.io"} <= packages_installed(script, (), root / "bare")
+    assert not packages_installed(script, ("runc", "dockerd"), root / "docker")
     assert subprocess.check_output([root / "usr/local/sbin/orch-token"], text=True) == "made-up\n"
     assert (root / "etc/systemd/system/orch.service").read_text() == (DEPLOY / "orch.service").read_text()
     assert (root / "opt/orch-constraints.txt").read_text() == (DEPLOY / "constraints.txt").read_text()

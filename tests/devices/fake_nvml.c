@@ -6,6 +6,11 @@
 //   power.N  ecc.N     the power limit in W; uncorrected memory errors
 //   mig.N              the number of MIG instances; enables MIG
 //   nvlink.N           GPUs with the same number are joined by NVLink
+//   compute_mode.N     2 is prohibited
+//   remap_failed.N     1: a row of memory could not be remapped
+//   fabric.N           the state of the NVLink fabric: 1 not started, 2 in progress, 3 completed
+//   fabric_status.N    the nvmlReturn_t of a completed registration
+//   clique.N           the GPU's clique in a multi-node NVLink domain
 //   utilization.N      percent; default 87
 //   processes.N        lines of "PID MIB"
 //   xid.N              one Xid event; the event set that reads it deletes the file
@@ -48,9 +53,17 @@ static int error(const char *function, int gpu) {
 
 static int gpus(void) { const char *count = getenv("FAKE_NVML_GPUS"); return count ? atoi(count) : -1; }
 
-int nvmlInit_v2(void) { return gpus() < 0 ? DRIVER_NOT_LOADED : error("Init", -1); }
+int fake_sessions;
+
+int nvmlInit_v2(void) {
+  if (gpus() < 0) return DRIVER_NOT_LOADED;
+  FAIL("Init", -1)
+  __sync_fetch_and_add(&fake_sessions, 1);
+  return OK;
+}
+
 int nvmlInitWithFlags(unsigned flags) { return nvmlInit_v2(); }
-int nvmlShutdown(void) { return error("Shutdown", -1); }
+int nvmlShutdown(void) { __sync_fetch_and_sub(&fake_sessions, 1); return error("Shutdown", -1); }
 const char *nvmlErrorString(int code) { return "fake error"; }
 int nvmlDeviceGetCount_v2(unsigned *count) { FAIL("GetCount", -1) *count = gpus(); return OK; }
 
@@ -97,6 +110,23 @@ NUMBER(GetMaxPcieLinkGeneration, 5)
 NUMBER(GetMaxMigDeviceCount, 7)
 NUMBER(GetGpuInstanceId, 7 + SLOT(handle))
 NUMBER(GetComputeInstanceId, 0)
+NUMBER(GetComputeMode, setting("compute_mode", GPU(handle), 0))
+
+int nvmlDeviceGetRemappedRows(long handle, unsigned *corrected, unsigned *uncorrected, unsigned *pending, unsigned *failed) {
+  FAIL("GetRemappedRows", GPU(handle))
+  *corrected = *uncorrected = *pending = 0;
+  *failed = setting("remap_failed", GPU(handle), 0);
+  return OK;
+}
+
+typedef struct { unsigned char cluster[16]; unsigned status, clique; unsigned char state; } Fabric;
+
+int nvmlDeviceGetGpuFabricInfo(long handle, Fabric *fabric) {
+  FAIL("GetGpuFabricInfo", GPU(handle))
+  int gpu = GPU(handle), clique = setting("clique", gpu, -1);
+  *fabric = (Fabric){{[15] = clique >= 0}, setting("fabric_status", gpu, OK), clique, setting("fabric", gpu, 0)};
+  return fabric->state ? OK : NOT_SUPPORTED;
+}
 
 int nvmlDeviceGetMemoryInfo(long handle, Memory *memory) {
   FAIL("GetMemoryInfo", GPU(handle))

@@ -7,6 +7,7 @@ from pathlib import Path
 import psutil
 
 from orch.devices.fingerprint import measure
+from orch.platform.linux.host import cpu_mhz
 
 
 def _write(root: Path, files: dict[str, str]) -> None:
@@ -39,3 +40,10 @@ def test_tasks_get_the_address_of_the_preferred_family(tmp_path: Path) -> None:
     has_ipv6 = "::1" in addresses[name]
     for family, expected in (("ipv4", "127.0.0.1"), ("ipv6", "::1" if has_ipv6 else "127.0.0.1")):
         assert measure(tmp_path, interface=name, family=family).networks[0].ip == expected
+
+
+def test_a_host_without_a_frequency_takes_the_firmwares(tmp_path: Path) -> None:
+    assert cpu_mhz(tmp_path) == 0
+    (entry := tmp_path / "sys/firmware/dmi/entries/4-0").mkdir(parents=True)
+    (entry / "raw").write_bytes(bytes(0x14) + (3000).to_bytes(2, "little") + (2600).to_bytes(2, "little"))
+    assert cpu_mhz(tmp_path) == 2600

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import ctypes
+import os
 import re
 from pathlib import Path
 
@@ -11,7 +13,7 @@ from orch.devices.nvidia import NvidiaDevice
 from orch.devices.nvml import HARDWARE_ERRORS
 from orch.model.errors import DriverError
 from orch.model.node import DeviceAttribute, DeviceInstance
-from tests.devices.nvml import FakeNvml
+from tests.devices.nvml import LIBRARY, FakeNvml
 from tests.devices.test_sysfs import write
 
 ERRORS = (*range(1, 31), 999)
@@ -129,3 +131,53 @@ def test_nvlink_peers_are_reported(nvml: FakeNvml, tmp_path: Path) -> None:
     found = instances(NvidiaDevice(root=tmp_path))
     assert found["GPU-0"].locality == {"Index": 0, "PciBusID": "00000000:1A:00.0", "NVLinks": ["GPU-2"]}
     assert found["GPU-1"].locality == {"Index": 1, "PciBusID": "00000000:1B:00.0"}
+
+
+@pytest.mark.parametrize(
+    ("state", "reason"),
+    [
+        ({"fabric": 1}, "start nvidia-fabricmanager"),
+        ({"fabric": 2}, "start nvidia-fabricmanager"),
+        ({"fabric": 3, "fabric_status": 10}, "could not join its NVLink fabric (NVML_ERROR_TIMEOUT)"),
+        ({"remap_failed": 1}, "could not remap"),
+        ({"compute_mode": 2}, "compute mode is prohibited"),
+        ({"fabric": 3, "compute_mode": 3}, ""),
+        ({"fabric": 2, "mig": 1}, ""),
+    ],
+)
+def test_a_card_that_cannot_run_cuda_gets_no_new_tasks(nvml: FakeNvml, tmp_path: Path, state, reason: str) -> None:
+    for name, value in state.items():
+        nvml.set(f"{name}.1", value)
+    cards = instances(NvidiaDevice(root=tmp_path))
+    unhealthy = {name: reason in card.health_description for name, card in cards.items() if not card.healthy}
+    assert unhealthy == ({"GPU-1": True} if reason else {})
+    assert not any(card.has_failed for card in cards.values())
+
+
+def test_cards_are_unhealthy_while_the_uvm_file_cannot_be_created(nvml: FakeNvml, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (tmp_path / "dev/nvidia-uvm").unlink()
+    plugin = NvidiaDevice(root=tmp_path)
+    assert all("install nvidia-modprobe" in card.health_description for card in instances(plugin).values())
+    write(tmp_path, {"proc/devices": "Character devices:\n195 nvidia\n234 nvidia-uvm"})
+    if os.getuid() == 0:
+        assert all(card.healthy for card in instances(plugin).values())
+        assert (tmp_path / "dev/nvidia-uvm").stat().st_rdev == os.makedev(234, 0)
+
+
+def test_a_driver_that_starts_slowly_stays_initialized_until_it_fails(
+    nvml: FakeNvml, tmp_path: Path, monkeypatch
+) -> None:
+    sessions = ctypes.c_int.in_dll(ctypes.CDLL(LIBRARY), "fake_sessions")
+    before, plugin = sessions.value, NvidiaDevice(root=tmp_path)
+    monkeypatch.setattr("orch.devices.nvidia.SLOW_START", 600)
+    plugin.fingerprint()
+    assert sessions.value == before
+    monkeypatch.setattr("orch.devices.nvidia.SLOW_START", -1)
+    plugin.fingerprint()
+    plugin.stats()
+    assert sessions.value == before + 1
+    nvml.set("error.GetCount", 999)
+    with pytest.raises(DriverError):
+        plugin.fingerprint()
+    assert sessions.value == before

@@ -11,6 +11,7 @@ from orch.devices.sysfs import PciDevices, UsbDevices
 from orch.interfaces import DeviceReservation
 from orch.model.errors import DriverError
 from orch.model.job import Task
+from orch.scheduling.assignment.cards import INTEGRATED, PARTITION, WHOLE, grade_of
 from orch.scheduling.assignment.devices import matches
 from orch.scheduling.assignment.shares import device_requests
 
@@ -130,3 +131,37 @@ def test_every_rdma_slot_grants_all_adapters_but_not_the_management_files(tmp_pa
     for slot in group.instances:
         granted = [Path(node.task_path).name for node in plugin.reserve([slot.id]).devices]
         assert granted == ["uverbs0", "uverbs1", "rdma_cm"]
+
+
+def amd_card(root: Path, bus: int, nodes: range, device: str = "0x74a1", target: int = 90402, gib: int = 192) -> None:
+    """A card whose KFD nodes are its partitions; only the first has a render file below the PCI device."""
+    more = {"mem_info_vram_total": str(gib << 30), f"drm/renderD{128 + nodes[0]}/dev": "", "product_name": "MI300X"}
+    write(root, {"dev/kfd": "", **pci(f"0000:{bus:02x}:00.0", "0x1002", "0x120000", device, **more)})
+    for part, node in enumerate(nodes):
+        properties = f"gfx_target_version {target}\nlocation_id {bus << 8 | part}\ndrm_render_minor {128 + node}"
+        directory = f"sys/class/kfd/kfd/topology/nodes/{node}"
+        write(root, {f"{directory}/properties": properties, f"dev/dri/renderD{128 + node}": ""})
+        write(root, {f"{directory}/mem_banks/0/properties": f"size_in_bytes {(gib << 30) // len(nodes)}"})
+
+
+def test_amd_partitions_are_devices_in_rocms_order(tmp_path: Path) -> None:
+    amd_card(tmp_path, 0x85, range(2, 10))
+    amd_card(tmp_path, 0x05, range(10, 18))
+    plugin = PciDevices(tmp_path)
+    [group] = plugin.fingerprint()
+    assert (group.name, len(group.instances), group.attributes["memory"].int_) == ("0x74a1", 16, 24 * 1024)
+    assert (group.attributes["product"].string, grade_of(group)) == ("MI300X", PARTITION)
+    reserved = plugin.reserve(["0000:05:00.0", "0000:85:00.0-3"])
+    assert reserved.host_env["ROCR_VISIBLE_DEVICES"] == "3,8"
+    assert files(reserved) == ["/dev/kfd", "/dev/dri/renderD138", "/dev/dri/renderD133"]
+    amd_card(tmp_path, 0x26, range(18, 19))
+    assert {group.name: grade_of(group) for group in plugin.fingerprint()} == {
+        "0x74a1-partition": PARTITION,
+        "0x74a1": WHOLE,
+    }
+
+
+@pytest.mark.parametrize(("target", "gib", "grade"), [(100306, 4, INTEGRATED), (0, 1, INTEGRATED), (110000, 24, WHOLE)])
+def test_the_graphics_of_an_amd_cpu_are_integrated(tmp_path: Path, target: int, gib: int, grade: int) -> None:
+    amd_card(tmp_path, 0x10, range(1, 2), "0x164e", target, gib)
+    assert list(map(grade_of, PciDevices(tmp_path).fingerprint())) == [grade]

@@ -25,6 +25,8 @@ RUNS = {
     # A privileged container's view: a writable cgroup namespace whose root holds processes.
     "cgroup namespace": "systemd-run -q --pipe --same-dir -p Delegate=yes -E PATH -E PYTEST_DISABLE_PLUGIN_AUTOLOAD "
     f"unshare --cgroup --mount sh -c {shlex.quote(IN_NAMESPACE)}",
+    "reload": "systemd-run -q --pipe --same-dir -p KillMode=process -E PATH -E PYTEST_DISABLE_PLUGIN_AUTOLOAD "
+    f"-E ORCH_IN_GUEST env {PYTEST} tests/drivers/test_systemd_reload.py",
     "podman": "ln -sf /usr/share/zoneinfo/America/Los_Angeles /etc/localtime && "
     f"{PYTEST} tests/drivers/test_container_effects.py -k 'podman and (gpu or time_zone)'",
 }

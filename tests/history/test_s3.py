@@ -79,7 +79,7 @@ async def test_a_wrong_key_leaves_no_object(tmp_path):
     archive = Archive(store.options)
     with store.running():
         store.set_secret("wrong")
-        with pytest.raises(SystemFailure, match="the archive s3://ml/prod failed: status 403"):
+        with pytest.raises(SystemFailure, match=r"the archive s3://ml/prod failed: status 403 \(\w+\)"):
             await archive.put("job/record", b"x")
         store.set_secret("right")
         await archive.put("job/record", b"x")

@@ -105,6 +105,8 @@ OBSERVED: Final = {
         "Task.orch  OrchTask.gpus"
     ),
     "tests/devices/test_gpu_jobs.py::test_shares_are_packed_and_enforced": "OrchTask.gpu_memory",
+    "tests/scheduling/test_gpu_choice.py::test_a_model_is_named_by_whole_words": "OrchTask.gpu_model",
+    "tests/scheduling/test_gpu_choice.py::test_cpu_and_memory_follow_the_share_of_each_host": "OrchTask.host_share",
     "tests/ledger/test_with_ray.py::test_a_task_can_be_a_ray_driver": "OrchTask.ray_driver",
     "tests/sdk/test_runs.py::test_a_job_file_has_the_same_settings": "OrchJob.nodes  OrchTask.outputs",
     "tests/sdk/test_runs.py"

@@ -8,6 +8,7 @@ import json
 import os
 import shutil
 import socket
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -16,6 +17,7 @@ from email.utils import parsedate_to_datetime
 from http.client import HTTPException, HTTPResponse
 from importlib import metadata
 from importlib.util import find_spec
+from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -25,6 +27,7 @@ from orch.cli.problems import graded_problems
 from orch.client import api
 from orch.model.errors import OrchError
 from orch.model.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT
+from orch.options.drivers import BRIDGE_NAME
 from orch.platform import WINDOWS, sockets
 
 GOOD, DOUBTFUL, BAD = "ok", "note", "wrong"
@@ -58,8 +61,11 @@ class Finding(NamedTuple):
         "path",
     ),
     option("ray-address", "Address of the Ray head. Overrides RAY_ADDRESS.", value="address"),
-    switch("gpu", "Also run a short batch job with each driver to check that tasks can use an NVIDIA GPU."),
+    switch("gpu", "Also run short jobs that check CUDA with each driver, and the compiler and NCCL on two nodes."),
     option("gpu-image", "Container image for the GPU check; it needs python3.", value="image", needs="gpu"),
+    option(
+        "gpu-pip", "Requirement to install for the two-node check, such as torch.", value="requirement", needs="gpu"
+    ),
 )
 def doctor(call: Call) -> int:
     """Check this machine, the Ray cluster and orch, and print the fix for each problem."""
@@ -238,6 +244,26 @@ def _docker(call: Call) -> Iterator[Finding]:
         yield Finding(GOOD, "docker is reachable")
 
 
+def _firewall(call: Call) -> Iterator[Finding]:
+    """firewalld filters with nftables rules of its own, which orch's iptables rules do not override."""
+    if not (program := shutil.which("firewall-cmd")):
+        return
+    bridge = BRIDGE_NAME.default
+
+    def ask(question: str) -> str:
+        done = subprocess.run([program, question], capture_output=True, text=True, timeout=PROBE_SECONDS, check=False)
+        return done.stdout.strip()
+
+    with suppress(OSError, subprocess.TimeoutExpired):
+        if ask("--state") == "running" and ask(f"--get-zone-of-interface={bridge}") != "trusted":
+            trust = "firewall-cmd --permanent --zone=trusted"
+            yield Finding(
+                DOUBTFUL,
+                "firewalld runs: it blocks tasks with a bridge network, and the random ports of NCCL and gloo",
+                f"{trust} --add-interface={bridge}; {trust} --add-source=CLUSTER_SUBNET; firewall-cmd --reload",
+            )
+
+
 def _cluster(call: Call) -> Iterator[Finding]:
     client = call.client
     sent = time.time()
@@ -297,15 +323,19 @@ def _hardening(call: Call) -> Iterator[Finding]:
 def _gpus(call: Call) -> Iterator[Finding]:
     if not call.on("gpu"):
         return
+    from orch.cli.gang_doctor import check_gang
     from orch.devices.gpu_doctor import IMAGE, check_gpus
 
+    image, pip = call.text("gpu-image"), list(filter(None, [call.text("gpu-pip")]))
     try:
-        for passed, text in check_gpus(call.client, call.text("gpu-image") or IMAGE):
+        for passed, text in chain(
+            check_gpus(call.client, image or IMAGE), check_gang(call.client, image=image, pip=pip)
+        ):
             yield Finding({True: GOOD, False: BAD, None: DOUBTFUL}[passed], text)
     except OrchError as error:
         yield Finding(BAD, f"the GPU check cannot run: {error}")
 
 
 CHECKS: Final[tuple[Callable[[Call], Iterator[Finding]], ...]] = (
-    _python, _ray, _ray_cluster, _ports, _clock, _disk, _cgroups, _docker, _cluster, _gpus,
+    _python, _ray, _ray_cluster, _ports, _clock, _disk, _cgroups, _docker, _firewall, _cluster, _gpus,
 )  # fmt: skip

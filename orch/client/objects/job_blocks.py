@@ -157,6 +157,8 @@ class TaskOptions(TypedDict, total=False):
 
     GPUs: Sent[float]
     GPUMemory: Sent[str]
+    GPUModel: Sent[str]
+    HostShare: list[str] | None
     RayDriver: Sent[bool]
     Outputs: list[str] | None
     Checkpoint: Sent[str]

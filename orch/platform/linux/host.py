@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import platform
+import struct
 from pathlib import Path
 
 
@@ -26,13 +27,22 @@ def cpu_model(root: Path) -> str:
 
 
 def cpu_mhz(root: Path) -> int:
-    """The base frequency if the kernel reports it, otherwise the current frequency."""
+    """The base frequency if the kernel reports it, otherwise the current frequency, otherwise the firmware's."""
     directory = root / "sys/devices/system/cpu/cpu0/cpufreq"
     for name in ("base_frequency", "cpuinfo_max_freq"):
         text = _read(directory / name)
         if text.isdecimal():
             return int(text) // 1000
-    return int(float(_cpu_info(root, "cpu MHz") or 0))
+    return int(float(_cpu_info(root, "cpu MHz") or 0)) or _smbios_mhz(root)
+
+
+def _smbios_mhz(root: Path) -> int:
+    """The first processor's speed at boot, or else its maximum. Virtual Arm machines report no other speed."""
+    try:
+        maximum, current = struct.unpack_from("<HH", (root / "sys/firmware/dmi/entries/4-0/raw").read_bytes(), 0x14)
+    except (OSError, struct.error):
+        return 0
+    return int(current or maximum)
 
 
 def default_interface() -> str:

@@ -3,57 +3,82 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from pathlib import Path, PurePosixPath
 from typing import Final
+
+from msgspec.structs import replace
 
 from orch.interfaces import DeviceReservation
 from orch.model.errors import DriverError
 from orch.model.job import Task
 from orch.model.node import Node
 from orch.model.resources import AllocatedDevice, TaskResources
+from orch.options.node import CDI_DIRECTORIES
 from orch.runtime.config import Shared
+from orch.runtime.gpu.cdi import cdi_edits
+from orch.runtime.gpu.needs import CUDA_MASK, HIP_MASK, described, needs_of
 
-CUDA_MASK: Final = "CUDA_VISIBLE_DEVICES"
-HIP_MASK: Final = "HIP_VISIBLE_DEVICES"
 SHARE_VARIABLE: Final = "ORCH_GPU_MEMORY_MB"
-ISOLATED_MASKS: Final[Mapping[str, Mapping[str, str]]] = {"nvidia": {"NVIDIA_VISIBLE_DEVICES": "void"}}
-"""By GPU vendor. CUDA images set `all`, which the NVIDIA container runtime obeys where it is the default runtime."""
-HOST_MASKS: Final[Mapping[str, Mapping[str, str]]] = {
-    "nvidia": {"NVIDIA_VISIBLE_DEVICES": "void", CUDA_MASK: ""},
-    "amd": {"ROCR_VISIBLE_DEVICES": "", HIP_MASK: ""},
-    "intel": {"ONEAPI_DEVICE_SELECTOR": "!*:gpu"},
-}
+HOST_PROGRAM_DRIVERS: Final = ("exec", "java", "python")
+"""The isolating drivers whose tasks see the host's system directories instead of an image."""
+SYSTEM_DIRECTORIES: Final = ("/bin", "/etc", "/lib", "/lib64", "/sbin", "/usr")
 
 
-def reserve_devices(shared: Shared, given: TaskResources | None, task: Task, *, isolated: bool) -> DeviceReservation:
+def reserve_devices(
+    shared: Shared, given: TaskResources | None, task: Task, *, isolated: bool, in_gang: bool = False
+) -> DeviceReservation:
     """The environment, mounts and device files of a task. An `isolated` task sees only the files that it is given.
 
     Raises: DriverError.
     """
     node = shared.node()
     devices = given.devices if given else ()
-    unused = {group.vendor for group in node.node_resources.devices if group.type == "gpu"}
-    unused -= {device.vendor for device in devices if device.type == "gpu"}
-    masks = ISOLATED_MASKS if isolated else HOST_MASKS
-    env = {name: value for vendor in unused for name, value in masks.get(vendor, {}).items() if name not in task.env}
+    held = _ids_by_kind(devices)
+    defaults: dict[str, str] = {}
+    for kind in {(group.vendor, group.type) for group in node.node_resources.devices} - held.keys():
+        defaults |= needs_of(*kind).isolated_mask if isolated else needs_of(*kind).host_mask
+    env: dict[str, str] = {}
     parts = []
-    for (vendor, kind), ids in _ids_by_kind(devices).items():
-        plugin = next((plugin for plugin in shared.devices if plugin.provides(vendor, kind)), None)
+    for (vendor, name), ids in held.items():
+        plugin = next((plugin for plugin in shared.devices if plugin.provides(vendor, name)), None)
         if plugin is None:
-            raise DriverError(f"this node has no plugin for devices {vendor}/{kind}", recoverable=True)
+            raise DriverError(f"this node has no plugin for devices {vendor}/{name}", recoverable=True)
         part = plugin.reserve(ids)
-        parts.append(part)
+        options, sees_host = shared.config.options, task.driver in HOST_PROGRAM_DRIVERS
+        more = [described(vendor, name, options, Path("/"), in_gang=in_gang, runs_host_programs=sees_host)]
+        if isolated:
+            more.insert(0, _from_cdi(options, (vendor, name), ids, part, sees_host=sees_host))
+        parts += [part, *more] if isolated else [part]
+        defaults |= {key: value for extra in more for key, value in extra.env.items()}
         env |= {**part.env, **({} if isolated else part.host_env)}
-        if (vendor, kind) == ("nvidia", "gpu") and not isolated:
+        if (vendor, name) == ("nvidia", "gpu") and not isolated:
             env |= _cuda_mask(task.env.get(CUDA_MASK), ids, node)
     if HIP_MASK in task.env:  # it chooses among the task's own cards
         env.pop(HIP_MASK, None)
     if share := sum(device.memory_mb for device in devices):
         env[SHARE_VARIABLE] = str(share)
     return DeviceReservation(
-        env=env,
-        mounts=tuple(dict.fromkeys(mount for part in parts for mount in part.mounts)),
-        devices=tuple(dict.fromkeys(file for part in parts for file in part.devices)),
+        env={name: value for name, value in defaults.items() if name not in task.env} | env,
+        mounts=tuple({mount.task_path: mount for part in parts for mount in part.mounts}.values()),
+        devices=tuple({file.task_path: file for part in parts for file in part.devices}.values()),
     )
+
+
+def _from_cdi(
+    options: Mapping[str, str], kind: tuple[str, str], ids: Sequence[str], own: DeviceReservation, *, sees_host: bool
+) -> DeviceReservation:
+    """The host's CDI edits, without the mounts that the task has anyway."""
+    files = {file.host_path for file in own.devices}
+    edits = cdi_edits(CDI_DIRECTORIES.of(options), "{}.com/{}".format(*kind), ids, files)
+    if not sees_host:  # NVIDIA's toolkit mounts the driver into a container
+        return replace(edits, mounts=()) if kind[0] == "nvidia" else edits
+    mounts = (
+        mount
+        for mount in edits.mounts
+        if mount.host_path != mount.task_path
+        or not any(map(PurePosixPath(mount.task_path).is_relative_to, SYSTEM_DIRECTORIES))
+    )
+    return replace(edits, mounts=tuple(mounts))
 
 
 def _ids_by_kind(devices: Sequence[AllocatedDevice]) -> dict[tuple[str, str], list[str]]:

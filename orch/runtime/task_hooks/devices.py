@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import final
 
+from orch.runtime.gpu.nccl import nccl_variables
 from orch.runtime.gpu.reserve import reserve_devices
 from orch.runtime.task_hooks.base import TaskHook
 
@@ -16,8 +17,14 @@ class DeviceHook(TaskHook):
         """Reserve the devices; a task without any is denied the GPUs of the host. Raises: DriverError."""
         context = self.context
         context.hook_env |= context.shared.task_env(context.task)
+        alloc = context.alloc.alloc
+        context.hook_env |= nccl_variables(alloc, context.task, context.shared.node())
         context.grants["devices"] = reserve_devices(
-            context.shared, context.resources, context.task, isolated=context.has_own_root
+            context.shared,
+            context.resources,
+            context.task,
+            isolated=context.has_own_root,
+            in_gang=alloc.gang is not None,
         )
 
     def restore(self) -> None:

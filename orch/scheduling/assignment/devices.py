@@ -9,6 +9,7 @@ from orch.model.constraint import Constraint
 from orch.model.fit import DevicesInUse, device_memory
 from orch.model.node import DeviceGroup, Node
 from orch.model.resources import AllocatedDevice, RequestedDevice
+from orch.scheduling.assignment.cards import CardRequest, ModelRequest, best_cards, has_model, is_acceptable
 from orch.scheduling.assignment.numa import closest, instances_on
 from orch.scheduling.assignment.shares import ShareRequest, can_serve, share_mb
 from orch.scheduling.feasibility.attribute import Attribute, check_attributes
@@ -17,6 +18,7 @@ from orch.scheduling.feasibility.targets import resolve_device
 DEVICE_IDS = "${device.ids}"
 NONE_FREE = "no devices match request"
 SHARE_TOO_LARGE = "GPU share too large: "
+OTHER_CARDS = "GPUs of another vendor or model than the rest of the gang"
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +45,7 @@ def matches(group: DeviceGroup, request: RequestedDevice) -> bool:
     return (
         matches_name(group, request.name)
         and can_serve(request, group)
+        and is_acceptable(group, request)
         and all(
             check_attributes(
                 item.operand, resolve_device(item.left_target, group), resolve_device(item.right_target, group)
@@ -52,6 +55,12 @@ def matches(group: DeviceGroup, request: RequestedDevice) -> bool:
     )
 
 
+def serving(node: Node, request: RequestedDevice) -> list[DeviceGroup]:
+    """The node's device groups from which the request may get its devices."""
+    groups = [group for group in node.node_resources.devices if matches(group, request)]
+    return best_cards(groups, request) if isinstance(request, CardRequest) else groups
+
+
 def has_devices(node: Node, requests: Iterable[RequestedDevice]) -> bool:
     """Whether the node has enough healthy devices, in use or not. A request may span several device groups here."""
     groups = node.node_resources.devices
@@ -59,8 +68,9 @@ def has_devices(node: Node, requests: Iterable[RequestedDevice]) -> bool:
     for request in requests:
         wanted = request.count
         found = False
+        usable = serving(node, request)
         for place, group in enumerate(groups):
-            if not left[place] or not matches(group, request):
+            if not left[place] or group not in usable:
                 continue
             found = True
             if isinstance(request, ShareRequest):  # several shares may fit on one device
@@ -81,13 +91,19 @@ def device_problem(node: Node, requests: Iterable[RequestedDevice]) -> str:
     for request in requests:
         if has_devices(node, (request,)):
             continue
+        if isinstance(request, CardRequest) and request.pin and has_devices(node, (request.changed(pin=()),)):
+            return OTHER_CARDS
         named = [group for group in node.node_resources.devices if matches_name(group, request.name)]
         if not named:
             return f"missing device {request.name}"
+        if isinstance(request, ModelRequest) and not any(has_model(group, request.gpu_model) for group in named):
+            return f'GPU model "{request.gpu_model}": the node has {", ".join(group.name for group in named)}'
         if not any(can_serve(request, group) for group in named):
             sizes = [device_memory(group) for group in named if group.vendor == "nvidia"]
             if not sizes:
                 return "missing device nvidia/gpu"
+            if not any(sizes):
+                return f"{SHARE_TOO_LARGE}the GPUs report no memory size, so a task can only have whole GPUs"
             return f"{SHARE_TOO_LARGE}{share_mb(request, named[0])} MiB requested, the largest GPU has {max(sizes)} MiB"
         for item in request.constraints:
             alone = request.changed(constraints=(item,))
@@ -109,15 +125,12 @@ def offer_devices(
     A share goes to the fullest device on which it fits, `preferred` devices first. With `numa_node`, only devices on
     that NUMA node count.
     """
-    groups = node.node_resources.devices
-    if not groups:
+    if not node.node_resources.devices:
         return "no devices available"
     if request.count == 0:
         return "invalid request of zero devices"
     best: tuple[float, int, DeviceOffer] | None = None
-    for group in groups:
-        if not matches(group, request):
-            continue
+    for group in serving(node, request):
         key, share = (group.vendor, group.type, group.name), share_mb(request, group)
         free = [
             name

@@ -24,7 +24,7 @@ from orch.scheduling.assignment.devices import NONE_FREE, DeviceOffer, offer_dev
 from orch.scheduling.assignment.network import Draw, assign_ports, assign_task_network
 from orch.scheduling.assignment.node_use import NodeUse
 from orch.scheduling.assignment.numa import choose_cores, numa_nodes_to_try
-from orch.scheduling.assignment.shares import ShareRequest, device_requests
+from orch.scheduling.assignment.shares import ShareRequest
 from orch.scheduling.feasibility.targets import resolve
 
 
@@ -59,7 +59,7 @@ def grant(node: Node, use: NodeUse, ask: Ask, draw: Draw) -> Grant | Exhausted:
         use = NodeUse(node, use.allocs)  # a copy, because the tasks' assignments must not be cached
         assert use.ports is not None
         use.ports.take_mapped(shared.ports)
-    taken = _Taken(node, use, ask.card_peers)
+    taken = _Taken(node, use, ask)
     tasks: dict[str, TaskResources] = {}
     for task in ask.group.tasks:
         given = taken.give(task, ask.plain.tasks[task.name], draw)
@@ -84,8 +84,8 @@ def _request_beyond_free(use: NodeUse, ask: Ask) -> RequestedDevice | None:
 class _Taken:
     """What the tasks of one allocation have been assigned so far, on top of what is in use."""
 
-    def __init__(self, node: Node, use: NodeUse, card_peers: tuple[str, ...]) -> None:
-        self.node = node
+    def __init__(self, node: Node, use: NodeUse, ask: Ask) -> None:
+        self.node, self.requests, card_peers = node, ask.devices_by_task, ask.card_peers
         self.has_peers = bool(card_peers)
         self.peer_cards = {
             card
@@ -135,7 +135,7 @@ class _Taken:
         near = asked.numa.devices if asked.numa is not None and numa_node is not None else ()
         in_use = self.devices.copy() if len(asked.devices) > 1 else self.devices
         offers = []
-        for request in device_requests(task):
+        for request in self.requests[task.name]:
             offer = offer_devices(
                 self.node, in_use, request, numa_node if request.name in near else None, self.peer_cards
             )

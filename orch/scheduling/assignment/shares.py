@@ -2,32 +2,33 @@
 
 from __future__ import annotations
 
-from orch.model.constraint import Constraint
 from orch.model.fit import device_memory
 from orch.model.job import Task, TaskOptions
 from orch.model.node import DeviceGroup
 from orch.model.resources import RequestedDevice
+from orch.scheduling.assignment.cards import CardRequest, ModelRequest, Pin
 
 
-class ShareRequest(RequestedDevice):
+class ShareRequest(ModelRequest):
     """A GPU request together with the `orch` block that sizes its share. It exists only inside the scheduler."""
 
     options: TaskOptions = TaskOptions()
 
 
-def device_requests(task: Task) -> tuple[RequestedDevice, ...]:
+def device_requests(task: Task, pin: Pin = ()) -> tuple[RequestedDevice, ...]:
     """The task's device requests, with its `orch` block applied to the request for GPUs."""
     requests = task.resources.devices if task.resources is not None else ()
-    return requests if task.orch is None else tuple(_with_options(request, task.orch) for request in requests)
+    return requests if task.orch is None else tuple(_with_options(request, task.orch, pin) for request in requests)
 
 
-def _with_options(request: RequestedDevice, options: TaskOptions) -> RequestedDevice:
-    if options.is_share and "gpu" in request.name.split("/")[:2]:
-        return ShareRequest.model_construct(**dict(request), options=options)
-    if options.gpus and request.name == "gpu":  # a compute task must not get a display GPU
-        discrete = Constraint.model_construct(left_target="${device.attr.integrated}", operand="is_not_set")
-        return request.changed(constraints=(*request.constraints, discrete))
-    return request
+def _with_options(request: RequestedDevice, options: TaskOptions, pin: Pin) -> RequestedDevice:
+    if "gpu" not in request.name.split("/")[:2]:
+        return request
+    if options.is_share:
+        return ShareRequest.model_construct(**dict(request), gpu_model=options.gpu_model, options=options)
+    if options.gpus and request.name == "gpu":
+        return CardRequest.model_construct(**dict(request), gpu_model=options.gpu_model, pin=pin)
+    return ModelRequest.model_construct(**dict(request), gpu_model=options.gpu_model) if options.gpu_model else request
 
 
 def share_mb(request: RequestedDevice, group: DeviceGroup) -> int:

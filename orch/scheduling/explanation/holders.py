@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from orch.model.alloc import Allocation
-from orch.scheduling.assignment.devices import NONE_FREE, matches
+from orch.scheduling.assignment.devices import NONE_FREE, serving
 from orch.scheduling.assignment.grant import Exhausted
 from orch.scheduling.ranking.select import Placer
 
@@ -35,7 +35,7 @@ def device_holders(placer: Placer, blocks: Iterable[tuple[int, int]]) -> str:
         )
         if node is None or request is None:
             continue
-        groups = [group for group in node.node_resources.devices if matches(group, request)]
+        groups = serving(node, request)
         noun = "GPU" if all(group.type == "gpu" for group in groups) else "device"
         cards = {item.id for group in groups for item in group.instances if item.healthy}
         rays = cards.intersection(node.ray_devices)

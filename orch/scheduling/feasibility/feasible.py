@@ -22,7 +22,7 @@ from orch.model.node import Node
 from orch.model.port_use import BadPorts, PortsInUse
 from orch.scheduling.arrays import Bools
 from orch.scheduling.ask import Ask
-from orch.scheduling.assignment.devices import SHARE_TOO_LARGE, device_problem, has_devices
+from orch.scheduling.assignment.devices import OTHER_CARDS, SHARE_TOO_LARGE, device_problem, has_devices
 from orch.scheduling.feasibility.attribute import parse_bool
 from orch.scheduling.feasibility.constraint import check
 from orch.scheduling.feasibility.targets import escapes_class, resolve
@@ -149,7 +149,7 @@ def missing_parts(node: Node, ask: Ask) -> Iterator[str]:
     """Yield filter reasons for the devices, networks and secret providers that the group needs and the node lacks."""
     if ask.devices and not has_devices(node, ask.devices):
         problem = device_problem(node, ask.devices)
-        yield problem if problem.startswith(SHARE_TOO_LARGE) else NO_DEVICES
+        yield problem if problem.startswith((SHARE_TOO_LARGE, OTHER_CARDS)) else NO_DEVICES
     if problem := _network_problem(node, ask):
         yield problem
     if any(f"plugins.secrets.{provider}.version" not in node.attributes for provider in ask.secret_providers):

@@ -19,7 +19,7 @@ from orch.model.fit import DeviceKey, DevicesInUse, Usage, device_memory, usage_
 from orch.model.node import DeviceGroup, Node
 from orch.model.port_use import PortsInUse
 from orch.model.resources import AllocatedNetwork, NetworkResource, RequestedDevice
-from orch.scheduling.assignment.devices import is_usable, matches
+from orch.scheduling.assignment.devices import is_usable, serving
 from orch.scheduling.assignment.shares import share_mb
 
 MIN_PRIORITY_GAP: Final = 10
@@ -173,9 +173,7 @@ def victims_for_device(
 ) -> tuple[Candidate, ...]:
     """Victims that free enough instances of one device group, choosing the group with the cheapest victims (R-654)."""
     best: tuple[int, tuple[Candidate, ...]] | None = None
-    for group in node.node_resources.devices:
-        if not matches(group, ask):
-            continue
+    for group in serving(node, ask):
         key = (group.vendor, group.type, group.name)
         if in_use.shares or node.ray_devices or share_mb(ask, group):
             victims = _victims_by_card(node, in_use, ask, group, list(evictable(candidates, priority)))

@@ -30,9 +30,9 @@ MANY_PICKS: Final = 16
 def can_choose_many(placer: Placer) -> bool:
     """Whether feasibility and scores depend only on counts.
 
-    Device affinities, nodes whose cores differ in speed, and some volumes need one placement at a time.
+    Device affinities, GPUs of several grades, cores that differ in speed, and some volumes need single placements.
     """
-    return placer.volumes.is_constant and not placer.is_scored_by_grant and not placer.is_system
+    return placer.volumes.is_constant and not (placer.is_scored_by_grant or placer.is_system or placer.grades)
 
 
 def choose_many(placer: Placer, count: int) -> Iterator[list[Pick]]:

@@ -28,6 +28,7 @@ from orch.scheduling.assignment.network import Draw
 from orch.scheduling.feasibility.distinct import distinct_rules
 from orch.scheduling.feasibility.feasible import feasibility_for
 from orch.scheduling.feasibility.volumes import NO_VOLUMES, VolumeCheck
+from orch.scheduling.gpu_choice import rows_by_grade
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.ranking.fit_column import NO_FIT, Size
 from orch.scheduling.ranking.score import Neighbours, affinity_scores, spread_rules
@@ -106,6 +107,8 @@ class Placer:
         feasibility = self._feasibility = feasibility_for(view, ask)
         self.verdicts = feasibility.verdicts
         self.static = candidates & feasibility.fine
+        self.grades = rows_by_grade(view, ask, self.static) if ask.devices else ()
+        """The rows with whole cards, then those with lesser GPUs; empty unless there are both."""
         self.hosts, self.properties = distinct_rules(overlay, ask, is_system=is_system)
         self.affinity = None if is_system else affinity_scores(view, ask)
         self.spreads = () if is_system else spread_rules(overlay, ask)
@@ -300,6 +303,14 @@ class Placer:
 
     def select(self, *, alloc_name: str = "", penalty: Bools | None = None, only: Bools | None = None) -> Choice | None:
         """The best row for one more allocation; None if it fits on no row."""
+        if not self.grades:
+            return self._select_widely(alloc_name, penalty, only)
+        for rows in self.grades:
+            if choice := self._select_widely(alloc_name, penalty, rows if only is None else rows & only):
+                return choice
+        return None
+
+    def _select_widely(self, alloc_name: str, penalty: Bools | None, only: Bools | None) -> Choice | None:
         choice = self._select(alloc_name, penalty, only)
         if (choice is None or (penalty is not None and penalty[choice.row])) and self.widen():
             choice = self._select(alloc_name, penalty, only)

@@ -174,8 +174,10 @@ def _memory() -> int:
 
 def _resources() -> list[str]:
     store = max(int(_memory() * OBJECT_STORE_SHARE), MIN_OBJECT_STORE)
+    has_cores = bool(os.environ.get("NOMAD_CPU_CORES", "").strip())
+    least = 1 if has_cores else environment.gpus()  # a task with a GPU also takes a CPU
     return [
-        f"--num-cpus={environment.cpus()}",
+        f"--num-cpus={max(environment.cpus(), least)}",
         f"--num-gpus={environment.gpus()}",
         f"--object-store-memory={store}",
         f"--memory={max(_memory() - store, 0)}",

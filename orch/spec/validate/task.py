@@ -50,7 +50,7 @@ def check_task(task: Task, group: TaskGroup, job_type: str, *, into: Faults) -> 
     _check_identities(task, into=into)
     _check_actions(task, into=into)
     _check_secrets(task, into=into)
-    check_gpus(task, into=into)
+    check_gpus(task, job_type, into=into)
 
 
 def _check_basics(task: Task, group: TaskGroup, job_type: str, *, into: Faults) -> None:

@@ -1,0 +1,170 @@
+"""What a task gets with its devices: descriptions, node options, CDI specifications and NCCL's interface."""
+
+import json
+import os
+import shutil
+from random import Random
+
+import pytest
+import yaml
+from msgspec.structs import replace
+
+from orch.agent.options import invalid_options
+from orch.client.sync_client import Client
+from orch.lifecycle.fake_nodes import fake_node
+from orch.model.job import Task
+from orch.model.resources import AllocatedNetwork
+from orch.runtime.gpu.cdi import cdi_edits
+from orch.runtime.gpu.nccl import nccl_variables
+from orch.runtime.gpu.needs import described
+from tests.devices.nvml import FakeNvml
+from tests.devices.test_gpu_jobs import Gpus
+from tests.devices.test_sysfs import write
+from tests.scheduling.test_gpu_choice import H100, World
+from tests.support.cluster import local_cluster
+
+
+def paths(reservation):
+    return [item.task_path for item in (*reservation.devices, *reservation.mounts)]
+
+
+def test_a_kind_brings_the_files_and_directories_that_the_host_has(tmp_path):
+    channel = "/dev/nvidia-caps-imex-channels/channel0"
+    write(tmp_path, dict.fromkeys(("dev/gdrdrv", channel[1:], "opt/rocm-7.0/bin/x", "opt/amazon/efa/lib/x"), ""))
+    (tmp_path / "opt/rocm").symlink_to("rocm-7.0")
+
+    def given(vendor, kind, *, in_gang=False, runs_host_programs=True):
+        return paths(described(vendor, kind, {}, tmp_path, in_gang=in_gang, runs_host_programs=runs_host_programs))
+
+    assert given("nvidia", "gpu") == ["/dev/gdrdrv"]
+    assert given("nvidia", "gpu", in_gang=True) == ["/dev/gdrdrv", channel]
+    assert given("amd", "gpu") == ["/opt/rocm", "/opt/rocm-7.0"]
+    assert given("amd", "gpu", runs_host_programs=False) == []
+    assert given("linux", "rdma") == ["/opt/amazon/efa"]
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "problem"),
+    [
+        ("device.files.rdma", "dev/x", "absolute paths"),
+        ("device.directories.amd/gpu", "/opt/**", "absolute paths"),
+        ("device.env.gpu", "A='open", "variables as in a shell"),
+        ("device.env.gpu", "A", "variables as in a shell"),
+        ("device.mounts.gpu", "/opt", "unknown node option"),
+    ],
+)
+def test_wrong_options_are_rejected(name, value, problem):
+    assert problem in "".join(invalid_options({name: value}))
+
+
+def cdi_spec(directory):
+    """Two cards, each under its index and its UUID, as NVIDIA's toolkit lists them."""
+
+    def card(name, *files):
+        return {"name": name, "containerEdits": {"deviceNodes": [{"path": f"{directory}/{file}"} for file in files]}}
+
+    write(directory, dict.fromkeys(("nvidia0", "nvidia1", "render0", "render1", "libs/x"), ""))
+    mounts = [
+        {"hostPath": f"{directory}/{name}", "containerPath": f"/{name}", "options": ["ro"]} for name in ("libs", "old")
+    ]
+    return {
+        "cdiVersion": "0.5.0",
+        "kind": "nvidia.com/gpu",
+        "devices": [
+            *(card(name, f"nvidia{at}", f"render{at}") for at in (0, 1) for name in (str(at), f"GPU-{at}")),
+            card("all", "nvidia0", "nvidia1"),
+        ],
+        "containerEdits": {"env": ["FROM_CDI=a=b"], "mounts": mounts, "hooks": [{"hookName": "createContainer"}]},
+    }
+
+
+def test_cdi_gives_a_task_the_edits_of_its_own_cards(tmp_path, caplog):
+    write(tmp_path, {"cdi/nvidia.yaml": yaml.safe_dump(cdi_spec(tmp_path)), "cdi/broken.json": "{"})
+
+    def edits(kind, name, file):
+        return cdi_edits([f"{tmp_path}/cdi", f"{tmp_path}/none"], kind, [name], {f"{tmp_path}/{file}"})
+
+    own = edits("nvidia.com/gpu", "GPU-1", "nvidia1")
+    assert paths(own) == [f"{tmp_path}/nvidia1", f"{tmp_path}/render1", "/libs"]
+    assert own.env == {"FROM_CDI": "a=b"} and own.mounts[0].read_only
+    assert "broken.json is ignored" in caplog.text and f"{tmp_path}/old" in caplog.text
+    assert paths(edits("nvidia.com/gpu", "GPU-1", "nvidia0")) == ["/libs"], "the cards were renumbered"
+    assert paths(edits("amd.com/gpu", "GPU-1", "nvidia1")) == []
+
+
+@pytest.mark.parametrize("suffix", ["json", "yaml"])
+def test_a_damaged_cdi_specification_never_gives_another_card(tmp_path, suffix):
+    spec, random = cdi_spec(tmp_path), Random(1)
+    text = (json.dumps(spec) if suffix == "json" else yaml.safe_dump(spec)).encode()
+    for _ in range(100):
+        at = random.randrange(len(text))
+        junk = random.choice((b"", b"\0", b"\xff", b"null", b"[", b"&a", b"\\u0000", b": ", b"2020-13-45"))
+        (tmp_path / f"spec.{suffix}").write_bytes(text[:at] + junk + text[at + random.randrange(4) :])
+        edits = cdi_edits([str(tmp_path)], "nvidia.com/gpu", ["GPU-1"], {f"{tmp_path}/nvidia1"})
+        assert f"{tmp_path}/nvidia0" not in paths(edits)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.getuid() != 0 or not shutil.which("runc"), reason="isolation needs root and runc")
+async def test_an_isolated_task_gets_what_the_operator_and_cdi_add(tmp_path, monkeypatch):
+    nvml = FakeNvml(tmp_path / "nvml", 1).load(monkeypatch)
+    nvml.set("fabric.0", 3)
+    nvml.set("clique.0", 7)
+    spec = cdi_spec(tmp_path)
+    spec["containerEdits"]["deviceNodes"] = [{"path": "/dev/vendor", "hostPath": "/dev/zero"}]
+    write(tmp_path, {"cdi/nvidia.json": json.dumps(spec), "tools/x": "tool"})
+    (tmp_path / "extra").symlink_to("/dev/null")
+    options = {
+        "device.cdi_dirs": f"{tmp_path}/cdi",
+        "device.files.gpu": f"{tmp_path}/ext*",
+        "device.directories.nvidia/gpu": f"{tmp_path}/tools",
+        "device.env.gpu": "FIRST='a,b' SECOND=node",
+        "device.env.rdma": "FIRST=other",
+    }
+    script = (
+        f"echo $FIRST $SECOND $FROM_CDI $(cat {tmp_path}/tools/x; ls /libs /dev/vendor {tmp_path}/extra); sleep 999"
+    )
+    async with local_cluster(tmp_path, http=True, options=options) as cluster:
+        gpus = Gpus(cluster, nvml, Client(cluster.address))
+        task = (
+            f'driver = "exec"\nconfig {{\ncommand = "/bin/sh"\nargs = ["-c", "{script}"]\n}}\nenv {{ SECOND = "job" }}'
+        )
+        gpus.text = lambda name, more: f'job "{name}" {{\ngroup "g" {{\ntask "main" {{\n{task}\n{more}\n}}\n}}\n}}'
+        await gpus.submit("j", "orch { gpus = 1 }")
+        assert await gpus.output("j") == [
+            "a,b",
+            "job",
+            "a=b",
+            "tool",
+            "/dev/vendor",
+            f"{tmp_path}/extra",
+            "/libs:",
+            "x",
+        ]
+        assert gpus.client.node.attributes["gpu.nvlink_domain"] == "00000000-0000-0000-0000-000000000001.7"
+        for connection in gpus.api._idle:
+            connection.close()
+
+
+def test_a_gang_gets_the_interface_of_its_address_unless_somebody_chooses(tmp_path):
+    world = World([H100])
+    world.gang("gang", 1, 1)
+    [alloc] = world.live("gang")
+
+    def variables(alloc=alloc, **task):
+        return nccl_variables(alloc, Task.model_validate(task), fake_node(1), tmp_path)
+
+    chosen = {"NCCL_SOCKET_IFNAME": "=eth0"}
+    assert variables() == variables(Driver="docker", Config={"network_mode": "host"}) == chosen
+    resources = alloc.allocated_resources
+    bridged = replace(resources, shared=replace(resources.shared, networks=(AllocatedNetwork(mode="bridge"),)))
+    assert variables(replace(alloc, allocated_resources=bridged)) == variables(replace(alloc, gang=None)) == {}
+    assert variables(Driver="docker") == variables(Env={"NCCL_SOCKET_IFNAME": "ib"}) == {}
+    write(
+        tmp_path, {"etc/nccl.conf": "# NCCL_SOCKET_IFNAME=x", "sys/class/net/ib0/type": "", "proc/net/route": "eth0\t0"}
+    )
+    assert variables() == chosen
+    write(tmp_path, {"proc/net/route": "eth0\t0\nib0\t0"})
+    assert variables() == {}
+    write(tmp_path, {"proc/net/route": "", "etc/nccl.conf": "NCCL_SOCKET_IFNAME=bond0"})
+    assert variables() == {}
