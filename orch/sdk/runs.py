@@ -22,6 +22,7 @@ from orch.sdk.pins.run_environment import RunEnvironment
 from orch.sdk.project_files import Tree, survey
 from orch.sdk.results import patiently
 from orch.sdk.run_checks import check_settings
+from orch.sdk.run_devices import device_settings
 from orch.sdk.run_inputs import SECRET_BLOCK, Volume, inside
 from orch.sdk.run_names import command_line, new_job_id
 from orch.sdk.task.entry import PACKAGE
@@ -126,6 +127,7 @@ class RunOptions:
             "memory": RAY_MEMORY_MIB if self.settings.get("ray", False) else MEMORY_MIB,
             "cpu": None if {"cpus", "cores"} & self.task.keys() else 500,
             **self.task,
+            **device_settings(self.settings),
         }
         secret_env = {name: f"${{secret.{SECRET_BLOCK}.{name}}}" for name in self.settings.get("secrets", ())}
         settings["env"] = {"PYTHONUNBUFFERED": "1", **(settings.get("env") or {}), **secret_env}

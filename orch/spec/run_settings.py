@@ -93,6 +93,9 @@ class OwnSettings(TypedDict, total=False):
     nodes: Annotated[
         int | None, About("Run as a gang on this many nodes. Resources are for each node.", "nodes n", "integer")
     ]
+    gpu_model: Annotated[str | None, About("Words of the GPUs' model or vendor, such as H100.", "gpu-model model")]
+    tpus: Annotated[int | None, About("TPU chips.", "tpus n", "integer")]
+    fpgas: Annotated[int | None, About("FPGAs.", "fpgas n", "integer")]
     ray: Annotated[
         bool, About("Start a private Ray cluster on the job's nodes, which ray.init() joins.", "ray", "switch")
     ]
@@ -141,7 +144,9 @@ class TaskSettings(TypedDict, total=False):
     """Passed to `orch.Task`, for each worker or node."""
 
     cpus: Annotated[float | None, About("CPUs: whole cores, or a fraction.", "cpus n", "number", is_leading=False)]
-    cpu: Annotated[int | None, About("CPU share in MHz. Default: 500, without `cpus` and `cores`.")]
+    cpu: Annotated[
+        int | None, About("CPU share in MHz. Default without `cpus` and `cores`: 500, or the GPUs' share of the host.")
+    ]
     cores: Annotated[int | None, About("Whole cores to reserve.")]
     gpus: Annotated[
         float | None, About("GPUs: whole GPUs, or a share of one such as 0.5.", "gpus n", "number", is_leading=False)
@@ -150,7 +155,11 @@ class TaskSettings(TypedDict, total=False):
     idle_gpu: Annotated[Block | None, About('Fail the run if its GPUs stay idle: `{"below": 5, "after": "1h"}`.')]
     memory: Annotated[
         int | str | None,
-        About("Memory, such as 8GiB. Default: 1GiB, or 4GiB with -ray.", "memory size", is_leading=False),
+        About(
+            "Memory, such as 8GiB. Default: 1GiB, 4GiB with -ray, or the GPUs' share of the host.",
+            "memory size",
+            is_leading=False,
+        ),
     ]
     memory_max: Annotated[int | str | None, About("Memory limit, if the cluster allows oversubscription.")]
     devices: Annotated["Sequence[Device]", About("Devices to reserve.")]

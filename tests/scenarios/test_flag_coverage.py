@@ -60,7 +60,7 @@ NAMED: Final = {
         "acl bootstrap -json -t, server join -peer-token, server force-leave -prune"
     ),
     "cli/test_operator_flags.py::test_raft_logs_are_indented": "operator raft logs -pretty",
-    "cli/test_operator_flags.py::test_doctor": "doctor -data-dir -gpu -gpu-image",
+    "cli/test_operator_flags.py::test_doctor": "doctor -data-dir -gpu -gpu-image -gpu-pip",
     "cli/test_operator_flags.py::test_the_simulator_starts_at_the_first_seed_and_stops_at_its_budget": (
         "sim -first -seconds"
     ),

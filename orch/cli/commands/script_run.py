@@ -18,6 +18,7 @@ from orch.cli.commands.port_forward import forward_run
 from orch.cli.failure import Failure
 from orch.cli.flags import Flag, normalize
 from orch.cli.run_flags import RUN_FLAGS, settings_of
+from orch.cli.run_placement import announce
 from orch.client import api, objects
 from orch.model.errors import Forbidden, OrchError
 from orch.model.termination import Reason
@@ -143,8 +144,8 @@ def _run_script(call: Call) -> int:
     if call.on("detach"):
         call.say(job.id)
         return 0
-    call.warn(f"Running as job {job.id}")
     try:
+        announce(call, job, settings)
         with ExitStack() as stack:
             forward_run(call, job, call.texts("port"), into=stack)
             problem, stream_error = _follow(call, job, piped)
