@@ -279,17 +279,15 @@ class ContainerDriver(WatchedDriver):
     def _request(self, task: TaskConfig, cpuset: str = "") -> CreateRequest:
         """The create request; a subclass adapts it to its daemon."""
         request = container_request(task, self._policy, cpuset)
-        if self._is_local_with_few_files:
-            add_open_files(request)
+        with contextlib.suppress(APIError, requests.RequestException):  # the start reports an unreachable daemon
+            if self._is_local_with_few_files:
+                add_open_files(request)
         return request
 
     @cached_property
     def _is_local_with_few_files(self) -> bool:
         """Whether the daemon is on this host, whose limits it then has, and gives containers few open files."""
-        try:
-            return self._address.startswith("unix:") and has_few_files(self.facts(self._client)["version"])
-        except (APIError, requests.RequestException) as error:
-            raise DriverError(f"the {self.name} daemon is unreachable: {error}", recoverable=True) from None
+        return self._address.startswith("unix:") and has_few_files(self.facts(self._client)["version"])
 
     def _has_log(self, container: str, log_driver: str, report: Callable[[str], None]) -> bool:
         """Whether the daemon can return the container's output. Docker keeps a copy of what it sends elsewhere."""
