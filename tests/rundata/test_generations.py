@@ -198,6 +198,12 @@ def test_files_that_disk_pressure_deletes_are_not_named_as_left(run):
     assert run.manifest().left_count == 0
 
 
+def test_an_installers_files_are_not_named_as_left(run):
+    run.start('write("build/lib/a.py"), write("uv.lock"), write("build/model.pt")', {"script": b""})
+    run.end()
+    assert run.manifest().left == (b"local/code/build/model.pt",)
+
+
 def test_an_uploaded_file_is_not_the_runs_output(run):
     run.start("", {"model": b"old"}, outputs=["model"])
     assert "did not write its output model" in run.end("failed")

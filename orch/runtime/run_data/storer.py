@@ -36,7 +36,8 @@ STORED: Final = "The checkpoint and outputs are stored"
 FINAL_TRIES: Final = 4
 NAMED_LEFT_FILES: Final = 20
 _BY_PRODUCT: Final = re.compile(
-    rb"/(__pycache__|\.git|\.venv|\.cache|\.\w+_cache|\.ipynb_checkpoints|[^/]*\.egg-info)\Z"
+    rb"/(__pycache__|\.git|\.venv|\.cache|\.\w+_cache|\.ipynb_checkpoints|[^/]*\.egg-info"
+    rb"|uv\.lock|build/(lib|(lib|temp|bdist)\.[^/]*))\Z"
 )
 
 

@@ -116,7 +116,16 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path) -> Path:
         # To check the lock, uv may build workspace members that were not uploaded.
         locked = ["--frozen" if "place" in pins else "--locked"] * (top / "uv.lock").exists()
         command = [uv, "sync", *common, *locked, "--no-install-local", "--compile-bytecode"]
-        _install("the project's dependencies", command, target)
+        try:
+            _install("the project's dependencies", command, target)
+        except InstallFailed as failure:
+            if locked:
+                raise
+            package = name if name == "." else f"./{name}"
+            raise InstallFailed(
+                f"{failure}. Without a uv.lock, uv first resolves all extras and groups. To install only the project "
+                f"and its dependencies, as pip does, replace -project with `-pip {package}`"
+            ) from None
         listed = subprocess.check_output([uv, "export", *common, "--frozen", "--no-hashes", "--no-annotate"], text=True)
         own = [line for line in listed.splitlines() if line.startswith(("-e ", ".", "/"))]
         (target / LOCAL_PACKAGES).write_text("\n".join(own))
