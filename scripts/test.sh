@@ -31,7 +31,7 @@ nice -n 19 bash -ec '
     mkdocs build --strict --quiet --site-dir .venv/manual
 ' >.venv/static-checks.log 2>&1 &
 static_checks=$!
-trap 'jobs -pr | xargs -r kill; cat .venv/static-checks.log' EXIT
+trap 'kill $(jobs -pr) 2>/dev/null || true; cat .venv/static-checks.log' EXIT
 
 # The reports in .venv have the duration of each test.
 "${pytest[@]}" -m "not slow and not extended" -n 2 --junitxml=.venv/fast-tests.xml

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import uuid
 from abc import ABC, abstractmethod
@@ -213,6 +214,7 @@ class OwnDriverContract(DriverContract):
         wait_until(lambda: not any(mark in line for line in _command_lines()), "an early one to end", TIMEOUT)
         assert running.driver.inspect(running.handle).state == "running"
 
+    @pytest.mark.skipif(os.getuid() != 0, reason="cgroups need root")
     def test_the_pids_limit_protects_other_tasks_from_a_forking_task(self, start: Start) -> None:
         mark = _mark()
         many = f"i=0; while [ $i -lt {3 * MOST_PROCESSES} ]; do sleep {mark} & i=$((i+1)); done"  # never endless

@@ -287,7 +287,8 @@ def test_tasks_of_release_79be533_are_adopted_and_its_supervisors_get_no_new_tas
     if not shutil.which("git") or subprocess.run(archive, cwd=ROOT, capture_output=True).returncode:
         pytest.skip("the repository's history is needed")
     with tarfile.open(tmp_path / "old.tar") as tar:
-        tar.extractall(tmp_path / "old", filter="data")
+        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 has no filters
+        tar.extractall(tmp_path / "old")
     told = subprocess.check_output([sys.executable, "-c", OLD_AGENT, tmp_path], cwd=tmp_path / "old")
     supervisors = Supervisors(tmp_path / "run")
     drivers = RawExecDriver(supervisors), IsolatedDriver(supervisors, tmp_path / "bundles")

@@ -95,6 +95,7 @@ class TestRawExec(OwnDriverContract):
         finally:
             group.rmdir()
 
+    @pytest.mark.skipif(os.getuid() != 0, reason="cgroups need root")
     def test_a_fork_failure_at_the_pids_limit_is_recoverable(self, driver: Driver, tmp_path: Path) -> None:
         with pytest.raises(DriverError, match="resource temporarily unavailable") as caught:
             Running(driver, tmp_path, self.config("true"), max_processes=1)  # the supervisor uses up the limit

@@ -9,8 +9,8 @@ from orch.agent.server import start_duties
 from orch.cli.main import main
 from tests.support.cluster import local_cluster, until
 
-BUSY_MACHINE = re.compile(r"event loop|stopped responding|is unresponsive|is nearly full|is low on")
-"""Warnings that are true of a test machine under load."""
+BUSY_MACHINE = re.compile(r"event loop|stopped responding|is unresponsive|is nearly full|is low on|not run as root")
+"""Warnings that are true of a test machine under load, or of a user without root."""
 
 
 async def test_no_warning(tmp_path, caplog, monkeypatch):
