@@ -279,7 +279,7 @@ class ContainerDriver(WatchedDriver):
     def _request(self, task: TaskConfig, cpuset: str = "") -> CreateRequest:
         """The create request; a subclass adapts it to its daemon."""
         request = container_request(task, self._policy, cpuset)
-        with contextlib.suppress(APIError, requests.RequestException):  # the start reports an unreachable daemon
+        with contextlib.suppress(APIError, requests.RequestException, DriverError):  # the start reports an outage
             if self._is_local_with_few_files:
                 add_open_files(request)
         return request
