@@ -52,7 +52,7 @@ def driver(
     monkeypatch.setattr("orch.drivers.isolated.RUNTIMES", (request.param,))
     made = IsolatedDriver(supervisors, tmp_path / "b", (*SHOWN, str(host)), hidden=(f"{host}/orch", f"{host}/token"))
     if request.param == "crun" and not (info := made.fingerprint()).healthy:
-        pytest.skip(info.health_description)
+        pytest.skip(f"crun cannot isolate tasks on this host: {info.health_description}")
     return made
 
 

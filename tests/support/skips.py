@@ -10,6 +10,7 @@ EXPECTED = (
     "no vectors at",
     # the kernel and the hardware
     "a kernel with Landlock 6 is needed",
+    "crun cannot isolate tasks on this host",
     "needs the cpu and memory controllers of cgroup v1",
     "the fake GPUs are on no NUMA node of this host",
     "this host has NVIDIA's container toolkit",
