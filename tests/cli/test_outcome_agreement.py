@@ -250,7 +250,7 @@ def _assert_surfaces(name: str, client: Client, run: Run, monkeypatch: pytest.Mo
     screen = run("job", "status", name).out
     assert f"= dead ({row.status})\n" in screen and (not row.code or outcome["Message"] in screen), screen
     assert any(line.split()[0] == name and f"dead ({row.status})" in line for line in run("status").out.splitlines())
-    monkeypatch.setattr(runs, "run_command", lambda *words, **settings: handle)  # flags cannot express every row's job
+    monkeypatch.setattr(runs, "start_command", lambda *_: handle)  # flags cannot express every row's job
     followed = run("run", "--", "true")
     assert (followed.code, row.says in followed.err) == (row.code, True), followed
 
