@@ -70,7 +70,7 @@ def _server_problems(call: Call) -> list[Problem]:
         return _unreachable_servers(call)
     except OrchError:
         return []
-    if (findings := health.get("Findings")) is not None:
+    if findings := health.get("Findings"):
         return [Problem(one["Message"], is_critical=one["Critical"]) for one in findings]
     servers = health.get("Servers") or ()  # a server of an earlier release
     return [Problem(f"server {one['ID']}: {one['Trouble']}") for one in servers if one.get("Trouble")]

@@ -185,6 +185,10 @@ async def autopilot_health(server: Server, query: Query) -> Any:
 
 def health_json(group: GroupHealth) -> dict[str, Any]:
     """The autopilot health of all servers in Nomad's format; `Trouble` and `Findings` are orch's extensions."""
+    findings = [
+        {"Kind": one.kind, "ServerID": str(one.server or ""), "Critical": one.is_critical, "Message": one.message}
+        for one in group.findings
+    ]
     return {
         "Healthy": bool(group.servers) and all(one.is_healthy for one in group.servers),
         "FailureTolerance": group.tolerance,
@@ -208,10 +212,7 @@ def health_json(group: GroupHealth) -> dict[str, Any]:
             }
             for one in group.servers
         ],
-        "Findings": [
-            {"Kind": one.kind, "ServerID": str(one.server or ""), "Critical": one.is_critical, "Message": one.message}
-            for one in group.findings
-        ],
+        **({"Findings": findings} if findings else {}),
     }
 
 

@@ -163,7 +163,11 @@ class HealthFinding(TypedDict):
     Message: str
 
 
-class OperatorHealthReply(TypedDict):
+class _WithFindings(TypedDict, total=False):
+    Findings: list[HealthFinding]
+
+
+class OperatorHealthReply(_WithFindings):
     """Whether all servers are healthy, and the failure tolerance."""
 
     Healthy: bool
@@ -171,7 +175,6 @@ class OperatorHealthReply(TypedDict):
     Leader: str
     Voters: list[str]
     Servers: list[ServerHealth]
-    Findings: list[HealthFinding] | None
 
 
 class LeadershipTransferResponse(TypedDict):
