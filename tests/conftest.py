@@ -32,10 +32,11 @@ settings.register_profile("orch", deadline=None, suppress_health_check=[HealthCh
 settings.register_profile("ci", settings.get_profile("orch"), derandomize=True)
 settings.load_profile("ci" if os.environ.get("CI") else "orch")
 
-# A background job ignores SIGINT, and under nohup SIGHUP. The programs that tests signal must not inherit that.
+# A background job ignores SIGINT and SIGQUIT, and under nohup SIGHUP. Tested programs must not inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
-if os.name == "posix" and signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
-    signal.signal(signal.SIGHUP, lambda *_: None)
+for _number in (signal.SIGHUP, signal.SIGQUIT) if os.name == "posix" else ():
+    if signal.getsignal(_number) == signal.SIG_IGN:
+        signal.signal(_number, lambda *_: None)
 
 gc.set_threshold(50_000, 20, 20)  # as in orch's own processes
 wait.max_backoff = 0.05  # many conditions send a request, and take CPU time from the work that they wait for
