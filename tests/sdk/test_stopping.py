@@ -55,7 +55,7 @@ WRAPPERS = {
     "system": "exec python -c 'import os; os.system(\"python train.py\")'",
 }
 SAMPLE = {("script", "SIGINT"), ("nested", "SIGTERM"), ("tee", "SIGINT"), ("trap", "SIGTERM"), ("uv", "SIGTERM")}
-GANG = {"MASTER_PORT": "1", "NODE_RANK": "0", "RANK": "0", "WORLD_SIZE": "2"}
+GANG = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": "1", "NODE_RANK": "0", "RANK": "0", "WORLD_SIZE": "2"}
 
 
 def stopped(directory, line, name, *, is_gang=False):
