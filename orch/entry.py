@@ -79,6 +79,7 @@ def _open_server(settings: ServerSettings) -> Receiver:
 
     from orch.agent.collector import freeze_modules
     from orch.agent.fast_failover import tie
+    from orch.agent.head_move import spare_waiting_hosts
     from orch.agent.host_watcher import watch_hosts
     from orch.agent.ray_launcher import RayLauncher
     from orch.agent.reclaim import shrink_server
@@ -102,7 +103,8 @@ def _open_server(settings: ServerSettings) -> Receiver:
         )
     )
     shrinking = shrink_server(lambda: len(server.state().rows("allocs")), server.replica.need_snapshot)
-    server.keep([asyncio.create_task(shrinking)])
+    sparing = server.replica.telemetry.supervised("hosts", lambda: spare_waiting_hosts(server))
+    server.keep([asyncio.create_task(shrinking), asyncio.create_task(sparing)])
     server.keep([api, keeper, *tie(server, address)])
     return server
 

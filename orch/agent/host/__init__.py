@@ -16,5 +16,7 @@ all agents move to the higher-ranked head as soon as they see both.
 - `daemon.py`       the main loop
 - `bring_up.py`     the child process that runs `orch up`
 - `local_ray.py`    how other commands find the Ray of the agent
+- `last_data_dir.py`  the check that `data_dir` still names this host's data
+- `waiting_hosts.py`  which live hosts have no actors while the head moves
 - `memory.py`       how much memory a node offers beside Ray
 """

@@ -19,11 +19,13 @@ from orch.agent.host.bring_up import BringUp
 from orch.agent.host.discovery import TIMEOUT, Discovery, Status, runtime, versions
 from orch.agent.host.election import Election, Head
 from orch.agent.host.handover import Handover, accept_requests, ray_settings, re_execute, take_handover
+from orch.agent.host.last_data_dir import check_data_dir, record_data_dir
 from orch.agent.host.local_ray import ENVIRONMENT_FILE
 from orch.agent.host.log_relay import host_log
 from orch.agent.host.ray_process import SERVER_TITLE, RayProcess, client_environment, kill_own_ray
 from orch.agent.host.settings import FLAGS_FILE, AgentSettings
 from orch.agent.host.shutdown_drain import SIGNALS, ShutdownDrain, drain_plan
+from orch.agent.host.waiting_hosts import WaitingHosts
 from orch.agent.ray_settings import LONG_MS
 from orch.model.backoff import delay_after
 from orch.model.errors import UserError
@@ -57,6 +59,7 @@ async def run_agent(settings: AgentSettings) -> None:
     """
     if sys.platform == "win32":
         raise UserError("`orch agent` does not run on Windows: use `orch dev`, or `ray start` and then `orch up`")
+    check_data_dir(settings)
     agent, signals = Agent(settings), asyncio.Queue[int]()
     loop = asyncio.get_running_loop()
     for number in SIGNALS:
@@ -71,6 +74,7 @@ async def run_agent(settings: AgentSettings) -> None:
         if settings.is_server:
             stack.callback((await agent.discovery.listen()).close)
         stack.push_async_callback(agent.close)
+        record_data_dir(settings)
         log.info("agent of host %s on %s (%s)", settings.name, settings.ip, versions())
         restart = accept_requests(settings)
         while not (received := await _step(agent, signals)):
@@ -149,6 +153,7 @@ class Agent:
             settings.name, is_server=settings.is_server, servers=settings.servers, timeout=settings.head_timeout
         )
         self.discovery = Discovery(settings, self._status)
+        self._waiting = WaitingHosts(settings.ray_dir)
         self._ray: RayProcess | None = None
         self._old: RayProcess | None = None
         """The Ray of an earlier head, whose actors keep working until the new head has taken over."""
@@ -256,6 +261,8 @@ class Agent:
             await self._ray_failed(f"cannot start Ray or orch: {error}")
         self._end_standby(statuses, now)
         await self._leave_old_ray(statuses)
+        old = self._old
+        self._waiting.publish({one.vote.host for one in statuses if one.server_head != old.head} if old else None)
 
     async def close(self) -> None:
         """Stop Ray. A head does not resign: the timeout lets the other servers first replace this host's tasks."""

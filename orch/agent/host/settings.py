@@ -126,13 +126,18 @@ def _is_ip(text: str) -> bool:
     return True
 
 
-def _host_name(configured: str, data_dir: Path) -> str:
-    """The name that the host's data is stored under, so that neither a rename nor a move to the agent orphans it."""
+def stored_names(data_dir: Path) -> set[str]:
+    """The hosts that have a node or a server in a data directory."""
     try:
         directories = (path for kind in ("node", "server") for path in data_dir.glob(f"{kind}-*"))
-        stored = {path.name.partition("-")[2] for path in directories if ".left-" not in path.name}
+        return {path.name.partition("-")[2] for path in directories if ".left-" not in path.name}
     except OSError:
-        stored = set()  # reported when the agent opens the directory
+        return set()  # reported when the agent opens the directory
+
+
+def _host_name(configured: str, data_dir: Path) -> str:
+    """The name that the host's data is stored under, so that neither a rename nor a move to the agent orphans it."""
+    stored = stored_names(data_dir)
     name = re.sub(r"[^\w.-]", "-", configured or socket.gethostname(), flags=re.ASCII)
     if len(stored) == 1:
         return stored.pop()
