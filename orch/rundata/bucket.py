@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 
 from orch.model.errors import Unavailable
 from orch.rundata.core.protocol import BucketSettings
-from orch.rundata.disk import ChunkDirectory
+from orch.rundata.shared_directory import SharedDirectory
 
 if TYPE_CHECKING:
     from obstore.store import ObjectStore
@@ -87,14 +87,11 @@ def failure_reason(error: Exception, key_option: str) -> str:
 
 @final
 class Bucket:
-    """Implements `Objects` for the store that `run_data.url` names. Thread-safe.
-
-    A shared directory is not written through obstore, which neither syncs its files nor restricts their modes.
-    """
+    """Implements `Objects` for the store that `run_data.url` names. Thread-safe."""
 
     def __init__(self, settings: BucketSettings) -> None:
         self.settings = settings
-        self._directory = None if is_cloud(settings.url) else ChunkDirectory(Path(settings.url))
+        self._directory = None if is_cloud(settings.url) else SharedDirectory(Path(settings.url))
         self._opened: ObjectStore | None = None
 
     def put(self, name: str, stored: bytes) -> None:

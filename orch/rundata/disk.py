@@ -1,4 +1,4 @@
-"""Chunks as files: on a server's own disk, or in a directory that the hosts share."""
+"""Chunks as files on a server's own disk, or in a backup."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import errno
 import os
 import shutil
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Protocol, final
 
@@ -41,10 +42,16 @@ class ChunkDirectory:
         self._root = root
 
     def put(self, name: str, stored: bytes) -> None:
-        if self.room() < len(stored):
+        with self.storing(len(stored)):
+            write_durably(self._root / name, stored)
+
+    @contextmanager
+    def storing(self, size: int) -> Iterator[None]:
+        """Enclose a write of `size` bytes to this directory. Raises: DiskFull, StorageError."""
+        if self.room() < size:
             raise DiskFull(f"the disk of {self._root} has less than {RESERVED_BYTES >> 30} GiB of disk space left")
         try:
-            write_durably(self._root / name, stored)
+            yield
         except OSError as error:
             kind = DiskFull if error.errno in (errno.ENOSPC, errno.EDQUOT) else StorageError
             raise kind(f"cannot store run data in {self._root}: {error.strerror}") from None
@@ -94,7 +101,7 @@ def write_durably(path: Path, data: bytes) -> None:
     """Write a file whole or not at all. Only the owner can read the file and its new directories. Raises: OSError."""
     draft = path.with_name(os.urandom(8).hex() + DRAFT)
     try:
-        _make_directory(path.parent)
+        make_private_directory(path.parent)
         with open(disk.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
             file.write(data)
             file.flush()
@@ -107,9 +114,10 @@ def write_durably(path: Path, data: bytes) -> None:
         raise
 
 
-def _make_directory(path: Path) -> None:
+def make_private_directory(path: Path) -> None:
+    """Durably create a directory and its missing parents, for the owner only. Raises: OSError."""
     if not path.is_dir():
-        _make_directory(path.parent)
+        make_private_directory(path.parent)
         path.mkdir(mode=0o700, exist_ok=True)
         disk.sync_directory(path.parent)
 

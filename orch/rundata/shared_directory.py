@@ -1,0 +1,106 @@
+"""Chunks in a directory that the hosts share, through obstore.
+
+obstore neither syncs its files nor sets their modes. So obstore writes a draft into a private directory, and the draft
+gets its name only after it was restricted and synced.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path, PurePosixPath
+from typing import TYPE_CHECKING, Final, final
+
+from orch.model.errors import StorageError
+from orch.platform import disk
+from orch.rundata.disk import DRAFT, ChunkDirectory, make_private_directory
+
+if TYPE_CHECKING:
+    from obstore.store import LocalStore
+
+_ERROR_NUMBER: Final = re.compile(r"\(os error (\d+)\)")
+
+
+@final
+class SharedDirectory:
+    """Implements `Objects`. Thread-safe."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._space = ChunkDirectory(root)
+
+    def put(self, name: str, stored: bytes) -> None:
+        draft = str(PurePosixPath(name).with_name(os.urandom(8).hex() + DRAFT))
+        directory = (self._root / name).parent
+        with self._space.storing(len(stored)):
+            make_private_directory(directory)
+            try:
+                with self._store() as store:
+                    store.put(draft, stored, use_multipart=False)
+                    _restrict_and_sync(self._root / draft)
+                    store.rename(draft, name)
+            except OSError:
+                with suppress(OSError):
+                    (self._root / draft).unlink()
+                raise
+            disk.sync_directory(directory)
+
+    def get(self, name: str) -> bytes:
+        try:
+            with self._store() as store:
+                return store.get(name).bytes().to_bytes()
+        except FileNotFoundError:
+            return b""
+        except OSError as error:
+            raise StorageError(f"cannot read run data in {self._root}: {error.strerror}") from None
+
+    def has(self, name: str) -> bool:
+        try:
+            with self._store() as store:
+                return store.head(name)["size"] > 0
+        except OSError:
+            return False
+
+    def delete(self, name: str) -> None:
+        try:
+            with suppress(FileNotFoundError), self._store() as store:
+                store.delete(name)
+        except OSError as error:
+            raise StorageError(f"cannot delete run data in {self._root}: {error.strerror}") from None
+
+    def room(self) -> int:
+        """The bytes that may still be written."""
+        return self._space.room()
+
+    @contextmanager
+    def _store(self) -> Iterator[LocalStore]:
+        """Opened for each request, because a store resolves its root only once. Raises: OSError."""
+        from obstore.exceptions import BaseError
+        from obstore.store import LocalStore
+
+        try:
+            yield LocalStore(self._root.resolve(strict=True))
+        except (BaseError, OSError) as error:
+            raise _with_error_number(error) from None
+
+
+def _restrict_and_sync(path: Path) -> None:
+    path.chmod(0o600)
+    descriptor = disk.open_file(path, os.O_WRONLY)
+    try:
+        disk.sync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _with_error_number(error: Exception) -> OSError:
+    """obstore gives the system's error number only in its text."""
+    if isinstance(error, OSError) and error.errno:
+        return error
+    if match := _ERROR_NUMBER.search(str(error)):
+        number = int(match[1])
+        return OSError(number, os.strerror(number))
+    kind = type(error) if isinstance(error, OSError) else OSError
+    return kind(0, str(error).partition("\n")[0])
