@@ -37,6 +37,8 @@ MAX_EVALS: Final = 20
 SAVED_LOGS_BYTES: Final = 32 << 20
 SAVED_LOG_BYTES: Final = 200
 """The estimated memory of one piece, or of one ID in a set."""
+SAVED_LOGS_FROM: Final = 16
+"""A row with fewer pieces and IDs is read again. An entry would keep each small job's row in memory after its purge."""
 
 
 def update_history(command: HistoryUpdate, view: Snapshot, *, into: Tables) -> None:
@@ -229,7 +231,9 @@ class SavedLogs:
         if known is None or known[0] is not row:
             waiting = (one for one in row.logs if one.awaits_archive and one.is_cut and not one.is_partial)
             known = row, saved_allocs(row), {short for one in waiting for short in one.allocs.split()}
-            self._known.put(row.key, known, (len(row.logs) + len(known[1])) * SAVED_LOG_BYTES)
+            parts = len(row.logs) + len(known[1])
+            if parts >= SAVED_LOGS_FROM:
+                self._known.put(row.key, known, parts * SAVED_LOG_BYTES)
         return known[1:]
 
 

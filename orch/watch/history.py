@@ -123,6 +123,12 @@ def trim(
     )
 
 
+def is_full(update: HistoryUpdate) -> bool:
+    """Whether `trim` may have left work for another command."""
+    evictions = len(update.evicted) + len(update.evicted_outputs) + len(update.evicted_checkpoints)
+    return max(len(update.purged), 2 * evictions) >= MAX_KEYS  # a job's checkpoint and outputs share one key
+
+
 def _items(row: JobHistory, policy: HistoryPolicy, *, is_collected: bool) -> Iterator[Item]:
     has_archive = bool(policy.archive_url)
     if is_collected and row.output_bytes:

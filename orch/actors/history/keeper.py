@@ -44,7 +44,7 @@ from orch.model.shares import service_order
 from orch.state import job_history as index
 from orch.state import stored
 from orch.state.outcome import job_outcome
-from orch.watch.history import trim
+from orch.watch.history import is_full, trim
 
 log: Final = logging.getLogger("orch.server")
 
@@ -214,7 +214,7 @@ class HistoryKeeper:
             }
 
     async def trim(self, now: int) -> None:
-        """Evict what exceeds the limits."""
+        """Evict what exceeds the limits, with as many commands as that takes."""
         run_data = stored.usage(self._backend.state(), with_history=False)
         cached = await self._backend.rpc.call(to_server.CACHED_BYTES, "kept")
         run_data.update(cached)  # history also makes way for caches
@@ -224,6 +224,15 @@ class HistoryKeeper:
         self._was_low = is_low
         doubt = max(self._backend.clock.now() - self._backend.clock.deletion_time(), 0)
         update = trim(self._backend.state(), self._pieces.policy, run_data, now=now, is_low=stays_low, doubt=doubt)
+        await self._evict(update)
+        while is_full(update):
+            previous = update
+            update = trim(self._backend.state(), self._pieces.policy, run_data, now=now, doubt=doubt)
+            if update == previous:
+                return
+            await self._evict(update)
+
+    async def _evict(self, update: HistoryUpdate) -> None:
         if update != HistoryUpdate():
             await record_losses(self._backend, (), update)
         for key in update.evicted_checkpoints:
