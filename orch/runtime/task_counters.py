@@ -20,8 +20,10 @@ EVENTS: Final = ("restart", "failed", "complete", "oom_killed", "crashed", "stor
 """`crashed` counts failures, and restarts by the restart policy as opposed to requested restarts."""
 RETENTION_SECONDS: Final = 6 * 3600.0
 """How long a series outlives the last allocation of its task group. Jobs with unique names would pile up otherwise."""
-PRUNE_AT: Final = 20_000
-"""The number of series at which expired series are dropped even if nothing scrapes the node."""
+MAX_GROUPS: Final = 5000
+"""How many task groups that have left the node keep their series. Those that were used longest ago go first."""
+SPARE_GROUPS: Final = 500
+"""Series are dropped in batches, so that counting stays cheap."""
 
 GroupKey = tuple[str, str, str]
 """Namespace, job and task group."""
@@ -40,7 +42,8 @@ class TaskCounters:
         self._lock = threading.Lock()
         self._counts: dict[tuple[GroupKey, str], Counter[str]] = {}
         self._used: dict[GroupKey, float] = {}
-        self._prune_at = PRUNE_AT
+        self._present: set[GroupKey] = set()
+        """The task groups that the last scrape found on the node."""
 
     def step(self, group: GroupKey, before: Mapping[str, TaskState], after: Mapping[str, TaskState]) -> None:
         """Count the transitions between two states of an allocation's tasks."""
@@ -60,7 +63,7 @@ class TaskCounters:
         with self._lock:
             self._counts.setdefault((group, task), Counter())[event] += number
             self._used[group] = now = time.monotonic()
-            if len(self._counts) > self._prune_at:
+            if len(self._used) > MAX_GROUPS + len(self._present) + SPARE_GROUPS:
                 self._prune(now)
 
     def read(self, present: Iterable[tuple[GroupKey, Iterable[str]]], now: float) -> list[tuple[list[str], list[int]]]:
@@ -69,7 +72,9 @@ class TaskCounters:
         `present` has the node's allocations with their tasks, which get series at 0. `now` is monotonic.
         """
         with self._lock:
+            self._present = set()
             for group, tasks in present:
+                self._present.add(group)
                 self._used[group] = now
                 for task in tasks:
                     self._counts.setdefault((group, task), Counter())
@@ -77,6 +82,8 @@ class TaskCounters:
             return [([*group, task], [one[name] for name in EVENTS]) for (group, task), one in self._counts.items()]
 
     def _prune(self, now: float) -> None:
-        self._used = {group: at for group, at in self._used.items() if now - at < RETENTION_SECONDS}
+        recent = [group for group, at in self._used.items() if now - at < RETENTION_SECONDS]
+        absent = sorted((group for group in recent if group not in self._present), key=self._used.__getitem__)
+        dropped = set(absent[:-MAX_GROUPS])
+        self._used = {group: self._used[group] for group in recent if group not in dropped}
         self._counts = {key: counts for key, counts in self._counts.items() if key[0] in self._used}
-        self._prune_at = max(PRUNE_AT, 2 * len(self._counts))

@@ -11,7 +11,7 @@ from pathlib import Path
 from orch.actors.telemetry import WINDOW_SECONDS, Telemetry
 from orch.api.encoding.metric_catalog import CATALOG, expand
 from orch.interfaces import TaskUsage
-from orch.runtime.task_counters import RETENTION_SECONDS, TaskCounters
+from orch.runtime.task_counters import MAX_GROUPS, RETENTION_SECONDS, SPARE_GROUPS, TaskCounters
 from orch.runtime.usage import CpuTotals
 from tests.metrics.probe import DECLARED
 
@@ -49,6 +49,18 @@ def test_a_task_counter_is_dropped_only_long_after_its_last_allocation() -> None
     now = time.monotonic()
     assert len(counters.read([], now)) == 2
     assert counters.read([(here, ["t"])], now + RETENTION_SECONDS + 1) == [([*here, "t"], [2, 0, 0, 0, 0, 0])]
+
+
+def test_jobs_with_unique_names_leave_a_bounded_number_of_counters() -> None:
+    counters, service = TaskCounters(), ("default", "service", "g")
+    counters.add(service, "t", "restart")
+    counters.read([(service, ["t"])], time.monotonic())
+    for number in range(3 * MAX_GROUPS):
+        counters.add(("default", f"run-{number}", "g"), "t", "complete")
+    assert len(counters._counts) <= 1 + MAX_GROUPS + SPARE_GROUPS
+    series = {labels[1]: counts for labels, counts in counters.read([(service, ["t"])], time.monotonic())}
+    assert series.pop("service") == [1, 0, 0, 0, 0, 0]
+    assert set(series) == {f"run-{number}" for number in range(2 * MAX_GROUPS, 3 * MAX_GROUPS)}
 
 
 def test_cpu_totals_survive_restarts_and_lost_processes() -> None:
