@@ -10,7 +10,7 @@ import inspect
 import json
 import pkgutil
 import tomllib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
 from types import UnionType
@@ -28,6 +28,7 @@ from orch.model.command import CODES
 from orch.model.document import Document
 from orch.model.levels import FORMAT_VERSION
 from orch.model.method import Method
+from orch.model.schemas import is_record, records_in
 from orch.raft.messages import ConfChange, Entry, HardState, Message, SnapshotMeta
 from orch.state.pieces import ROWS, Head, Piece
 
@@ -43,7 +44,7 @@ def stored() -> Facts:
     facts = {kind.__name__: f"command {number}" for number, kind in CODES.items()}
     facts |= {f"table {name}": _text(kind) for name, kind in ROWS.items()}
     roots = (*CODES.values(), *ROWS.values(), Head, Piece, Entry, HardState, SnapshotMeta, ConfChange)
-    for kind in _records(roots):
+    for kind in records_in(roots):
         facts |= {f"{kind.__name__}.{name}": text for name, text in _fields(kind)}
     return facts
 
@@ -53,7 +54,7 @@ def sent() -> Facts:
     names = [f"{protocols.__name__}.{module.name}" for module in pkgutil.iter_modules(protocols.__path__)]
     modules = map(import_module, (*names, "orch.rundata.core.protocol"))
     facts = {"actor methods": ", ".join(name for name, _ in inspect.getmembers(Shell, inspect.isfunction))}
-    roots: list[Any] = [Message, Batch, Reply, Status, Report, *filter(_is_record, vars(settings).values())]
+    roots: list[Any] = [Message, Batch, Reply, Status, Report, *filter(is_record, vars(settings).values())]
     for module in modules:
         for name, method in vars(module).items():
             if isinstance(method, Method):
@@ -61,32 +62,12 @@ def sent() -> Facts:
                     f"{method.name}: {_text(method.request)} -> {_text(method.response)}"
                 )
                 roots += (method.request, method.response)
-    known = set(_records((*CODES.values(), *ROWS.values())))
-    for kind in _records(roots):
+    known = set(records_in((*CODES.values(), *ROWS.values())))
+    for kind in records_in(roots):
         if kind not in known:
             prefix = f"{kind.__module__.removeprefix('orch.')}.{kind.__name__}"
             facts |= {f"{prefix}.{name}": text for name, text in _fields(kind)}
     return facts
-
-
-def _is_record(kind: Any) -> bool:
-    return isinstance(kind, type) and issubclass(kind, msgspec.Struct | Document)
-
-
-def _records(roots: Iterable[Any]) -> list[Any]:
-    records: dict[Any, None] = {}
-    todo = list(roots)
-    while todo:
-        kind = todo.pop()
-        if not _is_record(kind):
-            todo += get_args(kind)
-        elif kind not in records:
-            records[kind] = None
-            if issubclass(kind, Document):
-                todo += (field.annotation for field in kind.model_fields.values())
-            else:
-                todo += (field.type for field in msgspec.structs.fields(kind))
-    return list(records)
 
 
 def _fields(kind: Any) -> Iterator[tuple[str, str]]:

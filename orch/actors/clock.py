@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import sys
 import time
@@ -84,7 +85,9 @@ class Ids:
 
 
 def end_process(reason: str) -> None:
-    """Exit after a disk failure: this process cannot trust its disk again, and other servers take over."""
+    """Exit after a disk failure, or at data that this release cannot read. Other servers take over."""
+    logging.getLogger("orch").error("this server exits: %s", reason)
+    logging.shutdown()  # a thread writes the log file
     print(f"orch server: {reason}", file=sys.stderr, flush=True)
     os._exit(1)
 

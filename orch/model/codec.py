@@ -1,7 +1,7 @@
 """Record encoding: MessagePack for the Raft log and RPC, JSON for the API.
 
 An encoded command starts with its number (`command.CODES`) and a format version, so that a newer format is rejected
-with a clear error instead of being misread.
+with a clear error instead of being misread. So is an unknown field (`schemas.py`).
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ from orch.model.command import (
     Together,
 )
 from orch.model.document import Document
-from orch.model.errors import StorageError
 from orch.model.federation import ObjectsReplicate
 from orch.model.job import Job, Task, TaskGroup
 from orch.model.legacy import upgraded_evaluation
-from orch.model.levels import FORMAT_VERSION
+from orch.model.levels import FIRST_LEVEL, FORMAT_VERSION
 from orch.model.packed_metric import PackedMetric
+from orch.model.schemas import NewerData, check_fields, fingerprint
 from orch.model.task_states import PackedStates
 
 T = TypeVar("T")
@@ -179,23 +179,23 @@ def encode_command(command: Command, level: int = FORMAT_VERSION) -> bytes:
         level = max(level, command.level)
     if isinstance(command, ApplyPlanResults) and len(command.allocs_updated) > 1:
         command = replace(command, allocs_updated=(), placed=to_blocks(command.allocs_updated))
-    return bytes((level, number)) + pack(command)
+    return bytes((level, number)) + pack(replace(command, writer_schema=fingerprint(type(command))))
 
 
 def decode_command(data: bytes) -> Command:
     """The inverse of `encode_command`.
 
-    Raises: StorageError if a newer version of orch wrote the command.
+    Raises: NewerData if the command, its format or one of its fields is unknown.
     """
     check_format(data, FORMAT_VERSION)
     return decode_checked(data)
 
 
 def check_format(data: bytes, newest: int) -> None:
-    """Raises: StorageError if a release whose newest level is `newest` cannot read the whole command."""
+    """Raises: NewerData if a release whose newest level is `newest` cannot read the whole command."""
     version, number = data[0], data[1]
     if not 1 <= version <= newest or number not in CODES:
-        raise StorageError(
+        raise NewerData(
             f"the log holds a command of kind {number}, format {version}, which this version of orch does not know "
             f"(it knows formats up to {newest}): run the orch version that wrote it, or a newer one"
         )
@@ -203,8 +203,20 @@ def check_format(data: bytes, newest: int) -> None:
 
 def decode_checked(data: bytes) -> Command:
     """`decode_command` for an entry that has passed `check_format`, or for a part of such an entry."""
-    version, number = data[0], data[1]
-    command = unpack(data[2:], CODES[number])
+    return _decode(data, data)
+
+
+def _decode(data: bytes, whole: bytes) -> Command:
+    """`data` may lack fields of the entry `whole`, which the caller decodes itself."""
+    version, kind = data[0], CODES.get(data[1])
+    if kind is None:
+        raise NewerData(
+            f"the log holds a command of kind {data[1]}: run the orch version that wrote it, or a newer one"
+        )
+    command = unpack(data[2:], kind)
+    if command.writer_schema != fingerprint(kind) and version >= FIRST_LEVEL:
+        check_fields(whole[2:], kind, f"a {kind.__name__} command in the log")
+    command = replace(command, writer_schema=0)
     if isinstance(command, ApplyPlanResults) and command.placed:
         return replace(command, allocs_updated=tuple(from_blocks(command.placed)), placed=())
     if version <= 3 and isinstance(command, EvalUpdate):
@@ -260,7 +272,7 @@ def _decode_registration(data: bytes, versions: Versions) -> Command:
     job = _items.decode(fields["Job"])
     if (form := job.pop("TaskGroups", None)) is None or len(form) <= MAX_SHARED:
         return decode_checked(data)
-    command = decode_checked(data[:2] + pack({**fields, "Job": job}))
+    command = _decode(data[:2] + pack({**fields, "Job": job}), data)
     assert isinstance(command, JobRegister), "the caller checked the command's number"
     known: dict[bytes, TaskGroup] = {}
     for version in islice(versions(command.job.namespace, command.job.id), MAX_COMPARED):

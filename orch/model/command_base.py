@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import msgspec
+
 from orch.model.record import Record
 
 
@@ -24,6 +26,8 @@ class Command(Record, kw_only=True):
     """
 
     receipt: IdempotencyRecord | None = None
+    writer_schema: int = msgspec.field(default=0, name="S")
+    """Set only in the encoded form: the writer's `schemas.fingerprint` of this command's type."""
 
 
 class Together(Command):

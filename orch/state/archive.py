@@ -2,7 +2,7 @@
 
 The first part holds the format, the index and the tables' indexes; each further part is a chunk of one table. Data that
 allocations share is written once per chunk, and shared again when read. Fields that later versions add must have
-defaults, and an unknown table is rejected.
+defaults, and an unknown table or field is rejected.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from orch.model.codec import pack
 from orch.model.levels import FORMAT_VERSION
 from orch.model.resources import AllocatedResources
-from orch.state.pieces import ROWS, Head, Piece, read_pieces
+from orch.state.pieces import ROWS, Head, Piece, read_pieces, state_schema
 from orch.state.store import StateStore
 
 PIECE: Final = 250
@@ -39,7 +39,7 @@ def dump(store: StateStore) -> Callable[[], Iterator[bytes]]:
 
     def parts() -> Iterator[bytes]:
         head = Head(format=level, index=held.index, marks=held.marks, offset=held.offset, restored=held.restored)
-        yield pack(head)
+        yield pack(replace(head, schema=state_schema()))
         for name, rows in held.tables.items():
             for piece in rows.pieces(DOCUMENT_PIECE if name in DOCUMENTS else PIECE):
                 yield pack(_piece(name, piece))

@@ -31,12 +31,13 @@ from orch.model.job import Job
 from orch.model.job_history import JobHistory
 from orch.model.job_policies import ScalingPolicy
 from orch.model.legacy import upgraded_evaluation, upgraded_node
-from orch.model.levels import FORMAT_VERSION
+from orch.model.levels import FIRST_LEVEL, FORMAT_VERSION
 from orch.model.multiregion import Offer, Overflow, RegionRollout, RolloutPart
 from orch.model.node import Node, NodePool
 from orch.model.packed_metric import packed_metric
 from orch.model.quota import PurgedAlloc, QuotaSpec
 from orch.model.resources import AllocatedResources
+from orch.model.schemas import check_fields, fingerprint
 from orch.model.security import (
     ACLAuthMethod,
     ACLBindingRule,
@@ -123,6 +124,8 @@ class Head(msgspec.Struct, frozen=True):
     marks: dict[str, int]
     offset: int = 0
     restored: int = 0
+    schema: int = 0
+    """The writer's `state_schema`."""
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True):
@@ -134,10 +137,15 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
     uses: tuple[int, ...] = ()
 
 
+def state_schema() -> int:
+    """The fingerprint of all tables' fields."""
+    return fingerprint(Piece, *ROWS.values())
+
+
 def read_pieces(parts: Iterable[bytes], newest: int = FORMAT_VERSION) -> tuple[Head, dict[str, list[Any]]]:
     """The header, and the rows of each table.
 
-    Raises: StorageError if the state's format is above `newest` or it is incomplete.
+    Raises: StorageError if the state's format is above `newest` or it is incomplete; NewerData for an unknown field.
     """
     remaining = iter(parts)
     tables: dict[str, list[Any]] = {}
@@ -145,10 +153,15 @@ def read_pieces(parts: Iterable[bytes], newest: int = FORMAT_VERSION) -> tuple[H
         head = unpack(next(remaining, b""), Head)
         if not 1 <= head.format <= newest:
             raise StorageError(f"the snapshot has format {head.format}, and this version of orch reads up to {newest}")
+        may_be_newer = head.format >= FIRST_LEVEL and head.schema != state_schema()
         for part in remaining:
             piece = unpack(part, Piece)
             if piece.table not in ROWS:
                 raise StorageError(f"the snapshot holds a table {piece.table!r}: a newer version of orch wrote it")
+            if may_be_newer:
+                what = f"the snapshot's table {piece.table!r}"
+                check_fields(part, Piece, what)
+                check_fields(piece.rows, ROWS[piece.table], what)
             tables.setdefault(piece.table, []).extend(_rows(piece))
     except msgspec.DecodeError as error:
         raise StorageError(f"the snapshot cannot be read: {error}") from error

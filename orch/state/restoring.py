@@ -24,6 +24,7 @@ from orch.model.errors import NotFound, OrchError, UserError
 from orch.model.history import RestorePart
 from orch.model.levels import FINALIZE
 from orch.model.node import INITIALIZING, READY, Node
+from orch.model.schemas import NewerData
 from orch.state.apply_stored import carry_over
 from orch.state.backup import unpack_snapshot
 from orch.state.pieces import read_pieces
@@ -72,6 +73,8 @@ def read_state(command: StateRestore, view: Snapshot, index: int) -> Restored:
         parts = unpack_snapshot(io.BytesIO(b"".join([found[key].data for key in keys]))).parts
         _check_level(parts, view.level)
         head, rows = read_pieces(parts, view.level)
+    except NewerData:  # no rejection: a server of another build restores this snapshot
+        raise
     except OrchError as error:
         raise UserError(str(error)) from error
     index = max(index, head.index + 1)

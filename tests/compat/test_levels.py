@@ -1,8 +1,12 @@
 """The schemas of each feature level stay as they were pinned, so that consecutive releases run in one cluster."""
 
+import msgspec
 import pytest
 
+from orch.model.command import CODES
 from orch.model.levels import ADDED, FIRST_LEVEL, FORMAT_VERSION
+from orch.model.schemas import records_in
+from orch.state.pieces import ROWS
 from scripts.level_schema import REQUIRED, read_pin, release_in_progress, sent, stored
 
 
@@ -37,6 +41,21 @@ def test_a_released_level_gains_nothing_and_keeps_its_messages():
             assert broken(pin["sent"], sent()) == []
             allowed = ADDED if level < FORMAT_VERSION else set()
             assert additions(pin["stored"], stored()) == allowed, "raise FORMAT_VERSION, and list these in ADDED"
+
+
+def with_written_defaults(names):
+    """The fields of records whose default can be encoded. msgspec omits a default only if it is the same object."""
+    records = [kind for kind in records_in((*CODES.values(), *ROWS.values())) if issubclass(kind, msgspec.Struct)]
+    fields = {f"{kind.__name__}.{field.name}": field for kind in records for field in msgspec.structs.fields(kind)}
+    return {
+        name for name in names & fields.keys() if repr(fields[name].default) not in ("None", "False", "0", "''", "()")
+    }
+
+
+def test_an_unset_new_field_is_never_written_for_an_older_server():
+    assert not with_written_defaults(ADDED)
+    names = {"Namespace.fair_share_weight", "Namespace.meta", "Namespace.description"}
+    assert with_written_defaults(names) == names - {"Namespace.description"}
 
 
 def test_the_comparison_finds_each_kind_of_change():

@@ -32,6 +32,7 @@ from orch.model.command_restore import StateRestore
 from orch.model.errors import Conflict, DiskFull, NoLeader, OrchError, StorageError, Timeout, UserError
 from orch.model.level_gate import check_level
 from orch.model.levels import Release
+from orch.model.schemas import NewerData
 from orch.raft.core import RaftCore
 from orch.raft.messages import (
     PROMISES,
@@ -381,6 +382,8 @@ class Replica:
                     events = tuple(events) if self._leads else events  # the watchers need them
             except UserError as error:  # every server rejects the command in the same way
                 rejection, events = error, error.events
+            except NewerData:
+                raise
             except Exception:  # a bug hits every server, and must not crash them all at every start
                 log.exception("entry %d (%s) could not be applied", entry.index, type(command).__name__)
                 rejection = UserError("the write failed because of a bug in orch; the server's log has the details")
