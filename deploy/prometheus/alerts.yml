@@ -49,8 +49,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "A TLS certificate of orch server {{ $labels.server }} expires within 14 days, or has expired"
-          description: "Replace the file that `orch status` names. The server loads the new file by itself."
+          summary: "A TLS certificate of {{ with $labels.server }}orch server {{ . }}{{ else }}an orch node{{ end }} expires within 14 days, or has expired"
+          description: "Replace the file that `orch status` names. A server loads its API's new file by itself; Ray needs a restart."
 
       - alert: OrchNoLeader
         expr: max(nomad_orch_leader_known) == 0

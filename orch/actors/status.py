@@ -70,7 +70,7 @@ class ServerHealth(Record):
 
 
 class HealthFinding(Record):
-    """One problem of the servers (`leadership/findings.py`). `server` is 0 for a problem of the whole peer set."""
+    """One problem of the servers (`leadership/findings.py`). `server` is 0 for the whole peer set, or for nodes."""
 
     kind: str
     message: str

@@ -34,6 +34,8 @@ DEFAULT_SPEED_MBITS: Final = 1000
 """Assumed for interfaces that do not report their speed."""
 AGENT_ATTRIBUTE: Final = "unique.orch.agent"
 """Node attribute with the name of the node's agent actor."""
+RAY_EXPIRY_ATTRIBUTE: Final = "unique.ray.certificate_expiry"
+"""Node attribute with the Unix time at which a TLS certificate of the host's Ray expires."""
 PARKED_ATTRIBUTE: Final = "unique.orch.parked"
 """Node attribute of an idle host whose agent has exited, so that Ray's autoscaler can remove the host."""
 

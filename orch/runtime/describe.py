@@ -18,6 +18,7 @@ from orch.model.node import (
     INELIGIBLE,
     INITIALIZING,
     NVLINK_DOMAIN,
+    RAY_EXPIRY_ATTRIBUTE,
     STATE_UNKNOWN,
     DeviceGroup,
     DriverInfo,
@@ -33,6 +34,7 @@ from orch.model.node import (
 from orch.model.stopping import KILL_LIMIT_ATTRIBUTE
 from orch.options.node import MAX_ALLOCS, STARTS_INELIGIBLE
 from orch.platform import LINUX
+from orch.platform.ray_certificate import ray_certificate_expiry
 from orch.runtime.config import ClientConfig, Shared
 from orch.runtime.consul.mesh import mesh_attributes
 from orch.runtime.health.services import CONSUL_ATTRIBUTES, stands_in
@@ -53,6 +55,8 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
     network_attributes, more_networks = network_facts(shared.networks.cni)
     attributes = {**host.attributes, **network_attributes, **SECRETS, **shared.vaults.attributes}
     attributes[KILL_LIMIT_ATTRIBUTE] = format_duration(config.max_kill_timeout)
+    if ray_expiry := ray_certificate_expiry():
+        attributes[RAY_EXPIRY_ATTRIBUTE] = str(ray_expiry[0])
     devices, failed = probe_devices(shared)
     attributes |= device_errors(failed)
     domains = (group.attributes.get(NVLINK_DOMAIN) for group in devices)

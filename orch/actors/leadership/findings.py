@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final, final
 
 from orch.actors.status import HealthFinding, ServerFacts, ServerHealth
+from orch.model.errors import short_list
+from orch.model.node import AGENT_ATTRIBUTE, DOWN, RAY_EXPIRY_ATTRIBUTE, Node
 from orch.model.values import DAY, SECOND
 from orch.spec.durations import format_duration
 
@@ -26,6 +28,7 @@ GRACE: Final = 5 * SECOND
 LOG_AFTER: Final = 30 * SECOND
 """How long a finding lasts before it is logged. The servers of a cluster do not all start at once."""
 CERTIFICATE_NOTICE: Final = 14 * DAY
+MAX_NAMED: Final = 5
 GIB: Final = 1 << 30
 LOW_SHARE: Final = 0.1
 LOW_BYTES: Final = (2 * GIB, 50 * GIB)
@@ -82,11 +85,32 @@ def _certificate(facts: ServerFacts, name: str, now: int) -> Iterator[HealthFind
     )
     expiry, file, advice = min((entry for entry in certificates if entry[0]), default=(0, "", ""))
     if expiry and expiry - now < CERTIFICATE_NOTICE:
-        has_expired = expiry <= now
-        verb = "expired" if has_expired else "expires"
-        day = f"{datetime.fromtimestamp(expiry // SECOND, UTC):%Y-%m-%d %H:%M} UTC"
-        message = f"the TLS certificate {file} of {name} {verb} on {day}: {advice}"
-        yield HealthFinding(kind=CERTIFICATE, server=facts.id, message=message, is_critical=has_expired)
+        message = f"the TLS certificate {file} of {name} {_expires(expiry, now)}: {advice}"
+        yield HealthFinding(kind=CERTIFICATE, server=facts.id, message=message, is_critical=expiry <= now)
+
+
+def node_findings(nodes: Iterable[Node], server_hosts: Container[str], *, now: int) -> tuple[HealthFinding, ...]:
+    """One finding for all hosts without a server on which Ray's certificate expires soon."""
+    expiries = {}
+    for node in nodes:
+        seconds = node.attributes.get(RAY_EXPIRY_ATTRIBUTE, "")
+        if seconds.isdecimal() and node.status != DOWN and int(seconds) * SECOND - now < CERTIFICATE_NOTICE:
+            host = node.attributes.get(AGENT_ATTRIBUTE, node.name).removeprefix("node-")
+            if host not in server_hosts:
+                expiries[host] = int(seconds) * SECOND
+    if not expiries:
+        return ()
+    first = min(expiries.values())
+    message = (
+        f"Ray's TLS certificate needs renewal on {short_list(list(expiries), MAX_NAMED)}; the first "
+        f"{_expires(first, now)}: replace the files that RAY_TLS_SERVER_CERT and RAY_TLS_CA_CERT name, and restart Ray"
+    )
+    return (HealthFinding(kind=CERTIFICATE, message=message, is_critical=first <= now),)
+
+
+def _expires(expiry: int, now: int) -> str:
+    verb = "expired" if expiry <= now else "expires"
+    return f"{verb} on {datetime.fromtimestamp(expiry // SECOND, UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def _tolerance(servers: Sequence[ServerHealth], tolerance: int) -> HealthFinding:

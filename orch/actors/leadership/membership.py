@@ -17,11 +17,12 @@ from msgspec.structs import replace
 
 from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
-from orch.actors.leadership.findings import FindingLog, findings
+from orch.actors.leadership.findings import FindingLog, findings, node_findings
 from orch.actors.messages import MembershipChange
-from orch.actors.status import GroupHealth, ServerFacts, ServerHealth
+from orch.actors.status import GroupHealth, HealthFinding, ServerFacts, ServerHealth
 from orch.model.errors import Conflict, NoLeader, NotFound, OrchError, Timeout
 from orch.model.history import AutopilotConfig
+from orch.model.values import SECOND
 from orch.raft.membership import members
 from orch.raft.messages import Change, ChangeKind, ConfChange, Rejection, RejectionReason
 from orch.requests import peers
@@ -30,6 +31,8 @@ from orch.watch.autopilot import Autopilot, HealthSample
 log: Final = logging.getLogger("orch.membership")
 
 PERIOD: Final = 1.0
+NODES_PERIOD: Final = 30 * SECOND
+"""How often the findings about nodes are derived, which reads every node."""
 CHANGE_TIMEOUT: Final = 10.0
 """Seconds that a change waits for an earlier change to finish."""
 REMOVAL_GRACE_SECONDS: Final = 2.0
@@ -86,6 +89,8 @@ class Membership:
         self._facts: dict[int, ServerFacts] = {}
         self._autopilot = Autopilot()
         self._finding_log = FindingLog()
+        self._node_findings: tuple[HealthFinding, ...] = ()
+        self._nodes_read_at = 0
         self._change_lock = asyncio.Lock()
         self._leaving: set[asyncio.Task[None]] = set()
         self._additions: dict[tuple[str, bool], asyncio.Task[int]] = {}
@@ -241,6 +246,10 @@ class Membership:
                 self._suspect_host(one.host)
         now = self._clock.now()
         self._autopilot.observe(map(_health_sample, facts), config, term=status.term, index=status.last, now=now)
+        if abs(now - self._nodes_read_at) >= NODES_PERIOD:  # the clock may have been set back
+            nodes = self._replica.store.snapshot().nodes()
+            self._node_findings = node_findings(nodes, {one.host for one in facts}, now=now)
+            self._nodes_read_at = now
         self._finding_log.observe(self.health().findings, now=now)
         if self._change_lock.locked() or not self._replica.is_leader:
             return
@@ -300,7 +309,7 @@ class Membership:
             if facts.id in results and facts.id in members(status.conf)
         )
         tolerance = self._autopilot.tolerance(status.conf)
-        listed = findings(servers, tolerance, now=self._clock.now())
+        listed = findings(servers, tolerance, now=self._clock.now()) + self._node_findings
         return GroupHealth(leader=status.id, tolerance=tolerance, servers=servers, findings=listed)
 
 

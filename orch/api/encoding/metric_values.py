@@ -9,7 +9,7 @@ from typing import Final
 
 from orch.actors.consensus.replica import Replica
 from orch.actors.history.uploads import FAILING
-from orch.actors.leadership.findings import SERVER_KINDS, TOLERANCE
+from orch.actors.leadership.findings import CERTIFICATE, SERVER_KINDS, TOLERANCE
 from orch.actors.regions.service import Regions
 from orch.actors.status import GroupHealth
 from orch.actors.telemetry import Measure
@@ -98,6 +98,6 @@ def autopilot_measures(health: GroupHealth) -> Iterator[Measure]:
         yield Measure("nomad.orch.server.healthy", int(one.is_healthy), {"server": str(one.facts.id)})
     current = {(finding.kind, finding.server) for finding in health.findings}
     possible = [(kind, one.facts.id) for one in health.servers for kind in SERVER_KINDS]
-    for kind, server in (*possible, (TOLERANCE, 0)):
+    for kind, server in (*possible, (TOLERANCE, 0), (CERTIFICATE, 0)):
         labels = {"kind": kind, "server": str(server)} if server else {"kind": kind}
         yield Measure("nomad.orch.server.finding", int((kind, server) in current), labels)

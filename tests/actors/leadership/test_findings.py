@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from orch.actors.consensus.lost_entries import LostEntries
 from orch.actors.leadership import findings as module
-from orch.actors.leadership.findings import GIB, FindingLog, findings
+from orch.actors.leadership.findings import GIB, FindingLog, findings, node_findings
 from orch.actors.status import ServerFacts, ServerHealth, Vitals
 from orch.agent.server import measure_vitals, start_duties
 from orch.cli.main import main
@@ -91,6 +91,19 @@ async def test_a_server_names_the_expiring_certificate_of_ray(tmp_path, monkeypa
         start_duties(cluster.server, [measure_vitals])
         message = (await finding(cluster, "certificate")).message
     assert f"{SERVER}.pem of server 1 on h1 expires on" in message and "restart Ray" in message
+
+
+async def test_the_leader_names_the_expiring_certificate_of_ray_on_a_host_without_a_server(tmp_path, monkeypatch):
+    make(tmp_path, "-server", "-days", "3")
+    monkeypatch.setenv("RAY_USE_TLS", "1")
+    monkeypatch.setenv("RAY_TLS_SERVER_CERT", str(tmp_path / f"{SERVER}.pem"))
+    monkeypatch.setattr("orch.actors.leadership.membership.NODES_PERIOD", 0)
+    async with local_cluster(tmp_path, schedulers=0) as cluster:
+        named = await finding(cluster, "certificate")
+        nodes, now = list(cluster.server.state().nodes()), cluster.server.clock.now()
+    assert "needs renewal on n1; the first expires on" in named.message and not named.is_critical
+    assert node_findings(nodes, (), now=now + 4 * DAY)[0].is_critical
+    assert not node_findings(nodes, (), now=now - 12 * DAY) and not node_findings(nodes, {"n1"}, now=now)
 
 
 async def test_status_names_a_dead_server_with_and_without_a_leader(tmp_path, monkeypatch, capfd):
