@@ -1,4 +1,4 @@
-"""The API pause of an upgrade from release 0.2.0: three hosts with a server each, under running tasks and writes.
+"""The API pause of an upgrade of all hosts together from release 0.3.0: three servers, under tasks and writes.
 
     python -m benchmarks.upgrade            on a Ray that keeps running: `orch down`, then `orch up`
     python -m benchmarks.upgrade --agent    under `orch agent`: new agents start beside the old agents; needs root
@@ -6,6 +6,10 @@
 The pause is the longest time between two acknowledged writes. The package install adds no time: it is a rename, or a
 second installation for the new agents.
 The exit code is 1 if a task restarted or a write was lost.
+
+An upgrade of one host at a time needs a later release. This test builds such a release, and prints the longest pause:
+
+    pytest -s -m extended tests/cluster/test_rolling_upgrade.py
 """
 
 from __future__ import annotations
@@ -31,7 +35,7 @@ from tests.support.ports import free_port, refusing_address
 from tests.support.ray_cluster import RayCluster
 from tests.support.wait import wait_until
 
-RELEASE: Final = "7f2d968e"
+RELEASE: Final = "c6ad403f"
 HOSTS: Final = ("a", "b", "c")
 TASKS: Final = 9
 WRITE_SECONDS: Final = 0.1
