@@ -15,27 +15,30 @@ from typing import Any
 
 import pytest
 import zstandard
+from msgspec.structs import replace
 from ray.exceptions import GetTimeoutError
 
 from orch import cluster
 from orch.actors import supervisor
+from orch.actors.protocols.to_any import Description
 from orch.actors.supervisor import Host
 from orch.agent import host_calls
 from orch.agent.config import Setting
 from orch.agent.config.layers import ACL, TLS
 from orch.agent.disks import prepare
+from orch.agent.ray_launcher import RayLauncher
 from orch.agent.settings import ClusterSettings, NodeSettings, ServerSettings
-from orch.agent.stored import StoredSettings
+from orch.agent.stored import StoredSettings, write_settings
 from orch.agent.survey import Report
 from orch.cluster import readiness
 from orch.cluster.changes import KEYRING, Changes, newest
 from orch.cluster.effective import effective
 from orch.cluster.ray_checks import check_ray
-from orch.model.codec import encode_command, unpack
+from orch.model.codec import encode_command, pack, unpack
 from orch.model.command_secrets import RootKeyUpsert
-from orch.model.errors import OrchError, SystemFailure, Timeout, UserError
+from orch.model.errors import Conflict, OrchError, SystemFailure, Timeout, UserError
 from orch.raft.messages import Entry, EntryKind
-from orch.storage.data_dir import Identity
+from orch.storage.data_dir import Identity, read_identity
 from orch.storage.keyring import Keyring
 from orch.storage.wal import WriteAheadLog
 from tests.support.ports import free_port
@@ -384,3 +387,39 @@ def test_a_keyring_flag_that_a_host_overrides_is_named(site: Site) -> None:
     site.found()
     site.up({KEYRING: site.root / "new"})
     assert f"keeps the keyring file {site.root}/old despite -keyring-file" in site.warnings[0]
+
+
+def test_a_host_with_another_clusters_server_stays_out(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.found({"servers": 3, ACL: 1})
+    (site.data / "server-a").rename(site.root / "own")
+    prepare_servers(site.data, (1, "foreign"))
+    write_settings(str(site.data / "server-a"), StoredSettings(revision=99))
+    site.rejects("^host a: .*hold servers of two clusters")
+    running = site.up(skips_invalid_hosts=True)
+    assert running.servers == ("10.0.0.2", "10.0.0.3") and running.has_acl
+    assert site.warnings[0].startswith("host a: ") and "foreign" in site.warnings[0]
+
+    foreign = replace(site.server(2), cluster_id="foreign")
+    monkeypatch.setattr("orch.agent.running.describe", lambda _: {"server-1": Description(config=pack(foreign))})
+    site.rejects("^the disks of .* two clusters", skips_invalid_hosts=True)
+
+
+def test_no_host_stays_out_while_it_is_unclear_which_cluster_is_meant(site: Site) -> None:
+    prepare_servers(site.data, (1, "x"), (2, "y"))
+    site.rejects("two clusters", {"data_dir": site.data}, skips_invalid_hosts=True)
+
+
+def test_neither_copy_of_a_server_starts(site: Site) -> None:
+    prepare_servers(site.data, (1, "x"), (2, "x"), (2, "x"))
+    assert site.up({"data_dir": site.data}, skips_invalid_hosts=True).servers == ("10.0.0.1",)
+    assert sum("both hold server 2" in warning for warning in site.warnings) == 2
+
+
+async def test_a_former_leaders_late_addition_does_not_displace_the_repeated_addition(site: Site) -> None:
+    site.found()
+    server = site.server()
+    launcher = RayLauncher(unpack(server.fleet, ClusterSettings), server.cluster_id, server.data_dir)
+    await launcher.start(12, "b", (1, 12), is_reader=False)
+    with pytest.raises(Conflict, match="has got server 12 meanwhile"):
+        await launcher.start(9, "b", (1, 9), is_reader=False)
+    assert read_identity(site.data / "server-b").server_id == 12 and "server-9" not in site.started

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+import socket
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache
@@ -15,6 +18,11 @@ from orch.model.errors import OrchError, SystemFailure, Timeout, error_named
 
 CALL_SECONDS: Final = 120.0
 """How long a host has to start a worker and complete a short call."""
+PROBE_SECONDS: Final = 5.0
+"""How long a call is pending before its host is probed, and the timeout of a probe."""
+MISSED_PROBES: Final = 3
+"""Consecutive failed probes after which a host counts as unreachable. Ray may list a vanished host for 15 minutes."""
+PARALLEL_PROBES: Final = 64
 
 HostCall = tuple[Host, Callable[..., Any], tuple[Any, ...]]
 _IS_LOCAL: Final = ContextVar("host calls are local", default=False)
@@ -57,12 +65,12 @@ def try_on_hosts(calls: Sequence[HostCall], *, timeout: float | None = CALL_SECO
 
     remote = _remote_call()
     pending = [remote.options(num_cpus=0, **_pinned(host)).remote(*call) for host, *call in calls]
-    done = set(ray.wait(pending, num_returns=len(pending), timeout=timeout)[0]) if pending else set()
+    failures = _wait({reference: call[0] for call, reference in zip(calls, pending, strict=True)}, timeout)
     results: list[Any] = []
     for (host, _, _), reference in zip(calls, pending, strict=True):
-        if reference not in done:
+        if reference in failures:
             ray.cancel(reference)
-            results.append(Timeout(f"host {host.label} did not respond within {timeout:g} s"))
+            results.append(Timeout(f"host {host.label} {failures[reference]}"))
             continue
         try:
             kind, result = ray.get(reference)
@@ -72,6 +80,47 @@ def try_on_hosts(calls: Sequence[HostCall], *, timeout: float | None = CALL_SECO
         except ray.exceptions.RayError as error:
             results.append(Timeout(f"host {host.label} is unreachable: {last_line(error)}"))
     return results
+
+
+def _wait(hosts: Mapping[Any, Host], timeout: float | None) -> dict[Any, str]:
+    """Wait for calls, given by Ray's reference. Returns the reason for each call that was given up."""
+    import ray
+
+    pending = list(hosts)
+    if timeout is None or not pending:
+        return {}  # `ray.get` waits
+    deadline = time.monotonic() + timeout
+    failures: dict[Any, str] = {}
+    misses: dict[Host, int] = {}
+    while pending:
+        left = max(deadline - time.monotonic(), 0)
+        pending = ray.wait(pending, num_returns=len(pending), timeout=min(left, PROBE_SECONDS))[1]
+        if not pending or time.monotonic() >= deadline:
+            break
+        misses = {host: misses.get(host, 0) + 1 for host in _silent_hosts({hosts[call] for call in pending})}
+        lost = [call for call in pending if misses.get(hosts[call], 0) >= MISSED_PROBES]
+        failures |= dict.fromkeys(lost, "is unreachable: its raylet accepts no connection")
+        pending = [call for call in pending if call not in failures]
+    return failures | dict.fromkeys(pending, f"did not respond within {timeout:g} s")
+
+
+def _silent_hosts(hosts: set[Host]) -> set[Host]:
+    """The hosts whose raylet accepts no connection. The kernel of a busy host still accepts connections."""
+    import ray
+
+    ports = {node["NodeID"]: node["NodeManagerPort"] for node in ray.nodes()}  # type: ignore[no-untyped-call]
+    probed = [host for host in hosts if host.run in ports]
+    with ThreadPoolExecutor(PARALLEL_PROBES) as threads:
+        outcomes = threads.map(lambda host: _accepts((host.address, ports[host.run])), probed)
+        return {host for host, accepts in zip(probed, outcomes, strict=True) if not accepts}
+
+
+def _accepts(address: tuple[str, int]) -> bool:
+    try:
+        socket.create_connection(address, PROBE_SECONDS).close()
+    except OSError:
+        return False
+    return True
 
 
 @cache

@@ -254,11 +254,16 @@ class RayLauncher:
         with self._disks:
             host, report, settings = self._check(label, members)
             directory = server_dir(settings.data_dir, host)
-            if report.disk.server is not None:
-                _end_actors(report.disk.server.server_id)
+            if (previous := report.disk.server) is not None:
+                # IDs are log indexes. A former leader may get here after its successor has repeated the addition
+                if previous.cluster_id == self._cluster_id and previous.server_id > server_id:
+                    raise Conflict(f"host {label} has got server {previous.server_id} meanwhile")
+                _end_actors(previous.server_id)
                 on_hosts([(host, disks.archive_directory, (directory,))])
             identity = Identity(server_id=server_id, cluster_id=self._cluster_id, is_reader=is_reader)
-            on_hosts([(host, disks.prepare, (directory, identity))])
+            (prepared,) = on_hosts([(host, disks.prepare, (directory, identity))])
+            if prepared != identity:
+                raise Conflict(f"host {label} has got server {prepared.server_id} meanwhile: repeat the command")
             if self._directory and (stored := read_settings(self._directory)):
                 on_hosts([(host, write_settings, (directory, stored))])
             on_hosts([(host, remember_data_dir, (host.label, settings.data_dir))])

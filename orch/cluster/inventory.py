@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -74,11 +75,10 @@ class Inventory:
 def take_inventory(data_dir: str = "") -> Inventory:
     """Survey all hosts. Without `data_dir`, find the directory that the cluster used last. Changes nothing.
 
-    Raises: UserError if the disks hold different clusters.
+    Raises: UserError if the disks hold different clusters, and none has most of the servers.
     """
     hosts = supervisor.hosts()
-    found = survey(hosts, data_dir)
-    check_one_cluster(_places(found.reports))
+    found = _without_strays(survey(hosts, data_dir))
     shared = {host: one for host, one in found.reports.items() if one.is_enabled and "data_dir" not in one.layer}
     if not data_dir:
         remembered = [one.remembered for one in sorted(shared.values(), key=lambda one: not one.has_data)]
@@ -87,8 +87,7 @@ def take_inventory(data_dir: str = "") -> Inventory:
         elsewhere = [host for host, one in shared.items() if one.data_dir != data_dir]
         # a host without a pointer looked in the default directory, where it may even have been denied access
         if again := [*elsewhere, *(found.invalid if data_dir != DEFAULT_DATA_DIR else ())]:
-            found = _updated(found, again, survey(again, data_dir), hosts)
-            check_one_cluster(_places(found.reports))
+            found = _without_strays(_updated(found, again, survey(again, data_dir), hosts))
     actors = frozenset(supervisor.actor_names())
     present = [f"server-{identity.server_id}" for identity, _ in _places(found.reports)]
     present += [f"node-{host.label}" for host in found.reports]
@@ -100,6 +99,37 @@ def _updated(first: Survey, asked: list[Host], second: Survey, order: tuple[Host
     reports = {**{host: one for host, one in first.reports.items() if host not in asked}, **second.reports}
     invalid = {**{host: one for host, one in first.invalid.items() if host not in asked}, **second.invalid}
     return Survey({host: reports[host] for host in order if host in reports}, first.skipped | second.skipped, invalid)
+
+
+def _without_strays(found: Survey) -> Survey:
+    """Mark the hosts with another cluster's server, or with a copy of a server, as invalid. Raises: UserError."""
+    places = _places(found.reports)
+    if not places:
+        return found
+    ((cluster_id, count),) = Counter(identity.cluster_id for identity, _ in places).most_common(1)
+    own = [place for place in places if place[0].cluster_id == cluster_id]
+    if len(own) < len(places) and _running_clusters() - {cluster_id}:
+        check_one_cluster(places)  # a majority of disks does not displace a running cluster
+    strays = {}
+    for place in places:
+        identity, host = place
+        if identity.cluster_id != cluster_id:
+            others = own[:1]
+        else:
+            others = [other for other in own if other[0].server_id == identity.server_id and other[1] != host]
+        try:
+            check_one_cluster((*others, place))
+        except UserError as error:
+            strays[host] = f"host {host.label}: {error}"
+    if count <= len(places) // 2 or len(strays) == len(places):
+        check_one_cluster(places)
+    reports = {host: report for host, report in found.reports.items() if host not in strays}
+    return Survey(reports, found.skipped, found.invalid | strays)
+
+
+def _running_clusters() -> set[str]:
+    descriptions = running.describe(name for name in supervisor.actor_names() if name.startswith("server-"))
+    return {unpack(one.config, ServerSettings).cluster_id for one in descriptions.values() if one.config}
 
 
 def _places(reports: Mapping[Host, Report]) -> Places:

@@ -163,6 +163,18 @@ def test_grow_rotate_each_secret_and_replace_every_host():
         assert "Traceback" not in hosts.journal(*"abcdef")
 
 
+def restart_the_heads_agent(hosts: Site) -> None:
+    """The head moves, and the host's node stays ready."""
+    (head,) = hosts.heads()
+    other = next(host for host in hosts.running if host != head)
+    hosts.run(head, "systemctl restart orch")
+    hosts.wait(lambda: "stopping the Ray of the old head" in hosts.journal(other), "the takeover")
+    hosts.wait_until_whole(*hosts.running)
+    journal = hosts.journal(*hosts.running)
+    assert f"host {head} waits for Ray's new head" in journal
+    assert not re.search(f"node down: .* node={head} ", journal)
+
+
 def recover_the_quorum(hosts: Site, survivor: str, server_id: str) -> None:
     show, peers, *commands = example("recovery.md", "raft recover").splitlines()
     (hosts.root / "work/peers.json").write_text(peers.replace('{"id": "2"}, {"id": "3"}', f'{{"id": "{server_id}"}}'))
@@ -170,6 +182,15 @@ def recover_the_quorum(hosts: Site, survivor: str, server_id: str) -> None:
         hosts.run(survivor, command)
     hosts.configure(survivor, survivor)
     hosts.wait_until_whole(survivor)
+
+
+def change_the_data_directory(hosts: Site, host: str) -> None:
+    """An agent whose `data_dir` no longer names its data does not start."""
+    typo = hosts.path(host, "/etc/orch/typo.hcl")
+    typo.write_text('data_dir = "/var/lib/typo"')
+    refused = hosts.attempt(host, "timeout 120 orch agent -config /etc/orch")
+    typo.unlink()
+    assert refused.returncode == 1 and "has its data in /var/lib/orch, but data_dir is now" in refused.stderr
 
 
 def uninstall(hosts: Site, host: str) -> None:
@@ -193,6 +214,7 @@ def test_lose_the_quorum_restore_on_a_new_host_and_uninstall():
         run.finish("a")
         save, *restore = example("recovery.md", "backup save").splitlines()
         hosts.run("a", save)
+        restart_the_heads_agent(hosts)
 
         (survivor,) = hosts.heads()
         server_id = hosts.voters(survivor)[survivor]
@@ -212,5 +234,6 @@ def test_lose_the_quorum_restore_on_a_new_host_and_uninstall():
         assert hosts.nodes("d") <= {"d"}
         Run(hosts, "d", calls=3).finish("d")
 
+        change_the_data_directory(hosts, "d")
         uninstall(hosts, "d")
         assert "Traceback" not in hosts.journal(*"abcd")

@@ -115,6 +115,9 @@ async def test_hosts_find_each_other_through_one_address_and_reject_mismatches(t
         ):
             statuses, (rejection,) = await stranger.poll()
             assert not statuses and error in rejection
+        (first.data_dir / "node-b").mkdir(parents=True)
+        _, (rejection,) = await discovery(peer(first, "b")).poll()
+        assert f"takes the name from {first.data_dir}/node-b. On a clone, move that data away" in rejection
 
 
 async def test_a_wrong_token_is_logged_once_and_starts_no_ray(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

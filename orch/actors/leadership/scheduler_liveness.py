@@ -44,6 +44,8 @@ class SchedulerLiveness:
         self._take_back = take_back
         self._open: dict[str, tuple[asyncio.Task[None], asyncio.Event]] = {}
         self._latest: dict[str, asyncio.Event] = {}
+        self._reported: set[str] = set()
+        """The schedulers that have missed every check since their warning. Such a scheduler may still dequeue."""
 
     def close(self) -> None:
         """Stop watching after the loss of leadership."""
@@ -79,7 +81,9 @@ class SchedulerLiveness:
             await end_tasks((death, timeout))
         if not has_died:
             self._hangs.suspect(scheduler)
-            log.warning("%s stopped responding; redelivering its evaluations", scheduler)
+            level = logging.DEBUG if scheduler in self._reported else logging.WARNING
+            log.log(level, "%s stopped responding; redelivering its evaluations", scheduler)
+            self._reported.add(scheduler)
         else:  # as at every stop of its host
             log.info("%s has exited; redelivering its evaluations", scheduler)
         ended.set()
@@ -100,6 +104,7 @@ class SchedulerLiveness:
         while missed < MISSED:
             if await is_responsive(self._peers, scheduler, LIVENESS_SECONDS):
                 missed = 0
+                self._reported.discard(scheduler)
                 await asyncio.sleep(LIVENESS_SECONDS)
             else:
                 missed += 1
