@@ -11,6 +11,7 @@ all agents move to the higher-ranked head as soon as they see both.
 - `settings.py`     what the agent needs from the configuration, validated
 - `election.py`     which head to run or join (pure)
 - `discovery.py`    the authenticated status exchange between agents
+- `watch.py`        a client host's long poll to one server host
 - `ray_process.py`  starting, watching and stopping this agent's own Ray
 - `ray_main.py`     the parent process of Ray's daemons
 - `daemon.py`       the main loop

@@ -10,13 +10,14 @@ import shlex
 import socket
 import sys
 import time
+from collections.abc import Callable
 from contextlib import AsyncExitStack, closing, suppress
 from pathlib import Path
 from typing import Final, final
 
 from orch.actors.installation import own_release
 from orch.agent.host.bring_up import BringUp
-from orch.agent.host.discovery import TIMEOUT, Discovery, Status, runtime, versions
+from orch.agent.host.discovery import Discovery, Status, runtime, versions
 from orch.agent.host.election import Election, Head
 from orch.agent.host.handover import Handover, accept_requests, ray_settings, re_execute, take_handover
 from orch.agent.host.last_data_dir import check_data_dir, record_data_dir
@@ -26,6 +27,7 @@ from orch.agent.host.ray_process import SERVER_TITLE, RayProcess, client_environ
 from orch.agent.host.settings import FLAGS_FILE, AgentSettings
 from orch.agent.host.shutdown_drain import SIGNALS, ShutdownDrain, drain_plan
 from orch.agent.host.waiting_hosts import WaitingHosts
+from orch.agent.host.watch import TIMEOUT
 from orch.agent.ray_settings import LONG_MS
 from orch.model.backoff import delay_after
 from orch.model.errors import UserError
@@ -48,6 +50,7 @@ RETURN_SECONDS: Final = LONG_MS / 1000
 HUNG_RAYLET_SECONDS: Final = 30.0
 STOP_SECONDS: Final = 5.0
 LAST_RETRY: Final = 30.0
+OPEN_FILES: Final = 65_536
 REMIND_SECONDS: Final = 300.0
 """How often a lasting problem is logged again."""
 
@@ -60,7 +63,8 @@ async def run_agent(settings: AgentSettings) -> None:
     if sys.platform == "win32":
         raise UserError("`orch agent` does not run on Windows: use `orch dev`, or `ray start` and then `orch up`")
     check_data_dir(settings)
-    agent, signals = Agent(settings), asyncio.Queue[int]()
+    signals = asyncio.Queue[int]()
+    agent = Agent(settings, on_change=lambda: signals.put_nowait(0))
     loop = asyncio.get_running_loop()
     for number in SIGNALS:
         loop.add_signal_handler(number, signals.put_nowait, number)
@@ -71,7 +75,9 @@ async def run_agent(settings: AgentSettings) -> None:
         if not await _keep_ray(agent, settings):
             await kill_own_ray(settings.ray_dir)
             _check_ray_port(settings)
+        stack.push_async_callback(agent.discovery.close)
         if settings.is_server:
+            _allow_many_files()
             stack.callback((await agent.discovery.listen()).close)
         stack.push_async_callback(agent.close)
         record_data_dir(settings)
@@ -105,7 +111,7 @@ async def _keep_ray(agent: Agent, settings: AgentSettings) -> bool:
 
 
 async def _step(agent: Agent, signals: asyncio.Queue[int]) -> int:
-    """One step and its pause. Returns the signal that arrived meanwhile, or 0."""
+    """One step and its pause. Returns the signal that arrived meanwhile, or 0. A 0 in `signals` ends the pause."""
     await agent.step()
     with suppress(TimeoutError):
         async with asyncio.timeout(agent.pause):
@@ -129,6 +135,16 @@ def _claim_directories(settings: AgentSettings) -> int:
     return lock_directory(own_directory(settings.ray_dir, mode=0o700))
 
 
+def _allow_many_files() -> None:
+    """A server host holds a connection for each client host. Ray raises the limit of its daemons to the same value."""
+    if sys.platform != "win32":
+        import resource
+
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        with suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_FILES)), hard))
+
+
 def _check_ray_port(settings: AgentSettings) -> None:
     port = settings.ray_port if settings.is_server else 0
     try:
@@ -145,15 +161,16 @@ def _check_ray_port(settings: AgentSettings) -> None:
 class Agent:
     """The state of one host's agent."""
 
-    def __init__(self, settings: AgentSettings) -> None:
+    def __init__(self, settings: AgentSettings, on_change: Callable[[], None] = lambda: None) -> None:
+        """`on_change` is called when a step should follow at once."""
         self._settings = settings
         self._versions = versions()
         self._runtime = runtime()
         self._election = Election(
             settings.name, is_server=settings.is_server, servers=settings.servers, timeout=settings.head_timeout
         )
-        self.discovery = Discovery(settings, self._status)
         self._waiting = WaitingHosts(settings.ray_dir)
+        self.discovery = Discovery(settings, self._status, on_change)
         self._ray: RayProcess | None = None
         self._old: RayProcess | None = None
         """The Ray of an earlier head, whose actors keep working until the new head has taken over."""
@@ -260,6 +277,7 @@ class Agent:
         except OSError as error:  # a full disk, for example: keep voting, and try again
             await self._ray_failed(f"cannot start Ray or orch: {error}")
         self._end_standby(statuses, now)
+        self.discovery.publish()
         await self._leave_old_ray(statuses)
         old = self._old
         self._waiting.publish({one.vote.host for one in statuses if one.server_head != old.head} if old else None)
