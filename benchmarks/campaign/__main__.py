@@ -3,6 +3,7 @@
     python -m benchmarks.campaign isolate:leader:20 kill-gcs:head:5     these faults, in order
     python -m benchmarks.campaign --random 20 --seed 7                  faults drawn from a seed
     python -m benchmarks.campaign --random 20 --regions 2               with a fourth host as a second region
+    python -m benchmarks.campaign --random 20 --dedicated               on dedicated hosts
     python -m benchmarks.campaign --summarize DIRECTORY...              one table for earlier runs
 
 A fault is KIND:TARGET:SECONDS, and kill-host+kill-server:head+plain:45 is two faults at once. TARGET is a host:
@@ -108,6 +109,7 @@ def run_campaign(
     writers: int = 1,
     *,
     only_checkpoints: bool = False,
+    is_dedicated: bool = False,
 ) -> Report:
     """One run, which keeps its files in `root`. That path must be short enough for Ray's sockets."""
     checker, done = build_checker(root), threading.Event()
@@ -116,7 +118,7 @@ def run_campaign(
         while not done.wait(pause):
             step()
 
-    with running_hosts(root, regions) as hosts:
+    with running_hosts(root, regions, is_dedicated=is_dedicated) as hosts:
         variables, workload, churn = Variables(hosts, done), Workload(hosts), Churn(hosts, Random(seed))
         _wait_until_whole(partial(cluster_problem, hosts))
         workload.register()
@@ -162,7 +164,13 @@ def _run_in_new_directory(faults: Sequence[Fault], options: argparse.Namespace) 
     root.chmod(0o755)
     say(f"starting the hosts in {root}")
     return run_campaign(
-        root, faults, options.seed, options.regions, options.writers, only_checkpoints=options.only_checkpoints
+        root,
+        faults,
+        options.seed,
+        options.regions,
+        options.writers,
+        only_checkpoints=options.only_checkpoints,
+        is_dedicated=options.dedicated,
     )
 
 
@@ -181,6 +189,7 @@ def main() -> None:
         "--writers", type=int, choices=range(1, 9), default=1, help="clients that add variables, per host"
     )
     parser.add_argument("--only-checkpoints", action="store_true", help="check only run data and the service")
+    parser.add_argument("--dedicated", action="store_true", help="set ray.dedicated on all hosts")
     parser.add_argument("--summarize", nargs="+", type=Path, default=[], metavar="DIRECTORY")
     parser.add_argument("--by-kind", action="store_true", help="one row for all targets of a kind")
     options = parser.parse_args()

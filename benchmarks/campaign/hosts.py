@@ -65,7 +65,10 @@ client {{
 plugin "raw_exec" {{
   config {{ enabled = true }}
 }}
-ray {{ token_file = "{root}/token" }}
+ray {{
+  token_file = "{root}/token"
+  dedicated  = {dedicated}
+}}
 """
 TLS_CONFIG: Final = """
 tls {{
@@ -120,7 +123,7 @@ class Hosts:
             urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.tls.context())
         )
 
-    def install(self) -> None:
+    def install(self, *, is_dedicated: bool = False) -> None:
         """Format the disks and write the configuration."""
         (self.root / "token").write_text(secrets.token_hex(32))
         names = "".join(f"{self.net.address(host)} {host}\n" for host in self.net.hosts)
@@ -137,7 +140,7 @@ class Hosts:
             run("mkfs.ext4", "-q", "-m", "0", "-b", "4096", str(home / "disk.img"))
             text = (CONFIG + TLS_CONFIG * self.has_far).format(
                 home=home, root=self.root, directory=self.root / "tls", address=self.net.address(host),
-                region=region, servers=len(servers), peers=json.dumps(peers),
+                region=region, servers=len(servers), peers=json.dumps(peers), dedicated=json.dumps(is_dedicated),
             )  # fmt: skip
             (home / "agent.hcl").write_text(text)
 
@@ -292,13 +295,13 @@ class Hosts:
 
 
 @contextmanager
-def running_hosts(root: Path, regions: int = 1) -> Iterator[Hosts]:
+def running_hosts(root: Path, regions: int = 1, *, is_dedicated: bool = False) -> Iterator[Hosts]:
     """Booted hosts. Their processes, disks and namespaces are removed afterwards, and their logs stay in `root`."""
     net = Network(HOSTS if regions == 1 else (*HOSTS, FAR))
     hosts = Hosts(root, net)
     try:
         net.start()
-        hosts.install()
+        hosts.install(is_dedicated=is_dedicated)
         try:
             hosts.boot(*net.hosts)
             yield hosts

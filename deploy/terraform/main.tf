@@ -12,6 +12,7 @@ locals {
     datacenter = var.datacenter
     addresses  = { http = var.http_address }
     acl        = { enabled = var.acl_enabled }
+    ray        = { dedicated = var.dedicated }
   }
 
   server = {

@@ -64,6 +64,12 @@ variable "acl_enabled" {
   default     = true
 }
 
+variable "dedicated" {
+  description = "The agents' ray.dedicated. Set it to false to add hosts to a cluster whose hosts do not have that setting."
+  type        = bool
+  default     = true
+}
+
 variable "http_address" {
   description = "Address on which the HTTP API listens. Configure TLS in extra_config before you change it."
   type        = string

@@ -27,6 +27,11 @@ class Private(Enum):
     ACTORS = "ray._private.state:actors"
     GCS_ACCESSOR = "ray._private.state:state._connect_and_get_accessor"
     GCS_CLIENT = "ray.experimental.internal_kv:internal_kv_get_gcs_client"
+    NEW_GCS_CLIENT = "ray._raylet:GcsClient"
+    NODE_SELECTOR = "ray.core.generated.gcs_service_pb2:GetAllNodeInfoRequest.NodeSelector"
+    NODE_ALIVE = "ray.core.generated.gcs_pb2:GcsNodeInfo.ALIVE"
+    NODE_SERVICE = "ray.core.generated.gcs_service_pb2_grpc:NodeInfoGcsServiceStub"
+    UNREGISTER_REQUEST = "ray.core.generated.gcs_service_pb2:UnregisterNodeRequest"
     CONSTANTS = "ray._private:ray_constants"
     IS_MULTI_HOST = "ray._private.ray_constants:ENABLE_RAY_CLUSTER"
     GCS_CHANNEL = "ray._private.gcs_utils:create_gcs_channel"
@@ -113,6 +118,48 @@ def requires_token() -> bool:
 def available_by_node() -> dict[str, dict[str, float]]:
     """The free resources of each live node. Raises: SystemFailure."""
     return dict(require(Private.AVAILABLE_RESOURCES)())
+
+
+def head_client(address: str = "") -> Any:
+    """A client of the head at `address`, for which no driver starts; by default of this process's own head.
+
+    Raises: SystemFailure, and Ray's errors.
+    """
+    return require(Private.NEW_GCS_CLIENT)(address=address) if address else require(Private.GCS_CLIENT)()
+
+
+def live_nodes(client: Any, **selector: str | bytes) -> list[dict[str, Any]]:
+    """The live nodes with a `node_name` or `node_id`, in the form of `ray.nodes`. The head sends only these nodes.
+
+    Raises: SystemFailure, and Ray's errors.
+    """
+    nodes = client.get_all_node_info(
+        timeout=GCS_SECONDS,
+        node_selectors=[require(Private.NODE_SELECTOR)(**selector)],
+        state_filter=require(Private.NODE_ALIVE),
+    )
+    return [
+        {
+            "Alive": True,
+            "NodeID": node.node_id.hex(),
+            "NodeManagerAddress": node.node_manager_address,
+            "Resources": dict(node.resources_total),
+            "Labels": dict(node.labels),
+        }
+        for node in nodes.values()
+    ]
+
+
+def unregister_node(client: Any, node_id: str) -> None:
+    """Tell the head that a raylet has exited, as a raylet that stops does itself.
+
+    Raises: SystemFailure, and gRPC's errors.
+    """
+    death = {"reason": "UNEXPECTED_TERMINATION", "reason_message": "its host has started another raylet"}
+    request = require(Private.UNREGISTER_REQUEST)(node_id=bytes.fromhex(node_id), node_death_info=death)
+    with require(Private.GCS_CHANNEL)(client.address) as channel:
+        call = require(Private.NODE_SERVICE)(channel).UnregisterNode
+        call(request, timeout=GCS_SECONDS, metadata=[("ray_cluster_id", client.cluster_id.hex())])
 
 
 def put_key(key: str) -> None:
@@ -259,6 +306,12 @@ def live_groups(node_id: str) -> list[LiveGroup]:
                 LiveGroup(one.placement_group_id.hex(), one.name, one.creator_job_id.hex(), created, resources)
             )
     return found
+
+
+def is_alive(handle: Any) -> bool:
+    """Whether Ray's head counts an actor as running. Raises: SystemFailure."""
+    require(Private.ACTOR_ID)
+    return bool(require(Private.ACTORS)(handle._actor_id.hex()).get("State") == "ALIVE")
 
 
 def address_of(handle: Any) -> tuple[str, int]:

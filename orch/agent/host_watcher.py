@@ -11,14 +11,16 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
-from orch.actors import supervisor
+from orch.actors import ray_internals, supervisor
 from orch.actors.messages import LeaveHost
 from orch.actors.protocols import to_node
+from orch.actors.rpc.transport import RAY_NAMESPACE
 from orch.actors.supervisor import Host
 from orch.actors.telemetry import Telemetry
 from orch.agent import ray_launcher
 from orch.agent.config import Layer
 from orch.agent.config.layers import to_settings
+from orch.agent.dedicated import started_by_dedicated_agent
 from orch.agent.host_calls import on_hosts
 from orch.agent.ledger.attach import asks_for_parking
 from orch.agent.ledger.autoscaler import listing_period, watch_ray
@@ -53,6 +55,7 @@ async def watch_hosts(
     """On the leader, give every Ray node that joins an agent. Runs until it is cancelled.
 
     `directory`, `state` and `telemetry` are the server's. With `state`, also report demand to Ray's autoscaler.
+    Dedicated hosts start their own agents, so there the leader only ends the agents of hosts that are gone.
     """
     counts, loop = telemetry or Telemetry(), asyncio.get_running_loop()
 
@@ -61,6 +64,9 @@ async def watch_hosts(
         if not is_outage(error):
             loop.call_soon_threadsafe(partial(counts.fault, "hosts", is_logged=True))
 
+    if state is not None and started_by_dedicated_agent():
+        await counts.supervised("hosts", partial(end_collected_agents, state, leads, count))
+        return
     layer = partial(ray_launcher.cluster_layer, settings, directory)
 
     def parks() -> bool:
@@ -71,6 +77,38 @@ async def watch_hosts(
     if state is not None:
         duties.append(partial(watch_ray, state, leads, watcher.revisit, count, parks))
     await asyncio.gather(*(counts.supervised("hosts", duty) for duty in duties))
+
+
+async def end_collected_agents(
+    state: Callable[[], Snapshot], leads: Callable[[], bool], on_error: Callable[[Exception], None]
+) -> None:
+    """End the agent of each node that is garbage-collected, for which Ray would wait forever. Lists nothing in Ray."""
+    known: set[str] = set()
+    while True:
+        present = {node.attributes.get(AGENT_ATTRIBUTE, "") for node in state().nodes()}
+        collected = {name for name in known - present if name.startswith("node-")} if leads() else set()
+        try:
+            for name in sorted(collected):
+                await asyncio.to_thread(_end_unless_alive, name)
+                collected.remove(name)
+        except Exception as error:
+            log_retry(log, "cannot end the node agents of lost hosts", error)
+            on_error(error)
+        known = present | collected
+        await asyncio.sleep(SWEEP_SECONDS)
+
+
+def _end_unless_alive(name: str) -> None:
+    """By its handle: a host that returns meanwhile starts another actor with this name."""
+    import ray
+
+    try:
+        actor = ray.get_actor(f"orch-{name}", namespace=RAY_NAMESPACE)
+    except ValueError:
+        return
+    if not ray_internals.is_alive(actor):
+        log.info("ending %s: its host has left Ray, and its node is garbage-collected", name)
+        ray.kill(actor, no_restart=True)
 
 
 def abandoned_agents(actors: Iterable[str], hosts: Iterable[Host], nodes: Iterable[Node]) -> list[str]:

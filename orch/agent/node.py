@@ -11,6 +11,7 @@ from orch.actors.node import NodeAgent
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.transport import Peers, RayPeers
 from orch.agent.caches import TaskCaches
+from orch.agent.dedicated import reject_ray_driver, started_by_dedicated_agent
 from orch.agent.ledger.attach import attach_ledger
 from orch.agent.ledger.ray_driver import driver_environment
 from orch.agent.options import limits
@@ -56,10 +57,10 @@ def open_node(settings: NodeSettings, peers: Peers) -> NodeAgent:
         servers = agent.for_tasks(*node_identity(config.data_dir))
         vaults = open_vaults(config.options)
         client = open_client(config, servers=servers, on_updates=agent.report, vaults=vaults)
-        client.task_env = driver_environment
+        client.task_env = reject_ray_driver if started_by_dedicated_agent() else driver_environment
         xids = XidEvents(fatal_xids(config.options))
         agent.health = NodeHealth(client, checks_of(config.options), xids.poll, agent.record_changed)
-        if isinstance(peers, RayPeers):
+        if isinstance(peers, RayPeers) and not started_by_dedicated_agent():
             attach_ledger(agent, client, settings.actor, config.options)
         agent.start(client, lock)
         python = cast(object, client.drivers.get("python"))

@@ -34,6 +34,17 @@ LONG_LIMITS: Final[Mapping[str, int]] = {
     "grpc_client_keepalive_time_ms": GRPC_INFINITE,
 }
 """With any finite keepalive time, gRPC closes a connection whose flow-control ping stays unanswered for a minute."""
+QUIET: Final[Mapping[str, str]] = {
+    "RAY_gcs_pull_resource_loads_period_milliseconds": "3600000",  # only the autoscaler reads the raylets' load
+    "RAY_health_check_period_ms": "60000",  # a returning host unregisters its earlier raylet itself
+    "RAY_grpc_keepalive_time_ms": "300000",
+    "RAY_gcs_resource_broadcast_max_batch_size": "512",
+    "RAY_gcs_resource_broadcast_max_batch_delay_ms": "500",
+}
+"""On dedicated hosts: the head's periodic work for each raylet becomes rare."""
+SILENT: Final[Mapping[str, str]] = {"RAY_raylet_report_resources_period_milliseconds": "0"}
+"""On dedicated client hosts: the raylet never publishes its resources, which the head would send to every raylet.
+Only a process on that host can then start an actor there. A task that is pinned to the raylet's ID still runs."""
 
 
 def health_checks(text: str) -> str:

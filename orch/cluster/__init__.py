@@ -4,7 +4,8 @@ Ray only starts actors and keeps them running. Which hosts are servers, and the 
 disks. `up` reads the disks first, so the same cluster comes back after the loss of the whole Ray cluster.
 
 `inventory` finds out what exists, `changes` computes the settings, `placement` chooses the servers' hosts, `startup`
-checks and starts, `rollout` restarts actors whose settings changed, and `readiness` waits for them.
+checks and starts, `rollout` restarts actors whose settings changed, and `readiness` waits for them. Dedicated hosts
+start their own node agents: `orders` asks them to, and `own_node` runs on each host.
 """
 
 from orch.agent.running import ask_actor

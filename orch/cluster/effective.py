@@ -21,15 +21,15 @@ def with_defaults(layer: Layer) -> Layer:
 
 def effective(label: str, data_dir: str, warn: Callable[[str], None]) -> Layer:
     """The stored settings, with a host's files and labels on top if `label` names one. Raises: UserError."""
-    found = take_inventory(data_dir)
+    host = host_named(label) if label else None
+    found = take_inventory(data_dir, also=host)
     if found.stored is None:
         warn(f"no server in {found.data_dir} has stored settings; `orch up` stores them")
     cluster = with_defaults(found.stored.values if found.stored else {})
-    if not label:
-        if differing := [host.label for host, report in found.reports.items() if report.layer]:
+    if host is None:
+        if differing := [one.label for one, report in found.reports.items() if report.layer]:
             warn(f"hosts with settings of their own (see -host): {', '.join(differing)}")
         return cluster
-    host = host_named(label)
     if host not in found.reports:
         raise UserError({**found.found.skipped, **found.found.invalid}[host])
     report = found.reports[host]

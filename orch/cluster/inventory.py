@@ -11,6 +11,7 @@ from orch.actors.protocols.to_any import Description
 from orch.actors.supervisor import Host
 from orch.agent import running
 from orch.agent.config.layers import to_settings
+from orch.agent.dedicated import managed_hosts
 from orch.agent.settings import DEFAULT_DATA_DIR, ClusterSettings, NodeSettings, ServerSettings
 from orch.agent.stored import StoredSettings
 from orch.agent.survey import Report, Survey, survey
@@ -72,12 +73,13 @@ class Inventory:
         return node.port_offset if (node := self.node(host)) else None
 
 
-def take_inventory(data_dir: str = "") -> Inventory:
+def take_inventory(data_dir: str = "", *, also: Host | None = None) -> Inventory:
     """Survey all hosts. Without `data_dir`, find the directory that the cluster used last. Changes nothing.
 
+    Of dedicated hosts, only the server hosts and `also` are surveyed.
     Raises: UserError if the disks hold different clusters, and none has most of the servers.
     """
-    hosts = supervisor.hosts()
+    hosts = managed_hosts(supervisor.hosts(), also)
     found = _without_strays(survey(hosts, data_dir))
     shared = {host: one for host, one in found.reports.items() if one.is_enabled and "data_dir" not in one.layer}
     if not data_dir:

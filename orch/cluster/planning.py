@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Final
 
 from orch.actors import supervisor
 from orch.actors.installation import own_release
@@ -24,13 +25,14 @@ from orch.agent.config.layers import (
     under,
 )
 from orch.agent.config.loader import absolute
+from orch.agent.dedicated import is_dedicated, server_hosts, unusable_options
 from orch.agent.host_calls import node_dir, server_dir
 from orch.agent.host_checks import check_host, check_master_key
 from orch.agent.legacy import SOURCE, infer_settings
 from orch.agent.options import invalid_options
 from orch.agent.ray_launcher import host_settings
 from orch.agent.settings import ClusterSettings
-from orch.agent.survey import Survey
+from orch.agent.survey import Survey, survey
 from orch.cluster.changes import KEYRING, Changes, apply, cluster_part
 from orch.cluster.inventory import Inventory, Places, take_inventory
 from orch.cluster.placement import founding_plan, planned_places
@@ -40,6 +42,9 @@ from orch.options.server import KEYRING_FILE
 from orch.storage.data_dir import Identity
 
 Warn = Callable[[str], None]
+
+SAMPLED_CLIENTS: Final = 16
+"""Before dedicated hosts get a new cluster, this many client hosts are searched for the data of an earlier cluster."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,10 +56,16 @@ class Plan:
     founding: Identity | None
     places: Places
     nodes: tuple[Host, ...]
+    """The hosts on which `up` starts the node agent. Dedicated hosts do that themselves."""
     settings: Mapping[Host, ClusterSettings]
     """The effective settings of each host that runs a server or a node."""
     failed_servers: frozenset[Host] = frozenset()
     """Hosts that failed a server's checks. Such a server starts and reports its error, but is never replaced."""
+
+    @property
+    def is_dedicated(self) -> bool:
+        """Whether the cluster has dedicated hosts."""
+        return bool(server_hosts(self.found.hosts))
 
 
 def check_changes(changes: Changes) -> None:
@@ -88,7 +99,9 @@ def make_plan(changes: Changes, warn: Warn) -> Plan:
             "pass the tls.* server options once more, or turn TLS off with -server-option tls.http=0"
         )
     found = _without_unappliable(found, changes, warn)
-    founding = founding_plan(found, layer, is_new=changes.is_new, names_data_dir="data_dir" in named)
+    if server_hosts(found.hosts):
+        _check_dedicated_options(layer, named, warn)
+    founding = founding_plan(_with_clients(found), layer, is_new=changes.is_new, names_data_dir="data_dir" in named)
     places = planned_places(founding, found) if founding else found.places
     if changes.is_new and not founding:
         warn(f"-new has no effect: {found.data_dir} holds a cluster. For an empty cluster, choose another -data-dir")
@@ -101,7 +114,23 @@ def make_plan(changes: Changes, warn: Warn) -> Plan:
         _check_new_master_key(plan, before)
         for warning in _missing_servers(plan):
             warn(warning)
-    return plan
+    return replace(plan, nodes=()) if plan.is_dedicated else plan
+
+
+def _check_dedicated_options(layer: Layer, named: Layer, warn: Warn) -> None:
+    """A setting that was stored before the hosts became dedicated must not keep the cluster down."""
+    for key, reason in unusable_options(layer):
+        if key in named:
+            raise UserError(f"{layer[key].source}: {reason}: omit that setting, or turn ray.dedicated off on all hosts")
+        warn(f"{reason}: remove the stored setting with `orch up -unset {key}`")
+
+
+def _with_clients(found: Inventory) -> Inventory:
+    if found.places or not server_hosts(found.hosts):
+        return found
+    clients = [host for host in supervisor.hosts() if is_dedicated(host) and host not in found.hosts]
+    reports = survey(clients[:SAMPLED_CLIENTS], found.data_dir).reports
+    return replace(found, found=found.found._replace(reports={**found.reports, **reports}))
 
 
 def _check_new_master_key(plan: Plan, before: Layer) -> None:

@@ -7,11 +7,18 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from orch.actors.supervisor import HOST_RESOURCE, Host
+from orch.agent.config.layers import OPTION, flag, under
+from orch.agent.dedicated import is_dedicated
 from orch.agent.ray_settings import LONG_LIMITS, SHORT_LIMITS
 from orch.agent.survey import Report
+from orch.cluster.changes import newest
+from orch.options.node import RAY_LEDGER
 
 RECONNECT_SECONDS: Final = 600
 """The shortest time for which orch should outlive Ray's head."""
+MAX_LEDGER_HOSTS: Final = 300
+MAX_SHARED_HOSTS: Final = 2000
+"""The sizes up to which a Ray with ordinary raylets works: with the ledger on, and with the ledger off."""
 _DEFAULT_RECONNECT: Final = "60"
 _SHOWN_HOSTS: Final = 5
 
@@ -88,6 +95,31 @@ def check_health_limits(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:
         yield RayCheck(f"Ray's health-check limits are set short on {short}: raylets exit after a long partition")
     elif settings:
         yield RayCheck("Ray's health-check limits are long: raylets outlast a partition of ten minutes")
+
+
+def check_size(reports: Mapping[Host, Report], hosts: int) -> Iterator[RayCheck]:
+    """Whether a Ray of this many hosts has outgrown its mode. Every raylet hears of each change of any ledger."""
+    if any(map(is_dedicated, reports)):
+        yield RayCheck(f"{hosts} dedicated host(s)")
+        return
+    stored = newest(report.stored for report in reports.values() if report.stored is not None)
+    layers = [report.over(stored.values if stored else {}) for report in reports.values() if report.runs_node]
+    ledgers = [layer for layer in layers if RAY_LEDGER.of(under(layer, OPTION))]
+    dedicate = "run `orch agent` with ray { dedicated = true } on all hosts, as docs/deployment.md describes"
+    if hosts > MAX_SHARED_HOSTS:
+        yield RayCheck(
+            f"Ray has {hosts} hosts, but its head serves about {MAX_SHARED_HOSTS} that are not dedicated",
+            f"{dedicate}; or split the hosts into regions",
+        )
+    elif hosts > MAX_LEDGER_HOSTS and ledgers:
+        key = OPTION + RAY_LEDGER.name
+        own = sorted({report.layer[key].source for report in reports.values() if flag(report.layer, key)})
+        first = f"remove {RAY_LEDGER.name} from the hosts' files, such as {own[0]}, and " if own else ""
+        yield RayCheck(
+            f"Ray has {hosts} hosts, but with the ledger its head serves about {MAX_LEDGER_HOSTS}",
+            f"if Ray runs no work of yours on orch's nodes, {first}run `orch up -option {RAY_LEDGER.name}=false`; "
+            f"or {dedicate}",
+        )
 
 
 def _hosts_with(settings: Mapping[Host, Mapping[str, str]], is_wrong: Callable[[Mapping[str, str]], object]) -> str:

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from orch.actors import supervisor
 from orch.actors.messages import LeaveHost
 from orch.actors.protocols import to_node
+from orch.agent.dedicated import Board
 from orch.agent.ledger.attach import close_ledgers
 from orch.agent.ledger.groups import remove_stale
 from orch.agent.ray_launcher import STOP_SECONDS, host_named, stop_tasks_of
@@ -18,6 +19,7 @@ from orch.model.errors import NotFound
 
 def down(*, stop_tasks: bool = False, progress: Callable[[str], None] = log.info) -> tuple[str, ...]:
     """Stop orch's actors and return their names. Tasks keep running unless `stop_tasks`. Ray is left alone."""
+    is_dedicated = Board().withdraw()
     names = supervisor.actor_names()
     nodes = [name for name in names if name.startswith("node-")]
     if stop_tasks and nodes:
@@ -25,7 +27,7 @@ def down(*, stop_tasks: bool = False, progress: Callable[[str], None] = log.info
         with ThreadPoolExecutor(min(len(nodes), 32)) as pool:  # an unresponsive agent must not delay the others
             for problem in filter(None, pool.map(stop_tasks_of, nodes)):
                 progress(problem)
-    close_ledgers(nodes)
+    close_ledgers(() if is_dedicated else nodes)
     # Each actor stops before those that it watches, so none reports a failure: nodes, servers, and then the rest.
     for name in sorted(
         names, key=lambda name: (name.startswith(("broker-", "scheduler-")), name.startswith("server-"))
@@ -44,7 +46,7 @@ def leave(label: str, how: LeaveHost, *, progress: Callable[[str], None] = log.i
     """
     host = host_named(label)
     agent = f"node-{host.label}"
-    if agent not in supervisor.actor_names():
+    if not supervisor.has_actor(agent):
         raise NotFound(f"no orch agent runs on {host.label}: it has left already, or `orch up` never ran")
     reported = 0
     while left := call_actor(agent, to_node.LEAVE, how, timeout=STOP_SECONDS):

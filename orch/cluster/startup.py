@@ -9,9 +9,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from orch.acl.principals import is_on
 from orch.actors import supervisor
 from orch.actors.server_options import check_server_options, is_tls_on
+from orch.actors.supervisor import Host
 from orch.agent import disks
 from orch.agent.config import Setting
 from orch.agent.config.layers import from_settings, under
@@ -21,7 +24,7 @@ from orch.agent.ray_launcher import api_address, start_broker, start_node, start
 from orch.agent.running import describe
 from orch.agent.settings import ClusterSettings
 from orch.agent.stored import StoredSettings, remember_data_dir, write_settings
-from orch.cluster import readiness, rollout
+from orch.cluster import orders, readiness, rollout
 from orch.cluster.changes import Changes
 from orch.cluster.placement import found_cluster
 from orch.cluster.planning import Plan, make_plan
@@ -31,6 +34,8 @@ from orch.model.record import Record
 from orch.options.drivers import RAW_EXEC
 
 log: Final = logging.getLogger("orch.cluster")
+
+NO_NODES: Final = "no host runs a node, so no task can run: join a host, or set client { enabled = true } on one"
 
 
 class Running(Record):
@@ -92,7 +97,10 @@ def up(
     _start_missing(plan, progress)
     if pending:
         rollout.roll(pending, progress, lambda: _store(plan, _revised(stored, (stored or current).values, 2), warn))
+    hosts = orders.post_order(plan.layer, rollout.server_names(plan), warn) if plan.is_dedicated else ()
     running = _wait(plan, progress, warn)
+    if plan.is_dedicated:
+        running = _with_own_nodes(running, hosts, plan, changes, progress, warn)
     if unreachable and is_changed:
         raise SystemFailure(
             f"{', '.join(unreachable)} did not respond in time to get the new settings: run `orch up` again"
@@ -144,8 +152,8 @@ def _wait(plan: Plan, progress: Callable[[str], None], warn: Callable[[str], Non
     names = rollout.server_names(plan)
     progress("waiting for a leader")
     serving = readiness.wait_for_servers(names, progress)
-    if not plan.nodes:
-        warn("no host runs a node, so no task can run: join a host, or set client { enabled = true } on one")
+    if not plan.nodes and not plan.is_dedicated:
+        warn(NO_NODES)
     elif failed := readiness.wait_for_nodes([f"node-{host.label}" for host in plan.nodes], progress):
         reasons = "".join(f"\n{name}: {reason}" for name, reason in failed.items())
         raise SystemFailure(f"the servers are running, but {len(failed)} of {len(plan.nodes)} nodes are not:{reasons}")
@@ -160,3 +168,29 @@ def _wait(plan: Plan, progress: Callable[[str], None], warn: Callable[[str], Non
         data_dir=first.data_dir,
         has_raw_exec=any(RAW_EXEC.of(plan.settings[host].node_options) for host in plan.nodes),
     )
+
+
+def _with_own_nodes(
+    running: Running,
+    hosts: tuple[Host, ...],
+    plan: Plan,
+    changes: Changes,
+    progress: Callable[[str], None],
+    warn: Callable[[str], None],
+) -> Running:
+    """Wait for the nodes that dedicated hosts start. Raises: SystemFailure."""
+    results = orders.wait_for_results(hosts, progress, warn)
+    surveyed = {host.label for host in plan.settings}  # their warnings are printed already
+    for warning in orders.warnings_of({label: one for label, one in results.items() if label not in surveyed}):
+        warn(warning)
+    if (errors := orders.errors_of(results)) and not changes.skips_invalid_hosts:
+        failed = sum(bool(result.error) for result in results.values())
+        summary = f"the servers have the settings, but {failed} of {len(hosts)} hosts cannot run their node with them"
+        raise SystemFailure("\n".join([f"{summary}:", *errors]))
+    for error in errors:
+        warn(error)
+    nodes = [result for result in results.values() if result.runs_node]
+    if not nodes and len(results) == len(hosts):
+        warn(NO_NODES)
+    addresses = tuple(node.address for node in nodes)
+    return msgspec.structs.replace(running, nodes=addresses, has_raw_exec=any(node.has_raw_exec for node in nodes))

@@ -13,6 +13,7 @@ from orch.actors.protocols import to_server
 from orch.actors.protocols.to_any import Description
 from orch.actors.status import GroupHealth
 from orch.actors.supervisor import Host
+from orch.agent.dedicated import is_dedicated, replace_node
 from orch.agent.host.handover import restart_agent
 from orch.agent.host_calls import try_on_hosts
 from orch.agent.ray_launcher import host_named
@@ -56,8 +57,8 @@ def restart_host(label: str, progress: Say, warn: Say) -> tuple[Host, Release]:
             _ask_leader(to_server.EXPECT_RESTART, readiness.ping(name).get("node_id", ""))
         has_leader = _ask_leader(to_server.GROUP_HEALTH, Nothing()) is not None
         progress(f"restarting {name}")
-        restart_actor(name, host, description.config)
         try:
+            _restart(name, host, description.config)
             readiness.wait_for_actor(name, needs_leader=has_leader)
         except SystemFailure as error:
             advice = "To go back, install the previous version on this host, and repeat the command"
@@ -65,6 +66,16 @@ def restart_host(label: str, progress: Say, warn: Say) -> tuple[Host, Release]:
         if is_server and has_leader:
             _wait_until_healthy(server_id, progress)
     return host, report.release
+
+
+def _restart(name: str, host: Host, config: bytes) -> None:
+    """A dedicated host starts its node agent itself, from its own installation. Raises: SystemFailure."""
+    if not (name.startswith("node-") and is_dedicated(host)):
+        restart_actor(name, host, config)
+        return
+    (outcome,) = try_on_hosts([(host, replace_node, (name, host, config))], timeout=readiness.LOADING_SECONDS)
+    if isinstance(outcome, OrchError):
+        raise SystemFailure(str(outcome))
 
 
 def _this_host() -> Host:

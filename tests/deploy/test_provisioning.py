@@ -146,6 +146,7 @@ def test_the_terraform_module_renders_valid_configurations(tmp_path: Path, capfd
     assert {name: bool(one.host.is_server) for name, one in configs.items()} == {
         "servers": True, "server": False, "gpu": False,
     }  # fmt: skip
+    assert {one.host.ray["dedicated"] for one in configs.values()} == {"1"}
     values = {key: one.value for key, one in configs["gpu"].values.items()}
     assert {"datacenter": "east", "node_pool": "gpu", "meta.rack": 'r "1": #'}.items() <= values.items(), values
 

@@ -43,24 +43,28 @@ client {{
 plugin "raw_exec" {{
   config {{ enabled = true }}
 }}
-ray {{ token_file = "{home}/token" }}
+ray {{
+  token_file = "{home}/token"
+  {ray}
+}}
 """
 
 
 class Agents:
-    """The first three hosts are servers. The join list names only two of them."""
+    """The first hosts are servers. The join list names only two of them. `ray` has more keys of that block."""
 
-    def __init__(self, home: Path, net: Network, grace: str) -> None:
+    def __init__(self, home: Path, net: Network, grace: str, servers: int = 3, ray: str = "") -> None:
         self.home, self.net = home, net
+        self.servers = net.hosts[:servers]
         self.environment = {**os.environ, "HOME": str(home)}
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         (home / "token").write_text(secrets.token_hex(32) + "\n")
-        first, second = map(net.address, (net.hosts * 2)[:2])
+        first, second = map(net.address, (self.servers * 2)[:2])
         for name in net.hosts:
             values = {"name": name, "home": home, "address": net.address(name), "first": first, "second": second}
-            is_server = json.dumps(name in net.hosts[:3])
+            is_server = json.dumps(name in self.servers)
             (home / f"{name}.hcl").write_text(
-                CONFIG.format(is_server=is_server, servers=len(net.hosts[:3]), grace=grace, **values)
+                CONFIG.format(is_server=is_server, servers=len(self.servers), grace=grace, ray=ray, **values)
             )
 
     def start(self, *names: str, flags: Sequence[str] = ()) -> None:
@@ -114,7 +118,7 @@ class Agents:
         nodes = {one["Name"]: one for one in self.api(names[0], "nodes") or ()}
         members = (self.api(names[0], "agent/members") or {}).get("Members", ())
         return (
-            sum(one["Status"] == "alive" for one in members) == len(set(names) & set(self.net.hosts[:3]))
+            sum(one["Status"] == "alive" for one in members) == len(set(names) & set(self.servers))
             and all(nodes.get(name, {}).get("Status") == "ready" for name in names)
             and all(self.api(names[0], f"client/stats?node_id={nodes[name]['ID']}") for name in names)
             and len(self.heads()) == 1
@@ -173,12 +177,12 @@ class Writer(threading.Thread):
 
 
 @contextmanager
-def agents(*names: str, grace: str = "10s") -> Iterator[tuple[Agents, Writer]]:
+def agents(*names: str, grace: str = "10s", servers: int = 3, ray: str = "") -> Iterator[tuple[Agents, Writer]]:
     """A healthy cluster with one task per host, under a steady stream of writes."""
     with network(*names) as net:
         home = Path(tempfile.mkdtemp(prefix="oa"))  # short, for Ray's socket paths
         home.chmod(0o711)
-        cluster = Agents(home, net, grace)
+        cluster = Agents(home, net, grace, servers, ray)
         writer = Writer(cluster)
         try:
             cluster.start(*names)
@@ -190,6 +194,8 @@ def agents(*names: str, grace: str = "10s") -> Iterator[tuple[Agents, Writer]]:
         finally:
             writer.done.set()
             cluster.power_off(*names)
-            for log in sorted((*home.glob("*.log"), *home.glob("*/ray/orch-up.log"))):
+            for log in sorted(
+                (*home.glob("*.log"), *home.glob("*/ray/orch-up.log"), *home.glob("*/ray/node-start.log"))
+            ):
                 print(f"--- {log}\n{log.read_text()}")
             shutil.rmtree(home, ignore_errors=True)

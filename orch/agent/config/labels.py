@@ -15,6 +15,7 @@ LABELS: Final = {
     "orch/server": "server.enabled",
     "orch/client": "client.enabled",
     "orch/enabled": "enabled",
+    "orch/dedicated": "ray.dedicated",
 }
 _NODE_ID: Final = "ray.io/node-id"
 """Ray changes this label at every start of a raylet, so it does not become node meta."""

@@ -82,6 +82,7 @@ AGENT_ONLY: Final[Mapping[str, Read]] = {
     "ray.object_store_memory_mb": number(76, 10**9),  # Ray needs more than 75 MiB
     "ray.head_timeout": DURATION,
     "ray.health_checks": health_checks,
+    "ray.dedicated": SWITCH,
 }
 """Settings that only `orch agent` uses, like `ray.labels.*`."""
 

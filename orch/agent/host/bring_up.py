@@ -1,6 +1,6 @@
 """Runs `orch up` on the head's host whenever Ray has started on a server host.
 
-The leader starts node agents on hosts that join, but only `orch up` starts servers. It runs as a child process because
+Hosts that join get their node agents without it, but only `orch up` starts servers. It runs as a child process because
 a Ray driver can join only one cluster, and exits when it loses that cluster.
 """
 

@@ -23,6 +23,7 @@ from orch.agent.host.handover import Handover, accept_requests, ray_settings, re
 from orch.agent.host.last_data_dir import check_data_dir, record_data_dir
 from orch.agent.host.local_ray import ENVIRONMENT_FILE
 from orch.agent.host.log_relay import host_log
+from orch.agent.host.node_starter import NodeStarter, posted_order
 from orch.agent.host.ray_process import SERVER_TITLE, RayProcess, client_environment, kill_own_ray
 from orch.agent.host.settings import FLAGS_FILE, AgentSettings
 from orch.agent.host.shutdown_drain import SIGNALS, ShutdownDrain, drain_plan
@@ -86,6 +87,7 @@ async def run_agent(settings: AgentSettings) -> None:
         while not (received := await _step(agent, signals)):
             if restart.is_set() and (handover := agent.handover()) is not None:
                 restart.clear()
+                agent.node.close()
                 re_execute(handover)
         if (plan := drain_plan(settings.leave, received)) is None:
             log.info("stopping Ray; tasks keep running")
@@ -136,7 +138,7 @@ def _claim_directories(settings: AgentSettings) -> int:
 
 
 def _allow_many_files() -> None:
-    """A server host holds a connection for each client host. Ray raises the limit of its daemons to the same value."""
+    """A server host holds a connection for each client host."""
     if sys.platform != "win32":
         import resource
 
@@ -171,12 +173,14 @@ class Agent:
         )
         self._waiting = WaitingHosts(settings.ray_dir)
         self.discovery = Discovery(settings, self._status, on_change)
+        self.node = NodeStarter(settings)
         self._ray: RayProcess | None = None
         self._old: RayProcess | None = None
         """The Ray of an earlier head, whose actors keep working until the new head has taken over."""
         self._server_heads: list[Head] = []
         """The heads on whose Ray a server runs on this host, the older first."""
         self._up: BringUp | None = None
+        self._order = ""
         self._ray_started = 0.0
         self._retries = 0
         self._retry_at = 0.0
@@ -213,6 +217,7 @@ class Agent:
             ray_pid=ray.pid,
             ray_run=ray.run,
             settled_runs=self._up.settled_runs if self._up is not None else frozenset(),
+            settled_order=self.node.settled_order,
         )
 
     def resume(self, handover: Handover) -> None:
@@ -223,6 +228,7 @@ class Agent:
         self._up = BringUp(settings, head, handover.settled_runs) if self._ray.is_head else None
         self._server_heads = [head] if settings.is_server and self._ray.own_pids((SERVER_TITLE,)) else []
         self._quorum_at = self._linked_at = now
+        self.node.resume(handover.ray_run, handover.settled_order)
 
     def _status(self) -> Status:
         settings, ray = self._settings, self._ray
@@ -236,6 +242,8 @@ class Agent:
             ray_run=ray.run if ray is not None and ray.head == self._election.head else "",
             server_head=self._server_head,
             has_new_server=self._election.head in self._server_heads,
+            is_dedicated=settings.is_dedicated,
+            node_order=self._order if ray is not None and ray.head == self._election.head else "",
         )
 
     @property
@@ -274,6 +282,8 @@ class Agent:
         try:
             await self._follow(statuses)
             self._bring_up(statuses, now)
+            self._order = posted_order(settings, self._ray)
+            self.node.step(self._ray, (self._status(), *statuses), now)
         except OSError as error:  # a full disk, for example: keep voting, and try again
             await self._ray_failed(f"cannot start Ray or orch: {error}")
         self._end_standby(statuses, now)
@@ -379,6 +389,8 @@ class Agent:
         """End what refers to the current Ray."""
         if self._up is not None:
             self._up.close()
+        self.node.close()
+        self._order = ""
         self._up, self._head_misses, self._raylet_misses = None, 0, 0
         (self._settings.data_dir / ENVIRONMENT_FILE).unlink(missing_ok=True)
 

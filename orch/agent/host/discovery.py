@@ -39,6 +39,8 @@ from orch.platform.jitter import JITTER
 
 BRIEF_SECONDS: Final = 0.1
 """How long a poll waits for a host that failed the last exchange. A later poll takes a slower response."""
+ROUND_PAUSE: Final = 0.5
+"""The shortest time between two rounds of a client whose long polls keep failing."""
 AWAY_SECONDS: Final = 2.5
 """A host counts as returned if no exchange with it succeeded for this long."""
 MAX_UNSENT: Final = 4 * MAX_LINE
@@ -69,6 +71,9 @@ class Status(Record):
     nonce: str = ""
     runtime: str = ""
     release: Release = Release()
+    is_dedicated: bool = False
+    node_order: str = ""
+    """On the host of a dedicated cluster's head: the name of the order from which the hosts start their nodes."""
     is_watching: bool = False
     """In a client's request: keep the connection, and respond again whenever the view changes."""
     was_away: bool = False
@@ -177,6 +182,7 @@ class Discovery:
         self._rejections: set[str] = set()
         self._interval = SHORTEST_INTERVAL
         self._round_at = 0.0
+        self._last_round = 0.0
         self._was_away = False
 
     async def listen(self) -> asyncio.Server:
@@ -238,13 +244,15 @@ class Discovery:
         now = time.monotonic()
         if self._watch is not None and not self._watch.is_open:
             self._watch, self._was_away = None, True
-            self._round_at = now + JITTER.uniform(0, spread(self._interval))
+            self._round_at = max(now + JITTER.uniform(0, spread(self._interval)), self._last_round + ROUND_PAUSE)
         if self._watch is not None:
             if self._sent != self._request(self._sent.nonce if self._sent else "", is_watching=True):
                 self._watch.renew()
             if all(_merit(self._view[0])):
                 self._round_at = now + jittered(self._interval)
+                return
         if now >= self._round_at:
+            self._last_round = now
             await self._round()
             is_quick = self._watch is None and self._interval == SHORTEST_INTERVAL and not self._rejections
             self._round_at = time.monotonic() + (0.0 if is_quick else jittered(self._interval))
@@ -360,6 +368,11 @@ class Discovery:
         if not status.runs_beside(own):
             return RejectedError(
                 f"{ip} runs {status.versions}, but this host runs {own.versions}: install the same versions"
+            )
+        if status.is_dedicated != own.is_dedicated:
+            return RejectedError(
+                f"{ip} has ray.dedicated = {str(status.is_dedicated).lower()}, but this host has "
+                f"{str(own.is_dedicated).lower()}: set one value on all hosts, and restart their agents"
             )
         if status.name_taken_by:
             advice = "set a unique `name`"

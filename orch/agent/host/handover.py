@@ -41,11 +41,14 @@ class Handover(Record):
     ray_run: str
     settled_runs: frozenset[str] = frozenset()
     """On the head's host: the runs of Ray on which `orch up` has succeeded."""
+    settled_order: str = ""
+    """On a dedicated host: the order that the node agent follows."""
 
 
 def ray_settings(settings: AgentSettings) -> tuple[str, ...]:
     """The settings without which an agent cannot use a running Ray."""
-    return settings.name, settings.ip, str(settings.ray_port), str(settings.ray_dir), str(settings.is_server)
+    mode = ("dedicated",) if settings.is_dedicated else ()
+    return settings.name, settings.ip, str(settings.ray_port), str(settings.ray_dir), str(settings.is_server), *mode
 
 
 def take_handover() -> Handover | None:

@@ -45,9 +45,9 @@ def with_memory_offer(options: Mapping[str, str]) -> Mapping[str, str]:
         return options
     import ray
 
-    api: Any = ray  # these calls are untyped
+    api: Any = ray  # this call is untyped
     node_id = api.get_runtime_context().get_node_id()
-    resources = next(node["Resources"] for node in api.nodes() if node["NodeID"] == node_id)
+    (node,) = ray_internals.live_nodes(ray_internals.head_client(), node_id=bytes.fromhex(node_id))
     threshold = kill_threshold(os.environ, ray_internals.system_config())
-    offer = offered_mb(memory_limit(), int(resources.get("object_store_memory", 0)), threshold)
+    offer = offered_mb(memory_limit(), int(node["Resources"].get("object_store_memory", 0)), threshold)
     return {**options, "memory_total_mb": str(offer)}

@@ -8,12 +8,14 @@ from __future__ import annotations
 import signal
 import sys
 import threading
-from contextlib import suppress
+from contextlib import ExitStack, nullcontext, suppress
 from typing import Final
 
 import psutil
 
-from orch.actors.ray_internals import Private, require
+from orch.actors.ray_internals import Private, head_client, live_nodes, require, unregister_node
+from orch.agent.dedicated import started_by_dedicated_agent
+from orch.agent.ray_daemons import LogForwarder, fewer_daemons
 
 DEREGISTER_SECONDS: Final = 4.0
 
@@ -22,12 +24,28 @@ def main() -> None:
     """Runs until SIGTERM, or until `ray start` fails."""
     cli = require(Private.COMMAND_LINE)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    is_dedicated = started_by_dedicated_agent()
     try:
-        cli.main(["start", *sys.argv[1:]], standalone_mode=False)
-        threading.Event().wait()
+        if is_dedicated and (address := _argument("--address=")):
+            _unregister_earlier_raylets(address, _argument("--node-name="))
+        with ExitStack() as ports:
+            with fewer_daemons(LogForwarder(), ports) if is_dedicated else nullcontext():
+                cli.main(["start", *sys.argv[1:]], standalone_mode=False)
+            threading.Event().wait()
     finally:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         _stop_daemons()
+
+
+def _argument(flag: str) -> str:
+    return next((word.removeprefix(flag) for word in sys.argv if word.startswith(flag)), "")
+
+
+def _unregister_earlier_raylets(address: str, name: str) -> None:
+    """The agent has killed them, but the head's rare health checks would take minutes to notice."""
+    client = head_client(address)
+    for node in live_nodes(client, node_name=name):
+        unregister_node(client, node["NodeID"])
 
 
 def _stop_daemons() -> None:

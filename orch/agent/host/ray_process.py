@@ -25,10 +25,11 @@ from typing import Final, final
 import psutil
 
 from orch.actors.supervisor import HOST_RESOURCE, OrchServer
+from orch.agent import dedicated
 from orch.agent.host.election import Head
 from orch.agent.host.settings import Address, AgentSettings
-from orch.agent.own_ray import RAY_ENVIRONMENT, private_home
-from orch.agent.ray_settings import ray_variables
+from orch.agent.own_ray import QUICK_START, RAY_ENVIRONMENT, private_home
+from orch.agent.ray_settings import QUIET, SILENT, ray_variables
 from orch.platform import LINUX
 
 SESSION_FILES: Final = "session*.pid"
@@ -51,11 +52,13 @@ def client_environment(settings: AgentSettings, head: Head) -> dict[str, str]:
 
 def ray_environment(settings: AgentSettings) -> dict[str, str]:
     """The environment of Ray's daemons, and through them of orch's actors."""
-    inherited = {name: value for name, value in os.environ.items() if name not in ("RAY_ADDRESS", "RAY_AUTH_TOKEN")}
+    replaced = ("RAY_ADDRESS", "RAY_AUTH_TOKEN", dedicated.VARIABLE)
+    inherited = {name: value for name, value in os.environ.items() if name not in replaced}
     return {
         **inherited,
         **RAY_ENVIRONMENT,
         **ray_variables(settings.health_checks),
+        **_dedicated_variables(settings),
         **private_home(settings.ray_dir),
         "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "1",  # listen on the host's address
         "RAY_AUTH_TOKEN_PATH": str(settings.token_file),
@@ -63,6 +66,12 @@ def ray_environment(settings: AgentSettings) -> dict[str, str]:
         "RAY_prestart_worker_first_driver": "0",
         "ORCH_CONFIG": ":".join(settings.config_paths),
     }
+
+
+def _dedicated_variables(settings: AgentSettings) -> dict[str, str]:
+    if not settings.is_dedicated:
+        return {}
+    return {dedicated.VARIABLE: "1", **QUICK_START, **QUIET, **({} if settings.is_server else SILENT)}
 
 
 def spawn(
@@ -138,6 +147,7 @@ class RayProcess:
     def _start(self) -> subprocess.Popen[bytes]:
         settings = self._settings
         _prune(settings.ray_dir)
+        (settings.ray_dir / dedicated.ORDER_FILE).unlink(missing_ok=True)  # it named an order of an earlier head
         self._log.unlink(missing_ok=True)  # an older run may still write to the file
         process = spawn(self._command(), ray_environment(settings), settings.ray_dir, self._log)
         try:
@@ -157,6 +167,8 @@ class RayProcess:
         settings = self._settings
         labels = {**settings.labels, "orch/server": str(settings.is_server).lower()}
         role = ["--head", f"--port={settings.ray_port}", "--include-dashboard=false"]
+        if settings.is_dedicated:
+            labels[dedicated.LABEL] = "true"
         return [
             *(sys.executable, "-u", "-m", "orch.agent.host.ray_main", "--disable-usage-stats"),
             *(role if self.is_head else [f"--address={self.head.address}"]),
@@ -166,6 +178,9 @@ class RayProcess:
             f"--resources={json.dumps({HOST_RESOURCE + settings.name: 1})}",
             f"--labels={','.join(f'{name}={value}' for name, value in labels.items())}",
             "--include-log-monitor=false",
+            *([f"--node-name={settings.name}"] if settings.is_dedicated else []),
+            # Ray starts no more workers at once than a raylet has CPUs, and a server host needs several
+            *(["--num-cpus=0", "--num-gpus=0"] if settings.is_dedicated and not settings.is_server else []),
         ]
 
     def failure(self) -> str:

@@ -14,7 +14,7 @@ from orch.agent.address_templates import resolve_address
 from orch.agent.config import HostConfig
 from orch.model.errors import UserError
 from orch.model.values import SECOND
-from orch.options.kinds import DURATION
+from orch.options.kinds import DURATION, is_true
 
 DEFAULT_TOKEN_FILE: Final = "/etc/orch/ray-token"
 MIN_TOKEN_LENGTH: Final = 16
@@ -49,6 +49,7 @@ class AgentSettings:
     token_file: Path
     token: bytes = field(repr=False)
     health_checks: str = "long"
+    is_dedicated: bool = False
     leave: Mapping[str, str] = field(default_factory=dict)
     flags: bytes = field(default=b"", repr=False)
     """The content of `FLAGS_FILE`, the last of `config_paths`; empty if no flag sets a key."""
@@ -88,6 +89,7 @@ def agent_settings(host: HostConfig, config_paths: tuple[str, ...], flags: bytes
         token_file=token_file,
         token=_read_token(token_file),
         health_checks=host.ray.get("health_checks", "long"),
+        is_dedicated=is_true(host.ray.get("dedicated")),
         leave=host.leave,
         flags=flags,
     )

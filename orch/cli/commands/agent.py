@@ -8,11 +8,13 @@ from pathlib import Path
 
 from orch.agent.config import load
 from orch.agent.config.loader import flags_file
+from orch.agent.dedicated import host_problems
 from orch.agent.host.daemon import run_agent
 from orch.agent.host.settings import FLAGS_FILE, agent_settings
 from orch.cli import agent_flags
 from orch.cli.command import Call, command, option, switch
 from orch.cli.flags import parse
+from orch.model.errors import UserError
 
 
 @command(
@@ -51,6 +53,8 @@ def agent(call: Call) -> None:
     for warning in config.warnings:
         call.warn(f"Warning: {warning}")
     settings = agent_settings(config.host, paths, flags_file(flags))
+    if problems := host_problems(config.values):
+        raise UserError("\n".join(problems))
     asyncio.run(run_agent(settings))
 
 

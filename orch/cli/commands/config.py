@@ -5,6 +5,7 @@ from __future__ import annotations
 from orch.actors.server_options import check_server_options, is_tls_on
 from orch.agent.config import load
 from orch.agent.config.layers import redacted, to_settings
+from orch.agent.dedicated import host_problems
 from orch.agent.options import check_options
 from orch.cli.command import JSON, Call, command, option
 from orch.cli.failure import Failure
@@ -24,8 +25,8 @@ def validate(call: Call) -> None:
     config = load(call.args)
     settings = to_settings(config.values)
     check_options(settings.node_options)
-    if missing := list(missing_programs(settings.node_options)):
-        raise Failure("\n".join(missing))
+    if problems := [*missing_programs(settings.node_options), *host_problems(config.values)]:
+        raise Failure("\n".join(problems))
     check_server_options(settings.server_options)
     for warning in config.warnings:
         call.warn(f"WARNING: {warning}")

@@ -96,7 +96,7 @@ def _ray(call: Call) -> Iterator[Finding]:
 
 
 def _ray_cluster(call: Call) -> Iterator[Finding]:
-    """Joins Ray, if this host knows a Ray cluster, and asks every host for its settings."""
+    """Joins Ray, if this host knows a Ray cluster, and asks every host, or the dedicated server hosts, for settings."""
     if not find_spec("ray"):
         return
     from orch.cluster.connection import connect, known_address
@@ -125,19 +125,28 @@ def _hosts() -> Iterator[Finding]:
     import ray
 
     from orch.actors import supervisor
+    from orch.agent.dedicated import managed_hosts
     from orch.agent.survey import survey
-    from orch.cluster.ray_checks import check_health_limits, check_ray
+    from orch.cluster.orders import current_results, errors_of
+    from orch.cluster.ray_checks import check_health_limits, check_ray, check_size
 
     try:
-        found = survey(supervisor.hosts())
+        hosts = supervisor.hosts()
+        found = survey(managed_hosts(hosts))
+        labels = {host.label for host in hosts}
+        results = {label: result for label, result in current_results().items() if label in labels}
     finally:
         ray.shutdown()
-    for problem in (*found.skipped.values(), *found.invalid.values()):
+    for problem in (*found.skipped.values(), *found.invalid.values(), *errors_of(results)):
         yield Finding(BAD, problem)
     if enabled := sum(report.is_enabled for report in found.reports.values()):
         versions = " or ".join(sorted({report.release.version for report in found.reports.values()} - {""}))
         yield Finding(GOOD, f"{enabled} host(s) have orch {versions} and a valid configuration")
-    for check in (*check_ray(found.reports), *check_health_limits(found.reports)):
+    for check in (
+        *check_ray(found.reports),
+        *check_health_limits(found.reports),
+        *check_size(found.reports, len(hosts)),
+    ):
         yield Finding(GOOD if not check.fix else BAD if check.is_severe else DOUBTFUL, check.text, check.fix)
 
 

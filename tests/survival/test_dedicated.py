@@ -1,0 +1,120 @@
+"""A dedicated server host and a dedicated client host with real Ray: each host starts its own node agent."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from contextlib import suppress
+
+import psutil
+import pytest
+
+from tests.support.wait import wait_until
+from tests.survival.agents import agents
+
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1500)]
+
+RAY_VIEW = """
+import json, os, ray
+from orch import cluster
+from orch.actors import ray_internals, supervisor
+cluster.connect()
+free = ray_internals.available_by_node()
+hosts = [(host.label, free.get(host.run, {}).get(host.resource, 1)) for host in supervisor.hosts()]
+print(json.dumps({"hosts": hosts, "groups": len(ray.util.placement_group_table())}))
+"""
+
+
+def node_agent(cluster, name):
+    for pid in cluster.net.pids(name):
+        with suppress(psutil.Error):
+            if psutil.Process(pid).name().startswith("ray::OrchNode"):
+                return pid
+    return None
+
+
+def succeeds(cluster, name, *words):
+    done = cluster.orch(name, *words)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def ray_view(cluster):
+    """The hosts with the share of their own resource that the head takes for free, and the placement groups."""
+    environment = cluster.environment | {"ORCH_CONFIG": f"{cluster.home}/a.hcl"}
+    command = [*cluster.net.inside("a"), sys.executable, "-c", RAY_VIEW]
+    return json.loads(subprocess.check_output(command, env=environment, timeout=120).splitlines()[-1])
+
+
+def check_silent_raylet(cluster):
+    """Both raylets run actors, but only the server host's raylet has told the head."""
+    view = ray_view(cluster)
+    (server, server_free), (client, client_free) = view["hosts"]
+    assert (server, client, view["groups"]) == ("a", "w", 0)
+    assert server_free < 1 and client_free == 1
+
+
+def check_settings(cluster):
+    before = node_agent(cluster, "w")
+    assert "1 server(s), 2 node(s)" in succeeds(cluster, "a", "up")
+    assert node_agent(cluster, "w") == before
+    succeeds(cluster, "a", "up", "-meta", "rack=r1")
+    for node in cluster.api("a", "nodes"):
+        assert cluster.api("a", f"node/{node['ID']}")["Meta"]["rack"] == "r1"
+    shown = succeeds(cluster, "a", "config", "show", "-host", "w")
+    assert "w.hcl" in shown and "other settings" not in shown
+    assert "have no ledger" in cluster.orch("a", "up", "-option", "ray.ledger=true").stderr
+
+    before, path = node_agent(cluster, "w"), cluster.home / "w.hcl"
+    text = path.read_text()
+    path.write_text(text + 'client { network_interface = "missing0" }\n')
+    error = 'host w: network_interface "missing0" does not exist'
+    for command in ("up", "doctor"):
+        done = cluster.orch("a", command)
+        assert done.returncode and error in done.stdout + done.stderr
+    path.write_text(text)
+    assert node_agent(cluster, "w") == before
+
+
+def check_upgrade(cluster):
+    for where in ("a", "w"):
+        before, raylet = node_agent(cluster, "w"), cluster.daemon("w", "raylet")
+        assert "restarted the agent of w" in succeeds(cluster, where, "operator", "upgrade", "restart", "-host", "w")
+        assert node_agent(cluster, "w") not in (None, before) and cluster.daemon("w", "raylet") == raylet
+
+
+def check_down_and_up(cluster):
+    succeeds(cluster, "a", "down")
+    wait_until(lambda: not node_agent(cluster, "w") and not node_agent(cluster, "a"), "the node agents to exit")
+    assert "1 server(s), 2 node(s)" in succeeds(cluster, "w", "up")
+    assert cluster.is_healthy("a", "w")
+
+
+def check_faults(cluster):
+    for victim in (
+        lambda: psutil.Process(node_agent(cluster, "w")),
+        lambda: cluster.daemon("w", "raylet"),
+        lambda: cluster.daemon("a", "gcs_server"),
+    ):
+        before = node_agent(cluster, "w")
+        victim().kill()
+        wait_until(lambda before=before: node_agent(cluster, "w") not in (None, before), "a new node agent")
+        wait_until(lambda: cluster.is_healthy("a", "w"), "the hosts to be healthy", timeout=240)
+        assert [name for name, _ in ray_view(cluster)["hosts"]] == ["a", "w"], "no earlier raylet counts as alive"
+
+
+def test_dedicated_hosts_start_restart_and_upgrade_their_own_nodes(tmp_path, monkeypatch):
+    with agents("a", "w", grace="3m", servers=1, ray="dedicated = true") as (cluster, writer):
+        tasks = cluster.tasks("a", "w")
+        for check in (check_silent_raylet, check_settings, check_upgrade, check_down_and_up, check_faults):
+            check(cluster)
+        assert cluster.tasks("a", "w") == tasks and len(cluster.starts()) == 2
+        assert not writer.lost("a")
+        assert "steady" in succeeds(cluster, "w", "status")
+        monkeypatch.chdir(tmp_path)
+        script = tmp_path / "square.py"
+        script.write_text("import ray\nray.init()\nprint('square', ray.get(ray.remote(lambda x: x * x).remote(7)))\n")
+        assert "square 49" in succeeds(cluster, "a", "run", "-ray", str(script))
+        succeeds(cluster, "w", "down", "-host", "w", "-force")
+        wait_until(lambda: not node_agent(cluster, "w"), "the node agent to exit")
