@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from orch.cli.failure import Failure
 from orch.model.errors import OrchError, Problem
-from orch.spec.parse_file import MOST_PROBLEMS
-from orch.spec.places import in_file
 
 if TYPE_CHECKING:
     from orch.cli.command import Call
@@ -33,6 +31,9 @@ class JobFile(NamedTuple):
 
 def format_problems(call: Call, problems: Iterable[Problem], where: str) -> str:
     """The problems in file order, followed by their count."""
+    from orch.spec.parse_file import MOST_PROBLEMS  # imports HCL, which `orch run` of a script does without
+    from orch.spec.places import in_file
+
     found = sorted(problems, key=in_file)
     wrong = sum(not one.is_warning for one in found)
     counts = [f"{number} {word}{'s' * (number > 1)}" for number, word in

@@ -15,7 +15,6 @@ ARRAY_KEY: Final = "orch_array"
 """Job metadata: the job's calls are the items of an array."""
 ITEM_OUTPUTS_KEY: Final = "orch_item_outputs"
 """Job metadata: the paths that an array's items may write as outputs, as a JSON list."""
-DEFAULT_PARALLEL: Final = 100
 MAX_CALLS: Final = 100_000
 """Of a map, whose caller pickles the arguments of every call."""
 MAX_ITEMS: Final = 4_000_000

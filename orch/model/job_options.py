@@ -1,13 +1,8 @@
 """The `orch` blocks of a job, a group and a task, which hold what Nomad's job specification does not have."""
 
-from typing import Final
-
 from orch.model.document import Items
 from orch.model.job_fields import Duration, JobBlock, about
 from orch.model.sizes import parse_mib
-
-ACCELERATORS: Final = ("gpu", "tpu", "fpga")
-"""The device types that `host_share` counts."""
 
 
 class OrchBlock(JobBlock):

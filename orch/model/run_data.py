@@ -9,16 +9,17 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
-from orch.model.alloc import Allocation
 from orch.model.calls import CALLS_KEY
 from orch.model.errors import DataLost
-from orch.model.gang import rank_of
-from orch.model.job import Job
 from orch.model.record import Record
+
+if TYPE_CHECKING:  # `orch run` needs the names below, but not the job model
+    from orch.model.alloc import Allocation
+    from orch.model.job import Job
 
 Kind = Literal["checkpoint", "output"]
 
@@ -123,6 +124,8 @@ def read_archive(archive: Archive, head: Head, get: Callable[[str], bytes]) -> I
 
 def archive_of(kind: Kind, job: Job, alloc: Allocation, task: str) -> Archive:
     """The archives that this task writes, without a generation."""
+    from orch.model.gang import rank_of
+
     index = int(alloc.name.rpartition("[")[2].rstrip("]") or 0)
     if alloc.gang is not None:
         owner, rank = "", rank_of(job, alloc.task_group, index)

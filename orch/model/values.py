@@ -24,6 +24,10 @@ DEFAULT_NAMESPACE: Final = "default"
 DEFAULT_NODE_POOL: Final = "default"
 ALL_NODE_POOLS: Final = "all"
 DEFAULT_REGION: Final = "global"
+DEFAULT_PARALLEL: Final = 100
+"""The workers of a map or an array."""
+ACCELERATORS: Final = ("gpu", "tpu", "fpga")
+"""The device types that `host_share` counts."""
 
 # Words that Nomad's JSON writes in capitals inside a name; all others are capitalised.
 _CAPITALS: Final = {

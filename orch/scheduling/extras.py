@@ -15,11 +15,11 @@ from msgspec.structs import replace
 from orch.model.alloc import Allocation
 from orch.model.fit import device_memory
 from orch.model.job import Job, Task
-from orch.model.job_options import ACCELERATORS
 from orch.model.node import DeviceGroup, Node
 from orch.model.quota import CPU, DEVICE, MEMORY, MEMORY_MAX, WHOLE, amount_in
 from orch.model.resources import AllocatedDevice, RequestedDevice, TaskResources
 from orch.model.sizes import MHZ_PER_CPU
+from orch.model.values import ACCELERATORS
 from orch.scheduling.assignment.cards import INTEGRATED, grade_of
 from orch.scheduling.assignment.devices import offer_devices
 from orch.scheduling.draft import PlanDraft

@@ -5,8 +5,23 @@ Functions of `orch` use the cluster that `orch.connect` named last. Without one 
 machine. Each blocking method has a twin for `async` programs, with the suffix `_async`.
 """
 
-from orch.sdk.cluster import Cluster, connect, job, submit, submit_async
-from orch.sdk.handle import JobHandle
-from orch.sdk.progress import GOALS, OVER
+from __future__ import annotations
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from orch.sdk.cluster import Cluster, connect, job, submit, submit_async
+    from orch.sdk.handle import JobHandle
+    from orch.sdk.progress import GOALS, OVER
 
 __all__ = ["GOALS", "OVER", "Cluster", "JobHandle", "connect", "job", "submit", "submit_async"]
+
+_HOMES: Final = {**dict.fromkeys(__all__, "cluster"), "JobHandle": "handle", "GOALS": "progress", "OVER": "progress"}
+
+
+def __getattr__(name: str) -> Any:
+    """A call that imports a module with an `@orch.function` imports this package too, but needs no client."""
+    if name not in _HOMES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f"{__name__}.{_HOMES[name]}"), name)

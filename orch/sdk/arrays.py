@@ -9,8 +9,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
-from orch.model.calls import ARRAY_KEY, CALLS_KEY, DEFAULT_PARALLEL, ITEM_OUTPUTS_KEY
+from orch.model.calls import ARRAY_KEY, CALLS_KEY, ITEM_OUTPUTS_KEY
 from orch.model.errors import BadRequest
+from orch.model.values import DEFAULT_PARALLEL
 from orch.sdk import array_items
 from orch.sdk.run_checks import check_settings, timeout_seconds
 from orch.sdk.run_inputs import inside

@@ -11,9 +11,8 @@ from functools import partial
 from threading import Event
 from typing import Any, Final, TypeVar
 
-from orch.client.logs import Rotation, log_frames
+from orch.client.logs import ARCHIVE_UNREADABLE, Rotation, log_frames
 from orch.model.errors import NotFound, OrchError, SystemFailure, Unavailable
-from orch.model.job_history import CUT
 from orch.model.run_data import LOST_OUTPUT_KEY
 from orch.model.shares import INTERRUPTED_EVENT
 from orch.sdk.handle import JobHandle
@@ -23,7 +22,7 @@ T = TypeVar("T")
 
 RETRY_SECONDS: Final = 1.0
 HEAD_BYTES: Final = 64
-HISTORY_MARK: Final = CUT[: CUT.index(b" output")]
+HISTORY_MARK: Final = ARCHIVE_UNREADABLE[: ARCHIVE_UNREADABLE.index(b" output")]
 """The start of each line that history puts in place of a log's start."""
 
 

@@ -15,6 +15,7 @@ import logging
 import random
 import types
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -22,10 +23,10 @@ from typing import Any, Final, NamedTuple
 import cloudpickle
 
 from orch.model.errors import BadRequest
-from orch.sdk import modules, upload
+from orch.sdk import libraries, modules, upload
 from orch.sdk.arguments import Arguments, Call
 from orch.sdk.module_state import ModuleState, TaskEnvironment
-from orch.sdk.task import pickling, program
+from orch.sdk.task import picklers, pickling, program
 from orch.sdk.task.calls import STANDIN
 from orch.sdk.task.entry import PACKAGE
 from orch.sdk.task.standin import by_name, is_named
@@ -79,7 +80,7 @@ def _names(code: types.CodeType) -> set[str]:
     return set(code.co_names).union(*(_names(inner) for inner in code.co_consts if isinstance(inner, types.CodeType)))
 
 
-class _Pickler(pickling.Pickler):
+class _Pickler(picklers.Pickler):
     """Notes what it refers to. Only the function's pickler `defines` the names of `__main__`."""
 
     def __init__(self, file: io.BytesIO, uses: _Uses, *, defines: bool) -> None:
@@ -100,6 +101,8 @@ class _Pickler(pickling.Pickler):
         reduced = super().reducer_override(value)
         if isinstance(value, types.ModuleType):
             self._uses.modules.add(value.__name__)
+            if type(value) is types.ModuleType and self.dispatch_table[type(value)](value)[0] is cloudpickle.subimport:
+                return pickling.imported, (value.__name__,)
         elif reduced is NotImplemented:
             self._note(value)
         elif reduced[0] is pickling.undecorated:
@@ -116,18 +119,35 @@ class _Pickler(pickling.Pickler):
 
     def _function(self, function: types.FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
         """A function by value has its module's real globals where the task has that module; else a copy."""
-        make, (code, copied, *rest), (attributes, slots), *setters = reduced
+        _, (code, copied, *_), (attributes, slots), *_ = reduced
         module, used = function.__globals__.get("__name__"), slots["__globals__"]
         self._uses.files.add(code.co_filename)
         self._uses.modules.update(one or function.__globals__.get("__package__") or "" for one in _imports(code))
         if not isinstance(module, str) or by_name(module, "__dict__") is not function.__globals__:
-            return reduced
+            return _by_value(code, copied, attributes, slots)
         if module == "__main__":
             copied = _Namespace(module) if self._defines else copied
         elif "__file__" in used or any(getattr(one, "__module__", None) == module for one in used.values()):
             self._uses.modules.add(module)
             copied, slots = _Namespace(module), {**slots, "__globals__": {}}
-        return make, (code, copied, *rest), (attributes, slots), *setters
+        return _by_value(code, copied, attributes, slots)
+
+
+def _by_value(code: types.CodeType, namespace: object, attributes: object, slots: dict[str, Any]) -> tuple[Any, ...]:
+    """Reduces the parts that cloudpickle has found in a function, so that a task builds it without cloudpickle."""
+    slots = dict(slots)
+    closure = {}
+    for name, cell in zip(code.co_freevars, slots.pop("__closure__") or (), strict=True):
+        with suppress(ValueError):  # the variable has no value yet
+            closure[name] = cell.cell_contents
+    state = {
+        "attributes": attributes,
+        "closure": closure,
+        "submodules": slots.pop("_cloudpickle_submodules"),  # unpickling them imports them
+        "globals": slots.pop("__globals__"),
+        "slots": slots,
+    }
+    return pickling.blank_function, (code, namespace), state, None, None, pickling.fill_function
 
 
 def _dump(pickler: _Pickler, value: object, what: str) -> None:
@@ -154,7 +174,7 @@ def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnviron
     """The arguments of the task's `Restorer`. Also notes the generators that own modules create at import."""
 
     def pickled(value: object, limit: int) -> bytes:
-        buffer = pickling.LimitedBuffer(limit)
+        buffer = picklers.LimitedBuffer(limit)
         try:
             _Pickler(buffer, uses, defines=False).dump(value)
         except Exception as error:  # any class may raise anything while it is pickled
@@ -166,7 +186,7 @@ def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnviron
     for name, module in loaded.items():
         uses.generators.update(f"{name}.{key}" for key, value in vars(module).copy().items() if type(value) in kinds)
     state = ModuleState(loaded, environment, pickled)
-    return pickling.dumps((state.variables(uses.names), state.inputs()))
+    return picklers.dumps((state.variables(uses.names), state.inputs()))
 
 
 def _main_names(base: Path) -> tuple[dict[str, object], str]:
@@ -212,5 +232,5 @@ def pickle_calls(
         **arguments,
     }
     entries |= {f"lib/{program.DIRECTORY}/{name}": content for name, content in data.items()}
-    entries |= upload.library(Path(cloudpickle.__file__).parent, "cloudpickle")  # an image may have none
+    entries |= libraries.library(Path(cloudpickle.__file__).parent, "cloudpickle")  # an image may have none
     return Bundle({**entries, f"{STANDIN}/orch.py": STANDIN_SOURCE.encode()}, paths)

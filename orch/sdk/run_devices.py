@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from orch.model.job_options import ACCELERATORS
+from orch.model.values import ACCELERATORS
 from orch.spec.builders import Device
 from orch.spec.run_settings import RunSettings
 

@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 
 from orch.client import api
 from orch.client.sync_client import Client
-from orch.lang.hcl.suggest import did_you_mean
 from orch.model.errors import BadRequest, Forbidden, NotFound
 
 SECRET_BLOCK: Final = "run"
@@ -80,6 +79,8 @@ def volume_block(client: Client, namespace: str, volume: Volume) -> dict[str, ob
             return block
     if not is_complete:  # a token that cannot list volumes may still mount a host volume
         return block
+    from orch.lang.hcl.suggest import did_you_mean  # imports all of HCL
+
     raise NotFound(
         f'no node has a host volume "{volume.source}", and the namespace has no such CSI volume.'
         f"{did_you_mean(volume.source, known)} `orch volume create` makes a volume"

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, Unpack
 
 from orch.client import api, run_data
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY
-from orch.model.errors import BadRequest, Conflict, Forbidden, OrchError, SystemFailure
+from orch.model.errors import BadRequest, Conflict, Forbidden, JobFileError, OrchError, SystemFailure
 from orch.model.run_data import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY, variable_path
 from orch.sdk import arrays, git_state, run_inputs, upload
 from orch.sdk.cluster import current
@@ -229,11 +229,30 @@ class RunOptions:
         if git:
             meta[COMMIT_KEY] = git.label
         job = self._job(job_id, plan.get("workers", 1), {**meta, INPUT_KEY: "manifest"}, volumes, kept)
-        job.checked()
         document = {**job.to_json()["Job"], "Namespace": namespace, "Name": self.settings.get("name") or job_id}
         if environment.constraints:
             document["Constraints"] = [*(document.get("Constraints") or ()), *environment.constraints]
-        return _submit(client, (namespace, job_id), document, files_to_send, secrets, self._earlier_id)
+        with _validating(job, is_early=files_to_send.is_large):
+            return _submit(client, (namespace, job_id), document, files_to_send, secrets, self._earlier_id)
+
+
+@contextmanager
+def _validating(job: builders.Job, *, is_early: bool) -> Iterator[None]:
+    """Encloses the submission. Raises: JobFileError.
+
+    The servers validate each job, and importing the job model takes longer than a small run. So the caller validates
+    only before a long upload, and to explain a failure.
+    """
+    if is_early:
+        job.checked()
+    try:
+        yield
+    except OrchError:
+        try:
+            job.checked()
+        except JobFileError as error:
+            raise error from None
+        raise
 
 
 def _submit(

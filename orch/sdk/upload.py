@@ -6,16 +6,11 @@ import functools
 import heapq
 import io
 import json
-import marshal
 import os
-import sys
 import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from importlib.machinery import SourceFileLoader
-from importlib.util import MAGIC_NUMBER, source_hash
 from pathlib import Path
-from types import CodeType
 from typing import Final, TypeAlias, final
 
 from msgspec.structs import replace
@@ -28,7 +23,7 @@ from orch.rundata.core.chunks import digest_of
 from orch.rundata.core.manifest import Entry, Kind, Manifest, chunks_of
 from orch.rundata.packing import MIN_PACK_BYTES, FileShrank, Packer
 from orch.rundata.transfer import BATCH_BYTES, Sender, Sink
-from orch.sdk import upload_index
+from orch.sdk import libraries, upload_index
 from orch.sdk.project_files import Stamp, Tree, stamp_of
 from orch.sdk.results import RETRY_SECONDS
 from orch.sdk.task import entry as task_entry
@@ -37,35 +32,11 @@ from orch.sdk.transfers import BINARY, OUTAGE_SECONDS, Meter, listed, open_store
 TRIES: Final = 3
 MODE_BITS: Final = 0o755 if WINDOWS else 0o777
 _CODE: Final = b"local/code/"
-_LIBRARIES: Final = (f"lib/{task_entry.PACKAGE}/", "lib/cloudpickle/")
+_LIBRARIES: Final = (f"lib/{task_entry.PACKAGE}", "lib/cloudpickle/")
 """Each has a pack of its own, which is the same in every run, and so is stored once."""
 
 Files: TypeAlias = Mapping[str, bytes | Path]
 """Contents or local files, by their paths below the task's `local`."""
-
-
-@functools.cache
-def library(directory: Path, package: str) -> Mapping[str, bytes]:
-    """A package of this program as files of an input. Its bytecode (PEP 552) saves each task the compilation."""
-    entries = {}
-    for path in sorted(directory.glob("*.py")):
-        name, source = f"lib/{package}/{path.name}", path.read_bytes()
-        header = MAGIC_NUMBER + (0b11).to_bytes(4, "little") + source_hash(source)
-        code = marshal.dumps(_code_of(path, source, name))
-        entries[name] = source
-        entries[f"lib/{package}/__pycache__/{path.stem}.{sys.implementation.cache_tag}.pyc"] = header + code
-    return entries
-
-
-def _code_of(path: Path, source: bytes, name: str) -> CodeType:
-    """From Python's own cache of bytecode, unless that is for -O, which drops assertions."""
-    code = None if sys.flags.optimize else SourceFileLoader(path.stem, str(path)).get_code(path.stem)
-    return compile(source, name, "exec", dont_inherit=True, optimize=0) if code is None else _renamed(code, name)
-
-
-def _renamed(code: CodeType, name: str) -> CodeType:
-    constants = tuple(_renamed(value, name) if isinstance(value, CodeType) else value for value in code.co_consts)
-    return code.replace(co_filename=name, co_consts=constants)
 
 
 @final
@@ -76,7 +47,7 @@ class Upload:
         self._command = command
         self._tree = tree
         self._files: dict[str, bytes | Path] = {
-            **library(Path(task_entry.__file__).parent, task_entry.PACKAGE),
+            **libraries.task_package(),
             task_entry.PLAN: json.dumps(plan).encode(),
         }
         for path, content in files.items():
@@ -86,12 +57,16 @@ class Upload:
         self._tree_bytes = sum(stamp[0] for stamp in tree.files.values())
         self._bytes = self._tree_bytes + sum(map(_size_of, self._files.values()))
 
+    @property
+    def is_large(self) -> bool:
+        """Whether sending takes long enough to first check all that could reject the run."""
+        return self._bytes > BATCH_BYTES
+
     def store(self, client: Client, job: JobKey) -> None:
         """Send what the store lacks, and commit the job's input. Raises: OrchError."""
-        is_large = self._bytes > BATCH_BYTES
         try:
-            with open_store(client, job, OUTAGE_SECONDS if is_large else RETRY_SECONDS) as remote:
-                if is_large:
+            with open_store(client, job, OUTAGE_SECONDS if self.is_large else RETRY_SECONDS) as remote:
+                if self.is_large:
                     self._check_room(remote)
                 for _ in range(TRIES - 1):
                     with suppress(ChunksMissing, FileShrank):

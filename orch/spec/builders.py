@@ -25,17 +25,16 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
-from typing import Any, ClassVar, Final, Protocol, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, final
 
-from orch.lang.hcl.suggest import did_you_mean
-from orch.model import job as model
 from orch.model.sizes import MHZ_PER_CPU, parse_mib
 from orch.spec.faults import Faults
-from orch.spec.load import valid_job
 from orch.spec.read_json import read_block
 from orch.spec.schema import SCHEMA, BlockType, Field
-from orch.spec.settings import ANY_CLUSTER, ServerSettings
-from orch.spec.to_hcl import to_hcl
+
+if TYPE_CHECKING:  # building a job imports neither the job model nor HCL, which take longer than a small run
+    from orch.model import job as model
+    from orch.spec.settings import ServerSettings
 
 Duration = str | timedelta
 
@@ -121,11 +120,16 @@ class Job:
 
     def to_hcl(self) -> str:
         """The job as an HCL job file."""
+        from orch.spec.to_hcl import to_hcl
+
         return to_hcl(self._block)
 
-    def checked(self, settings: ServerSettings = ANY_CLUSTER) -> model.Job:
+    def checked(self, settings: ServerSettings | None = None) -> model.Job:
         """Validate the job and return it with defaults applied. Raises: JobFileError, which lists every error."""
-        return valid_job(self.to_json()["Job"], self._block["ID"], settings)
+        from orch.spec.load import valid_job
+        from orch.spec.settings import ANY_CLUSTER
+
+        return valid_job(self.to_json()["Job"], self._block["ID"], settings or ANY_CLUSTER)
 
     def __repr__(self) -> str:
         return self.to_hcl()
@@ -360,6 +364,8 @@ def _block(kind: str, values: Mapping[str, object], label: str | None = None) ->
     for name, value in values.items():
         field = table.by_hcl.get(name)
         if field is None:
+            from orch.lang.hcl.suggest import did_you_mean
+
             raise TypeError(
                 f'{_named(kind)} has no setting "{name}".'
                 f"{did_you_mean(name, (*_ARGUMENTS.get(kind, ()), *table.by_hcl))}"

@@ -6,10 +6,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from orch.model.job import SYSBATCH, SYSTEM, Task, TaskOptions
-from orch.model.job_options import ACCELERATORS
 from orch.model.resources import RequestedDevice
 from orch.model.sizes import parse_mib
-from orch.model.values import SECOND
+from orch.model.values import ACCELERATORS, SECOND
 from orch.spec.faults import Faults
 
 MAX_GPUS: Final = 1024

@@ -12,11 +12,10 @@ from collections.abc import Callable, Iterable, Mapping
 from sys import float_info
 from typing import Any, Final
 
-from orch.lang.hcl.limits import MAX_NESTING
+from orch.lang.nesting import MAX_NESTING
 from orch.spec.durations import parse_duration
 from orch.spec.faults import Faults
-from orch.spec.read_value import real_number
-from orch.spec.schema import INTEGERS, MAX_INT, SCHEMA, BlockType, Field
+from orch.spec.schema import INTEGERS, MAX_INT, SCHEMA, BlockType, Field, real_number
 
 Json = dict[str, Any]
 

@@ -14,7 +14,7 @@ from orch.lang.hcl.tree import Expression, Template
 from orch.lang.hcl.types import BOOL, NUMBER, STRING, Kind, Type, Value, list_of, map_of, tuple_value
 from orch.model.values import MILLISECOND
 from orch.spec.durations import parse_duration
-from orch.spec.schema import INTEGERS, Field
+from orch.spec.schema import INTEGERS, Field, real_number
 
 SUMMARY: Final = "Wrong attribute value"
 DURATION: Final = "Wrong duration: "
@@ -81,13 +81,6 @@ def _plain(item: str, value: Value) -> Any:
     if item == "number":
         return real_number(value.raw)
     return [_plain("text", one) for one in value.raw] if item == "texts" else value.raw
-
-
-def real_number(number: int | Fraction | float) -> float:
-    """The number as a finite float. Raises: ValueError."""
-    if not -(2**63) <= number < 2**63:
-        raise ValueError("the number is out of range")
-    return float(number)
 
 
 def whole_number(item: str, number: int | Fraction | float) -> int:

@@ -12,7 +12,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
+
+if TYPE_CHECKING:
+    from fractions import Fraction
 
 INTEGERS: Final[Mapping[str, tuple[int, int]]] = {
     "duration": (-(2**63), 2**63 - 1),
@@ -25,6 +28,13 @@ INTEGERS: Final[Mapping[str, tuple[int, int]]] = {
 }
 MAX_INT: Final = 2**63 - 1
 _PLAIN: Final[Mapping[str, type]] = {"text": str, "bool": bool, "int": int, "duration": int}
+
+
+def real_number(number: int | Fraction | float) -> float:
+    """The number as a finite float. Raises: ValueError."""
+    if not -(2**63) <= number < 2**63:
+        raise ValueError("the number is out of range")
+    return float(number)
 
 
 class Field(NamedTuple):

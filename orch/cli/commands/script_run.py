@@ -22,7 +22,6 @@ from orch.cli.run_flags import ARRAY_FLAGS, RUN_FLAGS, settings_of
 from orch.cli.run_placement import announce
 from orch.client import api, objects
 from orch.model.errors import Forbidden, OrchError
-from orch.model.termination import Reason
 
 if TYPE_CHECKING:
     from orch.sdk.handle import JobHandle
@@ -212,6 +211,7 @@ def _suggest_resume(call: Call, job: JobHandle) -> None:
 def _explain_failure(call: Call, job: JobHandle, problem: str) -> int:
     """Returns the exit code."""
     from orch.cli.commands.job_logs import until_end
+    from orch.model.termination import Reason
 
     ended = job.outcome()
     if ended["Reason"] == Reason.OOM:
@@ -260,12 +260,14 @@ def _stop_and_wait(call: Call, job: JobHandle) -> None:
 
 def _announce_requeues(call: Call, job: JobHandle, over: Event) -> None:
     """Say when the run returns to the queue, since its output only pauses and then starts again."""
-    from orch.model.exit_rules import FAIL, MAX_REQUEUES, REQUEUE
-
     announced, seen = 0, set[str]()
     while not over.wait(REQUEUE_POLL_SECONDS):
         with suppress(OrchError):  # the wait for the job reports errors
             allocs = job._allocations()
+            if not any(map(_restart_reasons, allocs)):
+                continue
+            from orch.model.exit_rules import FAIL, MAX_REQUEUES, REQUEUE  # imports the whole job model
+
             if any(FAIL in _restart_reasons(one) for one in allocs):
                 return
             for stub in (one for one in reversed(allocs) if one["ID"] not in seen and REQUEUE in _restart_reasons(one)):

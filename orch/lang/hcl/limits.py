@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from orch.lang.nesting import MAX_NESTING as MAX_NESTING
+
 MAX_SOURCE_BYTES: Final = 16 * 1024 * 1024
 """A job file is usually a few kilobytes; large files embed templates."""
 
 MAX_TOKENS: Final = 500_000
 """Tokens of one file: enough for 100,000 lines, or a list as long. Parsing that many takes about two seconds."""
-
-MAX_NESTING: Final = 100
-"""Nesting depth of brackets, blocks and strings. Each level uses about six of Python's 1,000 stack frames."""
 
 MAX_TEMPLATE_NESTING: Final = 100
 """Nesting depth of templates."""

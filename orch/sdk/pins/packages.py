@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from orch.lang.hcl.suggest import did_you_mean
 from orch.model.errors import BadRequest
 from orch.sdk.pins import conda, poetry
 from orch.sdk.pins.documents import Table, inline_metadata, load, normalized, table, text, texts
@@ -190,6 +189,8 @@ def _check_selection(document: Table, extras: Sequence[str], groups: Sequence[st
         known = _names(declared)
         for name in wanted:
             if name not in known:
+                from orch.lang.hcl.suggest import did_you_mean  # imports all of HCL
+
                 raise BadRequest(
                     f'the project has no {kind} "{name}".{did_you_mean(name, known)} '
                     f"Its {kind}s: {', '.join(known) or 'none'}"

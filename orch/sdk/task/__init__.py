@@ -3,4 +3,7 @@
 The package travels with each run and starts in any image, as `orch_task`. So it imports only the standard library,
 uses relative imports, and keeps to the syntax of Python 3.9. Windows imports it to submit a run, but its nodes offer no
 `python` driver.
+
+Imports take most of a small run's time in its task. So the modules that a call loads import neither `typing` nor
+`pathlib`, and leave other slow imports to the code that needs them. `tests/sdk/test_warm_starts.py` checks this.
 """

@@ -5,16 +5,19 @@ from __future__ import annotations
 import importlib.util
 import os
 import sys
-from pathlib import Path
 
-from .plan import Plan
+from . import late_imports
 from .standin import IN_CALL
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from .plan import Plan
 
 STANDIN = "lib/standin"
 """The directory with the module `orch` for a task that has no orch."""
 
 
-def run_calls(plan: Plan, local: Path) -> int:
+def run_calls(plan: Plan, local: str) -> int:
     """Make calls until the run has none left; returns the task's exit code."""
     # Before the user's modules can shadow those of the standard library. Windows has no worker.
     from .worker import Worker  # type: ignore[attr-defined, unused-ignore]
@@ -26,8 +29,10 @@ def run_calls(plan: Plan, local: Path) -> int:
             f"code needs the same version: submit from Python {here}, or pass image='python:{plan['python']}'"
         )
     missing = [] if importlib.util.find_spec("orch") else [STANDIN, "lib"]
-    own = [str(local / one) for one in (*plan["paths"], *missing)]
-    sys.path[1:1] = dict.fromkeys([*own, str(local / "code")])
+    own = [f"{local}/{name}" for name in (*plan["paths"], *missing)]
+    directories = dict.fromkeys([*own, f"{local}/code"])
+    late_imports.prepare(directories, is_single=plan["calls"] == 1)
+    sys.path[1:1] = directories
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*own, os.environ.get("PYTHONPATH")]))
     os.environ[IN_CALL] = "1"
     worker = Worker(plan)

@@ -7,7 +7,6 @@ import os
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Generic, Protocol, TypeVar
 
 from .node_api import request, try_request
 
@@ -19,20 +18,30 @@ BATCH_CALLS = 4096
 IDLE_SECONDS = 0.1
 
 
-class Unreported(Protocol):
-    """The outcomes since the last exchange."""
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any, Generic, Protocol, TypeVar
 
-    count: int
+    class Unreported(Protocol):
+        """The outcomes since the last exchange."""
 
-    @property
-    def is_full(self) -> bool: ...
-    def report(self) -> list[dict[str, object]]: ...
+        count: int
+
+        @property
+        def is_full(self) -> bool: ...
+        def report(self) -> list[dict[str, object]]: ...
+
+    U = TypeVar("U", bound=Unreported)
+else:
+
+    class Generic:
+        """Takes the place of the class of `typing`."""
+
+        def __class_getitem__(cls, _):
+            return cls
 
 
-U = TypeVar("U", bound=Unreported)
-
-
-class Claims(Generic[U]):
+class Claims(Generic["U"]):
     """The worker adds each call's outcome to `outcomes` before it takes the next call."""
 
     def __init__(self, new_outcomes: Callable[[], U]) -> None:

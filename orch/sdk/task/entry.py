@@ -11,26 +11,30 @@ import importlib.util
 import json
 import os
 import sys
-from pathlib import Path
 
 PACKAGE = "orch_task"
 """The name of this package in a task."""
+ARCHIVE = ".zip"
+"""Appended to the directory of this package in an upload, it names the archive of the other modules."""
 PLAN = "plan.json"
 
 
 def main() -> int:
-    here, local = Path(__file__).parent, Path(os.environ["NOMAD_TASK_DIR"])
-    sys.path[0] = str(local / "lib")
-    spec = importlib.util.spec_from_file_location(PACKAGE, here / "__init__.py")  # the directory may have any name
+    here = os.path.dirname(__file__)
+    local = os.environ["NOMAD_TASK_DIR"]
+    sys.path[0] = f"{local}/lib"
+    spec = importlib.util.spec_from_file_location(PACKAGE, f"{here}/__init__.py")  # the directory may have any name
     assert spec is not None
-    sys.modules[PACKAGE] = importlib.util.module_from_spec(spec)
-    plan = json.loads((local / PLAN).read_bytes() if sys.argv[1] in ("run", "calls") else sys.argv[1])
+    package = importlib.util.module_from_spec(spec)
+    sys.modules[PACKAGE] = package
+    if sys.argv[1] not in ("run", "calls"):
+        return int(importlib.import_module(f"{PACKAGE}.launch").start(json.loads(sys.argv[1]), local))
+    package.__path__ = [here + ARCHIVE, here]
+    with open(f"{local}/{PLAN}", "rb") as file:
+        plan = json.load(file)
     if sys.argv[1] == "calls":
         return int(importlib.import_module(f"{PACKAGE}.calls").run_calls(plan, local))
-    if sys.argv[1] == "run":
-        os.chdir(local / "code")
-        importlib.import_module(f"{PACKAGE}.mlflow_stores").check_upload()
-    return int(importlib.import_module(f"{PACKAGE}.launch").start(plan, local))
+    return int(importlib.import_module(f"{PACKAGE}.launch").start_upload(plan, local))
 
 
 if __name__ == "__main__":

@@ -6,12 +6,17 @@ import math
 import os
 import site
 from contextlib import suppress
-from pathlib import Path
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from pathlib import Path
 
 MHZ_PER_CPU = 2000
 PORT_LABEL = "gang"
 HF_TOKEN_FILE = "huggingface/token"
 LOGIN_FILES = (HF_TOKEN_FILE, "huggingface/stored_tokens")
+MLFLOW_DATABASE = "mlflow.db"
+MLFLOW_FILE_STORE = "mlruns"
 THREAD_VARIABLES = (
     "OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMEXPR_NUM_THREADS", "NUMBA_NUM_THREADS",
     "RAYON_NUM_THREADS", "POLARS_MAX_THREADS", "LOKY_MAX_CPU_COUNT",
@@ -33,6 +38,8 @@ def gpus() -> int:
 
 def cache(local: Path) -> Path:
     """The namespace's cache on this node, or else a directory of the task."""
+    from pathlib import Path
+
     return Path(os.environ.get("ORCH_PYTHON_CACHE") or local / "packages")
 
 
@@ -49,7 +56,7 @@ def limit_threads(processes: int) -> None:
         os.environ.setdefault(name, threads)
 
 
-def make_home(local: Path, *, is_private: bool) -> None:
+def make_home(local: str, *, is_private: bool) -> None:
     """A user without a writable home gets one, whose `.cache` is shared by the namespace's tasks on this node.
 
     `is_private`: also a user who has a home, because the task writes settings there.
@@ -57,39 +64,43 @@ def make_home(local: Path, *, is_private: bool) -> None:
     given = os.environ.get("HOME") or "/"
     if given != "/" and os.access(given, os.W_OK) and not is_private:
         return
-    home = local / "home"
-    home.mkdir(exist_ok=True)
-    (home / "ray_bootstrap_config.yaml").write_text("{}\n")  # without it a Ray head probes the clouds' metadata
-    os.environ.update(HOME=str(home), PYTHONUSERBASE=site.getuserbase())
+    home = f"{local}/home"
+    os.makedirs(home, exist_ok=True)
+    with open(f"{home}/ray_bootstrap_config.yaml", "w") as file:  # without it a Ray head probes the clouds' metadata
+        file.write("{}\n")
+    os.environ.update(HOME=home, PYTHONUSERBASE=site.getuserbase())
     if cache := os.environ.get("ORCH_PYTHON_CACHE"):
-        shared = Path(cache, "models")
-        shared.mkdir(exist_ok=True)
-        if not (home / ".cache").is_symlink():
-            (home / ".cache").symlink_to(shared)
-        _keep_logins_private(shared, Path(os.environ.get("NOMAD_SECRETS_DIR") or home))
+        shared = f"{cache}/models"
+        os.makedirs(shared, exist_ok=True)
+        if not os.path.islink(f"{home}/.cache"):
+            os.symlink(shared, f"{home}/.cache")
+        _keep_logins_private(shared, os.environ.get("NOMAD_SECRETS_DIR") or home)
 
 
-def _keep_logins_private(shared: Path, secrets: Path) -> None:
+def _keep_logins_private(shared: str, secrets: str) -> None:
     """Redirect the logins that libraries save in `~/.cache` to the task's secrets, and delete saved logins.
 
     In isolated tasks a link also redirects libraries that ignore the variable: each task has its own `/secrets`.
     """
     if not (os.environ.get("HF_HOME") or os.environ.get("XDG_CACHE_HOME")):
-        os.environ.setdefault("HF_TOKEN_PATH", str(secrets / HF_TOKEN_FILE))
+        os.environ.setdefault("HF_TOKEN_PATH", f"{secrets}/{HF_TOKEN_FILE}")
     for name in LOGIN_FILES:
-        login = shared / name
+        login = f"{shared}/{name}"
+        private = f"{secrets}/{name}"
         with suppress(OSError):  # the link exists, or another run of the namespace is doing the same
-            if not login.is_symlink():
-                login.unlink(missing_ok=True)
-            (secrets / name).parent.mkdir(exist_ok=True)
-            if secrets == Path("/secrets"):
-                login.parent.mkdir(exist_ok=True)
-                login.symlink_to(secrets / name)
+            if not os.path.islink(login):
+                with suppress(FileNotFoundError):
+                    os.unlink(login)
+            os.makedirs(os.path.dirname(private), exist_ok=True)
+            if secrets == "/secrets":
+                os.makedirs(os.path.dirname(login), exist_ok=True)
+                os.symlink(private, login)
 
 
 def prefer(python: str) -> None:
     """Put an interpreter, and the programs that are installed beside it, first on `PATH`."""
-    directory = Path(python).parent
-    os.environ["PATH"] = os.pathsep.join([str(directory), os.environ.get("PATH", os.defpath)])
-    if (directory.parent / "pyvenv.cfg").exists():
-        os.environ["VIRTUAL_ENV"] = str(directory.parent)
+    directory = os.path.dirname(python)
+    prefix = os.path.dirname(directory)
+    os.environ["PATH"] = os.pathsep.join([directory, os.environ.get("PATH", os.defpath)])
+    if os.path.exists(f"{prefix}/pyvenv.cfg"):
+        os.environ["VIRTUAL_ENV"] = prefix

@@ -10,10 +10,12 @@ import os
 import signal
 import sys
 from contextlib import suppress
-from typing import NoReturn
 
 from .standard_input import open_input
-from .stopping import Stop, stop_signals
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import NoReturn
 
 POLL_SECONDS = 0.05
 
@@ -34,6 +36,8 @@ def _wait_for(child: int) -> int:
     """The child's exit code, or minus its signal."""
     if sys.platform != "linux":
         raise NotImplementedError
+    from .stopping import Stop, stop_signals  # after the fork, so that the program does not wait for the import
+
     every = signal.valid_signals()
     code: int | None = None
     stop: Stop | None = None

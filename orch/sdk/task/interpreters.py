@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import os
-import subprocess
 import sys
-from pathlib import Path
 
-from . import certificates, environment
-from .pins import PythonRequest
+from . import environment
 from .versions import allows, numbers, shown
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from .pins import PythonRequest
 
 INTERPRETERS = "ORCH_PYTHON_INTERPRETERS"
 """The variable with the node's interpreters by version, as JSON."""
@@ -18,7 +19,7 @@ DOWNLOADS = "ORCH_PYTHON_DOWNLOADS"
 """The variable that is 1 if the node lets uv download an interpreter."""
 
 
-def choose(request: PythonRequest, local: Path) -> str:
+def choose(request: PythonRequest, local: str) -> str:
     """The path of the interpreter. Exits if the request cannot be met."""
     own = "{}.{}.{}".format(*sys.version_info)
     installed = json.loads(os.environ.get(INTERPRETERS) or "{}") if request["may_switch"] else {}
@@ -68,14 +69,20 @@ def _distance(version: str, own: str) -> tuple[bool, int, int]:
     return version != own, abs(minor - numbers(own)[1]), -patch
 
 
-def _download(specifier: str, local: Path) -> str:
+def _download(specifier: str, local: str) -> str:
     """An interpreter in the namespace's cache; empty if uv cannot get it."""
+    import subprocess  # slow, and a run whose Python is installed does without
+    from pathlib import Path
+
+    from . import certificates
+
     uv = environment.uv()
     if not uv:
         return ""
-    directory = environment.cache(local) / "pythons"
+    cache = environment.cache(Path(local))
+    directory = cache / "pythons"
     variables = {**certificates.uv_variables(), **os.environ, "UV_PYTHON_INSTALL_DIR": str(directory)}
-    variables["UV_CACHE_DIR"] = str(environment.cache(local) / "uv")
+    variables["UV_CACHE_DIR"] = str(cache / "uv")
     variables.pop("UV_PYTHON_PREFERENCE", None)  # uv rejects this variable beside --managed-python
     find = [uv, "python", "find", "--no-config", "--no-project", "--system", "--managed-python", specifier]
 

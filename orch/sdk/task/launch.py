@@ -4,19 +4,25 @@ from __future__ import annotations
 
 import os
 import sys
-from codecs import BOM_UTF8
-from pathlib import Path
-from typing import TYPE_CHECKING
 
 from . import environment
 
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from .plan import Plan
 
-FIRST_LINE_BYTES = 4096
+
+def start_upload(plan: Plan, local: str) -> int:
+    """As `start`, in the uploaded working directory."""
+    os.chdir(f"{local}/code")
+    if os.path.exists(environment.MLFLOW_DATABASE) or os.path.exists(environment.MLFLOW_FILE_STORE):
+        from .mlflow_stores import check_upload
+
+        check_upload()
+    return start(plan, local)
 
 
-def start(plan: Plan, local: Path) -> int:
+def start(plan: Plan, local: str) -> int:
     """Prepare the environment, and start what the plan names."""
     environment.make_home(local, is_private=bool(plan.get("ray")))
     for path in plan.get("writable", ()):
@@ -31,19 +37,23 @@ def start(plan: Plan, local: Path) -> int:
     is_gang = bool(plan.get("nodes") or plan.get("ray"))
     environment.limit_threads(max(environment.gpus(), 1) if is_gang and not plan.get("ray") else 1)
     if "command" in plan:
-        command = [_program(plan["command"][0]), *plan["command"][1:]]
+        from .commands import find_program
+
+        command = [find_program(plan["command"][0]), *plan["command"][1:]]
     elif "script" in plan:
         command = [python, *plan["script"]]
     elif is_gang or python != sys.executable:
-        command = [python, str(Path(__file__).with_name("entry.py")), "calls"]
+        command = [python, f"{local}/lib/{__package__}/entry.py", "calls"]
     else:
         from .calls import run_calls
 
         return run_calls(plan, local)
     if "array" in plan:
+        from pathlib import Path
+
         from .items import ItemWorker  # type: ignore[attr-defined, unused-ignore]
 
-        code: int = ItemWorker(plan, command, local).run()
+        code: int = ItemWorker(plan, command, Path(local)).run()
         return code
     if plan.get("ray"):
         from .private_ray import run_with_ray
@@ -64,7 +74,7 @@ def start(plan: Plan, local: Path) -> int:
         return cannot_start(command, error)
 
 
-def _interpreter(plan: Plan, local: Path) -> str:
+def _interpreter(plan: Plan, local: str) -> str:
     """The interpreter that has the run's packages."""
     python, pins = sys.executable, plan.get("pins", {})
     if "python" in pins:
@@ -75,40 +85,15 @@ def _interpreter(plan: Plan, local: Path) -> str:
         environment.prefer(sys.executable)
     has_packages = plan.get("project") or plan.get("pip") or plan.get("requirements") or pins.get("inline")
     if has_packages or "poetry" in pins or python != sys.executable:
+        from pathlib import Path
+
         from .packages import prepare
 
-        python = str(prepare(plan, python, local) / "bin/python")
+        python = str(prepare(plan, python, Path(local)) / "bin/python")
         environment.prefer(python)
-    if not Path(python).with_name("python").exists():  # a system has only `python3`
-        (local / "bin").mkdir(exist_ok=True)
-        if not (local / "bin/python").is_symlink():
-            (local / "bin/python").symlink_to(python)
-        os.environ["PATH"] += f"{os.pathsep}{local / 'bin'}"
+    if not os.path.exists(f"{os.path.dirname(python)}/python"):  # a system has only `python3`
+        os.makedirs(f"{local}/bin", exist_ok=True)
+        if not os.path.islink(f"{local}/bin/python"):
+            os.symlink(python, f"{local}/bin/python")
+        os.environ["PATH"] += f"{os.pathsep}{local}/bin"
     return python
-
-
-def _repair(program: Path) -> None:
-    """Windows has no execute bit, and git there may end lines with CRLF, which Linux reads as part of a name."""
-    if not (
-        program.is_file() and program.resolve().is_relative_to(Path.cwd()) and os.access(program, os.R_OK | os.W_OK)
-    ):
-        return
-    with program.open("rb") as file:
-        line = file.readline(FIRST_LINE_BYTES)
-    if not line.removeprefix(BOM_UTF8).startswith((b"#!", b"\x7fELF")):
-        return
-    if line.startswith(BOM_UTF8) or (line.startswith(b"#!") and line.endswith(b"\r\n")):
-        print(f"warning: {program} has CRLF line endings or a BOM; the run uses a converted copy", file=sys.stderr)
-        program.write_bytes(program.read_bytes().removeprefix(BOM_UTF8).replace(b"\r\n", b"\n"))
-    if not os.access(program, os.X_OK):
-        program.chmod(program.stat().st_mode | 0o111)
-
-
-def _program(name: str) -> str:
-    import shutil  # slow, and a script does without
-
-    _repair(Path(shutil.which(name) or name))
-    if (found := shutil.which(name)) is None and not Path(name).exists():
-        print(f"{name}: command not found; add its package with -pip, -requirements or -project", file=sys.stderr)
-        sys.exit(127)
-    return found or name

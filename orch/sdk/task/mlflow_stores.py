@@ -14,9 +14,10 @@ from contextlib import closing, suppress
 from pathlib import Path
 from urllib.parse import unquote
 
-DATABASE = "mlflow.db"
+from .environment import MLFLOW_DATABASE as DATABASE
+from .environment import MLFLOW_FILE_STORE as FILE_STORE
+
 DATABASE_SUFFIXES = (".db", ".sqlite", ".sqlite3")
-FILE_STORE = "mlruns"
 RUN_DIRECTORY = "/local/code/"
 MAX_STEPS = 1_000_000
 """Limits the query, because a run may have written any database."""

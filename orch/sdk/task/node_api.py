@@ -9,7 +9,6 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from urllib.parse import urlencode
 
 RETRY_SECONDS = 600
 """For errors that may be permanent. After a 403, for example, a follower may just not know this task yet."""
@@ -88,8 +87,13 @@ def _until_accepted(what: str, attempt: Callable[[], tuple[int, bytes]]) -> byte
         time.sleep(min(0.5 + (now - begun) / 20, 5))
 
 
+def _quoted(text: str) -> str:
+    """For a query string, without the slow import of `urllib.parse`."""
+    return "".join(chr(byte) if bytes([byte]).isalnum() else f"%{byte:02X}" for byte in text.encode())
+
+
 def _job_query() -> str:
-    return urlencode({"job": os.environ["NOMAD_JOB_ID"], "namespace": os.environ["NOMAD_NAMESPACE"]})
+    return f"job={_quoted(os.environ['NOMAD_JOB_ID'])}&namespace={_quoted(os.environ['NOMAD_NAMESPACE'])}"
 
 
 def request(method: str, path: str, body: bytes = b"") -> bytes:

@@ -1,41 +1,39 @@
-"""How values travel between a caller and its calls. Both sides use this module."""
+"""How values travel between a caller and its calls. Both sides use this module.
+
+Pickles name its functions. Importing cloudpickle takes longer than a small call, so all that needs it is in `picklers`.
+"""
 
 from __future__ import annotations
 
-import contextlib
+import builtins
 import functools
 import importlib
 import io
-import logging
-import marshal
-import os
 import pickle
-import random
 import struct
 import sys
 import types
-import zlib
-from collections.abc import Callable
-from pathlib import Path
-from typing import Any
 
-import cloudpickle
+from .standin import by_name
 
-from .standin import LocalFunction, by_name, is_named
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any, NoReturn
 
 PACKAGES = ("orch.sdk.task.", "orch_task.")
 """The names of this package in a caller and in a task."""
-CACHED = type(functools.cache(abs))
 TRACKER_POSITIONS = {"_make_skeleton_class": 4, "_make_skeleton_enum": 5}
 """cloudpickle's class constructors, and which argument identifies the class across processes."""
-UPLOADED = tuple(f"{Path(__file__).parents[2] / name}{os.sep}" for name in ("code", "lib/own"))
-"""Where a task has the caller's modules."""
 TRAILER_MARK = b"orch"
 """No pickle ends with these bytes."""
 TRAILER_END = struct.Struct("<I4s")
-MAX_DEFINITION_BYTES = 256 << 10
 WARNINGS: list[str] = []
 """What this process of a task tells the readers of its results."""
+
+
+def imported(module: str) -> types.ModuleType:
+    return importlib.import_module(module)
 
 
 def namespace(module: str) -> dict[str, object]:
@@ -56,32 +54,20 @@ def global_generator(module: str, name: str) -> Any:
     return namespace(module)[name]
 
 
-class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    """cloudpickle, which also keeps file names, and knows decorated functions and the global random generators."""
-
-    def reducer_override(self, value: Any) -> Any:
-        kind = type(value)
-        if kind is types.CodeType:
-            return marshal.loads, (marshal.dumps(value),)
-        if kind is random.Random or kind.__name__ == "RandomState":  # as in `from random import random`
-            for module, name in (("random", "_inst"), ("numpy.random.mtrand", "_rand")):
-                if by_name(module, name) is value:
-                    return global_generator, (module, name)
-        if callable(value):
-            module, name = getattr(value, "__module__", ""), getattr(value, "__qualname__", "")
-            named: Any = by_name(module, name) if module != "__main__" else None
-            if is_decorated(named) and named.__wrapped__ is value:
-                return undecorated, (module, name)
-            if is_decorated(value) and named is not value:
-                return LocalFunction, value.by_value()[1]
-            if kind is CACHED and (module == "__main__" or not is_named(value)):
-                return cached, (value.__wrapped__, value.cache_parameters())
-        return super().reducer_override(value)
+def blank_function(code: types.CodeType, variables: dict[str, Any]) -> types.FunctionType:
+    """A function that `fill_function` completes. The values that it uses may refer to the function itself."""
+    variables["__builtins__"] = vars(builtins)
+    return types.FunctionType(code, variables, closure=tuple(types.CellType() for _ in code.co_freevars))
 
 
-def is_decorated(value: object) -> bool:
-    """A task that has orch has this package twice, so `isinstance` does not do."""
-    return any(one.__name__ == "LocalFunction" and one.__module__.startswith(PACKAGES) for one in type(value).__mro__)
+def fill_function(function: types.FunctionType, state: dict[str, Any]) -> None:
+    vars(function).update(state["attributes"])
+    function.__globals__.update(state["globals"])
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+        if name in state["closure"]:
+            cell.cell_contents = state["closure"][name]
+    for name, value in state["slots"].items():
+        setattr(function, name, value)
 
 
 class Unpickler(pickle.Unpickler):
@@ -98,6 +84,8 @@ class Unpickler(pickle.Unpickler):
         try:
             found = super().find_class(module, name)
         except (Exception, SystemExit):  # the module is missing, or its import needs the submitter's files
+            import zlib
+
             copies = loads(zlib.decompress(self._definitions)) if self._definitions else {}
             if (module, name) not in copies:
                 raise
@@ -116,27 +104,27 @@ class Unpickler(pickle.Unpickler):
         return known
 
 
-class LimitedBuffer(io.BytesIO):
-    """Stops a pickler before it has copied a large value."""
+class _PlainPickler(pickle.Pickler):
+    """`pickle` handles numbers, text, bytes and the built-in containers without asking for a reducer."""
 
-    def __init__(self, limit: int) -> None:
-        super().__init__()
-        self._limit = limit
-
-    def write(self, data: Any) -> int:
-        if self.tell() + memoryview(data).nbytes > self._limit:
-            raise OverflowError(f"larger than {self._limit >> 20} MiB")
-        return super().write(data)
+    def reducer_override(self, value: object) -> NoReturn:
+        raise pickle.PicklingError
 
 
-def dumps(value: object) -> bytes:
+def dumps_plain(value: object) -> bytes | None:
+    """What `picklers.dumps_result` returns for plain data; None if the result needs that function."""
+    if WARNINGS:
+        return None
     buffer = io.BytesIO()
-    Pickler(buffer).dump(value)
+    try:
+        _PlainPickler(buffer, pickle.HIGHEST_PROTOCOL).dump(value)
+    except (pickle.PicklingError, RecursionError):
+        return None
     return buffer.getvalue()
 
 
 def loads(data: bytes) -> Any:
-    """The value of `dumps` or `dumps_result`. Logs the warnings of a result."""
+    """The value of a pickle, which may have the trailer of a result. Logs the trailer's warnings."""
     if not data.endswith(TRAILER_MARK):
         return Unpickler(data).load()
     size, _ = TRAILER_END.unpack(data[-TRAILER_END.size :])
@@ -148,62 +136,6 @@ def loads(data: bytes) -> Any:
 
 @functools.cache
 def log_once(warning: str) -> None:
+    import logging  # slow, and a task does without
+
     logging.getLogger("orch.sdk").warning("%s", warning)
-
-
-def dumps_result(value: object) -> bytes:
-    """A pickle, and if needed a trailer with warnings and definitions, which a plain unpickler does not read."""
-    buffer = io.BytesIO()
-    pickler = _ResultPickler(buffer)
-    pickler.dump(value)
-    if WARNINGS or pickler.uploaded:
-        trailer = pickle.dumps((WARNINGS, _definitions(frozenset(pickler.uploaded))))
-        buffer.write(trailer + TRAILER_END.pack(len(trailer), TRAILER_MARK))
-    return buffer.getvalue()
-
-
-def _is_uploaded(module: object) -> bool:
-    """Whether a task has this module from the caller."""
-    path = getattr(sys.modules.get(str(module)), "__dict__", {}).get("__file__")
-    return module not in ("__main__", "__mp_main__") and isinstance(path, str) and path.startswith(UPLOADED)
-
-
-class _ResultPickler(Pickler):
-    """Notes the classes and functions of uploaded modules, which it pickles by name."""
-
-    def __init__(self, file: io.BytesIO) -> None:
-        super().__init__(file)
-        self.uploaded: set[tuple[str, str]] = set()
-
-    def reducer_override(self, value: Any) -> Any:
-        if isinstance(value, (type, types.FunctionType)) and _is_uploaded(value.__module__) and is_named(value):
-            self.uploaded.add((value.__module__, value.__qualname__))
-        return super().reducer_override(value)
-
-
-class _DefinitionPickler(Pickler):
-    """Identifies a class by its source, so that the results of all calls share one class in their reader."""
-
-    def reducer_override(self, value: Any) -> Any:
-        if isinstance(value, type) and _is_uploaded(value.__module__) and is_named(value):
-            checksum = zlib.crc32(Path(by_name(value.__module__, "__file__")).read_bytes())
-            identity = f"{value.__module__}:{value.__qualname__}:{checksum}"
-            cloudpickle.cloudpickle._DYNAMIC_CLASS_TRACKER_BY_CLASS[value] = identity
-        return super().reducer_override(value)
-
-
-@functools.cache
-def _definitions(names: frozenset[tuple[str, str]]) -> bytes:
-    """These classes and functions by value, for a reader without their modules. Empty if they cannot travel."""
-    registered = cloudpickle.list_registry_pickle_by_value()
-    modules = {module for name, module in sys.modules.copy().items() if _is_uploaded(name) and name not in registered}
-    buffer = LimitedBuffer(MAX_DEFINITION_BYTES)
-    try:
-        with contextlib.ExitStack() as registrations:
-            for module in modules:
-                cloudpickle.register_pickle_by_value(module)
-                registrations.callback(cloudpickle.unregister_pickle_by_value, module)
-            _DefinitionPickler(buffer).dump({name: by_name(*name) for name in names})
-    except Exception:  # a global that a method uses may raise anything; a reader with the modules needs no copy
-        return b""
-    return zlib.compress(buffer.getvalue())

@@ -12,15 +12,16 @@ import signal
 import socket
 import struct
 import sys
-import threading
 import time
-import traceback
 from collections.abc import Callable
-from pathlib import Path
-from typing import NoReturn
 
-from .pickling import dumps_result
-from .program import Program
+from . import late_imports
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import NoReturn
+
+    from .program import Program
 
 assert sys.platform != "win32"
 
@@ -55,10 +56,26 @@ def describe(error: BaseException) -> bytes:
     frames = error.__traceback__
     while frames is not None and frames.tb_frame.f_globals.get("__package__") in (__package__, "asyncio"):
         frames = frames.tb_next
-    text = "".join(traceback.format_exception(type(error), error, frames))
+    try:
+        with late_imports.importing():
+            import traceback
+    except Exception:  # the call may have left the process without memory
+        text = f"{type(error).__name__}: {error}\n"
+    else:
+        text = "".join(traceback.format_exception(type(error), error, frames))
     with contextlib.suppress(OSError, ValueError):
         print(text, end="", file=sys.stderr)
     return text.encode(errors="replace")
+
+
+def pickled(value: object) -> bytes:
+    from .pickling import dumps_plain
+
+    if (data := dumps_plain(value)) is not None:
+        return data
+    with late_imports.importing():
+        from .picklers import dumps_result
+    return dumps_result(value)
 
 
 def attempt(program: Program, number: int) -> tuple[bytes, bytes]:
@@ -66,7 +83,7 @@ def attempt(program: Program, number: int) -> tuple[bytes, bytes]:
         args, kwargs = program.arguments(number)
         value = program.awaited(program.function(*program.state, *args, **kwargs))
         try:
-            data = dumps_result(value)
+            data = pickled(value)
         except Exception as error:
             raise TypeError(f"the return value cannot be pickled: {error}") from None
     except BaseException as error:
@@ -95,6 +112,10 @@ def serve(connection: socket.socket, reports_imports: bool) -> None:
             if len(data) > COPIED_BYTES:
                 connection.sendall(memoryview(data)[COPIED_BYTES:])
 
+    from .program import Program
+
+    if not connection.recv(1, socket.MSG_PEEK):  # none of the user's code runs without a call
+        return
     reseed()
     try:
         program = Program()
@@ -126,7 +147,8 @@ def run_child(connection: socket.socket, reports_imports: bool) -> NoReturn:
         with contextlib.suppress(KeyboardInterrupt, OSError):
             signal.pthread_sigmask(signal.SIG_UNBLOCK, STOPS)
             serve(connection, reports_imports)
-        threading._shutdown()  # type: ignore[attr-defined]
+        if (threading := sys.modules.get("threading")) is not None:
+            threading._shutdown()
         atexit._run_exitfuncs()
         flush()
     finally:
@@ -150,9 +172,10 @@ def exit_reason(status: int) -> str:
 def descendants(pid: int) -> list[int]:
     """Empty on a system without `/proc`."""
     found = []
-    for path in Path(f"/proc/{pid}/task").glob("*/children"):
-        with contextlib.suppress(OSError):
-            found += [int(one) for one in path.read_text().split()]
+    with contextlib.suppress(OSError):
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            with contextlib.suppress(OSError), open(f"/proc/{pid}/task/{thread}/children") as file:
+                found += [int(child) for child in file.read().split()]
     return found + [one for child in found for one in descendants(child)]
 
 
@@ -179,7 +202,13 @@ class CallProcess:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._pid, number)
 
-    def _start(self) -> socket.socket:
+    def start(self) -> socket.socket:
+        """The connection to the process, which is started if there is none."""
+        if self._connection is None:
+            self._connection = self._fork()
+        return self._connection
+
+    def _fork(self) -> socket.socket:
         for name in self._imported.decode().split():
             with contextlib.suppress(Exception):
                 importlib.import_module(name)
@@ -200,12 +229,11 @@ class CallProcess:
 
     def call(self, number: int, timeout: float | None) -> tuple[bytes, bytes | bytearray]:
         """`RESULT` and the pickled value, or `ERROR` or `UNUSABLE` and the reason. The set-up is not timed."""
-        if self._connection is None:
-            self._connection = self._start()
+        connection = self.start()
         with contextlib.suppress(OSError):  # the process has exited, which the wait finds
-            self._connection.sendall(HEADER.pack(CALL, number))
+            connection.sendall(HEADER.pack(CALL, number))
         deadline = time.monotonic() + timeout if timeout and self._is_ready else None
-        while (message := self._receive(self._connection, deadline)) is not None:
+        while (message := self._receive(connection, deadline)) is not None:
             if message[0] == READY:
                 self._is_ready, deadline = True, time.monotonic() + timeout if timeout else None
             elif message[0] == IMPORTED:

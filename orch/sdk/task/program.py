@@ -14,15 +14,16 @@ import sys
 import types
 from collections.abc import Callable, Iterator
 from importlib.machinery import ModuleSpec
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
 from .pickling import Unpickler, loads
 from .standin import leading_arguments
-from .variables import Restorer
 
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     import asyncio
+    from typing import Any
+
+    from .variables import Restorer
 
 DIRECTORY = "orch_calls"
 """Below `lib`: the files `function`, `variables`, `sources`, `arguments`, `offsets` and `pieces`."""
@@ -30,29 +31,46 @@ OFFSET = struct.Struct("<Q")
 """Where a call's record starts in `arguments`. A record is a pickle, or else a count of pickles and their spans."""
 SPAN = struct.Struct("<QQ")
 """The start and the length of some bytes in `pieces`."""
-LOCAL = Path(__file__).parents[2]
-DATA = LOCAL / "lib" / DIRECTORY
+LOCAL = os.path.normpath(f"{__file__}/../../..")
+DATA = f"{LOCAL}/lib/{DIRECTORY}"
+
+
+def _read(name: str) -> bytes:
+    with open(f"{DATA}/{name}", "rb") as file:
+        return file.read()
 
 
 def load(main: types.ModuleType) -> tuple[Callable[..., Any], Callable[[], Any] | None]:
     """The function and its set-up; `main` receives what they use of the caller's `__main__`."""
     sys.modules["__main__"] = sys.modules["__mp_main__"] = main
-    for name, lines in json.loads((DATA / "sources").read_bytes()).items():
+    for name, lines in json.loads(_read("sources")).items():
         linecache.cache[name] = (0, None, lines, name)
-    restorer = Restorer(*loads((DATA / "variables").read_bytes()))
-    sys.meta_path.insert(0, restorer)
-    stream = Unpickler((DATA / "function").read_bytes())
+    restorer = _restorer()
+    stream = Unpickler(_read("function"))
     function, setup, _ = stream.load()
     definitions, script = stream.load()
     vars(main).update(definitions)
     if script:
-        main.__file__ = str(LOCAL / script)
-    restorer.finish()
+        main.__file__ = f"{LOCAL}/{script}"
+    if restorer is not None:
+        restorer.finish()
     return function, setup
 
 
+def _restorer() -> Restorer | None:
+    """The installed import hook that restores the globals of the caller's modules; None if there are none."""
+    variables, inputs = loads(_read("variables"))
+    if not variables and not inputs:
+        return None
+    from .variables import Restorer
+
+    restorer = Restorer(variables, inputs)
+    sys.meta_path.insert(0, restorer)
+    return restorer
+
+
 def _pieces(spans: bytes) -> Iterator[bytes]:
-    with (DATA / "pieces").open("rb") as file:
+    with open(f"{DATA}/pieces", "rb") as file:
         for start, size in SPAN.iter_unpack(spans):
             file.seek(start)
             yield file.read(size)
@@ -65,7 +83,8 @@ class Program:
         main = types.ModuleType("__main__")
         main.__spec__ = ModuleSpec(f"{__package__}.spawned", None)
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._arguments, self._offsets = (os.open(DATA / name, os.O_RDONLY) for name in ("arguments", "offsets"))
+        self._arguments = os.open(f"{DATA}/arguments", os.O_RDONLY)
+        self._offsets = os.open(f"{DATA}/offsets", os.O_RDONLY)
         self.function, setup = load(main)
         self.state = leading_arguments(self.awaited(setup()) if setup else None)
 

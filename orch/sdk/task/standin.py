@@ -8,8 +8,11 @@ from __future__ import annotations
 import functools
 import os
 import sys
-from collections.abc import Callable
-from typing import Any, NoReturn
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any, NoReturn
 
 IN_CALL = "ORCH_CALL"
 """An environment variable that is set in the processes of calls."""

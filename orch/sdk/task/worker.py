@@ -9,8 +9,11 @@ assert sys.platform != "win32"
 
 from .claims import Claims  # noqa: E402
 from .outcomes import Outcomes  # noqa: E402
-from .plan import Plan  # noqa: E402
 from .process import RESULT, UNUSABLE, CallProcess  # noqa: E402
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from .plan import Plan
 
 EXIT_SECONDS = 5.0
 """How long a failed member of a gang may take to exit."""
@@ -21,10 +24,13 @@ class Worker:
         self._retries, self._timeout, self._reuses = plan["retries"], plan["timeout"], plan["reuse"]
         self._process = CallProcess(self._tick, preloads=plan["calls"] > 1 and not self._reuses)
         self._claims = Claims(Outcomes)
+        self._is_single = plan["calls"] == 1
 
     def run(self) -> int:
         """Make calls until none is left. The exit code is 1 if a call of the run has failed."""
         stops = self._process.stops
+        if self._is_single:
+            self._process.start()  # prepares itself while the worker claims the call
         for number in self._claims.calls(stops):
             kind, data = self._attempts(number)
             if kind == UNUSABLE and not stops:

@@ -1,0 +1,73 @@
+"""Starts the run of an `@orch.function`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any
+
+from orch.model.calls import MAX_CALLS
+from orch.model.errors import BadRequest
+from orch.sdk import bundle, cluster
+from orch.sdk.arguments import Call
+from orch.sdk.handle import JobHandle
+from orch.sdk.module_state import TaskEnvironment
+from orch.sdk.run_checks import timeout_seconds
+from orch.sdk.run_inputs import secret_values
+from orch.sdk.runs import RunOptions
+from orch.sdk.sweeps import check_max_parallel
+from orch.sdk.task.plan import Plan
+from orch.sdk.task.standin import IN_CALL, nested_run_error
+from orch.spec.run_settings import FunctionSettings
+
+
+def options_of(settings: FunctionSettings) -> RunOptions:
+    """Raises: TypeError for a wrong setting."""
+    setup = settings.get("setup")
+    reuse = settings.get("reuse")
+    if setup is not None and not callable(setup):
+        raise TypeError(f"setup is a function or a class, such as setup=load, not {setup!r:.60}")
+    if not isinstance(reuse, bool | None):
+        raise TypeError(f"reuse is True or False, not {reuse!r:.60}")
+    if setup is not None and reuse is False:
+        raise TypeError("setup keeps a worker's process between calls, so it cannot be combined with reuse=False")
+    timeout_seconds(settings.get("timeout"))
+    return RunOptions(settings, declared=FunctionSettings)
+
+
+def start_call(function: Callable[..., Any], settings: FunctionSettings, call: Call) -> JobHandle:
+    return _start("submit()", function, settings, [call], 1)
+
+
+def start_map(
+    function: Callable[..., Any], settings: FunctionSettings, iterables: Iterable[Iterable[Any]], max_parallel: int
+) -> JobHandle:
+    check_max_parallel(max_parallel)
+    if settings.get("nodes") is not None or settings.get("ray"):
+        raise BadRequest("a function with nodes or ray makes one call for each run: use submit() for each item")
+    calls: list[Call] = []
+    for args in zip(*iterables, strict=True):
+        if len(calls) == MAX_CALLS:
+            raise BadRequest(f"map takes at most {MAX_CALLS} items; let each call handle a batch")
+        calls.append((args, {}))
+    return _start("map()", function, settings, calls, min(max_parallel, len(calls)))
+
+
+def _start(
+    method: str, function: Callable[..., Any], settings: FunctionSettings, calls: Sequence[Call], workers: int
+) -> JobHandle:
+    if IN_CALL in os.environ and settings.get("cluster") is None and not cluster.is_named():
+        raise BadRequest(nested_run_error(method))
+    run = options_of(settings)
+    setup = settings.get("setup")
+    uploaded = run.root if run.uploads_directory else None
+    environment = TaskEnvironment(run.task.get("env") or (), secret_values(settings.get("secrets", ())))
+    entries, paths = bundle.pickle_calls(function, calls, setup=setup, working_dir=uploaded, environment=environment)
+    plan: Plan = {
+        "calls": len(calls),
+        "workers": workers,
+        "paths": paths,
+        "timeout": timeout_seconds(settings.get("timeout")),
+        "reuse": bool(settings.get("reuse")) or setup is not None,
+    }
+    return run.start(getattr(function, "__name__", "function"), plan, entries)

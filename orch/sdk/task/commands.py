@@ -1,0 +1,37 @@
+"""Finds the program of a run's command, and makes an uploaded program executable."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sys
+from codecs import BOM_UTF8
+from pathlib import Path
+
+FIRST_LINE_BYTES = 4096
+
+
+def _repair(program: Path) -> None:
+    """Windows has no execute bit, and git there may end lines with CRLF, which Linux reads as part of a name."""
+    if not (
+        program.is_file() and program.resolve().is_relative_to(Path.cwd()) and os.access(program, os.R_OK | os.W_OK)
+    ):
+        return
+    with program.open("rb") as file:
+        line = file.readline(FIRST_LINE_BYTES)
+    if not line.removeprefix(BOM_UTF8).startswith((b"#!", b"\x7fELF")):
+        return
+    if line.startswith(BOM_UTF8) or (line.startswith(b"#!") and line.endswith(b"\r\n")):
+        print(f"warning: {program} has CRLF line endings or a BOM; the run uses a converted copy", file=sys.stderr)
+        program.write_bytes(program.read_bytes().removeprefix(BOM_UTF8).replace(b"\r\n", b"\n"))
+    if not os.access(program, os.X_OK):
+        program.chmod(program.stat().st_mode | 0o111)
+
+
+def find_program(name: str) -> str:
+    """Exits if there is no such program."""
+    _repair(Path(shutil.which(name) or name))
+    if (found := shutil.which(name)) is None and not Path(name).exists():
+        print(f"{name}: command not found; add its package with -pip, -requirements or -project", file=sys.stderr)
+        sys.exit(127)
+    return found or name
