@@ -11,6 +11,7 @@ from functools import partial
 from threading import Event
 from typing import Any, Final, TypeVar
 
+from orch.client import api
 from orch.client.logs import ARCHIVE_UNREADABLE, Rotation, log_frames
 from orch.model.errors import NotFound, OrchError, SystemFailure, Unavailable
 from orch.model.run_data import LOST_OUTPUT_KEY
@@ -21,6 +22,7 @@ from orch.sdk.logs import Source, follow_logs
 T = TypeVar("T")
 
 RETRY_SECONDS: Final = 1.0
+START_WAIT: Final = "200ms"
 HEAD_BYTES: Final = 64
 HISTORY_MARK: Final = ARCHIVE_UNREADABLE[: ARCHIVE_UNREADABLE.index(b" output")]
 """The start of each line that history puts in place of a log's start."""
@@ -81,10 +83,23 @@ class AttachedOutput:
 
     def chunks(self, kind: str) -> Iterator[bytes]:
         """The `stdout` or `stderr` of all tasks, as in `JobHandle.output`."""
+        self._await_start()
         read = partial(self._read, kind=kind)
         yield from follow_logs(lambda: self._retry(lambda: self.job._sources("")), read, self.over)
         with suppress(SystemFailure):  # the output has ended in order
             self._check_disks()
+
+    def _await_start(self) -> None:
+        """A blocking query learns of the first task at once. `follow_logs` only polls, but it handles every error."""
+        request = api.get_job_allocations(self.job.id, namespace=self.job.namespace or None)
+        index = 0
+        with suppress(OrchError):
+            while self.job.home is None and not self.over.is_set():
+                allocs, meta = request.exchange(self.job.client, index=index, wait=START_WAIT)
+                states = (state for alloc in allocs for state in (alloc["TaskStates"] or {}).values())
+                if any(state["StartedAt"] for state in states):
+                    return
+                index = meta.index
 
     def _read(self, source: Source, kind: str) -> Iterator[bytes]:
         alloc_id, task = source

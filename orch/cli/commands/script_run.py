@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from importlib import import_module
 from pathlib import Path
 from threading import Event, Thread
 from typing import TYPE_CHECKING, Final
@@ -230,6 +231,7 @@ def _follow(call: Call, job: JobHandle, piped: PipedInput) -> tuple[str, str]:
     streams = RunStreams(call, job, piped, over)
     problem = ""
     try:
+        import_module("orch.sdk.outputs")  # while the task starts, instead of after its exit
         job.wait("complete", timeout=math.inf)
     except Forbidden as error:
         raise Failure(f"Error: {error}\nJob {job.id} keeps running, but this token cannot follow the job") from error

@@ -13,7 +13,10 @@ import struct
 import sys
 import time
 from contextlib import suppress
-from pathlib import Path
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from pathlib import Path
 
 FILE = "stdin"
 """Below `local`: the whole input."""
@@ -51,9 +54,9 @@ def open_input() -> int | None:
     local = os.environ.get("NOMAD_TASK_DIR")
     if sys.platform == "win32" or not local:
         return None
-    if Path(local, FILE).is_file():
-        return os.open(Path(local, FILE), os.O_RDONLY)
-    if not Path(local, STREAMED).exists():
+    if os.path.isfile(f"{local}/{FILE}"):
+        return os.open(f"{local}/{FILE}", os.O_RDONLY)
+    if not os.path.exists(f"{local}/{STREAMED}"):
         return None
     reader, writer = os.pipe()
     parent = os.getpid()
@@ -73,6 +76,8 @@ def open_input() -> int | None:
 
 def is_awaited(pipe: int) -> bool:
     """Whether a process that has the pipe as its standard input is blocked in a read of it. False without /proc."""
+    from pathlib import Path
+
     name = f"pipe:[{os.fstat(pipe).st_ino}]"
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # the process has ended, or is another user's
