@@ -190,6 +190,8 @@ class PollNode(Record):
     wait_ms: int = 0
     stopping: frozenset[str] = frozenset()
     """The allocations that the servers have deleted, and whose tasks have not exited."""
+    age_ms: int = 0
+    """How long a follower has held the poll."""
 
 
 class NodeWork(Record):
@@ -201,6 +203,10 @@ class NodeWork(Record):
     """The servers restored a snapshot since the node's last poll, so the node must report all its allocations again."""
     servers: tuple[int, ...] = ()
     """The Raft peer set."""
+    relays: tuple[int, ...] = ()
+    """The followers that hold polls, over which the nodes spread; none in a small fleet."""
+    leader_epoch: str = ""
+    """For the stamps of the node's writes."""
 
 
 class ReportAllocs(Record):

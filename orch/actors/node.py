@@ -16,17 +16,11 @@ from orch.actors.host.alloc_updates import HOLD_SECONDS, Reports
 from orch.actors.host.api_proxy import ApiPort
 from orch.actors.host.cache_reports import CacheReports, Caches
 from orch.actors.host.endpoint import HostEndpoint
+from orch.actors.host.polling import RETRY_SECONDS, Poller
 from orch.actors.host.spool_keeper import SpoolKeeper
 from orch.actors.host.task_rpc import ServersForTasks
 from orch.actors.installation import own_release
-from orch.actors.messages import (
-    LeaveHost,
-    LeaveNode,
-    PollNode,
-    RegisterNode,
-    ReportAllocs,
-    ReportCaches,
-)
+from orch.actors.messages import LeaveHost, LeaveNode, RegisterNode, ReportAllocs, ReportCaches
 from orch.actors.protocols import to_any, to_node, to_server
 from orch.actors.rpc.dispatch import Dispatcher
 from orch.actors.rpc.ordering import OrderedWrites
@@ -36,10 +30,9 @@ from orch.actors.rpc.tunnels import TunnelListeners
 from orch.actors.tasks import end_tasks
 from orch.interfaces import Device
 from orch.model.alloc import FAILED, Allocation
-from orch.model.backoff import delay_after
 from orch.model.bundle import NodeAllocs
 from orch.model.codec import to_json
-from orch.model.errors import Conflict, NotFound, OrchError, SystemFailure, Timeout
+from orch.model.errors import Conflict, NotFound, OrchError, SystemFailure
 from orch.model.levels import Release
 from orch.model.method import Binding
 from orch.model.node import AGENT_ATTRIBUTE, PARKED_ATTRIBUTE, Node, RayUsage
@@ -50,15 +43,6 @@ from orch.runtime.workers import containing, fault
 
 log: Final = logging.getLogger("orch.node")
 
-WAIT_MS: Final = 30_000
-"""How long a poll blocks; at most half of the heartbeat TTL, and less with `stop_on_client_after`."""
-RESPONSE_GRACE: Final = 3.0
-"""Seconds that a response may be late before another server is tried. It doubles after each timeout."""
-RETRY_SECONDS: Final = 0.2
-RETRIES_PER_TTL: Final = 20
-"""The pause between failed polls grows to this fraction of the heartbeat TTL, which grows with the fleet."""
-SMALL_FLEET_TTL_MS: Final = 20_000
-"""A longer TTL means a large fleet, whose nodes must not all list the servers at each election."""
 LEAVE_SECONDS: Final = 5.0
 """How long one `leave` call blocks."""
 SWEEP_SECONDS: Final = 5.0
@@ -92,6 +76,7 @@ class NodeAgent:
     cache_reports: CacheReports | None = None
     _recovery: asyncio.Task[None]
     _endpoint: HostEndpoint
+    _poller: Poller
     _spool: SpoolKeeper
     _spooling: asyncio.Task[None]
     _lock: int
@@ -107,12 +92,6 @@ class NodeAgent:
         self._index = 0
         self._is_rewinding = False
         """Whether the servers restored a snapshot that this node has not applied yet."""
-        self._has_polled = False
-        """Whether the leader has answered a heartbeat, and so knows this node as ready."""
-        self._ttl_ms = 0
-        self._failures = 0
-        """Failed polls and registrations since the last successful poll."""
-        self._grace = RESPONSE_GRACE
         self._loop = asyncio.get_running_loop()
         self._task: asyncio.Task[None] | None = None
         self._registered = asyncio.Event()
@@ -145,6 +124,7 @@ class NodeAgent:
         """
         self.client = client
         self._lock = lock
+        self._poller = Poller(self._servers, client, self._epoch)
         self._endpoint = HostEndpoint(client, self._host_changed, self._ray_devices)
         self._dispatcher = Dispatcher("node", self._bindings())
         self._spool = SpoolKeeper(self._servers, client)
@@ -257,10 +237,10 @@ class NodeAgent:
                 log.error("this agent is stopping: %s", error)
                 return
             except (NoActor, SystemFailure):  # the next leader has the registration too
-                await self._back_off()
+                await self._poller.back_off()
             except NotFound:
                 is_registered = False
-                await self._back_off()
+                await self._poller.back_off()
             except OrchError as error:
                 log.error("the leader rejects this node: %s", error)
                 is_registered = False
@@ -268,11 +248,6 @@ class NodeAgent:
             except Exception:
                 fault("agent")
                 await self._servers.pause(1.0)
-
-    async def _back_off(self) -> None:
-        longest = self.client.poll_wait_ms(min(self._ttl_ms, 2 * WAIT_MS) // RETRIES_PER_TTL) / 1000
-        self._failures += 1
-        await self._servers.pause(delay_after(self._failures - 1, RETRY_SECONDS, max(longest, RETRY_SECONDS)))
 
     async def _register(self, *, fingerprint: bool = True) -> None:
         """One registration at a time, so that an older record never overwrites a newer record."""
@@ -360,35 +335,11 @@ class NodeAgent:
             self.record_changed()
 
     async def _poll(self) -> None:
-        """Send a heartbeat, and block until the node's allocations change.
-
-        A dead or hung server does not respond at all, so the timeout leaves time to reach another server within the
-        heartbeat TTL.
-        """
-        wait_ms = self.client.poll_wait_ms(min(WAIT_MS, self._ttl_ms // 2))
-        if self._failures:  # do not block again until a server has responded
-            wait_ms = 0
-        request = PollNode(
-            node_id=self.client.node_id,
-            secret_id=self.client.secret_id,
-            epoch=self._epoch,
-            index=self._index,
-            wait_ms=wait_ms,
-            stopping=self.client.deleted_but_running(),
-        )
-        try:
-            work = await self._servers.call(to_server.POLL_NODE, request, timeout=wait_ms / 1000 + self._grace)
-        except Timeout as error:
-            log.info("trying another server: %s", error)
-            self._grace = min(2 * self._grace, WAIT_MS / 1000)
-            await self._back_off()
+        """Send a heartbeat, and pass the changed allocations to the runtime."""
+        work = await self._poller.poll(self._index)
+        if work is None:
             return
-        self._ttl_ms, self._grace = work.ttl_ms, RESPONSE_GRACE
-        self._failures = 0
-        self._has_polled = True
-        self._servers.listing_delay = min(max(work.ttl_ms - SMALL_FLEET_TTL_MS, 0), WAIT_MS) / 1000
-        self._servers.learn(work.servers)
-        self.client.heard_from_servers()
+        self._writes.learn(work.leader_epoch)
         if work.allocs is not None:
             self._is_rewinding |= work.is_restored or (not self._index and self._has_undone_stop(work.allocs))
             allocs = await asyncio.to_thread(self.client.rewind, work.allocs) if self._is_rewinding else work.allocs
@@ -492,7 +443,8 @@ class NodeAgent:
         yield from self._endpoint.bindings()
 
     def _status(self, _: None) -> to_any.Status:
-        return {"node_id": self.client.node_id, "pid": os.getpid(), "epoch": self._epoch, "is_ready": self._has_polled}
+        is_ready = self._poller.has_polled
+        return {"node_id": self.client.node_id, "pid": os.getpid(), "epoch": self._epoch, "is_ready": is_ready}
 
     async def _ray_holders(self, _: to_node.OfHost) -> list[to_node.Json]:
         holders = await asyncio.to_thread(self.ledger.holders, self.client.devices) if self.ledger else ()

@@ -39,6 +39,7 @@ from orch.actors.recent_log import read_log
 from orch.actors.regions import interface as regions
 from orch.actors.regions.service import Regions
 from orch.actors.rpc.leader_route import WATCH_SECONDS
+from orch.actors.rpc.poll_relay import PollRelay
 from orch.actors.rpc.router import Router
 from orch.actors.rpc.transport import Peers
 from orch.actors.rpc.tunnels import TunnelEnds
@@ -120,6 +121,7 @@ class Server:
         """Build the parts that need the replica, and join the cluster."""
         self.replica = replica
         self.rpc = Router(self.id, self._peers, replica, lambda: self._term.leader.refusals if self._term else None)
+        self.relay = PollRelay(replica, self.rpc)
         self.timekeeper = Timekeeper(replica, self.clock, facts_of=self.facts_of, on_role=self._on_role)
         self.run_data = RunDataStore(StoreHost(replica, self.rpc, self.clock, self.ids), self.settings)
         self.call_logs = calls.CallLogs(replica, self.rpc, self.run_data)
@@ -141,13 +143,14 @@ class Server:
         self._tasks.append(asyncio.create_task(self._find_place()))
 
     async def _find_place(self) -> None:
-        """Connect to the broker and the other servers early, and detect that this server was removed from the peer
-        set while offline.
+        """Connect to the broker and the other servers early, begin to relay polls in a large fleet, and detect that
+        this server was removed from the peer set while offline.
         """
         while True:
             self._peers.meet(name for name in self.names() if name != f"server-{self.id}")
             self._peers.meet((broker_name(self.id),))
             await asyncio.sleep(PLACE_SECONDS)
+            self.relay.check()
             if not self.replica.leader and (error := await removal_error(self.replica.core, self.facts_of)):
                 self.trouble = error
                 log.error(error)
@@ -156,6 +159,7 @@ class Server:
     async def close(self) -> None:
         """Give up leadership and stop."""
         await end_tasks(self._tasks)
+        await self.relay.close()
         self.run_data.close()
         self._on_role(False)
         await self.replica.close()
@@ -232,6 +236,8 @@ class Server:
 
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Serve a message of `protocols/to_server.py`."""
+        if method == to_server.POLL_NODE.name and self.relay.is_active:
+            return await self.relay.poll(payload)
         return await self.rpc.handle(method, payload)
 
     def _bindings(self) -> Iterator[Binding]:
@@ -247,6 +253,8 @@ class Server:
 
         yield to_server.REGISTER_NODE.bind(lambda request: self._leading.nodes.register(request))
         yield to_server.POLL_NODE.bind(lambda request: self._leading.nodes.poll(request))
+        yield to_server.RELAY_HEARTBEATS.bind(lambda polls: self._leading.nodes.hear_all(polls))
+        yield to_server.WATCH_NODES.bind(lambda request: self._leading.nodes.feed.watch(request))
         yield to_server.REPORT_ALLOCS.bind(lambda request: self._leading.nodes.report(request))
         yield to_server.REPORT_CACHES.bind(lambda request: self._leading.caches.report(request))
         yield to_server.LEAVE_NODE.bind(lambda request: self._leading.nodes.leave(request))

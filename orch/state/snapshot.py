@@ -97,6 +97,9 @@ class Snapshot:
     def nodes(self) -> Iterator[Node]:
         return iter(self._tables.nodes.rows.values())
 
+    def node_count(self) -> int:
+        return len(self._tables.nodes.rows)
+
     def nodes_by_pool(self, name: str) -> tuple[Node, ...]:
         """The nodes of one pool, sorted by ID; the pool `all` contains every node."""
         found = tuple(self.nodes()) if name == "all" else self._tables.nodes_by_pool.find(name)

@@ -3,7 +3,7 @@
 Each heartbeat response carries a TTL. The TTL grows with the cluster and has random jitter, which spreads heartbeats
 out. A node that is later than its TTL plus the grace period has expired; `nodes.miss_heartbeats` decides what follows.
 
-Only the leader receives heartbeats. A new leader does not know the last TTLs, so every live node starts with the long
+Only the leader records heartbeats. A new leader does not know the last TTLs, so every live node starts with the long
 failover TTL. `shorten` cuts a deadline when there is separate evidence that the host is down. Time during which the
 leader itself was suspended or starved of CPU does not count against nodes.
 
@@ -135,6 +135,8 @@ class Heartbeats:
         self._brake = _Brake(self._policy.failover_ttl)
         self._restarting: dict[str, int] = {}
         """The earliest deadline of each node whose agent an operator is restarting."""
+        self._heard: dict[str, int] = {}
+        """When each node sent its newest heartbeat."""
         self._stalled = 0
         self._awake: int | None = None
         """Time of the leader's last tick."""
@@ -168,8 +170,8 @@ class Heartbeats:
             self._stalled += now - self._awake
         self._awake = now
 
-    def hear(self, node_id: str, *, now: int) -> int:
-        """Record a heartbeat and return the next TTL."""
+    def hear(self, node_id: str, *, now: int, age: int = 0) -> int:
+        """Record a heartbeat and return the next TTL, which counts from `age` ago, or from a newer heartbeat."""
         if self._awake is not None:  # after a pause, a heartbeat may arrive before the next tick
             self.look(now=now)
         interval = self._policy.interval(len(self))
@@ -178,7 +180,11 @@ class Heartbeats:
             ttl = self._policy.max_ttl - self._rng.randrange(CAPPED_JITTER)
         self._late.drop(node_id)
         self._certain.drop(node_id)
-        deadline = now - self._stalled + ttl + self._policy.grace
+        sent = now - self._stalled - age
+        if age:
+            sent = max(sent, self._heard.get(node_id, sent))
+        self._heard[node_id] = sent
+        deadline = sent + ttl + self._policy.grace
         self._timely.put(node_id, max(deadline, self._restarting.get(node_id, deadline)))
         return ttl
 
@@ -208,6 +214,7 @@ class Heartbeats:
     def forget(self, node_id: str) -> None:
         """Stop tracking a node that deregistered or reported itself down."""
         self.end_restart(node_id)
+        self._heard.pop(node_id, None)
         for heap in self._heaps():
             heap.drop(node_id)
 
@@ -223,6 +230,7 @@ class Heartbeats:
                 node_id = self._late.take(now)
             if node_id is None:
                 break
+            self._heard.pop(node_id, None)
             expired.append(node_id)
         return tuple(expired)
 

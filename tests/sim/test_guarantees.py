@@ -23,6 +23,7 @@ MUTANTS = {mutant.name: mutant for mutant in CLUSTER_MUTANTS}
     [
         ("garbage collection deletes the history of slots", 1, "guarantee 6: after garbage collection"),
         ("polls outlast stop_on_client_after", 2, "guarantee 7: .* is connected, and stops"),
+        ("followers confirm heartbeats that the leader lacks", 0, "guarantee 7: .* is connected, and is marked as"),
         pytest.param("heartbeats expire before the next poll", 5, "7: .* is marked as", marks=pytest.mark.extended),
         pytest.param("a new leader gives nodes no time", 0, "6: after a change of leader", marks=pytest.mark.extended),
     ],
@@ -30,4 +31,4 @@ MUTANTS = {mutant.name: mutant for mutant in CLUSTER_MUTANTS}
 def test_planted_bug_violates_its_guarantee(name: str, first_seed: int, message: str) -> None:
     with MUTANTS[name].planted(), pytest.raises(Violation, match=message):
         for seed in range(first_seed, first_seed + 20):
-            CLUSTER.run(replace(CLUSTER.draw(seed), **CALM), None)
+            CLUSTER.run(replace(CLUSTER.draw(seed), **CALM, relays=name.startswith("followers")), None)

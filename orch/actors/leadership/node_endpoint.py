@@ -14,10 +14,12 @@ from msgspec.structs import replace
 
 from orch.actors.clock import Clock, Ids
 from orch.actors.consensus.replica import Replica
+from orch.actors.leadership.change_feed import ChangeFeed
 from orch.actors.leadership.rejections import PlanRejections
 from orch.actors.messages import LeaveNode, NodeResponse, NodeWork, PollNode, RegisterNode, ReportAllocs
 from orch.actors.protocols import to_server
 from orch.actors.rpc.ordering import WriteOrder
+from orch.actors.watch_messages import HeardNodes
 from orch.model.alloc import PENDING, Allocation
 from orch.model.bundle import NodeAllocs
 from orch.model.command import (
@@ -56,10 +58,12 @@ class Listener(Protocol):
 class _Caller:
     """A polling node. Deletions of its allocations are tracked from index `known_from`."""
 
-    __slots__ = ("changed", "gone", "known_from", "news")
+    __slots__ = ("_feed", "_node_id", "changed", "gone", "known_from", "news")
 
-    def __init__(self, changed: int, known_from: int) -> None:
-        self.changed = changed
+    def __init__(self, node_id: str, feed: ChangeFeed, known_from: int) -> None:
+        self._node_id = node_id
+        self._feed = feed
+        self.changed = 0
         self.known_from = known_from
         self.gone: list[tuple[int, str]] = []
         self.news = asyncio.Event()
@@ -78,6 +82,7 @@ class _Caller:
     def ring(self, index: int) -> None:
         self.changed = index
         self.news.set()
+        self._feed.add(self._node_id, index)
 
 
 class NodeEndpoint:
@@ -99,7 +104,9 @@ class NodeEndpoint:
         self._ids = ids
         self._rejections = refusals
         self._epochs: dict[str, int] = {}
-        self._order = WriteOrder(leader_epoch or ids())
+        self._leader_epoch = leader_epoch or ids()
+        self._order = WriteOrder(self._leader_epoch)
+        self.feed = ChangeFeed(replica, self._leader_epoch)
         self._callers: dict[str, _Caller] = {}
         self._listeners: dict[str, Listener] = {}
         self._successors = Successors()
@@ -108,6 +115,7 @@ class NodeEndpoint:
     def close(self) -> None:
         """Leadership is lost: waiting polls fail, and the nodes retry with the next leader."""
         self._is_over = True
+        self.feed.close()
         for caller in self._callers.values():
             caller.news.set()
 
@@ -117,6 +125,8 @@ class NodeEndpoint:
             for node_id in self._successors.wake(event):
                 if node_id in self._listeners:
                     self._listeners[node_id].ring(event.index)
+            if event.topic == "Node" and event.deleted:
+                self.feed.forget(event.key)
             if event.topic != "Allocation":
                 continue
             alloc: Allocation = event.payload
@@ -132,7 +142,7 @@ class NodeEndpoint:
         snapshot, now = self._replica.store.snapshot(), self._clock.now()
         upgrade.check_node(node, snapshot)
         commands = nodes.register(snapshot, node, now=now, ids=self._ids)
-        if not self._order.admit(node.id, request.epoch, request.stamp):
+        if not self._order.admit(node.id, request.epoch, request.stamp, is_new_node=snapshot.node(node.id) is None):
             return self._order.rejection
         if request.is_back and nodes.awaits_return(snapshot.node(node.id)):
             commands += nodes.update_drain(snapshot, node.id, None, now=now, ids=self._ids, mark_eligible=True)
@@ -160,21 +170,18 @@ class NodeEndpoint:
         ttl, is_ready = self.hear(request)
         if not is_ready:
             await self.make_ready(request.node_id)
-        caller = self._callers.get(request.node_id)
-        if caller is None:
-            caller = self._callers[request.node_id] = _Caller(0, self._replica.store.snapshot().index)
-            caller.changed = self.listen(request.node_id, caller)
+        caller = self._caller(request.node_id)
         longest = ttl
         if request.node_id in self._replica.store.snapshot().purged_allocs():
             await self.release_purged((request.node_id,), request.index, request.stopping)
             longest = PURGE_POLL_MS if request.stopping else ttl
-        deadline = asyncio.get_running_loop().time() + min(request.wait_ms, longest) / 1000
+        deadline = asyncio.get_running_loop().time() + (min(request.wait_ms, longest) - request.age_ms) / 1000
         while caller.changed <= request.index:
             if self._is_over:
                 raise NoLeader
             remaining = deadline - asyncio.get_running_loop().time()
             if remaining <= 0:
-                return NodeWork(ttl_ms=ttl, servers=members(self._replica.core.member.conf))
+                return self._work(ttl)
             caller.news.clear()
             try:
                 await asyncio.wait_for(caller.news.wait(), remaining)
@@ -182,12 +189,34 @@ class NodeEndpoint:
                 continue
         is_restored = 0 < request.index < self._replica.store.restored
         gone = None if is_restored else caller.gone_since(request.index)
-        return NodeWork(
-            ttl_ms=ttl,
-            allocs=self._allocs(request.node_id, request.index, gone),
-            is_restored=is_restored,
-            servers=members(self._replica.core.member.conf),
+        return replace(
+            self._work(ttl), allocs=self._allocs(request.node_id, request.index, gone), is_restored=is_restored
         )
+
+    def hear_all(self, polls: Iterable[PollNode]) -> HeardNodes:
+        """Record the heartbeats of the polls that a follower holds. Later changes of their nodes are in the `feed`."""
+        return HeardNodes(epoch=self._leader_epoch, ttl_ms=tuple(map(self._hear_held, polls)))
+
+    def _hear_held(self, request: PollNode) -> int | None:
+        """The next TTL in ms; None if `poll` has more to do than to wait."""
+        try:
+            ttl, is_ready = self.hear(request)
+        except UserError:
+            return None
+        has_change = self._caller(request.node_id).changed > request.index
+        has_purged = request.node_id in self._replica.store.snapshot().purged_allocs()
+        return ttl if is_ready and not (has_change or has_purged) else None
+
+    def _caller(self, node_id: str) -> _Caller:
+        caller = self._callers.get(node_id)
+        if caller is None:
+            caller = self._callers[node_id] = _Caller(node_id, self.feed, self._replica.store.snapshot().index)
+            caller.changed = self.listen(node_id, caller)
+        return caller
+
+    def _work(self, ttl_ms: int) -> NodeWork:
+        servers = members(self._replica.core.member.conf)
+        return NodeWork(ttl_ms=ttl_ms, servers=servers, relays=self.feed.relays(), leader_epoch=self._leader_epoch)
 
     async def report(self, request: ReportAllocs) -> NodeResponse:
         """Write a node's allocation and service updates."""
@@ -236,7 +265,7 @@ class NodeEndpoint:
         Raises: NotFound, Forbidden, Conflict.
         """
         node = self.check(request.node_id, request.secret_id, request.epoch)
-        return self._hear(request.node_id), node.status == READY
+        return self._hear(request.node_id, request.age_ms), node.status == READY
 
     async def release_purged(self, node_ids: Collection[str], synced: int, stopping: Collection[str] = ()) -> None:
         """Stop counting the purged allocations of nodes that know the state at `synced`, except those `stopping`."""
@@ -314,8 +343,8 @@ class NodeEndpoint:
             index = (await waiter).index
         return index
 
-    def _hear(self, node_id: str) -> int:
-        return self._heartbeats.hear(node_id, now=self._clock.now()) // MILLISECOND
+    def _hear(self, node_id: str, age_ms: int = 0) -> int:
+        return self._heartbeats.hear(node_id, now=self._clock.now(), age=age_ms * MILLISECOND) // MILLISECOND
 
     def check(self, node_id: str, secret_id: str, epoch: int) -> Node:
         """Authenticate a node's agent. Raises: NotFound, Forbidden, Conflict."""

@@ -11,6 +11,7 @@ from orch.actors.recent_log import LogLine, ReadLog
 from orch.actors.rpc.streams import Parts
 from orch.actors.status import GroupHealth, LeaderFacts, ServerFacts
 from orch.actors.telemetry import Measure
+from orch.actors.watch_messages import HeardNodes, NodeChanges, WatchNodes
 from orch.model.calls import Grant, OutcomePage
 from orch.model.csi import VolumeGrant
 from orch.model.job_history import ArchiveFailure, SpoolReport, SpoolVerdict
@@ -43,6 +44,11 @@ SYNC_FAKE_NODES: Final = Method("fleet.sync", messages.FakeNodeCall, messages.Fa
 REPORT_SPOOL: Final = Method("history.spool", SpoolReport, SpoolVerdict)
 FLUSH_HISTORY: Final = Method("history.flush", str, bool)
 """Takes a node's ID, or "" for all finished jobs. Returns whether some of that history is still to be stored."""
+
+# --- from followers, for the nodes whose polls they hold -------------------------------------------------------------
+
+RELAY_HEARTBEATS: Final = Method("relay.hear", tuple[messages.PollNode, ...], HeardNodes, for_leader=True)
+WATCH_NODES: Final = Method("relay.watch", WatchNodes, NodeChanges, for_leader=True)
 
 # --- from node agents, for their tasks -------------------------------------------------------------------------------
 

@@ -27,6 +27,10 @@ class OrderedWrites:
         self._numbers = count(1)
         self._open: set[int] = set()
 
+    def learn(self, leader: str) -> None:
+        """A poll's response has named the leader's epoch, which saves the next write a rejection."""
+        self._leader = leader or self._leader
+
     async def send(self, request: W, call: Callable[[W], Awaitable[NodeResponse]]) -> int:
         """Make the call with a stamped request, and return the write's index. Raises: the call's error."""
         while True:
@@ -50,11 +54,14 @@ class WriteOrder:
         self._leader = leader
         self._newest: dict[str, tuple[int, Stamp]] = {}
 
-    def admit(self, node_id: str, epoch: int, stamp: Stamp | None) -> bool:
-        """Whether a write of the node's current agent may enter the log; it must do so before the next await."""
+    def admit(self, node_id: str, epoch: int, stamp: Stamp | None, *, is_new_node: bool = False) -> bool:
+        """Whether a write of the node's current agent may enter the log; it must do so before the next await.
+
+        `is_new_node`: the state lacks the node, so no earlier leader has taken a write that this write could undo.
+        """
         if stamp is None:  # a fake node, or an agent of an earlier release
             return True
-        if stamp.leader != self._leader:
+        if stamp.leader != self._leader and not (is_new_node and not stamp.leader):
             return False
         known_epoch, newest = self._newest.get(node_id, (epoch, stamp))
         if epoch == known_epoch and stamp.number < newest.number:

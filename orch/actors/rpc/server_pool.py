@@ -16,6 +16,8 @@ PAUSE: Final = 0.1
 """Seconds before trying the next server after a failure. The backoff grows to ten times this value."""
 LISTING_BACKOFF: Final = 8
 """The time between two listings of the servers grows to this multiple of `Servers.listing_delay`."""
+AVOID_SECONDS: Final = 120.0
+"""How long a node does not move to a server that has failed. The leader may reach a server that the node cannot."""
 
 
 class Servers:
@@ -33,6 +35,8 @@ class Servers:
         """Seconds for which all servers must fail before they are listed. For that, Ray's head reads every actor."""
         self._listings = 0
         self._list_at: float | None = None
+        self._ranks: dict[str, float] = {}
+        self._avoided_until: dict[str, float] = {}
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -52,6 +56,16 @@ class Servers:
             self._names = [name for name in self._names if name in names] + added
         self.peers.meet(self._names)
 
+    def spread(self, relays: tuple[int, ...]) -> bool:
+        """Prefer these servers, in a random order that this caller keeps. Returns whether the first server changed."""
+        now, first = asyncio.get_running_loop().time(), self._names[0]
+        names = [f"server-{server}" for server in relays]
+        usable = [name for name in names if name == first or self._avoided_until.get(name, now) <= now]
+        for name in usable:
+            self._ranks.setdefault(name, self._rng.random())
+        self._names.sort(key=lambda name: self._ranks[name] if name in usable else 1.0)
+        return self._names[0] != first
+
     async def call(self, method: Method[Q, R], request: Q, *, timeout: float = 10.0) -> R:
         """One attempt at one server.
 
@@ -63,7 +77,9 @@ class Servers:
         name = self._names[0]
         try:
             response = await send(self.peers, name, method, request, timeout=timeout)
-        except (SystemFailure, NoActor):  # also a server that runs but cannot open its disk
+        except (SystemFailure, NoActor) as error:  # also a server that runs but cannot open its disk
+            if not isinstance(error, NoLeader):
+                self._avoided_until[name] = asyncio.get_running_loop().time() + AVOID_SECONDS
             self._names.sort(key=lambda other: other == name)  # by name: concurrent calls fail on the same server
             self._failed.add(name)
             self._has_met = False

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from orch.actors.consensus import replica
 from orch.actors.consensus.replica import Applied, Replica
 from orch.actors.leadership import plan_apply
+from orch.actors.rpc.poll_relay import PollRelay
 from orch.broker import apply, verify
 from orch.broker.deliveries import Deliveries
 from orch.broker.eval_broker import EvalBroker
@@ -129,6 +130,12 @@ def _expire_at_once(original: Callable[..., None]) -> Callable[..., None]:
     return lambda self, snapshot, *, now: original(self, snapshot, now=now - 3600 * SECOND)
 
 
+async def _confirm_unsent(self: PollRelay, batch: list[Any]) -> None:
+    for held in batch:
+        held.confirmed_by = self._leader.epoch
+        held.ttl_ms = 2 * held.request.wait_ms
+
+
 def _same_names(original: Callable[..., Any]) -> Callable[..., Any]:
     def mutated(self: NameIndex, *arguments: Any) -> Any:
         return original(self, *arguments)[0], self
@@ -156,6 +163,7 @@ CLUSTER_MUTANTS: Final[tuple[Mutant, ...]] = (
     Mutant("missed heartbeats are not detected", Heartbeats, "silent", always(())),
     Mutant("a new leader gives nodes no time", Heartbeats, "restore", _expire_at_once),
     Mutant("heartbeats expire before the next poll", Heartbeats, "hear", altered(lambda ttl: 10 * ttl)),
+    Mutant("followers confirm heartbeats that the leader lacks", PollRelay, "_send", instead(_confirm_unsent)),
     Mutant("polls outlast stop_on_client_after", DisconnectWatch, "poll_wait_ms", instead(lambda _, wanted: wanted)),
     Mutant("garbage collection deletes the history of slots", Retention, "keeps_alloc", always(False)),
     Mutant("rolling updates ignore max_parallel", cluster, "replacement_limit", always(10**6)),

@@ -54,6 +54,8 @@ class ClusterOptions:
     """Whether an operator upgrades hosts, rolls them back and finalizes meanwhile."""
     heartbeat_ttl: int = 10
     """The servers' `min_heartbeat_ttl`."""
+    relays: bool = False
+    """Whether followers hold polls, as in a large fleet."""
 
     def __str__(self) -> str:
         return " ".join(f"{name}={value}" for name, value in asdict(self).items() if name != "skipped")
@@ -82,6 +84,7 @@ def draw_cluster_options(seed: int) -> ClusterOptions:
         clock_skew=rng.choice((0.0, 0.2, 5.0)),
         upgrades=Random(f"upgrade/{seed}").random() < 0.3,
         heartbeat_ttl=Random(f"heartbeat/{seed}").choice((1, 10, 10, 10, 60)),
+        relays=Random(f"relays/{seed}").random() < 0.5,
     )
 
 
@@ -99,6 +102,7 @@ def simpler_cluster_options(options: ClusterOptions) -> Iterator[ClusterOptions]
         "schedulers": 1,
         "nodes": 5,
         "upgrades": False,
+        "relays": False,
     }
     for name, value in simplest_values.items():
         if getattr(options, name) != value:

@@ -244,6 +244,8 @@ class Cluster:
         release = self.releases.get(name, THIS_RELEASE)
         sources = Sources(clock=clock, ids=SeededIds(rng), rng=rng, give_up=lambda _: self.kill(name), release=release)
         server = open_server(settings, self.network.seen_from(name), sources=sources, duties=(keep_time,))
+        if self.options.relays:
+            server.relay.large_fleet = 0
         running.actor = server
         self.network.add(name, server, running.process, name)
         self.on_server(server)

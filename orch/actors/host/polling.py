@@ -1,0 +1,82 @@
+"""A node's heartbeats, which are also its long polls for allocations."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final, final
+
+from orch.actors.messages import NodeWork, PollNode
+from orch.actors.protocols import to_server
+from orch.actors.rpc.server_pool import Servers
+from orch.model.backoff import delay_after
+from orch.model.errors import Timeout
+from orch.runtime.client import Client
+
+log: Final = logging.getLogger("orch.node")
+
+WAIT_MS: Final = 30_000
+"""How long a poll blocks; at most half of the heartbeat TTL, and less with `stop_on_client_after`."""
+RESPONSE_GRACE: Final = 3.0
+"""Seconds that a response may be late before another server is tried. It doubles after each timeout."""
+RETRY_SECONDS: Final = 0.2
+RETRIES_PER_TTL: Final = 20
+"""The pause between failed polls grows to this fraction of the heartbeat TTL, which grows with the fleet."""
+SMALL_FLEET_TTL_MS: Final = 20_000
+"""A longer TTL means a large fleet, whose nodes must not all list the servers at each election."""
+
+
+@final
+class Poller:
+    """Decides how long each poll of one agent blocks, and which server gets the poll."""
+
+    def __init__(self, servers: Servers, client: Client, epoch: int) -> None:
+        self._servers = servers
+        self._client = client
+        self._epoch = epoch
+        self._ttl_ms = 0
+        self._failures = 0
+        """Failed polls and registrations since the last successful poll."""
+        self._has_moved = False
+        self._grace = RESPONSE_GRACE
+        self.has_polled = False
+        """Whether the leader has answered a heartbeat, and so knows this node as ready."""
+
+    async def poll(self, index: int) -> NodeWork | None:
+        """Send a heartbeat, and block until the node's allocations change after `index`. None after a timeout.
+
+        A dead or hung server does not respond at all, so the timeout leaves time to reach another server within the
+        heartbeat TTL. Raises: the server's error.
+        """
+        wait_ms = self._client.poll_wait_ms(min(WAIT_MS, self._ttl_ms // 2))
+        if self._failures or self._has_moved:  # do not block again until this server has responded
+            wait_ms = 0
+        request = PollNode(
+            node_id=self._client.node_id,
+            secret_id=self._client.secret_id,
+            epoch=self._epoch,
+            index=index,
+            wait_ms=wait_ms,
+            stopping=self._client.deleted_but_running(),
+        )
+        try:
+            work = await self._servers.call(to_server.POLL_NODE, request, timeout=wait_ms / 1000 + self._grace)
+        except Timeout as error:
+            log.info("trying another server: %s", error)
+            self._grace = min(2 * self._grace, WAIT_MS / 1000)
+            await self.back_off()
+            return None
+        self._ttl_ms = work.ttl_ms
+        self._grace = RESPONSE_GRACE
+        self._failures = 0
+        self.has_polled = True
+        self._servers.listing_delay = min(max(work.ttl_ms - SMALL_FLEET_TTL_MS, 0), WAIT_MS) / 1000
+        self._servers.learn(work.servers)
+        self._has_moved = self._servers.spread(work.relays)
+        self._client.heard_from_servers()
+        return work
+
+    async def back_off(self) -> None:
+        """Pause after a failed poll or registration."""
+        longest = self._client.poll_wait_ms(min(self._ttl_ms, 2 * WAIT_MS) // RETRIES_PER_TTL) / 1000
+        self._failures += 1
+        await self._servers.pause(delay_after(self._failures - 1, RETRY_SECONDS, max(longest, RETRY_SECONDS)))
