@@ -15,6 +15,7 @@ from orch.actors.clock import Clock
 from orch.actors.host.alloc_updates import HOLD_SECONDS, Reports
 from orch.actors.host.api_proxy import ApiPort
 from orch.actors.host.cache_reports import CacheReports, Caches
+from orch.actors.host.catalog_cache import CatalogCache
 from orch.actors.host.endpoint import HostEndpoint
 from orch.actors.host.polling import RETRY_SECONDS, Poller
 from orch.actors.host.spool_keeper import SpoolKeeper
@@ -107,6 +108,7 @@ class NodeAgent:
         self._has_unsent_change = False
         self._parking: asyncio.Task[None] | None = None
         self._tunnel_listeners = TunnelListeners(servers)
+        self._catalog = CatalogCache(servers, self._loop)
         self._port: ApiPort | None = None
         self._keeping: asyncio.Task[None] | None = None
         self._was_eligible: bool | None = None
@@ -115,7 +117,7 @@ class NodeAgent:
     def for_tasks(self, node_id: str, secret_id: str) -> ServersForTasks:
         """The server RPC client for this node's tasks."""
         proof = ReportAllocs(node_id=node_id, secret_id=secret_id, epoch=self._epoch)
-        return ServersForTasks(self._servers, self._loop, proof, self._tunnel_listeners, self._writes)
+        return ServersForTasks(self._servers, self._loop, proof, self._tunnel_listeners, self._writes, self._catalog)
 
     def start(self, client: Client, lock: int) -> None:
         """Adopt the tasks that run here, then register and poll for allocations.
@@ -161,6 +163,7 @@ class NodeAgent:
             self._is_unknown = True
             self._registered.set()
         await asyncio.to_thread(self.client.shutdown, stop_tasks=stop_tasks)
+        await self._catalog.close()
         await self._close_ledger()
         os.close(self._lock)
 

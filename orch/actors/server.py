@@ -15,6 +15,7 @@ from orch.acl.principals import is_on
 from orch.actors import calls, catalog, job_intake, multiregion
 from orch.actors.api_state import ApiState
 from orch.actors.broker import broker_name
+from orch.actors.catalog_watch import CatalogWatch
 from orch.actors.clock import Sources
 from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport
 from orch.actors.consensus.removal import removal_error
@@ -238,6 +239,8 @@ class Server:
         """Serve a message of `protocols/to_server.py`."""
         if method == to_server.POLL_NODE.name and self.relay.is_active:
             return await self.relay.poll(payload)
+        if method == to_server.REPORT_CACHES.name and self.relay.is_active:
+            await self.relay.gather()
         return await self.rpc.handle(method, payload)
 
     def _bindings(self) -> Iterator[Binding]:
@@ -262,6 +265,7 @@ class Server:
         yield to_server.SYNC_FAKE_NODES.bind(lambda request: self._leading.fake_nodes.sync(request))
 
         yield to_server.FIND_SERVICES.bind(lambda request: catalog.find_services(self.state(), request))
+        yield to_server.WATCH_CATALOG.bind(CatalogWatch(self.replica, self.secrets).watch)
         yield to_server.FIND_ALLOC.bind(lambda request: catalog.find_alloc(self.state(), request))
         yield to_server.CLAIM_VOLUME.bind(lambda request: self._leader_state.volumes.claim(request))
         yield from self.secrets.bindings(self.replica)

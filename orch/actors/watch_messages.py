@@ -3,8 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from hashlib import blake2b
+from typing import Final
 
+from msgspec import msgpack
+
+from orch.actors.messages import FindServices, ReadVariables
 from orch.model.record import Record
+from orch.model.security import StoredVariable
+from orch.model.service import ServiceRegistration
+
+SHORT_WAIT_MS: Final = 7_000
 
 
 class HeardNodes(Record):
@@ -34,3 +43,37 @@ class NodeChanges(Record):
     changed: Mapping[str, int] = {}
     servers: tuple[int, ...] = ()
     relays: tuple[int, ...] = ()
+
+
+class WatchedRead(Record):
+    """A read of services, or of a variable's metadata or of paths, with the `version_of` the node's result."""
+
+    version: int
+    services: FindServices | None = None
+    variables: ReadVariables | None = None
+
+
+class WatchCatalog(Record):
+    """A node's blocking query for the data of its templates."""
+
+    reads: tuple[WatchedRead, ...]
+    wait_ms: int = 0
+
+
+class CatalogChanges(Record):
+    """The positions of the reads that the node must repeat, and how long its next query may block."""
+
+    changed: tuple[int, ...] = ()
+    wait_ms: int = SHORT_WAIT_MS
+
+
+def version_of(result: tuple[ServiceRegistration, ...] | list[str] | StoredVariable | None) -> int:
+    """A number that changes with the result of a read, and is the same on all servers. It reveals no secret."""
+    facts: object = result
+    if isinstance(result, StoredVariable):
+        facts = (result.modify_index, result.modify_time)
+    elif isinstance(result, tuple):
+        facts = sorted((service.id, service.modify_index) for service in result)
+    elif isinstance(result, list):
+        facts = sorted(result)
+    return int.from_bytes(blake2b(msgpack.encode(facts), digest_size=7).digest())

@@ -81,6 +81,10 @@ class Snapshot:
         """Log index of the last write to any allocation of the node."""
         return self._tables.allocs_by_node.modified(node_id)
 
+    def service_index(self, namespace: str, name: str) -> int:
+        """Log index of the last write to any instance of the service."""
+        return self._tables.services_by_name.modified((namespace, name))
+
     def job_evals_index(self, namespace: str, job_id: str) -> int:
         """Log index of the last write to any evaluation of the job."""
         return self._tables.evals_by_job.modified((namespace, job_id))

@@ -11,7 +11,9 @@ import pytest
 from msgspec import structs
 
 from benchmarks.virtual_cluster import job
+from orch.actors.leadership.cache_endpoint import CacheEndpoint
 from orch.actors.leadership.node_endpoint import NodeEndpoint
+from orch.actors.messages import ReportCaches
 from orch.actors.protocols import to_server
 from orch.actors.rpc import poll_relay
 from orch.actors.rpc.ordering import WriteOrder
@@ -199,3 +201,17 @@ def test_no_write_is_rejected_for_its_stamp_at_a_join_or_after_an_election(monke
         seconds_to_deliver(cluster, "a")
         run(cluster, 2.0)
         assert verdicts[True] >= 2 * size and not verdicts[False]
+
+
+@pytest.mark.parametrize("reports", [10, 200])
+def test_cache_reports_reach_the_leader_in_bursts(monkeypatch, reports):
+    with relayed(1) as cluster:
+        host, agent, times = cluster.hosts["node-0"], cluster._actors["node-0"].actor, []
+        request = ReportCaches(node_id=host.node_id, secret_id=host.secret_id, epoch=agent._epoch)
+        report = CacheEndpoint.report
+        monkeypatch.setattr(CacheEndpoint, "report", lambda *call: times.append(cluster.loop.time()) or report(*call))
+        for _ in range(reports):
+            cluster.loop.create_task(agent._servers.call(to_server.REPORT_CACHES, request))
+            run(cluster, 2.0 / reports)
+        run(cluster, 2.0)
+        assert len(times) == reports and all(time % 1.0 < 0.1 for time in times)

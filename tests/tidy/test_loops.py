@@ -25,6 +25,7 @@ LABELS: Final = {
     "actors/history/keeper.py run": "history",
     "actors/history/uploads.py run": "archive",
     "actors/host/cache_reports.py run": "agent",
+    "actors/host/catalog_cache.py _run": "agent",
     "actors/host/endpoint.py _sample_forever": "worker",
     "actors/leadership/broker_link.py _await_actor": "broker",
     "actors/leadership/broker_link.py _run": "broker",

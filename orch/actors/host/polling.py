@@ -69,7 +69,7 @@ class Poller:
         self._grace = RESPONSE_GRACE
         self._failures = 0
         self.has_polled = True
-        self._servers.listing_delay = min(max(work.ttl_ms - SMALL_FLEET_TTL_MS, 0), WAIT_MS) / 1000
+        self._servers.fleet_pause = min(max(work.ttl_ms - SMALL_FLEET_TTL_MS, 0), WAIT_MS) / 1000
         self._servers.learn(work.servers)
         self._has_moved = self._servers.spread(work.relays)
         self._client.heard_from_servers()

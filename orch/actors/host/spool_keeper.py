@@ -32,7 +32,10 @@ class SpoolKeeper:
 
     async def check(self) -> None:
         """Wait for the next round, and remove the entries that are no longer needed."""
-        await asyncio.sleep(ROUND_SECONDS * min(1 + self._kept // ENTRIES_PER_ROUND, LONGEST_PAUSE))
+        pause = ROUND_SECONDS * min(1 + self._kept // ENTRIES_PER_ROUND, LONGEST_PAUSE)
+        if self._kept:  # in an outage of the archive, that is true of the whole fleet
+            pause = max(pause, self._servers.fleet_pause)
+        await asyncio.sleep(pause)
         with suppress(OrchError):  # without a response, everything stays
             self._kept = await self._round()
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
+from orch.actors.host.catalog_cache import CatalogCache
 from orch.actors.messages import (
     AllocPlace,
     ClaimVolume,
@@ -51,6 +53,7 @@ class ServersForTasks:
         proof: ReportAllocs,
         tunnels: TunnelListeners,
         writes: OrderedWrites,
+        catalog: CatalogCache | None = None,
     ) -> None:
         """`proof` is an empty report of the node: it carries the node's ID, secret and epoch."""
         self._servers = servers
@@ -58,6 +61,7 @@ class ServersForTasks:
         self._proof = proof
         self._tunnel_listeners = tunnels
         self._writes = writes
+        self._catalog = catalog or CatalogCache(servers, loop)
 
     def register_services(self, services: Sequence[ServiceRegistration]) -> None:
         """Register or renew services in the service catalog."""
@@ -69,21 +73,24 @@ class ServersForTasks:
 
     def services(self, namespace: str, name: str) -> tuple[ServiceRegistration, ...]:
         """Running instances of a service."""
-        return self._call(to_server.FIND_SERVICES, FindServices(namespace=namespace, name=name))
+        request = FindServices(namespace=namespace, name=name)
+        return self._catalog.read(request, partial(self._call, to_server.FIND_SERVICES, request))
 
     def variable(self, namespace: str, path: str, alloc_id: str, task: str) -> Mapping[str, str] | None:
         """A variable's items; None if the variable does not exist."""
-        return self._call(to_server.VARIABLE_ITEMS, self._read_request(alloc_id, task, namespace, path=path))
+        request = self._read_request(alloc_id, task, namespace, path=path)
+        metadata = partial(self._call, to_server.VARIABLE_METADATA, replace(request, only_metadata=True))
+        return self._catalog.read(request, partial(self._call, to_server.VARIABLE_ITEMS, request), metadata)
 
     def variable_metadata(self, namespace: str, path: str, alloc_id: str, task: str) -> StoredVariable | None:
         """A variable's indexes and times; None if the variable does not exist."""
-        request = self._read_request(alloc_id, task, namespace, path=path)
-        return self._call(to_server.VARIABLE_METADATA, replace(request, only_metadata=True))
+        request = replace(self._read_request(alloc_id, task, namespace, path=path), only_metadata=True)
+        return self._catalog.read(request, partial(self._call, to_server.VARIABLE_METADATA, request))
 
     def variables(self, namespace: str, prefix: str, alloc_id: str, task: str) -> tuple[str, ...]:
         """The paths of the variables with this prefix."""
-        paths = self._call(to_server.VARIABLE_PATHS, self._read_request(alloc_id, task, namespace, prefix=prefix))
-        return tuple(paths)
+        request = self._read_request(alloc_id, task, namespace, prefix=prefix)
+        return tuple(self._catalog.read(request, partial(self._call, to_server.VARIABLE_PATHS, request)))
 
     def has_ended(self, alloc_id: str) -> bool:
         """Whether an allocation of any node is terminal on that node, or garbage-collected."""

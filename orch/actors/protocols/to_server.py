@@ -11,7 +11,7 @@ from orch.actors.recent_log import LogLine, ReadLog
 from orch.actors.rpc.streams import Parts
 from orch.actors.status import GroupHealth, LeaderFacts, ServerFacts
 from orch.actors.telemetry import Measure
-from orch.actors.watch_messages import HeardNodes, NodeChanges, WatchNodes
+from orch.actors.watch_messages import CatalogChanges, HeardNodes, NodeChanges, WatchCatalog, WatchNodes
 from orch.model.calls import Grant, OutcomePage
 from orch.model.csi import VolumeGrant
 from orch.model.job_history import ArchiveFailure, SpoolReport, SpoolVerdict
@@ -53,6 +53,7 @@ WATCH_NODES: Final = Method("relay.watch", WatchNodes, NodeChanges, for_leader=T
 # --- from node agents, for their tasks -------------------------------------------------------------------------------
 
 FIND_SERVICES: Final = Method("catalog.services", messages.FindServices, tuple[ServiceRegistration, ...])
+WATCH_CATALOG: Final = Method("catalog.watch", WatchCatalog, CatalogChanges)
 FIND_ALLOC: Final = Method("catalog.alloc", messages.FindAlloc, messages.AllocPlace)
 SIGN_IDENTITY: Final = Method("identity.sign", messages.SignIdentity, str, is_secret=True)
 CLAIM_VOLUME: Final = Method("volume.claim", messages.ClaimVolume, VolumeGrant, for_leader=True, is_secret=True)

@@ -113,6 +113,10 @@ class PollRelay:
             NodeWork(ttl_ms=held.ttl_ms, servers=leader.servers, relays=leader.relays, leader_epoch=leader.epoch)
         )
 
+    async def gather(self) -> None:
+        """Delay a node's periodic report until the next full second, so that many reports share one Ray call."""
+        await asyncio.sleep(1.0 - asyncio.get_running_loop().time() % 1.0)
+
     # --- held polls --------------------------------------------------------------------------------------------------
 
     def _has_change(self, request: PollNode) -> bool:

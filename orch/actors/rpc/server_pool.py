@@ -15,7 +15,7 @@ from orch.model.method import Method, Q, R
 PAUSE: Final = 0.1
 """Seconds before trying the next server after a failure. The backoff grows to ten times this value."""
 LISTING_BACKOFF: Final = 8
-"""The time between two listings of the servers grows to this multiple of `Servers.listing_delay`."""
+"""The time between two listings of the servers grows to this multiple of `Servers.fleet_pause`."""
 AVOID_SECONDS: Final = 120.0
 """How long a node does not move to a server that has failed. The leader may reach a server that the node cannot."""
 
@@ -31,8 +31,9 @@ class Servers:
         self.peers = peers
         self._rng = rng or random.Random()
         self._rng.shuffle(self._names)
-        self.listing_delay = 0.0
-        """Seconds for which all servers must fail before they are listed. For that, Ray's head reads every actor."""
+        self.fleet_pause = 0.0
+        """Seconds between the attempts that all nodes may make at once; 0 in a small fleet. For example, all servers
+        must fail for this long before Ray's head is asked for their names."""
         self._listings = 0
         self._list_at: float | None = None
         self._ranks: dict[str, float] = {}
@@ -98,7 +99,7 @@ class Servers:
     async def _list_when_due(self) -> None:
         now = asyncio.get_running_loop().time()
         if self._list_at is None:
-            delay = delay_after(self._listings, self.listing_delay, LISTING_BACKOFF * self.listing_delay)
+            delay = delay_after(self._listings, self.fleet_pause, LISTING_BACKOFF * self.fleet_pause)
             self._list_at = now + self._jittered(delay)
         if now >= self._list_at:
             self._listings += 1

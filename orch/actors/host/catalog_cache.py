@@ -1,0 +1,144 @@
+"""Serves the repeated reads of templates on the node, for as long as one blocking query says that they are current.
+
+Templates check their services and variables every few seconds. A read that has given the same result twice joins the
+query (`actors/catalog_watch.py`). Data that changes all the time thus costs what it costs without the cache.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final, TypeVar, final
+
+from msgspec.structs import replace
+
+from orch.actors.messages import FindServices, ReadVariables
+from orch.actors.protocols import to_server
+from orch.actors.rpc.server_pool import Servers
+from orch.actors.tasks import drop_tasks, end_tasks
+from orch.actors.watch_messages import SHORT_WAIT_MS, WatchCatalog, WatchedRead, version_of
+from orch.model.errors import NotFound, OrchError
+from orch.runtime.workers import fault
+
+T = TypeVar("T")
+Read = FindServices | ReadVariables
+
+UNUSED_SECONDS: Final = 20.0
+"""A result that no template has read for this long is dropped."""
+RESPONSE_GRACE: Final = 3.0
+GATHER_SECONDS: Final = 1.0
+"""The least time between two queries that only add reads."""
+OLD_SERVER_SECONDS: Final = 60.0
+
+
+@dataclass(slots=True, eq=False)
+class _Entry:
+    result: Any
+    used: float
+    watched: WatchedRead | None = None
+    """Set once the result has been read twice."""
+    server: str = ""
+    """The server whose query covers the result."""
+
+
+@final
+class CatalogCache:
+    """One for each node agent. Tasks' threads call `read`; all else runs on the event loop."""
+
+    def __init__(self, servers: Servers, loop: asyncio.AbstractEventLoop) -> None:
+        self._servers = servers
+        self._loop = loop
+        self._entries: dict[Read, _Entry] = {}
+        self._has_new = asyncio.Event()
+        self._wait_ms = SHORT_WAIT_MS
+        self._task: asyncio.Task[None] | None = None
+        self._is_closed = False
+
+    async def close(self) -> None:
+        """Stop the query. Later reads go to the servers."""
+        self._is_closed = True
+        await end_tasks([self._task] if self._task else [])
+        self._entries.clear()
+
+    def read(self, request: Read, fetch: Callable[[], T], metadata: Callable[[], object] | None = None) -> T:
+        """The current result of `fetch`. A variable's items have no version, so their read also needs `metadata`.
+
+        Raises: the errors of `fetch`, which are never cached.
+        """
+        server, known = self._servers.names[0], self._entries.get(request)
+        if known is not None and known.server == server:
+            known.used = self._loop.time()
+            cached: T = known.result
+            return cached
+        result = fetch()
+        entry = _Entry(result, self._loop.time())
+        is_repeated = known is not None and known.result == result
+        if is_repeated and known is not None and known.watched is not None:
+            entry.watched = known.watched
+        elif is_repeated:
+            versioned: Any = result
+            if metadata is not None and result is not None:
+                versioned = metadata()
+                result = entry.result = fetch()  # at least as new as the version, if the same server responds
+            if self._servers.names[0] == server and (result is None) == (versioned is None):
+                entry.watched = _watched(request, version_of(versioned))
+        if not self._is_closed:
+            self._loop.call_soon_threadsafe(self._add, request, entry)
+        return result
+
+    def _add(self, request: Read, entry: _Entry) -> None:
+        self._entries[request] = entry
+        if entry.watched is not None:
+            self._has_new.set()
+        if not self._is_closed and (self._task is None or self._task.done()):
+            self._task = asyncio.create_task(self._run())
+
+    async def _run(self) -> None:
+        while self._entries:
+            try:
+                await self._watch()
+            except Exception:
+                fault("agent", "the query for the data of templates")
+                self._entries.clear()
+
+    async def _watch(self) -> None:
+        """Make one query, or wait for reads that need a query."""
+        self._has_new.clear()
+        oldest = self._loop.time() - UNUSED_SECONDS
+        self._entries = {request: entry for request, entry in self._entries.items() if entry.used > oldest}
+        watched = {request: entry.watched for request, entry in self._entries.items() if entry.watched is not None}
+        for request in watched:
+            self._entries[request].server = self._servers.names[0]
+        query = asyncio.create_task(self._query(watched) if watched else asyncio.sleep(UNUSED_SECONDS))
+        additions = asyncio.create_task(self._await_additions())
+        try:
+            await asyncio.wait((query, additions), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            drop_tasks((query, additions))
+        try:
+            if query.done():
+                query.result()
+        except OrchError as error:
+            self._entries.clear()
+            if type(error) is NotFound:  # a server of an earlier release
+                await self._servers.pause(OLD_SERVER_SECONDS)
+
+    async def _await_additions(self) -> None:
+        await asyncio.sleep(GATHER_SECONDS)
+        await self._has_new.wait()
+
+    async def _query(self, watched: dict[Read, WatchedRead]) -> None:
+        query = WatchCatalog(reads=tuple(watched.values()), wait_ms=self._wait_ms)
+        timeout = query.wait_ms / 1000 + RESPONSE_GRACE
+        response = await self._servers.call(to_server.WATCH_CATALOG, query, timeout=timeout)
+        self._wait_ms = response.wait_ms
+        requests = list(watched)
+        for place in response.changed:
+            self._entries.pop(requests[place], None)
+
+
+def _watched(request: Read, version: int) -> WatchedRead:
+    if isinstance(request, FindServices):
+        return WatchedRead(version=version, services=request)
+    return WatchedRead(version=version, variables=replace(request, only_metadata=bool(request.path)))
