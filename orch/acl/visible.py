@@ -38,7 +38,7 @@ MANY: Final = (
 OF_JOB: Final[Mapping[str, Any]] = {
     "job_summary": None, "job_submission": None, "periodic_launch": None, "scaling_events": None, "eval_count": 0,
     "live_eval_count": 0, "live_alloc_count": 0, "job_hold": None, "dependants": (), "slot_queue": (),
-    "slot_queue_length": 0, "admitted_count": 0, "has_stopping_allocs": False, "job_progress": JobProgress(()),
+    "slot_queue_length": 0, "admitted_count": 0, "has_stopping_allocs": False, "job_progress": JobProgress(None, ()),
 }  # fmt: skip
 """Methods about a job whose results do not show its namespace, each with its result for a hidden job."""
 JOB_KEYS: Final = ("blocked_jobs", "reserving_jobs")

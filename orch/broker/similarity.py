@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from orch.model.job import SERVICE, Job, Task, TaskGroup
 from orch.model.resources import Resources
+from orch.state.progress import is_current
 from orch.state.snapshot import Snapshot
 
 NO_LIMIT: Final = 1 << 62
@@ -51,14 +52,12 @@ def profile_of(snapshot: Snapshot, job: Job) -> Profile:
 
 def _may_free_capacity(snapshot: Snapshot, job: Job) -> bool:
     """Whether the job may replace its own allocations, so that it can fit where nothing is free."""
-    allocs = snapshot.allocs_by_job(job.namespace, job.id)
+    key = (job.namespace, job.id)
     if job.type == SERVICE:
-        return bool(allocs)
-    current = (job.version, job.create_index)
-    return any(
-        not one.is_client_terminal and (job.is_gang or (one.job_version, one.job_create_index) != current)
-        for one in allocs
-    )
+        return bool(snapshot.allocs_by_job(*key))
+    if job.is_gang:
+        return any(not alloc.is_client_terminal for alloc in snapshot.allocs_by_job(*key))
+    return any(not (alloc.is_client_terminal or is_current(alloc, job)) for alloc in snapshot.job_progress(*key).open())
 
 
 def _least_amounts(group: TaskGroup) -> tuple[int, int, int, int]:

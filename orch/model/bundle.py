@@ -18,12 +18,17 @@ from orch.model.waiting import QueueTerms
 
 
 class SlotWindow(Record):
-    """The lowest indexes of a group whose work is not finished, and how many more such slots lie beyond them."""
+    """The slots of a group that no omitted allocation fills: the lowest indexes, and how many more lie beyond them.
+
+    As the leader sends a window, the slots beyond are the last slots of the group.
+    """
 
     indexes: tuple[int, ...]
     beyond: int
     ignored: int
     """How many of the allocations that are left out count as ignored in the plan's annotations."""
+    running: int = 0
+    """How many of the allocations that are left out are on nodes."""
 
 
 class EvalBundle(Record):
@@ -33,7 +38,7 @@ class EvalBundle(Record):
     that allocations run, or all older versions during an update. `allocs` includes those of earlier jobs with the same
     ID. `deployment` is the latest.
     In a job with `max_parallel`, most completed allocations have only their identity and status. With `windows`,
-    its finished and stopped allocations are left out.
+    the allocations that need no decision are left out, and `claim_holders` has those with a claim on a volume.
     """
 
     eval: Evaluation
@@ -53,6 +58,7 @@ class EvalBundle(Record):
     terms: QueueTerms = QueueTerms()
     policy: NamespacePolicy = NO_POLICY
     windows: Mapping[str, SlotWindow] = {}
+    claim_holders: tuple[Allocation, ...] = ()
 
 
 class JobFacts(Record, gc=False):

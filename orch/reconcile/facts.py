@@ -71,18 +71,6 @@ def ran_successfully(alloc: Allocation) -> bool:
     return bool(states) and all(task.state == TASK_DEAD and not task.failed for task in states)
 
 
-def last_event_time(alloc: Allocation) -> int:
-    """When the last task finished, or else when the record last changed (R-140)."""
-    finished = max((task.finished_at for task in alloc.task_states.values()), default=NEVER)
-    return finished or alloc.modify_time
-
-
-def last_reschedule_failed(alloc: Allocation) -> bool:
-    """Whether the allocation's replacement could not be placed and still waits for a node (R-134)."""
-    tracker = alloc.reschedule_tracker
-    return tracker is not None and tracker.last_reschedule not in ("", "ok")
-
-
 # --- disconnected nodes -----------------------------------------------------------------------------------------------
 
 

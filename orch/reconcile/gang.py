@@ -27,11 +27,12 @@ from orch.model.job import Job
 from orch.model.job_policies import RestartPolicy
 from orch.model.node import is_unreachable
 from orch.model.record import Record
+from orch.model.reschedule import last_event_time, time_after
 from orch.reconcile import descriptions
 from orch.reconcile.allocs import NOTHING, AllocSet, by_group
 from orch.reconcile.changes import Changes, GroupResult, Placement, ReconcileResult, merged
-from orch.reconcile.facts import is_asked_to_move, last_event_time
-from orch.reconcile.reschedule import CLOCK_SLACK, time_after, tracker_of_replacement
+from orch.reconcile.facts import is_asked_to_move
+from orch.reconcile.reschedule import CLOCK_SLACK, tracker_of_replacement
 from orch.reconcile.view import ClusterReconcileInput, version_of
 
 NO_RESTARTS: Final = RestartPolicy.model_construct()

@@ -17,16 +17,14 @@ from orch.model.alloc import (
     RescheduleEvent,
     RescheduleTracker,
 )
-from orch.model.exit_rules import REQUEUE, requeue_time, rule_of
 from orch.model.job_policies import ReschedulePolicy
 from orch.model.node import DISCONNECTED
 from orch.model.record import Record
+from orch.model.reschedule import last_reschedule_failed, next_delay, next_time, reschedule_events, time_after
 from orch.model.values import SECOND
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.facts import (
     is_replaced_on_disconnect,
-    last_event_time,
-    last_reschedule_failed,
     last_unknown,
     ran_successfully,
 )
@@ -158,73 +156,12 @@ def needs_substitute(alloc: Allocation, view: GroupView) -> bool:
     return is_replaced_on_disconnect(view.group_of(alloc))
 
 
-# --- reschedule policy -------------------------------------------------------------------------------------
-
-
-def next_time(alloc: Allocation, policy: ReschedulePolicy | None, *, is_batch: bool) -> int | None:
-    """When a failed or lost allocation may be replaced; None: never (R-215)."""
-    if alloc.desired_status == STOP and not last_reschedule_failed(alloc):
-        return None
-    if rule := rule_of((alloc,)):
-        return requeue_time(alloc, last_event_time(alloc)) if rule == REQUEUE else None
-    if policy is None or not policy.is_enabled:
-        return None
-    if alloc.client_status not in (FAILED, LOST) and not (is_batch and alloc.desired_transition.reschedule):
-        return None
-    return time_after(alloc, policy, last_event_time(alloc))
-
-
-def time_after(alloc: Allocation, policy: ReschedulePolicy | None, failed_at: int) -> int | None:
-    """When to reschedule an allocation that failed at `failed_at`; None if no attempt is left (R-215)."""
-    if policy is None:
-        return None
-    delay = next_delay(alloc, policy)
-    tracker = alloc.reschedule_tracker
-    allowed = policy.unlimited or (policy.attempts > 0 and tracker is None)
-    if policy.attempts > 0 and tracker is not None and tracker.events is not None:
-        allowed = attempts_used(alloc, policy, failed_at) < policy.attempts and delay < policy.interval
-    return failed_at + delay if allowed else None
-
-
-def attempts_used(alloc: Allocation, policy: ReschedulePolicy, failed_at: int) -> int:
-    """The number of earlier attempts within the policy's interval before `failed_at`; 0 if attempts are unlimited."""
-    if policy.attempts == 0:
-        return 0
-    return sum(failed_at - event.reschedule_time < policy.interval for event in _events(alloc))
-
-
-def next_delay(alloc: Allocation, policy: ReschedulePolicy | None) -> int:
-    """The delay before the next attempt: constant, exponential or Fibonacci (R-217)."""
-    if policy is None:
-        return 0
-    events = _events(alloc)
-    if not events or policy.delay_function not in ("exponential", "fibonacci"):
-        return policy.delay
-    last = events[-1].delay
-    if policy.delay_function == "exponential":
-        delay = last * 2
-    elif len(events) == 1:
-        delay = policy.delay
-    else:
-        before = events[-2].delay
-        started_again = before == policy.max_delay and last == policy.delay
-        delay = last if started_again else last + before
-    if policy.max_delay == 0 or delay <= policy.max_delay:
-        return delay
-    ran_long = last_event_time(alloc) - events[-1].reschedule_time > policy.max_delay
-    return policy.delay if ran_long else policy.max_delay
-
-
-def _events(alloc: Allocation) -> tuple[RescheduleEvent, ...]:
-    return (alloc.reschedule_tracker.events or ()) if alloc.reschedule_tracker is not None else ()
-
-
 # --- a replacement's reschedule history -------------------------------------------------------------------------------
 
 
 def tracker_of_replacement(previous: Allocation, policy: ReschedulePolicy | None, now: int) -> RescheduleTracker:
     """The tracker for a replacement placed at `now`: the earlier attempts that still count, plus this one (R-218)."""
-    events = _events(previous)
+    events = reschedule_events(previous)
     if policy is not None and policy.attempts > 0:
         kept = tuple(event for event in events if now - event.reschedule_time <= policy.interval)
     else:

@@ -66,7 +66,7 @@ class ClusterReconcileInput(Record):
     versions: Mapping[VersionKey, Job] = {}
     tainted: Mapping[str, Node | None] = {}
     windows: Mapping[str, SlotWindow] = {}
-    """By group, if `allocs` lacks the finished allocations: the slots to fill."""
+    """By group, if `allocs` lacks the settled allocations: the slots to fill."""
 
 
 class NodeReconcileInput(Record):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -32,12 +33,22 @@ from orch.scheduling.overlay import Overlay
 from orch.scheduling.placing import Placing
 from orch.scheduling.ranking.select import Shard
 from orch.scheduling.view import ClusterView
+from orch.scheduling.windows import attempt_in_windows
 
 
 def attempt_generic(
     bundle: EvalBundle, view: ClusterView, *, now: int, seed: str, shard: Shard | None = None, explain: bool = False
 ) -> Attempt:
     """Reconcile the job and place the missing allocations."""
+    if not bundle.windows or bundle.job is None:
+        return _attempt_once(bundle, view, now=now, seed=seed, shard=shard, explain=explain)
+    attempt = partial(_attempt_once, view=view, now=now, seed=seed, shard=shard, explain=explain)
+    return attempt_in_windows(attempt, bundle, bundle.job)
+
+
+def _attempt_once(
+    bundle: EvalBundle, view: ClusterView, *, now: int, seed: str, shard: Shard | None, explain: bool
+) -> Attempt:
     job, evaluation = bundle.job, bundle.eval
     versions = versions_by_key((*bundle.versions, *filter(None, (job,))))
     draft = PlanDraft(Overlay(view, job or Job(id=evaluation.job_id, namespace=evaluation.namespace)), now)
@@ -50,6 +61,7 @@ def attempt_generic(
     if job is not None and (limit := array_limit(job)):
         lost = frozenset(alloc.id for alloc in _stopped_and_lost(bundle, view))
         fitting, stuck = _try_updates(bundle, job, result, facts, view, seed)
+        limit -= sum(window.running for window in bundle.windows.values())
         result, deferred = limited(replace(result, destructive_updates=fitting), bundle.allocs, limit, lost)
         result = replace(result, destructive_updates=stuck)
         if bundle.windows:

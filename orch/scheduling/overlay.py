@@ -155,6 +155,13 @@ class Overlay:
                 if not alloc.is_client_terminal and alloc.job_id == self.job.id:
                     yield alloc, row
 
+    def planned(self) -> Iterator[tuple[Allocation, int, int]]:
+        """The difference from the view: each added (1) and removed (-1) allocation, with its row."""
+        for row, placed in self.placed.items():
+            yield from ((alloc, row, 1) for alloc in placed.values() if not alloc.is_client_terminal)
+        for row, removed in self.removed.items():
+            yield from ((alloc, row, -1) for alloc in removed.values())
+
     def remove(self, alloc: Allocation) -> None:
         """Plan the removal of an allocation. An allocation that holds no resources is ignored."""
         row = self.view.rows.get(alloc.node_id)

@@ -18,9 +18,10 @@ from orch.model.bundle import EvalBundle
 from orch.model.deployment import Deployment
 from orch.model.exit_rules import REQUEUE, rule_of
 from orch.model.job import Job, TaskGroup
+from orch.model.reschedule import last_reschedule_failed
 from orch.reconcile.admission import Admission
 from orch.reconcile.changes import Placement, Replacement
-from orch.reconcile.facts import index_of, last_reschedule_failed
+from orch.reconcile.facts import index_of
 from orch.reconcile.names import NameIndex
 from orch.reconcile.reschedule import marked, tracker_of_replacement
 from orch.reconcile.view import VersionKey
@@ -30,7 +31,7 @@ from orch.scheduling.assignment.cards import Pin
 from orch.scheduling.assignment.network import Draw
 from orch.scheduling.draft import PlanDraft
 from orch.scheduling.draw import draw_from, many_ids, ties_of
-from orch.scheduling.explanation.metrics import Eligibility, failure, one_more
+from orch.scheduling.explanation.metrics import Eligibility, failure, more_failures
 from orch.scheduling.extras import add_extras
 from orch.scheduling.feasibility.feasible import ready_nodes
 from orch.scheduling.feasibility.volumes import volume_check
@@ -187,7 +188,7 @@ class Placing:
             return
         if not is_first_failure:
             ask = self._placer(version.job, version.job.group(name) or missing.group).ask
-            self.failed[name] = one_more(self.failed[name], ask)
+            self.failed[name] = more_failures(self.failed[name], ask.group)
         fallback = None if stop_because else self._versions.fallback(missing)
         if fallback is not None and self._try(missing, fallback, stop_because=""):
             return

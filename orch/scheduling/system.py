@@ -39,7 +39,7 @@ from orch.scheduling.ask import Ask
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.draft import PlanDraft
 from orch.scheduling.draw import draw_from
-from orch.scheduling.explanation.metrics import Eligibility, failure, merged, one_more
+from orch.scheduling.explanation.metrics import Eligibility, failure, merged, more_failures
 from orch.scheduling.feasibility.feasible import CandidateNodes, candidate_rows, ready_nodes
 from orch.scheduling.feasibility.volumes import volume_check
 from orch.scheduling.generic import lose_stopped
@@ -414,7 +414,7 @@ class _Run:
             return
         self._exhausted.add((item.name, item.node_id))
         if name in self.failed:
-            more = one_more(self.failed[name], placer.ask)
+            more = more_failures(self.failed[name], placer.ask.group)
             self.failed[name] = replace(more, quota_exhausted=more.quota_exhausted or admission.limits)
             return
         own = Eligibility()

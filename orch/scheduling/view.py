@@ -29,6 +29,7 @@ from orch.model.resources import AllocatedResources
 from orch.scheduling.arrays import Bools, Floats, Ints
 from orch.scheduling.assignment.node_use import NodeUse
 from orch.scheduling.feasibility.targets import UNIQUE_PREFIXES, resolve
+from orch.scheduling.job_allocs import JobAllocs
 from orch.scheduling.known_jobs import KnownJobs
 from orch.scheduling.memo import Memo, recall
 from orch.scheduling.node_kind import kind_key
@@ -93,7 +94,8 @@ class ClusterView:
         self._class_of_kind: list[str] = []
         self._kind_codes: dict[Hashable, int] = {}
         self._on_row: dict[int, dict[str, Allocation]] = {}
-        self._by_job: dict[str, dict[str, Allocation]] = {}
+        self.job_allocs = JobAllocs()
+        self._by_job = self.job_allocs.by_job
         self._priorities: dict[str, int] = {}
         self._counted: dict[int, dict[tuple[int, ...], list[int]]] = {}
         self._by_priority: dict[int, Ints] = {}
@@ -372,8 +374,7 @@ class ClusterView:
                 new.pop(alloc.id, None)
         self.allocs.update(new)
         self.checksum += sum(map(mark, new.values()))
-        for alloc in new.values():
-            self._by_job.setdefault(alloc.job_id, {})[alloc.id] = alloc
+        self.job_allocs.add(new.values())
         self._count(new.values())
 
     def _exchange(self, known: Allocation, alloc: Allocation) -> None:
@@ -389,10 +390,7 @@ class ClusterView:
         if alloc is None:
             return
         self.checksum -= mark(alloc)
-        siblings = self._by_job[alloc.job_id]
-        del siblings[alloc.id]
-        if not siblings:
-            del self._by_job[alloc.job_id]
+        self.job_allocs.remove(alloc)
         row = self.rows.get(alloc.node_id)
         if row is None:
             self._orphans -= 1

@@ -14,7 +14,7 @@ from orch.model.volume import HostVolume
 from orch.state.progress import is_finished
 from orch.state.quotas import borrowers, job_quota
 from orch.state.snapshot import Snapshot
-from orch.state.windows import slot_windows
+from orch.state.windows import claim_holders, slot_windows
 
 
 def eval_bundle(
@@ -27,8 +27,8 @@ def eval_bundle(
     """
     key = (evaluation.namespace, evaluation.job_id)
     job = job or _current(view, key)
-    windows = slot_windows(view, job) if may_omit and job is not None and job.orch is not None else {}
-    stored = view.job_progress(*key).open.values() if windows else view.allocs_by_job(*key)
+    windows = slot_windows(view, job, evaluation) if may_omit and job is not None else {}
+    stored = view.job_progress(*key).open() if windows else view.allocs_by_job(*key)
     allocs = tuple([_with_live_followup(view, one) if one.followup_eval_id else one for one in stored])
     versions = _older_versions(view, key, job, {alloc.job_version for alloc in allocs})
     return EvalBundle(
@@ -39,6 +39,7 @@ def eval_bundle(
         versions=versions,
         allocs=_completed_as_stubs(allocs, job) if job is not None and array_limit(job) and not job.is_gang else allocs,
         windows=windows,
+        claim_holders=tuple(claim_holders(view, job)) if windows and job is not None else (),
         deployment=view.latest_deployment(*key),
         quota=job_quota(view, *key),
         borrowers=borrowers(view),

@@ -1,39 +1,60 @@
-"""The progress of batch jobs, kept so that one exit costs the same however many allocations have ended before.
+"""The progress of batch jobs, kept so that one exit costs the same however many allocations the job has.
 
-An allocation is *finished* if it fills its slot for good, and *spent* if it was stopped and has left its slot. A
-scheduler only counts the former and ignores the latter. All other allocations are *open*.
+A *settled* allocation fills its slot and needs no decision: it has completed, has failed for good, or runs undisturbed.
+A *spent* allocation has left its slot. A scheduler only counts the former and ignores the latter. All other allocations
+are *open*.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from itertools import chain, islice
-from typing import Final, final
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from typing import Final, TypeVar, final
 
-from orch.model.alloc import COMPLETE, FAILED, RUN, Allocation, DesiredTransition
+from orch.model.alloc import COMPLETE, FAILED, PENDING, RUN, RUNNING, Allocation, DesiredTransition
+from orch.model.job import Job
+from orch.model.reschedule import next_time
 from orch.state.indexes import Index
 
 JobKey = tuple[str, str]
-GroupVersion = tuple[int, int, str]
-"""A job's create index and version, and a group's name."""
+K = TypeVar("K", bound=Hashable)
 
 _UNMARKED: Final = DesiredTransition()
 
 
-def is_finished(alloc: Allocation) -> bool:
-    """Whether the allocation has completed, and is neither replaced nor marked for a replacement."""
+def _is_undisturbed(alloc: Allocation) -> bool:
+    """Whether the allocation is neither stopped, replaced nor marked, and its node was never disconnected."""
     return (
-        alloc.client_status == COMPLETE
-        and alloc.desired_status == RUN
+        alloc.desired_status == RUN
         and not (alloc.next_allocation or alloc.alloc_states)
         and alloc.desired_transition == _UNMARKED
     )
 
 
-def _is_spent(alloc: Allocation) -> bool:
+def is_finished(alloc: Allocation) -> bool:
+    """Whether the allocation has completed, and is neither replaced nor marked for a replacement."""
+    return alloc.client_status == COMPLETE and _is_undisturbed(alloc)
+
+
+def is_current(alloc: Allocation, job: Job) -> bool:
+    """Whether the allocation runs this version of the job."""
+    return alloc.job_version == job.version and alloc.job_create_index == job.create_index
+
+
+def _is_settled(alloc: Allocation, job: Job) -> bool:
+    if not (is_current(alloc, job) and _is_undisturbed(alloc)):
+        return False
+    if alloc.client_status != FAILED:
+        return alloc.client_status in (PENDING, RUNNING, COMPLETE)
+    group = job.group(alloc.task_group)
+    return group is not None and next_time(alloc, group.reschedule_policy, is_batch=True) is None
+
+
+def _is_spent(alloc: Allocation, job: Job) -> bool:
     if alloc.desired_transition.migrate_disable_placement:  # drained work keeps its slot
         return False
+    if alloc.client_status in (COMPLETE, FAILED) and not is_current(alloc, job) and _is_undisturbed(alloc):
+        return True
     may_reconnect = alloc.client_status == FAILED and bool(alloc.alloc_states)
     return alloc.is_server_terminal and alloc.is_client_terminal and not may_reconnect
 
@@ -44,70 +65,119 @@ def index_in_name(alloc: Allocation) -> int:
     return int(digits) if digits.isdecimal() else 0
 
 
+def _count(key: K, step: int, *, into: Counter[K]) -> None:
+    into[key] += step
+    if not into[key]:
+        del into[key]
+
+
 @final
-class FinishedSlots:
-    """The finished slots of one group: all indexes below `end`, except the gaps."""
+class SettledSlots:
+    """The slots of one group's settled allocations: all indexes below `end`, except the `gaps`."""
 
     def __init__(self) -> None:
-        self.allocs = 0
         self.end = 0
-        self._gaps: set[int] = set()
+        self.gaps: set[int] = set()
+        self.duplicates: Counter[int] = Counter()
+        """By index, the allocations beyond the first."""
+        self.running = 0
 
     def __contains__(self, index: int) -> bool:
-        return index < self.end and index not in self._gaps
-
-    def __len__(self) -> int:
-        return self.end - len(self._gaps)
+        return index < self.end and index not in self.gaps
 
     def add(self, index: int) -> None:
-        """Count one more finished allocation."""
-        self.allocs += 1
-        self._gaps.update(range(self.end, index))
-        self._gaps.discard(index)
+        """Count one more allocation."""
+        if index in self:
+            self.duplicates[index] += 1
+        self.gaps.update(range(self.end, index))
+        self.gaps.discard(index)
         self.end = max(self.end, index + 1)
 
-    def unfinished(self, count: int, *, most: int) -> tuple[int, ...]:
-        """The lowest indexes of a group with this count that are not finished."""
-        return tuple(islice(chain(sorted(self._gaps), range(self.end, count)), most))
+    def remove(self, index: int) -> None:
+        """Undo `add`."""
+        if index in self.duplicates:
+            _count(index, -1, into=self.duplicates)
+            return
+        self.gaps.add(index)
+        while self.end - 1 in self.gaps:
+            self.end -= 1
+            self.gaps.remove(self.end)
 
 
 @final
 class JobProgress:
-    """One job's open allocations, in the order of the table's index, and its finished slots."""
+    """The allocations of one job, as seen from one version of the job."""
 
-    def __init__(self, allocs: Iterable[Allocation]) -> None:
-        self.open: dict[str, Allocation] = {}
-        self.finished: dict[GroupVersion, FinishedSlots] = {}
+    def __init__(self, job: Job | None, allocs: Iterable[Allocation]) -> None:
+        self.job = job
+        self.settled: dict[str, SettledSlots] = {}
         self.ignored: Counter[str] = Counter()
-        """By group, the finished and spent allocations, except those that were stopped to be rescheduled."""
+        """By group, the settled and spent allocations, except those that were stopped to be rescheduled."""
+        self.running_on: Counter[str] = Counter()
+        """By node, the settled allocations that are not terminal."""
+        self.finished_before: Counter[int] = Counter()
+        """By version, the finished allocations of the job's earlier versions."""
+        self._open: dict[str, Allocation] = {}
+        self._positions: dict[str, int] = {}
         for alloc in allocs:
-            self.put(alloc)
+            self.put(None, alloc)
 
-    def put(self, alloc: Allocation) -> None:
-        """Add an allocation, or update an open allocation."""
-        if is_finished(alloc):
-            key = (alloc.job_create_index, alloc.job_version, alloc.task_group)
-            self.finished.setdefault(key, FinishedSlots()).add(index_in_name(alloc))
-        elif not _is_spent(alloc):
-            self.open[alloc.id] = alloc
-            return
-        self.open.pop(alloc.id, None)
-        self.ignored[alloc.task_group] += 0 if alloc.desired_transition.reschedule else 1
+    def open(self) -> list[Allocation]:
+        """The open allocations, in the order of the table's index."""
+        return sorted(self._open.values(), key=lambda alloc: self._positions[alloc.id])
+
+    def put(self, before: Allocation | None, after: Allocation) -> None:
+        """Add or update an allocation."""
+        if before is None:
+            self._positions[after.id] = len(self._positions)
+        elif self._open.pop(before.id, None) is None:
+            self._tally(before, -1)
+        if not self._tally(after, 1):
+            self._open[after.id] = after
+
+    def _tally(self, alloc: Allocation, step: int) -> bool:
+        """Count a settled or spent allocation in (1) or out (-1). False for an open allocation."""
+        job = self.job
+        if job is None:
+            return False
+        if _is_settled(alloc, job):
+            self._tally_settled(alloc, step)
+        elif not _is_spent(alloc, job):
+            return False
+        elif is_finished(alloc) and alloc.job_create_index == job.create_index:
+            _count(alloc.job_version, step, into=self.finished_before)
+        if not alloc.desired_transition.reschedule:
+            _count(alloc.task_group, step, into=self.ignored)
+        return True
+
+    def _tally_settled(self, alloc: Allocation, step: int) -> None:
+        slots = self.settled.get(alloc.task_group)
+        if slots is None:
+            slots = self.settled[alloc.task_group] = SettledSlots()
+        if step > 0:
+            slots.add(index_in_name(alloc))
+        else:
+            slots.remove(index_in_name(alloc))
+        if not alloc.is_client_terminal:
+            slots.running += step
+            _count(alloc.node_id, step, into=self.running_on)
 
 
 @final
 class ProgressIndex:
     """Follows the table of allocations, but only for the jobs whose progress has been read."""
 
-    def __init__(self, allocs_by_job: Index[JobKey, str, Allocation]) -> None:
+    def __init__(self, allocs_by_job: Index[JobKey, str, Allocation], job_of: Callable[[JobKey], Job | None]) -> None:
         self._allocs_by_job = allocs_by_job
+        self._job_of = job_of
         self._jobs: dict[JobKey, JobProgress] = {}
 
     def of(self, key: JobKey) -> JobProgress:
-        """The job's progress. The first call reads all of the job's allocations."""
+        """The job's progress. The first call for each version reads all of the job's allocations."""
         progress = self._jobs.get(key)
-        if progress is None:
-            progress = JobProgress(self._allocs_by_job.find(key))
+        job = self._job_of(key)
+        if progress is None or _version(progress.job) != _version(job):
+            progress = JobProgress(job, self._allocs_by_job.find(key))
             if self._allocs_by_job.count(key):  # the deletion of an allocation removes the entry
                 self._jobs[key] = progress
         return progress
@@ -120,10 +190,10 @@ class ProgressIndex:
         progress = self._jobs.get(job)
         if progress is None:
             return
-        if after is not None and (before is None or key in progress.open):
-            progress.put(after)
-        elif after is None or before is None or not _counts_the_same(before, after):
+        if after is None:
             del self._jobs[job]
+        else:
+            progress.put(before, after)
 
     def add(self, keys: Sequence[str], records: Sequence[Allocation], index: int) -> None:
         if self._jobs:
@@ -142,17 +212,14 @@ class ProgressIndex:
 
     def check(self) -> None:
         for key, progress in self._jobs.items():
-            expected = JobProgress(self._allocs_by_job.find(key))
+            expected = JobProgress(progress.job, self._allocs_by_job.find(key))
             assert _plain(progress) == _plain(expected), f"the progress of job {key} differs from its allocations"
 
 
-def _counts_the_same(before: Allocation, after: Allocation) -> bool:
-    """Whether a change of an allocation that is not open leaves the job's progress as it is."""
-    if is_finished(before):
-        return is_finished(after) and before.job_version == after.job_version
-    return _is_spent(after) and before.desired_transition == after.desired_transition
+def _version(job: Job | None) -> tuple[int, int, int] | None:
+    return None if job is None else (job.create_index, job.version, job.job_modify_index)
 
 
 def _plain(progress: JobProgress) -> object:
-    finished = {key: vars(slots) for key, slots in progress.finished.items()}
-    return list(progress.open.values()), finished, progress.ignored
+    settled = {group: vars(slots) for group, slots in progress.settled.items() if slots.end}
+    return progress.open(), settled, progress.ignored, progress.running_on, progress.finished_before

@@ -49,7 +49,7 @@ def job_status(job: Job, view: Snapshot, *, evals_deleted: bool = False) -> str:
         return jobs.RUNNING
     if view.live_alloc_count(*key):
         return jobs.RUNNING
-    if waits_for_exits(job) and any(map(is_on_node, view.job_progress(*key).open.values())):
+    if waits_for_exits(job) and any(map(is_on_node, view.job_progress(*key).open())):
         return jobs.RUNNING
     if view.live_eval_count(*key):
         return jobs.PENDING

@@ -325,7 +325,7 @@ class Tables:
             lambda r: (r.namespace, r.job_id) if r.status == BLOCKED and r.waiting and r.waiting.reservation else None
         )
         self.allocs_by_job = self.allocs.by(of_job)
-        self.job_progress = ProgressIndex(self.allocs_by_job)
+        self.job_progress = ProgressIndex(self.allocs_by_job, self.jobs.rows.get)
         self.allocs.notify(self.job_progress)
         self.live_allocs_by_job = self.allocs.tally(of_job, is_live)
         self.live_by_followup = self.allocs.tally(

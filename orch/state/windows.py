@@ -1,48 +1,76 @@
-"""The part of a job with `max_parallel` that an evaluation needs: its open allocations, and its next slots.
+"""The part of a large batch job that an evaluation needs: its open allocations, and the slots that are not settled.
 
 The plan is the same as with all allocations. Where the other allocations could matter, there are no windows.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from typing import Final
 
 from orch.model.alloc import COMPLETE, Allocation
+from orch.model.arrays import is_array
 from orch.model.bundle import SlotWindow
+from orch.model.evaluation import JOB_REGISTER, Evaluation
 from orch.model.holds import array_limit
 from orch.model.job import BATCH, PENDING, RUNNING, Job, TaskGroup
-from orch.state.progress import FinishedSlots, JobProgress, index_in_name
+from orch.model.node import is_unreachable
+from orch.state.progress import JobProgress, SettledSlots, index_in_name, is_current
 from orch.state.snapshot import Snapshot
 
+MIN_COUNT: Final = 32
+"""Of a job without `max_parallel`. A smaller job is cheaper to read whole than to follow."""
 
-def slot_windows(view: Snapshot, job: Job) -> dict[str, SlotWindow]:
+
+def slot_windows(view: Snapshot, job: Job, evaluation: Evaluation) -> dict[str, SlotWindow]:
     """A window for each group; empty if the scheduler needs all of the job's allocations."""
-    limit = array_limit(job)
-    if not limit or job.type != BATCH or job.stop or job.is_gang:
+    if job.type != BATCH or not _is_worthwhile(job, evaluation):
         return {}
-    if view.host_volume_claims(job.namespace, job.id) or any(map(_consults_history, job.task_groups)):
+    if job.stop or job.is_gang or is_array(job) or any(map(_may_run_when_lost, job.task_groups)):
         return {}
     progress = view.job_progress(job.namespace, job.id)
-    if _is_changing_version(progress, job, view) or any(map(_may_reconnect, progress.open.values())):
+    open_allocs = progress.open()
+    if _is_changing_version(progress, open_allocs, job, view) or any(map(_may_reconnect, open_allocs)):
+        return {}
+    if any(is_unreachable(view.node(node_id)) for node_id in progress.running_on):
         return {}
     if not progress.ignored.keys() <= {group.name for group in job.task_groups if group.count}:
         return {}
     windows = {}
     for group in job.task_groups:
-        finished = progress.finished.get((job.create_index, job.version, group.name), FinishedSlots())
-        allocs = [alloc for alloc in progress.open.values() if alloc.task_group == group.name]
-        if _has_surplus([alloc for alloc in allocs if _may_hold_slot(alloc, job)], finished, group):
+        settled = progress.settled.get(group.name, SettledSlots())
+        holders = [alloc for alloc in open_allocs if alloc.task_group == group.name and _may_hold_slot(alloc, job)]
+        if _has_surplus(holders, settled, group):
             return {}
-        indexes = finished.unfinished(group.count, most=len(allocs) + limit)
-        beyond = group.count - len(finished) - len(indexes)
-        windows[group.name] = SlotWindow(indexes=indexes, beyond=beyond, ignored=progress.ignored[group.name])
+        windows[group.name] = SlotWindow(
+            indexes=tuple(sorted(settled.gaps)),
+            beyond=group.count - settled.end,
+            ignored=progress.ignored[group.name],
+            running=settled.running,
+        )
     return windows
 
 
-def _consults_history(group: TaskGroup) -> bool:
-    """Whether a terminal allocation may hold a claim on a volume, or may still run on its node."""
-    has_csi_volume = any(request.type == "csi" for request in group.volumes.values())
-    return has_csi_volume or bool(group.disconnect and group.disconnect.stop_on_client_after)
+def _is_worthwhile(job: Job, evaluation: Evaluation) -> bool:
+    """Without `max_parallel`, a registration is about all of the job's slots anyway."""
+    if array_limit(job):
+        return True
+    return evaluation.triggered_by != JOB_REGISTER and sum([group.count for group in job.task_groups]) >= MIN_COUNT
+
+
+def claim_holders(view: Snapshot, job: Job) -> Iterator[Allocation]:
+    """The job's allocations that hold a sticky volume, or the right to write to a CSI volume."""
+    ids = [claim.alloc_id for claim in view.host_volume_claims(job.namespace, job.id)]
+    if any(request.type == "csi" for group in job.task_groups for request in group.volumes.values()):
+        volumes = (volume for volume in view.csi_volumes() if volume.namespace == job.namespace)
+        ids += (alloc_id for volume in volumes for alloc_id in volume.write_allocs)
+    allocs = filter(None, map(view.alloc, dict.fromkeys(ids)))
+    return (alloc for alloc in allocs if (alloc.namespace, alloc.job_id) == (job.namespace, job.id))
+
+
+def _may_run_when_lost(group: TaskGroup) -> bool:
+    """Whether placements wait for a terminal allocation that may still run on its node."""
+    return bool(group.disconnect and group.disconnect.stop_on_client_after)
 
 
 def _may_reconnect(alloc: Allocation) -> bool:
@@ -50,17 +78,12 @@ def _may_reconnect(alloc: Allocation) -> bool:
     return bool(alloc.alloc_states) and alloc.client_status != COMPLETE
 
 
-def _is_current(alloc: Allocation, job: Job) -> bool:
-    return (alloc.job_create_index, alloc.job_version) == (job.create_index, job.version)
-
-
-def _is_changing_version(progress: JobProgress, job: Job, view: Snapshot) -> bool:
+def _is_changing_version(progress: JobProgress, open_allocs: Sequence[Allocation], job: Job, view: Snapshot) -> bool:
     """Whether an allocation of another version still runs, or has a result that this version may take over (R-212)."""
-    older = [alloc for alloc in progress.open.values() if not _is_current(alloc, job)]
+    older = [alloc for alloc in open_allocs if not is_current(alloc, job)]
     if any(alloc.client_status == COMPLETE or not alloc.is_client_terminal for alloc in older):
         return True
-    finished = [version for create_index, version, _ in progress.finished if create_index == job.create_index]
-    newest = max((version for version in finished if version != job.version), default=None)
+    newest = max(progress.finished_before, default=None)
     if newest is None:
         return False
     since = [version for version in view.job_versions(job.namespace, job.id) if newest <= version.version < job.version]
@@ -69,12 +92,12 @@ def _is_changing_version(progress: JobProgress, job: Job, view: Snapshot) -> boo
 
 def _may_hold_slot(alloc: Allocation, job: Job) -> bool:
     is_drained = bool(alloc.desired_transition.migrate_disable_placement)
-    return _is_current(alloc, job) and (is_drained or not alloc.is_server_terminal)
+    return is_current(alloc, job) and (is_drained or not alloc.is_server_terminal)
 
 
-def _has_surplus(holders: Sequence[Allocation], finished: FinishedSlots, group: TaskGroup) -> bool:
+def _has_surplus(holders: Sequence[Allocation], settled: SettledSlots, group: TaskGroup) -> bool:
     """Whether two allocations share a slot, or a slot lies beyond the group's count."""
     indexes = {index_in_name(alloc) for alloc in holders}
-    if len(indexes) < len(holders) or len(finished) < finished.allocs or finished.end > group.count:
+    if len(indexes) < len(holders) or settled.duplicates or settled.end > group.count:
         return True
-    return any(index in finished or index >= group.count for index in indexes)
+    return any(index in settled or index >= group.count for index in indexes)

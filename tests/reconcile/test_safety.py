@@ -22,10 +22,11 @@ from orch.model.deployment import Deployment, GroupDeployment
 from orch.model.job import Job, Task
 from orch.model.job_policies import DisconnectStrategy, ReschedulePolicy, UpdateStrategy
 from orch.model.node import DISCONNECTED, DOWN, Node
+from orch.model.reschedule import next_delay, next_time, time_after
 from orch.model.values import HOUR, MINUTE, SECOND
 from orch.reconcile import reconcile_cluster
 from orch.reconcile.changes import ReconcileResult
-from orch.reconcile.reschedule import marked, next_delay, next_time, time_after, tracker_of_replacement
+from orch.reconcile.reschedule import marked, tracker_of_replacement
 from orch.reconcile.updates import tasks_updated
 from orch.reconcile.view import ClusterReconcileInput, tainted_nodes, versions_by_key
 from tests.reconcile.test_cluster import AT_ONCE, NOW, _alloc, _placed, _stopped, _view

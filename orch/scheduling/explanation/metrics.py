@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from orch.model.alloc import AllocMetric
 from orch.model.job import TaskGroup
 from orch.scheduling.arrays import Ints
-from orch.scheduling.ask import NO_RESOURCES, Ask
+from orch.scheduling.ask import NO_RESOURCES
 from orch.scheduling.explanation.holders import DEVICES_HELD, HELD_BY_RAY, device_holders, with_ray
 from orch.scheduling.ranking.select import AMOUNTS, Placer
 
@@ -128,12 +128,12 @@ def _equivalence_classes(placer: Placer, rows: Ints) -> list[tuple[int, int, int
     return [block[1:] for block in sorted(found)]
 
 
-def one_more(metric: AllocMetric, ask: Ask) -> AllocMetric:
-    """Coalesce one more identical failure."""
+def more_failures(metric: AllocMetric, group: TaskGroup, count: int = 1) -> AllocMetric:
+    """Coalesce further identical failures."""
     return replace(
         metric,
-        coalesced_failures=metric.coalesced_failures + 1,
-        resources_exhausted=_resources(ask.group, metric.dimension_exhausted, metric.resources_exhausted),
+        coalesced_failures=metric.coalesced_failures + count,
+        resources_exhausted=_resources(group, metric.dimension_exhausted, metric.resources_exhausted, count),
     )
 
 
@@ -169,7 +169,7 @@ def _named(classes: Mapping[str, int]) -> dict[str, int]:
 
 
 def _resources(
-    group: TaskGroup, exhausted: Mapping[str, int], before: Mapping[str, Mapping[str, int]]
+    group: TaskGroup, exhausted: Mapping[str, int], before: Mapping[str, Mapping[str, int]], count: int = 1
 ) -> dict[str, dict[str, int]]:
     """How much of each exhausted resource each task needed, summed over the failures."""
     if not exhausted:
@@ -179,7 +179,7 @@ def _resources(
     for task in group.tasks:
         asked, seen = task.resources or NO_RESOURCES, before.get(task.name, {})
         found[task.name] = {
-            "CPU": seen.get("CPU", 0) + (asked.cpu if "cpu" in short else 0),
-            "MemoryMB": seen.get("MemoryMB", 0) + (asked.memory_mb if "memory" in short else 0),
+            "CPU": seen.get("CPU", 0) + (count * asked.cpu if "cpu" in short else 0),
+            "MemoryMB": seen.get("MemoryMB", 0) + (count * asked.memory_mb if "memory" in short else 0),
         }
     return found

@@ -271,7 +271,7 @@ def volume_check(bundle: EvalBundle, group: TaskGroup) -> VolumeCheck:
             for item in bundle.host_volume_claims
             if (item.namespace, item.job_id) == (namespace, bundle.eval.job_id)
         ),
-        known={alloc.id: alloc for alloc in bundle.allocs},
+        known={alloc.id: alloc for alloc in (*bundle.claim_holders, *bundle.allocs)},
     )
 
 

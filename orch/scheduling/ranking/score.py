@@ -149,8 +149,12 @@ class Neighbours:
         self._job, self._group, self._any_namespace = overlay.job, group, any_namespace
         self.counts: Counter[int] = Counter()
         self._column: Ints | None = None
-        for alloc, row in overlay.own_allocs():
-            self.count(alloc, (row,), 1)
+        rows = overlay.view.rows
+        for (namespace, name, node_id), number in overlay.view.job_allocs.places(overlay.job.id).items():
+            if group in (None, name) and (any_namespace or namespace == overlay.job.namespace) and node_id in rows:
+                self.counts[rows[node_id]] += number
+        for alloc, row, sign in overlay.planned():
+            self.count(alloc, (row,), sign)
         overlay.followers.append(self.count)
 
     def column(self, size: int) -> Ints:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from orch.model import reschedule as policies
 from orch.model.alloc import Allocation, RescheduleTracker
 from orch.model.codec import from_json
 from orch.model.job import Job
@@ -98,7 +99,7 @@ def _facts(case: Case) -> str | None:
         "disconnect_timeout": now + facts.lost_after(group),
         "expired": facts.is_expired(alloc, group, now),
         "index": facts.index_of(alloc),
-        "last_event_time": facts.last_event_time(alloc),
+        "last_event_time": policies.last_event_time(alloc),
         "last_unknown": facts.last_unknown(alloc) or None,
         "needs_to_reconnect": facts.needs_to_reconnect(alloc),
         "ran_successfully": facts.ran_successfully(alloc),
@@ -133,18 +134,18 @@ def _times(case: Case) -> str | None:
     group = view.group_of(alloc)
     assert group is not None
     policy = group.reschedule_policy
-    failed_at = facts.last_event_time(alloc)
-    next_time = reschedule.next_time(alloc, policy, is_batch=view.is_of_batch_job(alloc))
-    by_now = reschedule.time_after(alloc, policy, view.now)
+    failed_at = policies.last_event_time(alloc)
+    next_time = policies.next_time(alloc, policy, is_batch=view.is_of_batch_job(alloc))
+    by_now = policies.time_after(alloc, policy, view.now)
     response = {
-        "next_delay": reschedule.next_delay(alloc, policy),
+        "next_delay": policies.next_delay(alloc, policy),
         "eligible": next_time is not None,
         "next_time": next_time,
         "by_now_eligible": by_now is not None,
         "by_now_time": by_now,
         "last_event_time": failed_at,
-        "last_reschedule_failed": facts.last_reschedule_failed(alloc),
-        "attempted": reschedule.attempts_used(alloc, policy, failed_at) if policy else 0,
+        "last_reschedule_failed": policies.last_reschedule_failed(alloc),
+        "attempted": policies.attempts_used(alloc, policy, failed_at) if policy else 0,
         "attempts": policy.attempts if policy else 0,
     }
     expect = dict(case["expect"])
