@@ -175,7 +175,8 @@ class CallLogs:
 
     async def _loaded(self, owner: Owner, total: int) -> _Log:
         term = self._term()
-        log = self._logs.setdefault((owner, term), _Log(owner, term, CallQueue(total)))
+        if (log := self._logs.get((owner, term))) is None:
+            log = self._logs[owner, term] = _Log(owner, term, CallQueue(total))
         log.used = time.monotonic()
         if not log.is_loaded:
             async with log.lock:
@@ -232,8 +233,8 @@ class CallLogs:
             cursor=log.reports[position - 1] if position else "",
             has_more=position < len(log.reports),
             is_logged=bool(log.head),
-            succeeded=len(queue.succeeded),
-            failed=len(queue.failed),
+            succeeded=queue.succeeded,
+            failed=queue.failed,
             claimed=queue.claimed(self._standing),
             trouble=log.trouble,
         )

@@ -22,12 +22,20 @@ LISTED_HASH_LENGTH: Final = 8
 
 
 def completed(call: Call, response: object, request: Callable[[], object]) -> RunSummary:
-    """The summary of a response. The request is repeated while the server still reads failures. Raises: OrchError."""
+    """The summary of a response. The request is repeated while the server still reads calls. Raises: OrchError."""
     deadline = time.monotonic() + GROUPING_SECONDS
     summary = msgspec.convert(response, RunSummary)
-    while summary.calls and summary.calls.is_reading and not call.on("short") and time.monotonic() < deadline:
+    while _is_reading(summary) and not call.on("short") and time.monotonic() < deadline:
         summary = msgspec.convert(request(), RunSummary)
     return summary
+
+
+def _is_reading(summary: RunSummary) -> bool:
+    return any(part and part.is_reading for part in (summary.calls, summary.outputs))
+
+
+def _noun(calls: Calls) -> str:
+    return "Items" if calls.are_items else "Calls"
 
 
 def listed_runs(call: Call) -> dict[tuple[str, str], str]:
@@ -54,8 +62,8 @@ def run_facts(summary: RunSummary) -> list[tuple[str, object]]:
     facts = {"Command": summary.command, "Commit": summary.commit}
     if summary.log:
         facts["Exception"] = summary.log.exception
-    if (calls := summary.calls) and calls.total > 1:
-        facts["Calls"] = f"{calls.succeeded} of {calls.total} done, {calls.failed} failed"
+    if (calls := summary.calls) and (calls.total > 1 or calls.are_items):
+        facts[_noun(calls)] = f"{calls.succeeded} of {calls.total} done, {calls.failed} failed"
     if checkpoint := summary.checkpoint:
         facts["Checkpoint"] = f"{age(checkpoint.time)}, {size(checkpoint.size)} in {_files(checkpoint.file_count)}"
     if summary.resources:
@@ -112,7 +120,7 @@ def show_sections(call: Call, job_id: str, summary: RunSummary) -> None:
 
 
 def _show_failures(call: Call, calls: Calls) -> None:
-    call.title("Failed Calls")
+    call.title(f"Failed {_noun(calls)}")
     for group in calls.groups:
         items = ", ".join(map(str, group.calls))
         more = f" and {group.count - len(group.calls)} more" if group.count > len(group.calls) else ""
@@ -134,5 +142,7 @@ def _show_log(call: Call, log: LogEnd) -> None:
 def _show_outputs(call: Call, job_id: str, outputs: Outputs) -> None:
     call.title("Outputs" if outputs.is_final else f"Outputs (not final, stored {age(outputs.time)})")
     for file in outputs.files[:MAX_FILES]:
-        call.say(f"{'link' if file.is_link else size(file.size):>10}  {one_line(file.name)}")
-    call.say(f"To download {_files(outputs.file_count)} ({size(outputs.size)}): {call.program} job outputs {job_id}")
+        item = "" if file.item is None else f"  (item {file.item})"
+        call.say(f"{'link' if file.is_link else size(file.size):>10}  {one_line(file.name)}{item}")
+    amount = f"{'at least ' if outputs.is_reading else ''}{_files(outputs.file_count)} ({size(outputs.size)})"
+    call.say(f"To download {amount}: {call.program} job outputs {job_id}")

@@ -41,19 +41,26 @@ class Checkpoint(Record):
 
 
 class OutputFile(Record):
+    """`item` is the index of the array's item that wrote the file."""
+
     name: str
     size: int
     is_link: bool = False
+    item: int | None = None
 
 
 class Outputs(Record):
-    """The first of `file_count` files, which have `size` bytes in all, and were stored at `time`."""
+    """The first of `file_count` files, which have `size` bytes in all, and were stored at `time`.
+
+    With `is_reading`, another request counts the files of more items.
+    """
 
     files: tuple[OutputFile, ...]
     file_count: int
     size: int
     time: int
     is_final: bool
+    is_reading: bool = False
 
 
 class Resources(Record):
@@ -93,6 +100,7 @@ class Calls(Record):
     failed: int
     groups: tuple[FailureGroup, ...] = ()
     is_reading: bool = False
+    are_items: bool = False
 
 
 class RunSummary(Record):

@@ -23,6 +23,7 @@ MEAN_PACK_BYTES: Final = 2 << 20
 
 Read = Callable[[int], bytes]
 """Reads up to that many bytes of a file, as `os.read` does."""
+Hash = Callable[[bytes], bytes]
 
 
 class FileShrank(OSError):
@@ -79,9 +80,9 @@ class Packer:
         return tuple(sorted(self._entries, key=attrgetter("path")))
 
 
-def digest_of_file(read: Read, size: int) -> bytes:
+def digest_of_file(read: Read, size: int, digest_block: Hash = digest_of) -> bytes:
     """The digest that an entry of this file would have. Raises: FileShrank."""
-    return file_digest([digest_of(block) for block in _blocks(read, size)])
+    return file_digest([digest_block(block) for block in _blocks(read, size)])
 
 
 def _blocks(read: Read, size: int) -> Iterator[bytes]:

@@ -22,6 +22,7 @@ from orch.model.errors import OrchError
 from orch.platform import WINDOWS
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.core.manifest import PACKED_BYTES, Entry, Kind
+from orch.rundata.packing import Hash
 from orch.rundata.transfer import Source
 from orch.sdk.project_files import Stamp, stamp_of
 from orch.sdk.staging import Staging, local_digest, make_ignored_directory
@@ -48,10 +49,11 @@ def why_unwritable(name: str, *, is_windows: bool = WINDOWS) -> str:
 
 @final
 class Checkout:
-    """One download. Names are paths from `root`, with `/`."""
+    """One download. Names are paths from `root`, with `/`. `digest_block` is the hash of the files' entries."""
 
-    def __init__(self, root: Path, job_id: str) -> None:
-        self._given_root = root
+    def __init__(self, root: Path, job_id: str, *, digest_block: Hash = digest_of) -> None:
+        self._digest_block = digest_block
+        self.given_root = root
         self._root = Path(os.path.realpath(root))
         self._prefix = os.path.join(self._root, "")
         self._job_id = job_id
@@ -80,7 +82,7 @@ class Checkout:
         changed = {name: entry for name, entry in leaves.items() if self._differs(name, entry)}
         files = {name: entry for name, entry in changed.items() if entry.kind is Kind.FILE}
         bundles = self._bundles(files)
-        with Staging(self._root, self._job_id) as staging:
+        with Staging(self._root, self._job_id, self._digest_block) as staging:
             bundled = [[files[name] for name in names] for names in bundles.values()]
             staged = staging.fetch(source, list(files.values()), bundled)
             self._directories.clear()
@@ -111,7 +113,7 @@ class Checkout:
             ("Not downloaded (further links)", links[MAX_NAMED:]),
             ("Deleted, as the run did", self._deleted),
             ("Deleted by the run, but changed here and so not deleted", self._spared),
-            (f"Local versions that the run never saw are in {self._given_root / self._kept_directory}", self._kept),
+            (f"Local versions that the run never saw are in {self.given_root / self._kept_directory}", self._kept),
         ):
             if names:
                 lines.append(f"{text}: {listed(sorted(names))}")
@@ -143,7 +145,7 @@ class Checkout:
     def _digest(self, name: str, status: os.stat_result) -> bytes | None:
         with suppress(OSError):
             if stat.S_ISREG(status.st_mode):
-                return local_digest(self._prefix + name)
+                return local_digest(self._prefix + name, self._digest_block)
             return digest_of(os.fsencode(os.readlink(self._prefix + name)))
         return None
 

@@ -198,10 +198,13 @@ class JobHandle(CallResults[R]):
 
     def items(self) -> list[Item]:
         """The items of an array that have finished so far, by index, each with `exit_code`, `error` and `log()`."""
+        return self._item_reader().items()
+
+    def _item_reader(self) -> results.OutcomeReader:
         job = results.patiently(self._get)
         if ARRAY_KEY not in (job["Meta"] or {}):
             raise BadRequest(f"job {self.id!r} is no array, so it has no items")
-        return results.OutcomeReader(self.client, job["Namespace"], self.id, math.inf).items()
+        return results.OutcomeReader(self.client, job["Namespace"], self.id, math.inf)
 
     def set_max_parallel(self, max_parallel: int) -> None:
         """Change the number of a map's workers. Another worker repeats the call of a worker that is stopped."""
@@ -233,12 +236,7 @@ class JobHandle(CallResults[R]):
             yield progress
             if left <= 0:
                 raise Timeout(f"job {self.id!r} was not {goal} after {timeout:g} s: {self._state(progress)}")
-            if (
-                (progress.unplaced or progress.description)
-                and not has_warned
-                and not progress.is_gang_stopping
-                and time.monotonic() - begun > QUIET_SECONDS
-            ):
+            if not has_warned and time.monotonic() - begun > QUIET_SECONDS and progress.is_waiting:
                 log.warning("job %r is waiting: %s", self.id, self._state(progress))
                 has_warned = True
             is_confirming = bool(progress.dead_end(goal)) and not is_confirming

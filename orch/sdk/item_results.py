@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import binascii
 import functools
-import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, final
-
-import msgspec
 
 from orch.client.sync_client import Client
 from orch.model.calls import Outcome
 from orch.model.errors import DataLost, OrchError
-from orch.sdk.task import item_record
-from orch.sdk.task.item_record import Head, Written
+from orch.model.item_records import Head, ItemFile, Span, decode_head, listed_files
 
 if TYPE_CHECKING:
     from orch.model.stored import Content, JobKey
@@ -36,7 +31,7 @@ class Contents:
 
     def item(self, outcome: Outcome) -> Item:
         try:
-            head = item_record.decode(outcome.head)
+            head = decode_head(outcome.head)
         except ValueError:
             raise self.damaged() from None
         return Item(head.item, head.exit_code, head.error, head, self)
@@ -44,28 +39,33 @@ class Contents:
     def damaged(self) -> OrchError:
         return DataLost(f"the record of an item of job {self._job[1]!r} is damaged")
 
-    def read(self, head: Head, start: int, size: int) -> Iterator[bytes]:
-        """A span of an item's content, in parts. Raises: OrchError."""
-        while size > 0:
+    def read(self, span: Span) -> Iterator[bytes]:
+        """The bytes of a span, in parts. Raises: OrchError."""
+        while span.size > 0:
             try:
-                part = self._part(head.place, start, size)
-            except (ValueError, IndexError):
+                part = span.inline() or self._part(span)
+            except ValueError:
                 part = b""
             if not part:
                 raise self.damaged()
             yield part
-            start += len(part)
-            size -= len(part)
+            span = Span(span.place, span.start + len(part), span.size - len(part))
 
-    def _part(self, place: str, start: int, size: int) -> bytes:
-        from orch.model.stored import split_digests
+    def files(self, item: Item, declared: Sequence[str]) -> list[tuple[ItemFile, Span]]:
+        """What the item wrote below the declared outputs. Raises: OrchError."""
+        try:
+            return list(listed_files(item._head, b"".join(self.read(item._head.listing)), declared))
+        except ValueError:
+            raise self.damaged() from None
+
+    def _part(self, span: Span) -> bytes:
+        from orch.model.stored import DIGEST_BYTES
         from orch.rundata.core.chunks import CHUNK_BYTES
 
-        if place.startswith(item_record.INLINE):
-            return binascii.a2b_base64(place[1:])[start : start + size]
-        name, offset = place.split(".")
-        number, start = divmod(int(offset) + start, CHUNK_BYTES)
-        return self._chunk(split_digests(self._blob(name).chunks)[number])[start : start + size]
+        name, offset = span.in_blob()
+        number, start = divmod(offset, CHUNK_BYTES)
+        digest = self._blob(name).chunks[number * DIGEST_BYTES : (number + 1) * DIGEST_BYTES]
+        return self._chunk(digest)[start : start + span.size] if digest else b""
 
     def _locate(self, name: str) -> Content:
         from orch.client.run_data import blob_content  # a program that only runs jobs need not import the store
@@ -92,25 +92,8 @@ class Item:
 
     def output(self, *, stderr: bool = False) -> Iterator[bytes]:
         """The bytes of the item's stdout or stderr, over all its retries."""
-        head = self._head
-        if stderr:
-            return self._contents.read(head, head.stdout_bytes, head.stderr_bytes)
-        return self._contents.read(head, 0, head.stdout_bytes)
+        return self._contents.read(self._head.stderr if stderr else self._head.stdout)
 
     def log(self, *, stderr: bool = False) -> str:
         """As `output`, but as text."""
         return b"".join(self.output(stderr=stderr)).decode(errors="replace")
-
-    def _files(self) -> Iterator[tuple[Written, Iterator[bytes]]]:
-        """What the item wrote below the outputs. A file's content is fetched only if it is iterated."""
-        head = self._head
-        start = head.stdout_bytes + head.stderr_bytes
-        listing = b"".join(self._contents.read(head, start, head.listing_bytes))
-        try:
-            rows = msgspec.convert(json.loads(listing or b"[]"), list[Written])  # names may have lone surrogates
-        except (ValueError, RecursionError):
-            raise self._contents.damaged() from None
-        start += head.listing_bytes
-        for row in rows:
-            yield row, self._contents.read(head, start, row.size)
-            start += row.size

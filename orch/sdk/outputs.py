@@ -18,7 +18,7 @@ from orch.model.stored import Generation, JobKey, Part, is_restorable
 from orch.model.values import SECOND
 from orch.rundata.core.manifest import Entry, Kind, Manifest, local_path
 from orch.rundata.remote import Remote
-from orch.rundata.transfer import read_generation
+from orch.rundata.transfer import Source, read_generation
 from orch.sdk.checkout import Checkout, decoded
 from orch.sdk.results import patiently
 from orch.sdk.task import mlflow_stores
@@ -88,15 +88,7 @@ def download(
         written, removed = stored.changes(checkpoint=checkpoint)
         if not written and not removed:
             return Download([], False, stored)
-        checkout = Checkout(directory, job[1])
-        try:
-            names = checkout.apply(remote, written, removed)
-        except OSError as error:
-            path = shown(os.fsdecode(error.filename2 or error.filename or directory))
-            raise OrchError(f"cannot write the output {path}: {error.strerror}; the servers still have it") from None
-        finally:
-            for note in checkout.notes():
-                warn(note)
+        names = check_out(Checkout(directory, job[1]), remote, written, removed, warn)
         if note := age_note(client, job, stored):
             warn(note)
         if note := mlflow_stores.download_note(directory, names):
@@ -104,6 +96,24 @@ def download(
         return Download(names, bool(names or removed), stored)
 
     return _with_stored(client, job, write, OUTAGE_SECONDS)
+
+
+def check_out(
+    checkout: Checkout,
+    source: Source,
+    written: dict[str, Entry],
+    removed: dict[str, Entry],
+    warn: Callable[[str], None],
+) -> list[str]:
+    """`Checkout.apply`, with the checkout's notes as warnings. Raises: OrchError."""
+    try:
+        return checkout.apply(source, written, removed)
+    except OSError as error:
+        path = shown(os.fsdecode(error.filename2 or error.filename or checkout.given_root))
+        raise OrchError(f"cannot write the output {path}: {error.strerror}; the servers still have it") from None
+    finally:
+        for note in checkout.notes():
+            warn(note)
 
 
 def age_note(client: Client, job: JobKey, stored: Stored) -> str:

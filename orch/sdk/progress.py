@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Final
 
 from orch.client import objects
+from orch.model.calls import CALLS_KEY
 from orch.model.errors import OrchError
 
 OVER: Final = ("complete", "failed", "lost")
@@ -123,6 +124,14 @@ class Progress:
         is_missing = len(self.newest) < sum(self._counts.values()) or self.is_scheduling
         is_held = bool(self.description) and not self.is_scheduling
         return max(failed, key=lambda one: one["ModifyIndex"]) if failed and is_missing and not is_held else None
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether work waits to be placed. One worker of a map or an array is enough to do all the work."""
+        has_worker = any(status_of(alloc) in ("pending", "running", "complete") for alloc in self.newest)
+        if has_worker and CALLS_KEY in (self.job.get("Meta") or {}) and not self._options.get("Gang"):
+            return False
+        return bool(self.unplaced or self.description) and not self.is_gang_stopping
 
     @property
     def is_gang_stopping(self) -> bool:

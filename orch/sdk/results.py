@@ -7,7 +7,7 @@ import io
 import logging
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
@@ -91,12 +91,20 @@ class OutcomeReader:
         self.page = page
         return outcomes
 
+    def finished(self) -> Iterator[Item]:
+        """The items of an array that have finished, in that order. This method retries through an outage."""
+        seen = set()
+        has_more = True
+        while has_more:
+            for outcome in patiently(lambda: self.read(0)):
+                if outcome.call not in seen:
+                    seen.add(outcome.call)
+                    yield self.contents.item(outcome)
+            has_more = self.page.has_more
+
     def items(self) -> list[Item]:
-        """The items of an array that have finished, by index. This method retries through an outage."""
-        outcomes = {outcome.call: outcome for outcome in patiently(lambda: self.read(0))}
-        while self.page.has_more:
-            outcomes.update((outcome.call, outcome) for outcome in patiently(lambda: self.read(0)))
-        return sorted(map(self.contents.item, outcomes.values()), key=lambda item: item.index)
+        """As `finished`, but by index."""
+        return sorted(self.finished(), key=lambda item: item.index)
 
     @functools.cached_property
     def contents(self) -> Contents:

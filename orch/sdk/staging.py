@@ -17,16 +17,16 @@ from orch.model.stored import DIGEST_BYTES, split_digests
 from orch.platform import disk
 from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
 from orch.rundata.core.manifest import Entry
-from orch.rundata.packing import digest_of_file, unpack
+from orch.rundata.packing import Hash, digest_of_file, unpack
 from orch.rundata.transfer import Source
 from orch.sdk.transfers import BINARY, PARTIAL, Meter
 
 
-def local_digest(path: str) -> bytes:
+def local_digest(path: str, digest_block: Hash) -> bytes:
     """The digest of a local file. Raises: OSError."""
     descriptor = os.open(path, os.O_RDONLY | BINARY)
     try:
-        return digest_of_file(functools.partial(os.read, descriptor), os.fstat(descriptor).st_size)
+        return digest_of_file(functools.partial(os.read, descriptor), os.fstat(descriptor).st_size, digest_block)
     finally:
         os.close(descriptor)
 
@@ -44,7 +44,8 @@ def make_ignored_directory(path: Path) -> None:
 class Staging:
     """The unfinished download of one job. The directory stays after an error, unless nothing was fetched."""
 
-    def __init__(self, root: Path, job_id: str) -> None:
+    def __init__(self, root: Path, job_id: str, digest_block: Hash) -> None:
+        self._digest_block = digest_block
         self._directory = root / (PARTIAL + digest_of(job_id.encode()).hex()[:12])
         self._job_id = job_id
 
@@ -82,7 +83,8 @@ class Staging:
         for entry in files:
             if entry.path not in paths:
                 paths[entry.path] = prefix + _name_for([entry])
-            remainders.append(_remainder(entry, paths[entry.path]) if paths[entry.path] in present else entry)
+            path = paths[entry.path]
+            remainders.append(_remainder(entry, path, self._digest_block) if path in present else entry)
         total = sum(entry.size for entry in files)
         with Meter("Downloading", total) as meter, closing(unpack(source, remainders)) as contents:
             meter.advance(total - sum(entry.size for entry in remainders))
@@ -95,12 +97,12 @@ def _name_for(files: Iterable[Entry]) -> str:
     return digest_of(b"\0".join(b"%b %o %b" % (entry.digest, entry.mode, entry.path) for entry in files))[:16].hex()
 
 
-def _remainder(entry: Entry, path: str) -> Entry:
+def _remainder(entry: Entry, path: str, digest_block: Hash) -> Entry:
     """Cut a staged file back to its verified start, and return an entry for the rest."""
     digests = split_digests(entry.chunks) if entry.size > CHUNK_BYTES else [entry.digest]
     blocks = 0
     with open(path, "r+b") as file:
-        while blocks < len(digests) and digest_of(file.read(CHUNK_BYTES)) == digests[blocks]:
+        while blocks < len(digests) and digest_block(file.read(CHUNK_BYTES)) == digests[blocks]:
             blocks += 1
         verified = min(blocks * CHUNK_BYTES, entry.size)
         file.truncate(verified)

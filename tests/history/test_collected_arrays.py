@@ -33,5 +33,6 @@ def test_the_items_outlive_garbage_collection(tmp_path, short_rounds, is_evicted
             (0, "log 2\n"),
         ]
         assert [path.read_bytes() for path in job.download(tmp_path / "after", timeout=120)] == before
+        assert world.client.get("/v1/runs/summary", job=job.id).data["Outputs"]["Size"] == 3 * 900_000
         with pytest.raises(orch.BadRequest, match="garbage-collected together with its upload"):
             job.retry_failed(60)

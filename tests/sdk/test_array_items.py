@@ -1,8 +1,10 @@
 """The range and the item file of an array, its settings, and its cost for each item."""
 
 import cProfile
+import json
 import pstats
 import tracemalloc
+from contextlib import suppress
 
 import pytest
 from hypothesis import given
@@ -10,8 +12,11 @@ from hypothesis import strategies as st
 
 from orch.model.calls import MAX_BATCH, MAX_ITEMS, Exchange, Outcome
 from orch.model.errors import BadRequest
+from orch.model.item_records import decode_head, listed_files
+from orch.rundata.core.chunks import CHUNK_BYTES
 from orch.sdk import arrays
 from orch.sdk.array_items import MAX_LINE_BYTES, parse_lines, parse_range
+from orch.sdk.task import item_record
 from orch.watch.calls import CallQueue
 
 
@@ -139,20 +144,41 @@ def test_a_range_is_not_stored_as_a_list():
     assert (run.plan["array"]["ranges"], run.plan["workers"], run.files) == ([(1, 1_000_001, 1)], 64, {})
 
 
+def test_the_servers_read_a_record_as_the_worker_writes_it():
+    head = item_record.Head(7, 3, 2, 1, "values-a.10", 90, "=", "exit code 3")
+    rows = [item_record.Written("other", "file", size=5), item_record.Written("out/a", "file", size=4, digests="00")]
+    read = decode_head(head.encode())
+    assert read._asdict() == head._asdict()
+    ((row, span),) = listed_files(read, json.dumps(rows).encode(), ["out"])
+    assert (row._asdict(), span.in_blob(), span.size) == (rows[1]._asdict(), ("values-a", 18), 4)
+    assert item_record.DIGEST_BLOCK_BYTES == CHUNK_BYTES
+
+
+WORDS = st.sampled_from(["item", "0", "3", "-1", "=", "=W10=", "=W1tdXQ==", "=A", "b.1", "b.-1", "", "9" * 30, "é"])
+
+
+@given(st.lists(WORDS, min_size=7, max_size=9), st.binary(max_size=20))
+def test_any_record_is_read_or_is_a_value_error(words, listing):
+    with suppress(ValueError):
+        head = decode_head(" ".join(words).encode())
+        assert min(head.item, head.stdout_bytes, head.stderr_bytes, head.listing_bytes) >= 0
+        assert all(span.size >= 0 for _, span in listed_files(head, head.listing.inline() or listing, ["out"]))
+
+
 def hand_out(total):
     """Two rounds with four workers; every tenth item fails in the first round."""
     queue = CallQueue(total)
     for round_number in range(2):
         queue.begin(round_number)
         held = dict.fromkeys("abcd", ())
-        while len(queue.succeeded) + len(queue.failed) < total:
+        while queue.succeeded + queue.failed < total:
             for worker, calls in held.items():
                 outcomes = tuple(Outcome(call=call, is_error=not (round_number or call % 10)) for call in calls)
                 request = Exchange(worker=worker, outcomes=outcomes, want=MAX_BATCH // 32)
                 if entry := queue.decide(request, len(held), lambda _: "live"):
                     queue.apply(entry)
                 held[worker] = queue.grant(worker, lambda _: "live").calls
-    assert len(queue.succeeded) == total
+    assert queue.succeeded == total
 
 
 def cost_of(total):
@@ -170,4 +196,4 @@ def test_the_leaders_cost_for_each_item_does_not_grow_with_the_array(total):
     calls, peak = cost_of(total)
     later_calls, later_peak = cost_of(10 * total)
     assert later_calls < 1.1 * calls
-    assert later_peak < 2 * peak  # a set grows in steps
+    assert later_peak < peak

@@ -2,14 +2,19 @@
 
 import os
 import random
+import re
 import signal
 from contextlib import suppress
 from functools import partial
+from urllib.parse import urlencode
+from urllib.request import Request, urlopen
 
 import psutil
 import pytest
 
 import orch
+from orch.rundata.core.chunks import CHUNK_BYTES
+from orch.sdk import item_outputs
 from orch.sdk.task.item_outcomes import BLOB_BYTES
 from tests.sdk.conftest import Running
 from tests.sdk.projects import cli, write
@@ -56,6 +61,9 @@ def test_the_command_line_runs_lists_and_retries_an_array(running, project):
     assert "Item 1 failed: exit code 3: no good" in done.stderr and "2 of 3 items done, 1 failed" in done.stderr
     assert "no -output names them: stray" in done.stderr
     assert files(project / "out") == {"0.txt": b"$(id) 'a'\n", "2.txt": b"last\n"}
+    status = run("job", "status", job_id).stdout
+    assert re.search(r"Items += 2 of 3 done, 1 failed", status) and "Failed Items" in status and "Calls" not in status
+    assert "5 B  out/2.txt  (item 2)" in status and "To download 2 files (15 B)" in status
     assert run("job", "items", "-failed", job_id).stdout == "1\t3\texit code 3: no good\n"
     assert run("job", "logs", "-item", "1", job_id).stdout == "1/3 bad\nno good\n"
     assert "Retrying" in run("job", "retry", job_id).stdout
@@ -122,8 +130,63 @@ def test_no_output_is_lost_to_another_item(running, array, project, tmp_path):
     assert [(item.log().split(), item.log(stderr=True)) for item in run.items()] == logs
 
 
-def test_workers_that_found_no_capacity_are_not_started_afterwards(array):
-    run = array("true", array="0-99", max_parallel=64, cpu=9000)
+def test_a_download_continues_within_a_file_and_stages_nothing_twice(running, array, project, tmp_path, monkeypatch):
+    large = random.Random(2).randbytes(2 * CHUNK_BYTES + 5)
+    (project / "large").write_bytes(large)
+    script = (
+        "mkdir out; echo log; case $ORCH_ARRAY_INDEX in 0) seq 300 | split -l 1 -d -a 3 - out/;; 1) cp large out;; esac"
+    )
+    run = array(script, array=range(2), outputs=["out"], max_parallel=1).wait("complete", TIMEOUT)
+    expected = {"out/large": large, **{f"out/{number:03}": b"%d\n" % (number + 1) for number in range(300)}}
+    got = tmp_path / "got"
+    fetched = []
+    get = item_outputs._Blocks.get
+
+    def get_or_fail(blocks, name):
+        content = get(blocks, name)
+        if content == large[CHUNK_BYTES : 2 * CHUNK_BYTES] and is_interrupted:
+            raise orch.OrchError("interrupted")
+        fetched.append(len(content))
+        return content
+
+    monkeypatch.setattr(item_outputs._Blocks, "get", get_or_fail)
+    is_interrupted = True
+    with pytest.raises(orch.OrchError, match="interrupted"):
+        run.download(got)
+    assert not (got / "out").exists()
+    assert CHUNK_BYTES < sum(map(len, files(got).values())) < CHUNK_BYTES + 2000
+
+    is_interrupted = False
+    fetched.clear()
+    run.download(got)
+    assert files(got) == expected
+    assert set(fetched) == {5, CHUNK_BYTES} and fetched.count(CHUNK_BYTES) == 1
+
+    fetched.clear()
+    (got / "out/000").write_bytes(b"x\n")
+    run.download(got)
+    assert (fetched, (got / "out/000").read_bytes()) == ([2], b"1\n")
+    assert [path.read_bytes() for path in got.glob(".orch-kept/*/out/*")] == [b"x\n"]
+
+    client = running.cluster.client
+    outputs = client.get("/v1/runs/summary", job=run.id).data["Outputs"]
+    assert (outputs["FileCount"], outputs["Size"]) == (301, sum(map(len, expected.values())))
+    assert (len(outputs["Files"]), outputs["Files"][9]) == (100, {"Name": "out/009", "Size": 3, "Item": 0})
+    query = urlencode({"job": run.id, "name": "out/009", "item": 0})
+    with urlopen(Request(f"{running.address}/v1/runs/output?{query}", headers={"X-Nomad-Token": client.token})) as file:
+        assert file.read() == b"10\n"
+
+
+def test_workers_without_capacity_are_neither_awaited_nor_started_afterwards(running, array, monkeypatch, caplog):
+    run = array("until test -e ../go; do sleep 0.05; done", array="0-99", max_parallel=64, cpu=9000)
+    wait_until(lambda: run.progress().running == 2, "two workers", timeout=TIMEOUT)
+    monkeypatch.setattr("orch.sdk.handle.QUIET_SECONDS", 0)
+    with pytest.raises(orch.OrchError, match="62 unplaced"):
+        run.wait("complete", 0.3)
+    assert "is waiting" not in caplog.text
+    assert running.cluster.client.get("/v1/ui/job", job=run.id).data["Status"] == "running"
+    for alloc in run.allocations():
+        (next(running.directory.glob(f"*/alloc/{alloc['ID']}/main/local")) / "go").touch()
     assert [item.index for item in run.results(TIMEOUT)] == list(range(100))
     run.wait("complete", TIMEOUT)
     assert len(run.allocations()) == 2

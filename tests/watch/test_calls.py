@@ -48,7 +48,7 @@ def test_every_call_finishes_once(total, steps):
             run.exchange(worker, holding=held[:1] if action == "keep one" else (), want=want)
         claims = [call for one in WORKERS for call in run.queue.grant(one, run.standing).calls]
         assert len(claims) == len(set(claims))
-        assert not {*claims} & (run.queue.succeeded | run.queue.failed)
+        assert all(map(run.queue.is_open, claims))
 
     elected = CallQueue(total)
     for entry in run.log:

@@ -11,12 +11,14 @@ from orch.actors.server import Server
 from orch.api.endpoints.blobs import job_of
 from orch.api.endpoints.client import NO_SCRIPTS
 from orch.api.runs.files import find_output
+from orch.api.runs.item_files import find_item_file, span_blocks
 from orch.api.runs.labels import label_of
 from orch.api.runs.summary import find_run, summarize
 from orch.api.server.downloads import download_turn, send_blocks
 from orch.api.server.permissions import READ_JOB, spaces
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, call, raw, read
+from orch.model.item_records import declared_outputs
 from orch.model.run_data import INPUT_KEY
 from orch.state.snapshot import Snapshot
 from orch.state.steps import Steps, batches
@@ -46,8 +48,12 @@ async def run_summary(server: Server, query: Query) -> Any:
 
 @raw("GET", "/v1/runs/output", needs=spaces("read-logs", "read-fs"))
 async def run_output(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """The content of the output file that the summary of the `job` lists under this `name`."""
+    """The content of the output file that the summary of the `job` lists under this `name`, and `item` in an array."""
     run = await find_run(server, job_of(query))
+    if declared_outputs(run.job.meta):
+        span = await find_item_file(server, run.job, query.text("item"), query.text("name"))
+        async with download_turn(server, span.size):
+            return await send_blocks(server, request, DOWNLOAD, span_blocks(server, run.job, span), span.size)
     space, entry = await find_output(server, run.owner, query.text("name"))
     blocks = server.run_data.contents.blocks(space, entry.chunks, entry.offset, entry.offset + entry.size)
     async with download_turn(server, entry.size):

@@ -4,6 +4,7 @@
 - `labels.py`    the command line and the commit
 - `failures.py`  a map's failed calls, in groups
 - `files.py`     the checkpoint and the outputs
+- `item_files.py`  the outputs of an array's items
 - `nodes.py`     the end of the log and the usage, which come from the nodes
 - `recent.py`    a cache of the runs that were read last
 - `text.py`      the last lines of a log, and the exception of a traceback

@@ -16,6 +16,7 @@ from orch.actors.server import Server
 from orch.api.runs.recent import Recent
 from orch.api.runs.text import Raised, last_raised, lines_of
 from orch.api.server.callers import rest
+from orch.model.arrays import is_array
 from orch.model.calls import CALLS_KEY, ROUND_KEY, Outcome, OutcomePage
 from orch.model.job import Job
 from orch.model.run_summary import Calls, FailureGroup
@@ -100,9 +101,13 @@ async def _add(outcomes: Sequence[Outcome], *, into: FailureGroups) -> None:
 def _calls(job: Job, page: OutcomePage, groups: FailureGroups, *, is_reading: bool = False) -> Calls | None:
     if not page.is_logged:
         return None
-    total = int(job.meta[CALLS_KEY])
     return Calls(
-        total=total, succeeded=page.succeeded, failed=page.failed, groups=groups.largest(), is_reading=is_reading
+        total=int(job.meta[CALLS_KEY]),
+        succeeded=page.succeeded,
+        failed=page.failed,
+        groups=groups.largest(),
+        is_reading=is_reading,
+        are_items=is_array(job),
     )
 
 

@@ -7,15 +7,17 @@ from collections.abc import Awaitable
 from typing import Final, NamedTuple, TypeVar
 
 from orch.actors.server import Server
-from orch.api.runs import failures, files, nodes
+from orch.api.runs import failures, files, item_files, nodes
 from orch.api.runs.labels import is_run, label_of, may_read_command
 from orch.api.server.history import last_state
 from orch.api.server.query import Query
+from orch.model.arrays import is_array
 from orch.model.calls import CALLS_KEY, OutcomePage
 from orch.model.errors import NotFound, OrchError
+from orch.model.item_records import declared_outputs
 from orch.model.job import Job
 from orch.model.job_history import FinalRecord
-from orch.model.run_summary import Calls, RunSummary
+from orch.model.run_summary import Calls, Checkpoint, Outputs, RunSummary
 from orch.model.stored import JobKey, Owner
 from orch.state.job_history import collected_job
 from orch.state.snapshot import Snapshot
@@ -61,6 +63,12 @@ async def _calls(server: Server, run: Run) -> Calls | None:
     return await failures.current_calls(server, run.job)
 
 
+async def _files(server: Server, run: Run) -> tuple[Checkpoint | None, Outputs | None]:
+    if declared_outputs(run.job.meta):
+        return None, await item_files.item_outputs(server, run.job)
+    return await files.stored_files(server, run.owner)
+
+
 async def summarize(server: Server, query: Query, run: Run) -> RunSummary:
     """For a caller who may read the job."""
     job = run.job
@@ -88,8 +96,8 @@ async def summarize(server: Server, query: Query, run: Run) -> RunSummary:
     resources, log, stored, calls = await asyncio.gather(
         usage,
         part("the log", nodes.log_end(server, run.state, job)),
-        part("the stored files", files.stored_files(server, run.owner)),
-        part("the calls", _calls(server, run)),
+        part("the stored files", _files(server, run)),
+        part("the items" if is_array(job) else "the calls", _calls(server, run)),
     )
     checkpoint, outputs = stored or (None, None)
     if stored and outputs is None and run.record is not None and _declares_outputs(job):
@@ -107,4 +115,5 @@ async def summarize(server: Server, query: Query, run: Run) -> RunSummary:
 
 
 def _declares_outputs(job: Job) -> bool:
-    return any(task.orch and task.orch.outputs for group in job.task_groups for task in group.tasks)
+    tasks = (task for group in job.task_groups for task in group.tasks)
+    return bool(declared_outputs(job.meta)) or any(task.orch and task.orch.outputs for task in tasks)

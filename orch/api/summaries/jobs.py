@@ -15,6 +15,7 @@ from orch.api.summaries.allocs import BROKEN, CRASH_LOOP, FAILING_CHECK, FAILING
 from orch.api.summaries.paging import ListPage, natural, page_of
 from orch.api.summaries.workload import gang, owner, workload
 from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, RUNNING, UNKNOWN, Allocation
+from orch.model.calls import CALLS_KEY
 from orch.model.deployment import Deployment
 from orch.model.holds import dependencies_of
 from orch.model.job import DEAD, Job
@@ -130,7 +131,7 @@ def job_health(state: Snapshot, job: Job, now: int) -> Steps[JobHealth]:
         status = (
             "degraded" if any(counts[live] for live in (RUNNING, PENDING, FAILING_CHECK, FAILING_STORE)) else FAILED
         )
-    elif unplaced:
+    elif unplaced and not (CALLS_KEY in job.meta and (counts[RUNNING] or counts[PENDING])):  # any worker does the work
         status = INFEASIBLE if _waiting(state, job).reason == INFEASIBLE else WAITING
     elif deployment is not None and deployment.is_active:
         status = NEEDS_PROMOTION if _needs_promotion(deployment) else DEPLOYING

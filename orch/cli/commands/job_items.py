@@ -66,7 +66,7 @@ def print_log(call: Call, kinds: Sequence[str]) -> None:
     if not (index.isascii() and index.isdecimal() and len(index) < 20):
         raise Failure(f'invalid value "{index}" for flag -item: expected the index of an item')
     job = _handle(call)
-    item = next((item for item in job.items() if item.index == int(index)), None)
+    item = next((item for item in job._item_reader().finished() if item.index == int(index)), None)
     if item is None:
         raise Failure(
             f'Job "{job.id}" has no finished item {index}. `{call.program} job logs {job.id}` has the lines of '

@@ -1,11 +1,12 @@
-"""What is stored of an array's item.
+"""What is stored of an array's item. `orch/model/item_records.py` reads it.
 
-An item's *content* is its stdout, its stderr, the listing of its output files as JSON, and the bytes of those files.
-The head of its outcome is a line that says where the content is, and for a failed item the reason:
+An item's *content* is its stdout, its stderr and the bytes of its output files. Its *listing* describes those files in
+JSON, and is stored apart, so that it can be read without the content. The head of the item's outcome is a line that
+says where both are, and for a failed item the reason:
 
-    item INDEX EXIT_CODE STDOUT_BYTES STDERR_BYTES LISTING_BYTES PLACE
+    item INDEX EXIT_CODE STDOUT_BYTES STDERR_BYTES PLACE LISTING_BYTES LISTING_PLACE
 
-`PLACE` is `BLOB.OFFSET`, or `=` and the content in Base64. The servers read only the index and the reason.
+A place is `BLOB.OFFSET`, or `=` and the bytes in Base64.
 """
 
 from __future__ import annotations
@@ -14,6 +15,8 @@ from typing import NamedTuple
 
 INLINE = "="
 FILE, DIRECTORY, LINK = "file", "directory", "link"
+DIGEST_BLOCK_BYTES = 8 << 20
+"""The store's `CHUNK_BYTES`, in which a download compares and resumes files."""
 
 
 class Head(NamedTuple):
@@ -21,8 +24,9 @@ class Head(NamedTuple):
     exit_code: int
     stdout_bytes: int = 0
     stderr_bytes: int = 0
-    listing_bytes: int = 0
     place: str = INLINE
+    listing_bytes: int = 0
+    listing_place: str = INLINE
     error: str = ""
 
     def encode(self) -> bytes:
@@ -31,7 +35,10 @@ class Head(NamedTuple):
 
 
 class Written(NamedTuple):
-    """A row of the listing. `name` is a path from the working directory, and `target` is that of a link."""
+    """A row of the listing. `name` is a path from the working directory, and `target` is that of a link.
+
+    `digests` has the hexadecimal SHA-256 of each block of a file. The standard library lacks the store's BLAKE3.
+    """
 
     name: str
     kind: str
@@ -39,10 +46,4 @@ class Written(NamedTuple):
     mtime_ns: int = 0
     size: int = 0
     target: str = ""
-
-
-def decode(head: bytes) -> Head:
-    """Raises: ValueError if the head is damaged."""
-    line, _, error = head.decode(errors="replace").partition("\n")
-    _, item, exit_code, stdout, stderr, listing, place = line.split(" ")
-    return Head(int(item), int(exit_code), int(stdout), int(stderr), int(listing), place, error)
+    digests: str = ""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import bisect
 import itertools
-import json
 import os
 import signal
 import sys
@@ -18,7 +17,7 @@ from .claims import Claims  # noqa: E402
 from .item_files import ItemFiles  # noqa: E402
 from .item_outcomes import ItemOutcomes, Part  # noqa: E402
 from .item_process import CannotStart, ItemProcess  # noqa: E402
-from .item_record import FILE, Head  # noqa: E402
+from .item_record import Head  # noqa: E402
 from .plan import Plan  # noqa: E402
 
 TIMED_OUT = 124
@@ -98,14 +97,9 @@ class ItemWorker:
         return 128 - status, f"ended by signal {-status} ({signal.strsignal(-status)}){hint}"
 
     def _finish(self, position: int, head: Head) -> None:
-        parts = [Part(log.path, log.size) for log in (self._process.stdout, self._process.stderr)]
+        logs = [Part(log.path, log.size) for log in (self._process.stdout, self._process.stderr) if log.size]
         written = self._files.written()
-        if written:
-            listing = self._local / "item-listing"
-            head = head._replace(listing_bytes=listing.write_bytes(json.dumps(written).encode()))
-            parts.append(Part(str(listing), head.listing_bytes))
-            parts += (Part(row.name, row.size) for row in written if row.kind == FILE)
-        self._claims.outcomes.add(position, head, parts)
+        self._claims.outcomes.add(position, head, logs, written)
         self._files.remove(written)
 
 

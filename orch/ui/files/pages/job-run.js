@@ -85,18 +85,22 @@ function LogEnd({ job, log }) {
   </section>`;
 }
 
+/** Several items of an array may write one path. */
+const labelOf = (file) => (file.Item === undefined ? file.Name : `${file.Name} (item ${file.Item})`);
+
 function DownloadButton({ job, file }) {
   const [isLoading, setLoading] = useState(false);
   if (file.IsLink) return html`<span class="muted">symbolic link</span>`;
   if (file.Size > MAX_DOWNLOAD_BYTES) return html`<span class="muted">too large for the browser</span>`;
   const save = () => {
     setLoading(true);
-    send("GET", apiUrl("runs/output", { job: job.ID, namespace: job.Namespace, name: file.Name }))
+    const params = { job: job.ID, namespace: job.Namespace, name: file.Name, item: String(file.Item ?? "") };
+    send("GET", apiUrl("runs/output", params))
       .then((response) => download(response, file.Name.split("/").at(-1)))
       .catch((error) => notify(`Cannot download ${file.Name}: ${error.message}`))
       .finally(() => setLoading(false));
   };
-  return html`<button onClick=${save} disabled=${isLoading} aria-label="Download ${file.Name}">${isLoading ? "Downloading…" : "Download"}</button>`;
+  return html`<button onClick=${save} disabled=${isLoading} aria-label="Download ${labelOf(file)}">${isLoading ? "Downloading…" : "Download"}</button>`;
 }
 
 function Outputs({ job, outputs }) {
@@ -104,9 +108,9 @@ function Outputs({ job, outputs }) {
   const files = showsAll ? outputs.Files : outputs.Files.slice(0, FIRST_FILES);
   const namespace = job.Namespace === "default" ? "" : `-namespace ${job.Namespace} `;
   return html`<section class="card">
-    <div class="head"><h2>Outputs</h2><span class="muted">${count(outputs.FileCount, "file")}, ${bytes(outputs.Size)}, stored ${ago(outputs.Time)}${!outputs.IsFinal && ", not final"}</span></div>
-    <${Table} label="Outputs" kind="outputs" rows=${files} rowKey=${(file) => file.Name} columns=${{
-      File: (file) => file.Name,
+    <div class="head"><h2>Outputs</h2><span class="muted">${outputs.IsReading && "at least "}${count(outputs.FileCount, "file")}, ${bytes(outputs.Size)}, stored ${ago(outputs.Time)}${!outputs.IsFinal && ", not final"}</span></div>
+    <${Table} label="Outputs" kind="outputs" rows=${files} rowKey=${labelOf} columns=${{
+      File: labelOf,
       Size: (file) => html`<span class="nowrap">${file.IsLink ? "" : bytes(file.Size)}</span>`,
       Action: (file) => html`<${DownloadButton} job=${job} file=${file} />`,
     }} />

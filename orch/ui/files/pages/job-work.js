@@ -1,4 +1,4 @@
-// The work of a batch job: the calls of a function run, and the members of a gang.
+// The work of a batch job: the calls of a function run, the items of an array, and the members of a gang.
 import { logLink } from "../components/allocations.js";
 import { Code, Counts, Facts, Load, Table, chip } from "../components/basic.js";
 import { useApi } from "../lib/api.js";
@@ -13,23 +13,25 @@ const MIN_RATE_WINDOW_MS = 10000;
 /** The number of calls of a function run; 0 for another job. */
 export const callsOf = (job) => Number(job.Meta?.orch_calls) || 0;
 
-function FailureGroup({ group }) {
+function FailureGroup({ group, areItems }) {
+  const label = `${areItems ? "End of stderr" : "Traceback"} of item ${group.ExampleCall}`;
   const more = group.Count - group.Calls.length;
   return html`<details class="failure">
     <summary class="wrap"><b>${count(group.Count, "item")}</b> <span class="bad">${group.Exception}</span>${group.OtherExceptions && html` <span class="muted">and the same with other numbers</span>`}</summary>
     <p>${group.Count === 1 ? "Item" : "Items"} ${group.Calls.join(", ")}${more > 0 && ` and ${number(more)} more`}</p>
     ${group.OtherExceptions?.map((exception) => html`<p class="bad wrap">${exception}</p>`)}
-    <p class="muted">Traceback of item ${group.ExampleCall}</p>
-    <${Code} label="Traceback of item ${group.ExampleCall}">${group.Traceback}<//>
+    <p class="muted">${label}</p>
+    <${Code} label=${label}>${group.Traceback}<//>
   </details>`;
 }
 
 /** The failed calls, as the server has grouped them. */
-function Failures({ calls: { Failed, Groups = [], IsReading } }) {
+function Failures({ calls: { Failed, Groups = [], IsReading, AreItems } }) {
+  const source = AreItems ? "orch job items -failed" : "results(return_errors=True)";
   const rest = Failed - sum(Groups.map((group) => group.Count));
   return html`
-    ${Groups.map((group) => html`<${FailureGroup} key=${group.ExampleCall} group=${group} />`)}
-    ${rest > 0 && html`<p class="muted">${IsReading ? `Reading ${count(rest, "more failure")}…` : `${count(rest, "other failure")}: results(return_errors=True) has them all.`}</p>`}`;
+    ${Groups.map((group) => html`<${FailureGroup} key=${group.ExampleCall} group=${group} areItems=${AreItems} />`)}
+    ${rest > 0 && html`<p class="muted">${IsReading ? `Reading ${count(rest, "more failure")}…` : `${count(rest, "other failure")}: ${source} has them all.`}</p>`}`;
 }
 
 function perTime(perSecond) {
@@ -61,7 +63,7 @@ export function Calls({ job, health, isCollected, failures }) {
   const isOver = job.Status === "dead";
   const params = { job: job.ID, namespace: job.Namespace, counts_only: "true", collected };
   const counts = useApi("calls", params, { every: isOver ? 0 : POLL_MS });
-  return html`<section class="card"><h2>Calls</h2>
+  return html`<section class="card"><h2>${job.Meta.orch_array ? "Items" : "Calls"}</h2>
     <${Load} from=${counts}>${({ IsLogged, Succeeded: done = 0, Failed: failed = 0, Claimed = 0, Trouble }) => {
       if (!IsLogged) return html`<p class="muted">No worker has reported progress.</p>`;
       const running = isOver ? 0 : Claimed;

@@ -1,0 +1,111 @@
+"""Reads what an array's worker has stored of an item. `sdk/task/item_record.py` describes the format, and writes it.
+
+A task is not trusted, so a malformed record is a ValueError.
+"""
+
+from __future__ import annotations
+
+import binascii
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+
+from orch.model.calls import ITEM_OUTPUTS_KEY
+
+INLINE: Final = "="
+
+
+class Span(NamedTuple):
+    """`size` bytes from `start` of the content at a place."""
+
+    place: str
+    start: int
+    size: int
+
+    def inline(self) -> bytes | None:
+        """The bytes, unless a blob has them."""
+        if not self.place.startswith(INLINE):
+            return None
+        data = binascii.a2b_base64(self.place[1:])[self.start : self.start + self.size]
+        if len(data) < self.size:
+            raise ValueError("the content is too short")
+        return data
+
+    def in_blob(self) -> tuple[str, int]:
+        """The name of the blob that has the bytes, and their offset in the blob."""
+        name, offset = self.place.split(".")
+        return name, _natural(offset) + self.start
+
+
+class Head(NamedTuple):
+    item: int
+    exit_code: int
+    stdout_bytes: int
+    stderr_bytes: int
+    place: str
+    listing_bytes: int
+    listing_place: str
+    error: str
+
+    @property
+    def stdout(self) -> Span:
+        return Span(self.place, 0, self.stdout_bytes)
+
+    @property
+    def stderr(self) -> Span:
+        return Span(self.place, self.stdout_bytes, self.stderr_bytes)
+
+    @property
+    def listing(self) -> Span:
+        return Span(self.listing_place, 0, self.listing_bytes)
+
+
+class ItemFile(NamedTuple):
+    """A row of an item's listing."""
+
+    name: str
+    kind: Literal["file", "directory", "link"]
+    mode: int
+    mtime_ns: int
+    size: int
+    target: str
+    digests: str
+
+
+def _natural(text: str) -> int:
+    if not text.isdecimal() or len(text) > 18:
+        raise ValueError(f"{text!r:.40} is no size or index")
+    return int(text)
+
+
+def decode_head(head: bytes) -> Head:
+    line, _, error = head.decode(errors="replace").partition("\n")
+    _, item, exit_code, stdout, stderr, place, listing, listing_place = line.split(" ")
+    sizes = _natural(stdout), _natural(stderr)
+    return Head(_natural(item), int(exit_code), *sizes, place, _natural(listing), listing_place, error)
+
+
+def declared_outputs(meta: Mapping[str, str]) -> list[str]:
+    """The paths that the items of a job with this metadata may write; none for a job that is no array."""
+    try:
+        return msgspec.convert(json.loads(meta.get(ITEM_OUTPUTS_KEY, "[]")), list[str])
+    except (ValueError, RecursionError, msgspec.ValidationError):
+        return []
+
+
+def listed_files(head: Head, listing: bytes, declared: Sequence[str]) -> Iterator[tuple[ItemFile, Span]]:
+    """What the item wrote below the declared paths, each with its content."""
+    try:
+        rows = msgspec.convert(json.loads(listing or b"[]"), list[ItemFile])  # names may have lone surrogates
+    except (RecursionError, msgspec.ValidationError) as error:
+        raise ValueError(str(error)) from None
+    prefixes = tuple(f"{name}/" for name in declared)
+    start = head.stdout_bytes + head.stderr_bytes
+    for row in rows:
+        if not 0 <= row.size < 1 << 60:
+            raise ValueError("a file has an invalid size")
+        if f"{row.name}/".startswith(prefixes):
+            yield row, Span(head.place, start, row.size)
+        start += row.size
