@@ -1,29 +1,36 @@
-"""Plots time series as an SVG file."""
+"""Plots curves as an SVG file."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from html import escape
+from itertools import cycle
 from pathlib import Path
 from typing import Final, NamedTuple
 
 WIDTH: Final = 860
 HEIGHT: Final = 190
 MARGIN: Final = 64
+COLOURS: Final = ("#0b62a4", "#c2570c", "#2f7d32")
+LEGEND_WIDTH: Final = 90
 
 
 class Curve(NamedTuple):
-    """One panel: a title with its unit, and points of (seconds, value)."""
+    """Points of (x, value). Curves with one title, which names the unit, share a panel and need a label each."""
 
     title: str
     points: Sequence[tuple[float, float]]
+    label: str = ""
 
 
-def draw(path: Path, heading: str, curves: Sequence[Curve]) -> None:
-    """Draw the curves as stacked panels with a shared time axis."""
+def draw(path: Path, heading: str, curves: Sequence[Curve], x_format: str = "{:.1f} s") -> None:
+    """Draw the curves as stacked panels with a shared x axis."""
     end = max((x for curve in curves for x, _ in curve.points), default=1.0) or 1.0
-    height = 40 + len(curves) * HEIGHT
-    panels = "".join(_panel(curve, 40 + number * HEIGHT, end) for number, curve in enumerate(curves))
+    by_title: dict[str, list[Curve]] = {}
+    for curve in curves:
+        by_title.setdefault(curve.title, []).append(curve)
+    height = 40 + len(by_title) * HEIGHT
+    panels = "".join(_panel(own, 40 + number * HEIGHT, end, x_format) for number, own in enumerate(by_title.values()))
     path.write_text(
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" '
         'font-size="12">'
@@ -32,9 +39,9 @@ def draw(path: Path, heading: str, curves: Sequence[Curve]) -> None:
     )
 
 
-def _panel(curve: Curve, top: int, end: float) -> str:
-    highest = max((y for _, y in curve.points), default=1.0) or 1.0
-    right, bottom, above = WIDTH - 20, top + HEIGHT - 34, top + 24
+def _panel(curves: Sequence[Curve], top: int, end: float, x_format: str) -> str:
+    highest = max((y for curve in curves for _, y in curve.points), default=1.0) or 1.0
+    right, bottom, above = WIDTH - 44, top + HEIGHT - 34, top + 24
 
     def place(x: float, y: float) -> str:
         return f"{MARGIN + x / end * (right - MARGIN):.1f},{bottom - y / highest * (bottom - above):.1f}"
@@ -47,11 +54,16 @@ def _panel(curve: Curve, top: int, end: float) -> str:
     )
     times = "".join(
         f'<text x="{MARGIN + share * (right - MARGIN):.0f}" y="{bottom + 16}" text-anchor="middle" fill="#555">'
-        f"{end * share:.1f} s</text>"
+        f"{x_format.format(end * share)}</text>"
         for share in (0.0, 0.25, 0.5, 0.75, 1.0)
     )
-    line = " ".join(place(x, y) for x, y in curve.points)
-    return (
-        f'<text x="{MARGIN}" y="{top + 12}">{escape(curve.title)}</text>{marks}{times}'
-        f'<polyline points="{line}" fill="none" stroke="#0b62a4" stroke-width="1.6"/>'
-    )
+    parts = [f'<text x="{MARGIN}" y="{top + 12}">{escape(curves[0].title)}</text>', marks, times]
+    for number, (curve, colour) in enumerate(zip(curves, cycle(COLOURS))):
+        places = [place(x, y) for x, y in curve.points]
+        parts.append(f'<polyline points="{" ".join(places)}" fill="none" stroke="{colour}" stroke-width="1.6"/>')
+        if curve.label:
+            left = right - (len(curves) - number) * LEGEND_WIDTH
+            parts.append(f'<text x="{left}" y="{top + 12}" fill="{colour}">{escape(curve.label)}</text>')
+            dots = "".join(f"M{point}h0" for point in places)
+            parts.append(f'<path d="{dots}" stroke="{colour}" stroke-width="6" stroke-linecap="round"/>')
+    return "".join(parts)

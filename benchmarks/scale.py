@@ -8,13 +8,12 @@ measured and stopped for every combination of sizes. Each figure is one JSON lin
 
 "Placed" means that the event stream has shown the job's evaluation as complete. On a machine with other load, use the
 CPU time per allocation of each kind of process. `--only` takes a list of measurements: single, placements, batch, one
-(jobs of one allocation), spread, affinity, status, heartbeats, memory and failover.
+(jobs of one allocation), spread, affinity, status and memory.
 """
 
 from __future__ import annotations
 
 import argparse
-import asyncio
 import os
 import tempfile
 import time
@@ -34,13 +33,9 @@ from benchmarks.clusters import CLIENTS, POOL, TIMEOUT, Placed, add_fake_nodes, 
 from benchmarks.picture import Curve, draw
 from benchmarks.support import add_only, argument_parser, job, progress, report, spread
 from orch import cluster
-from orch.actors.messages import FakeNodeCall, PollNode, RegisterNode
-from orch.actors.rpc.transport import RayPeers
 from orch.actors.supervisor import actor_names
 from orch.agent.settings import ClusterSettings
 from orch.client.sync_client import Client
-from orch.lifecycle.fake_nodes import fake_node
-from orch.model.codec import pack
 from orch.model.errors import OrchError
 
 PORT: Final = 4793
@@ -149,75 +144,12 @@ def started_allocations(run: Run) -> int:
     return sum(cluster.ask_actor(name, "ping", timeout=60.0)["started"] for name in run.actors)
 
 
-def heartbeats(run: Run, seconds: float = 5.0) -> None:
-    """Heartbeats per second, with one node and with many nodes per call, and many concurrent calls."""
-    nodes = [fake_node(run.size.nodes + number, pool="benchmark") for number in range(1, 501)]
-    joining = FakeNodeCall(agent="benchmark", nodes=tuple(RegisterNode(node=node) for node in nodes))
-    cluster.ask_actor("server-1", "fleet.sync", pack(joining), timeout=60.0)
-    polls = tuple(PollNode(node_id=node.id, secret_id=node.secret_id) for node in nodes)
-    for name, method, payload, size in (
-        ("heartbeats.single", "node.poll", pack(polls[0]), 1),
-        ("heartbeats.batched", "fleet.sync", pack(FakeNodeCall(agent="benchmark", polls=polls)), len(polls)),
-    ):
-        spent, began = processor_times()["server"], time.monotonic()
-        number = asyncio.run(_ask_again_and_again("server-1", method, payload, seconds)) * size
-        run.report(name, number / (time.monotonic() - began), "1/s", nodes_a_call=size)
-        each = (processor_times()["server"] - spent) / number * 1e6
-        run.report(f"{name}.cpu.server", each, "us", nodes_a_call=size)
-
-
-async def _ask_again_and_again(actor: str, method: str, payload: bytes, seconds: float) -> int:
-    """The number of calls completed in that time, with 64 in flight."""
-    peers, end = RayPeers(), time.monotonic() + seconds
-
-    async def ask() -> int:
-        number = 0
-        while time.monotonic() < end:
-            await peers.call(actor, method, payload, timeout=60.0)
-            number += 1
-        return number
-
-    return sum(await asyncio.gather(*(ask() for _ in range(64))))
-
-
 def memory(run: Run) -> None:
     """Report the server's resident memory, with the number of allocations per burst."""
     pid = cluster.ask_actor("server-1", "ping")["pid"]
     if psutil.pid_exists(pid):
         held = run.wanted.jobs * run.wanted.count
         run.report("server.rss", psutil.Process(pid).memory_info().rss / 2**20, "MiB", allocations_a_burst=held)
-
-
-def failover(run: Run) -> None:
-    """Measure the time from kill -9 of the leader until the next write is accepted."""
-    taken = []
-    for number in range(run.wanted.kills):
-        leader = poll(lambda: _leader(run.size.servers), "a leader")
-        os.kill(cluster.ask_actor(f"server-{leader}", "ping")["pid"], 9)
-        began = time.monotonic()
-        while not _writes(run.clients, f"failover-{number}"):
-            assert time.monotonic() < began + TIMEOUT, "no write is accepted any more"
-        taken.append(time.monotonic() - began)
-        progress(f"{number + 1} leaders were killed")
-        time.sleep(3.0)  # wait for the killed server to restart, so that there are three again
-    spread("failover.first_write", taken, **run.size._asdict(), kills=run.wanted.kills)
-
-
-def _leader(servers: int) -> int | None:
-    """The leader according to the first reachable server. A killed server may still be restarting."""
-    for number in range(1, servers + 1):
-        with suppress(RayError):
-            if leader := cluster.ask_actor(f"server-{number}", "ping")["leader"]:
-                return int(leader)
-    return None
-
-
-def _writes(clients: tuple[Client, ...], name: str) -> bool:
-    for client in clients:
-        with suppress(OrchError):
-            client.put("/v1/namespace", {"Name": name})
-            return True
-    return False
 
 
 def even(attribute: str) -> dict[str, Any]:
@@ -238,9 +170,7 @@ MEASURES: Final[Mapping[str, Callable[[Run], None]]] = {
     "spread": lambda run: burst(run, "spread", jobs=run.wanted.jobs // 2, **even("${attr.rack}")),
     "affinity": lambda run: burst(run, "affinity", jobs=run.wanted.jobs // 2, **liked("${attr.rack}", "r7")),
     "status": status,
-    "heartbeats": heartbeats,
     "memory": memory,
-    "failover": failover,
 }
 
 
@@ -295,7 +225,7 @@ def measure(size: Size, wanted: argparse.Namespace, curves: list[Curve]) -> None
     """Start a cluster, add fake nodes, and run the selected measurements."""
     progress(f"starting a cluster: {size}")
     with running(size, wanted.address) as clients:
-        poll(lambda: _writes(clients[:1], "benchmark"), "the API")  # before the registration is timed
+        poll(lambda: clients[0].put("/v1/namespace", {"Name": "benchmark"}), "the API")  # before the timed part
         began = time.monotonic()
         actors = add_fake_nodes(clients[0], size.nodes, servers=size.servers)
         run = Run(size, wanted, clients, actors, curves)
@@ -309,7 +239,7 @@ def measure(size: Size, wanted: argparse.Namespace, curves: list[Curve]) -> None
 
 def main() -> None:
     """Measure every combination of sizes."""
-    parser = argument_parser(__doc__, jobs=100, count=100, single=50, kills=5)
+    parser = argument_parser(__doc__, jobs=100, count=100, single=50)
     parser.add_argument(
         "--address", default="", help="address of a running Ray cluster; by default a cluster starts on loopback"
     )

@@ -1,5 +1,12 @@
 """What a region of thousands of hosts costs its servers and Ray's head, measured with hollow hosts.
 
-- `__main__.py` the command, and its table of cases
-- `usage.py`    CPU time and memory of processes
+- `__main__.py`    the command, and its table of standalone cases
+- `cases.py`       the cases that share a fleet; `jobs.py` is their workload, and `curves.py` compares the sizes
+- `calibration.py` hollow hosts beside real hosts
+- `fleet.py`       the regions with their generators, and the figures
+- `region.py`      real `orch agent` hosts on loopback
+- `probe.py`       counters inside the real hosts' processes, which import `preload.py`
+- `generator.py`   the actor with many hollow hosts; `plan.py` has its settings
+- `hollow.py`      one hollow host; `runtime.py` is its stub runtime
+- `usage.py`       CPU time and memory of processes
 """

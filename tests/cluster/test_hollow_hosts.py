@@ -1,0 +1,23 @@
+"""`benchmarks.hosts` still runs. Its hollow hosts reach into the node agent, so a refactoring can break them."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = [pytest.mark.extended, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
+
+
+def test_every_case_runs_on_a_small_fleet(tmp_path):
+    flags = "--hosts=20", "--regions=1", "--seconds=4", "--rate=5", "--upload-mib=1", f"--picture={tmp_path}/hosts.svg"
+    command = [sys.executable, "-m", "benchmarks.hosts", *flags]
+    done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr[-5000:]
+    figures = {line["name"]: line["value"] for line in map(json.loads, done.stdout.splitlines())}
+    assert {f"hosts.{case}.seconds" for case in ("join", "dead", "system", "failover", "gang")} <= figures.keys()
+    assert figures["hosts.busy.started"] > 0
+    assert figures["hosts.failover.elections"] >= 1
+    assert figures["hosts.gang.chunks.all_servers"] >= 20
+    assert "<polyline" in (tmp_path / "hosts.svg").read_text()
