@@ -1,9 +1,11 @@
 """When a new Ray head ends its standby, so that the hosts stop the old Ray with its working servers."""
 
+import sys
 from dataclasses import replace
 
 import pytest
 
+from orch.agent.host import bring_up
 from orch.agent.host.bring_up import BringUp
 from orch.agent.host.daemon import NO_QUORUM_SECONDS, STANDBY_SECONDS, Agent
 from orch.agent.host.discovery import Status
@@ -45,3 +47,26 @@ def test_the_old_ray_stays_until_a_quorum_has_started(tmp_path, peer_servers, ha
     )
     agent._end_standby([peer], now)
     assert agent._election.is_standby != takes_over
+
+
+@pytest.mark.parametrize("awaits_takeover", [False, True])
+def test_a_repeated_orch_up_runs_only_with_a_quorum(tmp_path, monkeypatch, awaits_takeover):
+    """Otherwise it would start the servers that an operator has stopped for `raft recover`."""
+    settings = replace(settings_of(tmp_path), servers=3)
+    settings.ray_dir.mkdir()
+    up = BringUp(settings, NEW)
+
+    def runs_after_step(hosts, now):
+        up.step(set(hosts), is_complete=True, awaits_takeover=awaits_takeover, now=now)
+        return up.is_running
+
+    monkeypatch.setattr(bring_up, "COMMAND", (sys.executable, "-c", "raise SystemExit('failed')"))
+    assert runs_after_step("abc", 0)
+    up._process.wait()
+    assert not runs_after_step("abc", 1)
+    monkeypatch.setattr(bring_up, "COMMAND", (sys.executable, "-c", "import time; time.sleep(600)"))
+    try:
+        steps = (("a", 100), ("ab", 200), ("a", 201), ("a", 300), ("ab", 400))
+        assert [runs_after_step(*step) for step in steps] == [False, True, False, False, True]
+    finally:
+        up.close()

@@ -77,6 +77,9 @@ class BringUp:
             self.has_ended |= self._had_all_hosts
             self._finished(self._process.returncode, now, awaits_takeover=awaits_takeover)
         # Without a quorum a retry cannot succeed, and would undo the `orch down` of an operator who is recovering.
+        if self._process is not None and self._is_retry and not has_quorum:
+            self.close()
+            self._due = now + self._backoff.take()
         if self._due is not None and now >= self._due and (has_quorum or not self._is_retry):
             self.close()  # an earlier run may be waiting for a quorum that only the new host completes
             environment = ray_environment(self._settings) | client_environment(self._settings, self._head)
@@ -98,7 +101,9 @@ class BringUp:
             self._error = ""
             return
         if awaits_takeover:  # the expected failure: the servers report that their directories are in use
-            self._due = self._due or now + TAKEOVER_SECONDS
+            if self._due is None:
+                self._is_retry = True
+                self._due = now + TAKEOVER_SECONDS
             return
         if (error := last_lines(self._log, 1)) != self._error:
             self._log_warnings()  # they name the hosts that were skipped
