@@ -16,8 +16,7 @@ from orch.state.snapshot import Snapshot
 
 def free_on(snapshot: Snapshot, node: Node, *, priority: int, at: int = 0) -> tuple[int, int, int]:
     """The most MHz, MiB and whole devices that a job of this priority can get: now, or by time limits up to `at`."""
-    live = (alloc for alloc in snapshot.allocs_by_node(node.id) if not alloc.is_client_terminal)
-    staying = [alloc for alloc in live if _stays(snapshot, alloc, priority, at)]
+    staying = [alloc for alloc in snapshot.present_allocs(node.id) if _stays(snapshot, alloc, priority, at)]
     capacity, used = capacity_of(node), [amounts_of(alloc.allocated_resources) for alloc in staying]
     cpu, memory = capacity.cpu - sum(one[0] for one in used), capacity.memory - sum(one[1] for one in used)
     return max(cpu, 0), max(memory, 0), _free_devices(node, staying) if node.node_resources.devices else 0
@@ -42,7 +41,7 @@ def is_current(snapshot: Snapshot, reservation: Reservation, *, index: int, now:
     if reservation.is_open_ended or reservation.start <= now:
         return False
     for claim in reservation.claims:
-        node, allocs = snapshot.node(claim.node_id), snapshot.allocs_by_node(claim.node_id)
-        if node is None or node.modify_index > index or any(alloc.modify_index > index for alloc in allocs):
+        node = snapshot.node(claim.node_id)
+        if node is None or node.modify_index > index or snapshot.changed_allocs(node.id, index):
             return False
     return True

@@ -282,7 +282,7 @@ def _is_replaced(group: TaskGroup | None) -> bool:
 
 def _live_allocs(snapshot: Snapshot, node_id: str, ahead: tuple[PlanResult, ...]) -> dict[str, Allocation]:
     """The allocations that use resources on the node once all in-flight plans are applied."""
-    live = {alloc.id: alloc for alloc in snapshot.allocs_by_node(node_id) if not alloc.is_terminal}
+    live = {alloc.id: alloc for alloc in snapshot.present_allocs(node_id) if not alloc.is_terminal}
     for result in ahead:
         live = _without(live, result.node_update, result.node_preemptions, node_id=node_id)
         live |= {alloc.id: alloc for alloc in result.node_allocation.get(node_id, ()) if not alloc.is_terminal}

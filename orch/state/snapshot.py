@@ -251,11 +251,19 @@ class Snapshot:
         return tuple(alloc for alloc in found if alloc.job_create_index == job.create_index)
 
     def job_progress(self, namespace: str, job_id: str) -> JobProgress:
-        """The job's open allocations and finished slots. Only for the store's own snapshot, on its thread."""
+        """The job's open allocations and settled slots. Only for the store's own snapshot, on its thread."""
         return self._tables.job_progress.of((namespace, job_id))
 
     def allocs_by_node(self, node_id: str) -> tuple[Allocation, ...]:
         return self._tables.allocs_by_node.find(node_id)
+
+    def present_allocs(self, node_id: str) -> list[Allocation]:
+        """The node's allocations that are not client-terminal. Only on the store's thread."""
+        return self._tables.node_allocs.present(node_id)
+
+    def changed_allocs(self, node_id: str, since: int) -> list[Allocation]:
+        """The node's allocations that were modified after an index. Only on the store's thread."""
+        return self._tables.node_allocs.changed(node_id, since)
 
     def has_stopping_allocs(self, namespace: str, job_id: str, name: str) -> bool:
         key = (namespace, job_id, name)

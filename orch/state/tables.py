@@ -47,6 +47,7 @@ from orch.model.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
 from orch.model.webhook import DEGRADED_JOBS, NOTIFICATIONS, WEBHOOKS, DegradedJob, Notification, Webhook
 from orch.state.holding import Hold, KeyLog
 from orch.state.indexes import Follower, Index, Rows, ValueCounter
+from orch.state.node_allocs import NodeAllocsIndex
 from orch.state.progress import ProgressIndex
 from orch.state.reservations import NodeScales, PurgedAllocs, Reservations
 
@@ -332,6 +333,8 @@ class Tables:
             attrgetter("followup_eval_id"), lambda r: bool(r.followup_eval_id) and not r.is_terminal
         )
         self.allocs_by_node = self.allocs.by(attrgetter("node_id"))
+        self.node_allocs = NodeAllocsIndex(self.allocs_by_node)
+        self.allocs.notify(self.node_allocs)
         self.stopping_by_name = self.allocs.by(
             lambda r: (r.namespace, r.job_id, r.name) if r.is_server_terminal and not r.is_client_terminal else None
         )

@@ -43,6 +43,7 @@ def attempts(number):
 @pytest.fixture(autouse=True)
 def small_thresholds(monkeypatch):
     monkeypatch.setattr("orch.state.windows.MIN_COUNT", 4)
+    monkeypatch.setattr("orch.state.node_allocs.MIN_FOLLOWED", 3)
     monkeypatch.setattr("orch.scheduling.job_allocs.MIN_COUNTED", 3)
     monkeypatch.setattr("orch.scheduling.windows.FIRST_SLOTS", 2)
 

@@ -311,15 +311,12 @@ class NodeEndpoint:
     def _allocs(self, node_id: str, since: int, gone: tuple[str, ...] | None) -> NodeAllocs:
         """A node's changed and deleted allocations since an index; all allocations if the changes are unknown."""
         snapshot = self._replica.store.snapshot()
-        known = snapshot.allocs_by_node(node_id)
-        news = (
-            known
-            if gone is None
-            else [one for one in known if one.modify_index > since or one.client_status == PENDING]
-        )
-        allocs = self._successors.to_send(snapshot, news)
         if gone is None:
+            allocs = self._successors.to_send(snapshot, snapshot.allocs_by_node(node_id))
             return NodeAllocs(index=snapshot.index, full=True, allocs=allocs, jobs=self._jobs(allocs))
+        present = snapshot.present_allocs(node_id)
+        pending = [one for one in present if one.client_status == PENDING and one.modify_index <= since]
+        allocs = self._successors.to_send(snapshot, (*pending, *snapshot.changed_allocs(node_id, since)))
         changed = tuple(one for one in allocs if one.modify_index > since or self._successors.may_lack(one, since))
         return NodeAllocs(index=snapshot.index, allocs=changed, jobs=self._jobs(changed), removed=gone)
 
