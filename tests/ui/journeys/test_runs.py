@@ -100,6 +100,23 @@ async def test_three_runs_of_one_script_differ_in_the_list(page: Page, api: Secu
 
 
 @pytest.mark.extended
+async def test_an_array_shows_its_items_and_their_files(page: Page, api: Secured, tmp_path: Path) -> None:
+    cluster = orch.Cluster(orch.Client(api.cluster.address, token=api.root))
+    settings = {"cluster": cluster, "working_dir": tmp_path, "cpu": 50, "memory": 256, "max_parallel": 1}
+    script = "echo $ORCH_ARRAY_INDEX > out; exit $ORCH_ARRAY_INDEX"
+    run = await asyncio.to_thread(orch.run_command, "sh", "-c", script, array="0-1", outputs=["out"], **settings)
+    await until(lambda: api.state.job("default", run.id).status == "dead")
+    await sign_in(page, api.root, f"jobs/{run.id}@default")
+    await page.see("Items 1 of 2 done, 1 failed", "1 item exit code 1", "out (item 1)")
+    assert await cells(page, "Outputs") == [[f"out (item {index})", "2 B", "Download"] for index in range(2)]
+    await page.evaluate(f"void (() => {{{SAVED}}})()")
+    await page.evaluate("document.querySelector('.outputs button').click()")
+    assert await page.wait("window.saved") == "0\n"
+    await page.audit("array")
+    await purge(page, api, run.id)
+
+
+@pytest.mark.extended
 async def test_the_bar_of_a_map_fills_from_the_left(page: Page, api: Secured) -> None:
     cluster = orch.Cluster(orch.Client(api.cluster.address, token=api.root))
 
