@@ -22,7 +22,7 @@ from orch.actors.rpc.transport import RAY_NAMESPACE
 from orch.actors.supervisor import Host
 from orch.agent import survey
 from orch.agent.config.layers import to_settings
-from orch.agent.dedicated import Board, Order, Result, Started, host_problems, replace_node
+from orch.agent.dedicated import Board, Order, Result, Started, host_problems, replace_node, server_hosts
 from orch.agent.host.node_starter import NO_RETRY
 from orch.agent.host.ray_process import SESSION_FILES
 from orch.agent.host_checks import check_host
@@ -80,7 +80,7 @@ def _follow(order: Order, host: Host, board: Board) -> Result:
     started = board.started(host.label)
     if started.digest != digest or not _is_node_agent(started.pid):
         _join(host)
-        running = _running(wanted.actor) if started.ray_node == host.run else None
+        running = _running(wanted.actor) if _may_run(started, host) else None
         board.note_started(host.label, Started(ray_node=host.run))
         _run(wanted, running, order, host, board)
         pid = readiness.ping(wanted.actor).get("pid", 0)
@@ -91,12 +91,20 @@ def _follow(order: Order, host: Host, board: Board) -> Result:
     )
 
 
+def _may_run(started: Started, host: Host) -> bool:
+    """Ray restarts the actor of an earlier raylet only on a server host, because it cannot find a silent raylet."""
+    return started.ray_node == host.run or bool(started.ray_node and server_hosts([host]))
+
+
 def _check_no_node(host: Host, board: Board) -> None:
-    if board.started(host.label).ray_node == host.run:
-        _join(host)
-        if supervisor.has_actor(f"node-{host.label}"):
-            raise UserError(f"the host is disabled, but runs a node: drain it with `orch down -host {host.label}`")
-        board.note_started(host.label, Started())
+    name, started = f"node-{host.label}", board.started(host.label)
+    if not started.ray_node:
+        return
+    _join(host)
+    if _may_run(started, host) and supervisor.has_actor(name):
+        raise UserError(f"the host is disabled, but runs a node: drain it with `orch down -host {host.label}`")
+    supervisor.end_actor(name)
+    board.note_started(host.label, Started())
 
 
 def _is_node_agent(pid: int) -> bool:
@@ -127,8 +135,6 @@ def _running(name: str) -> NodeSettings | None:
 def _run(wanted: NodeSettings, running: NodeSettings | None, order: Order, host: Host, board: Board) -> None:
     """Have a registered node agent with the wanted settings. Raises: OrchError."""
     name = wanted.actor
-    if running is not None and running.ray_node != host.run:
-        running = None
     if running is not None and running.data_dir != wanted.data_dir:
         raise UserError(
             f"cannot change the data directory from {Path(running.data_dir).parent} to {Path(wanted.data_dir).parent} "

@@ -6,6 +6,7 @@ import json
 import subprocess
 import sys
 from contextlib import suppress
+from pathlib import Path
 
 import psutil
 import pytest
@@ -53,6 +54,12 @@ def check_silent_raylet(cluster):
     (server, server_free), (client, client_free) = view["hosts"]
     assert (server, client, view["groups"]) == ("a", "w", 0)
     assert server_free < 1 and client_free == 1
+
+
+def check_user_commands(cluster):
+    assert "steady" in succeeds(cluster, "w", "status")
+    Path("square.py").write_text("import ray\nray.init()\nprint(ray.get(ray.remote(lambda x: f'{x * x}!').remote(7)))")
+    assert "49!" in succeeds(cluster, "a", "run", "-ray", "square.py")
 
 
 def check_settings(cluster):
@@ -105,16 +112,16 @@ def check_faults(cluster):
 
 
 def test_dedicated_hosts_start_restart_and_upgrade_their_own_nodes(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
     with agents("a", "w", grace="3m", servers=1, ray="dedicated = true") as (cluster, writer):
         tasks = cluster.tasks("a", "w")
-        for check in (check_silent_raylet, check_settings, check_upgrade, check_down_and_up, check_faults):
-            check(cluster)
+        check_silent_raylet(cluster)
+        check_user_commands(cluster)
+        check_settings(cluster)
+        check_upgrade(cluster)
+        check_down_and_up(cluster)
+        check_faults(cluster)
         assert cluster.tasks("a", "w") == tasks and len(cluster.starts()) == 2
         assert not writer.lost("a")
-        assert "steady" in succeeds(cluster, "w", "status")
-        monkeypatch.chdir(tmp_path)
-        script = tmp_path / "square.py"
-        script.write_text("import ray\nray.init()\nprint('square', ray.get(ray.remote(lambda x: x * x).remote(7)))\n")
-        assert "square 49" in succeeds(cluster, "a", "run", "-ray", str(script))
         succeeds(cluster, "w", "down", "-host", "w", "-force")
         wait_until(lambda: not node_agent(cluster, "w"), "the node agent to exit")
