@@ -10,15 +10,17 @@ from dataclasses import replace
 import pytest
 
 from orch.actors.leadership import scheduler_liveness
+from orch.actors.leadership.rejections import PlanRejections
 from orch.actors.leadership.scheduler_liveness import SchedulerLiveness
 from orch.actors.leadership.watchdog import Watchdog
 from orch.actors.supervisor import Host
+from orch.actors.telemetry import Telemetry
 from orch.agent import head_move, host_calls
 from orch.agent.head_move import spare_waiting_hosts
 from orch.agent.host.daemon import run_agent
 from orch.agent.host.last_data_dir import check_data_dir, record_data_dir
 from orch.agent.host.waiting_hosts import WAITING_FILE, WaitingHosts
-from orch.model.errors import UserError
+from orch.model.errors import NotFound, UserError
 from orch.model.node import AGENT_ATTRIBUTE
 from orch.model.values import MINUTE
 from tests.support.cluster import local_cluster, until
@@ -102,6 +104,14 @@ async def test_adding_a_server_to_a_young_cluster_logs_no_file_error(tmp_path, c
         added = await cluster.server._leading.membership.add("h2", is_reader=True)
         await until(lambda: cluster.servers[added].state().cluster_id)
     assert "Errno" not in caplog.text
+
+
+def test_the_heartbeat_of_a_node_that_a_restore_removed_is_no_warning(caplog):
+    caplog.set_level(logging.INFO, "orch.refusals")
+    rejections = PlanRejections(Telemetry())
+    for request in ("node.poll", "node.update"):
+        rejections.note(request, NotFound("node n is not registered"))
+    assert [record.levelname for record in caplog.records] == ["INFO", "WARNING"]
 
 
 def test_a_server_that_gives_up_writes_the_reason_into_its_log(tmp_path):

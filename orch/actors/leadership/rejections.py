@@ -5,10 +5,14 @@ from __future__ import annotations
 import logging
 from typing import Final, final
 
+from orch.actors.protocols.to_server import POLL_NODE
 from orch.actors.telemetry import Telemetry
-from orch.model.errors import OrchError, UserError
+from orch.model.errors import NotFound, OrchError, UserError
 
 log: Final = logging.getLogger("orch.refusals")
+
+UNKNOWN_NODE: Final = (POLL_NODE.name, NotFound.__name__)
+"""This rejection tells a node to register again, which is the normal course after a restore or a purge."""
 
 
 @final
@@ -28,5 +32,6 @@ class PlanRejections:
         """Count `number` rejections with one reason."""
         if (what, why) not in self._logged:
             self._logged.add((what, why))
-            log.warning("%s rejected (%s): %s; further rejections are only counted", what, why, text[:1000])
+            level = logging.INFO if (what, why) == UNKNOWN_NODE else logging.WARNING
+            log.log(level, "%s rejected (%s): %s; further rejections are only counted", what, why, text[:1000])
         self._telemetry.count("nomad.orch.refused", number, (("request", what), ("reason", why)))
