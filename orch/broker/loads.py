@@ -24,7 +24,7 @@ from orch.model.fit import Usage, capacity_of, usage_of
 from orch.model.job import TaskGroup
 from orch.model.node import Node
 from orch.model.port_use import PORT_LIMIT, BadPorts, PortsInUse
-from orch.model.resources import AllocatedResources
+from orch.model.resources import AllocatedResources, SharedResources
 from orch.state.snapshot import Snapshot
 
 Port = tuple[str, int]
@@ -55,12 +55,20 @@ def _footprint(resources: AllocatedResources | None) -> _Footprint:
     for task in resources.tasks.values():
         if task.devices or task.networks:
             is_plain = False
+    return _with_ports(usage.cpu, usage.memory, shared, is_plain=is_plain)
+
+
+def _with_ports(cpu: int, memory: int, shared: SharedResources, *, is_plain: bool) -> _Footprint:
     ports: tuple[Port, ...] = ()
     for port in shared.ports:
         ports += ((port.host_ip, port.value),)
         if port.ignore_collision or not 0 <= port.value < PORT_LIMIT:
             is_plain = False
-    return _Footprint(usage.cpu, usage.memory, usage.disk, ports, is_plain)
+    return _Footprint(cpu, memory, shared.disk_mb, ports, is_plain)
+
+
+def _has_same_tasks(first: AllocatedResources, second: AllocatedResources) -> bool:
+    return first.tasks is second.tasks and first.task_lifecycles is second.task_lifecycles
 
 
 @dataclass(slots=True)
@@ -124,10 +132,17 @@ class NodeLoads:
         self._newest: tuple[AllocatedResources | None, _Footprint] = (None, NOTHING)
 
     def _footprint_of(self, alloc: Allocation) -> _Footprint:
-        """Allocations of one plan share their resources object, so the last result is often reusable."""
-        if alloc.allocated_resources is not self._newest[0]:
-            self._newest = (alloc.allocated_resources, _footprint(alloc.allocated_resources))
-        return self._newest[1]
+        """Allocations of one plan share their resources object, or all of it but the ports."""
+        resources = alloc.allocated_resources
+        last, footprint = self._newest
+        if resources is last:
+            return footprint
+        if footprint.is_plain and resources and last and resources.shared.ports and _has_same_tasks(resources, last):
+            footprint = _with_ports(footprint.cpu, footprint.memory, resources.shared, is_plain=True)
+        else:
+            footprint = _footprint(resources)
+        self._newest = (resources, footprint)
+        return footprint
 
     def restore(self, snapshot: Snapshot) -> None:
         """Discard all sums. Each node is summed again when a plan first involves it."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 import msgspec
@@ -19,15 +20,16 @@ _SCALARS: Final = frozenset((str, int, bool, float))
 
 def is_heavy(document: Any, limit: int = HEAVY, *, characters: int = CHARACTERS) -> bool:
     """Whether the weight exceeds the limit. A list or object weighs 10, and an item 1 plus 1 for so many characters."""
-    weight, todo = 0, [document]
+    weight = 0
+    todo: list[Iterable[Any]] = [[document]]
     while todo and weight <= limit:
-        value = todo.pop()
-        if type(value) is str:
-            weight += len(value) // characters
-        elif type(value) in (dict, list):
-            weight += CONTAINER + len(value)
-            if weight <= limit:
-                todo += value.values() if type(value) is dict else value
+        for value in todo.pop():
+            kind = type(value)
+            if kind is str:
+                weight += len(value) // characters
+            elif kind is dict or kind is list:
+                weight += CONTAINER + len(value)
+                todo.append(value.values() if kind is dict else value)
     return weight > limit
 
 

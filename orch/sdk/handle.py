@@ -21,6 +21,7 @@ from orch.client.request import Request
 from orch.client.sync_client import Client
 from orch.model.calls import ARRAY_KEY, CALLS_KEY, ROUND_KEY
 from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Timeout, Unavailable
+from orch.model.run_data import INPUT_KEY
 from orch.model.run_summary import ZIP_RUNNER
 from orch.sdk import regions, results, threads
 from orch.sdk.call_results import CallResults, R
@@ -60,8 +61,6 @@ def register(client: Client, job: Mapping[str, Any], reported: Sequence[str] = (
 
 def _has_upload(job: objects.Job) -> bool:
     """Whether the job is a run, whose code is stored on the servers."""
-    from orch.model.run_data import INPUT_KEY  # imports the whole job model
-
     templates = (one for group in job["TaskGroups"] for task in group["Tasks"] for one in task.get("Templates") or ())
     return INPUT_KEY in (job["Meta"] or {}) or any(one["DestPath"] == ZIP_RUNNER for one in templates)
 

@@ -20,6 +20,7 @@ from orch.model.errors import DataLost, NotFound, OrchError, SystemFailure
 from orch.sdk import threads
 from orch.sdk.item_results import Contents, Item
 from orch.sdk.task import heads
+from orch.sdk.task.pickling import loads
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -151,8 +152,6 @@ class OutcomeReader:
         """The return value of a call, or the item of an array."""
         if outcome.item_index is not None:
             return self.contents.item(outcome)
-        from orch.sdk.task.pickling import loads  # a program that only runs jobs need not import cloudpickle
-
         data = self._data(outcome)
         try:
             return loads(data)

@@ -205,7 +205,7 @@ class Replica:
         """
         deadline = asyncio.get_running_loop().time() + timeout
         index = await self._read_index.confirmed(deadline)
-        while self.core.status().applied < index:
+        while self.core.member.log.applied < index:
             if asyncio.get_running_loop().time() > deadline:
                 raise NoLeader
             await self.changed(READ_RETRY_SECONDS)
@@ -228,7 +228,7 @@ class Replica:
     @property
     def next_index(self) -> int:
         """The index that the next offered command gets, if this server is the leader."""
-        return self.core.status().last + 1 + self.store.offset
+        return self.core.member.log.last + 1 + self.store.offset
 
     def offer(self, command: Command) -> asyncio.Future[Applied]:
         """Like `propose`, but the order of calls is the order in the log, and the result is a future."""
@@ -356,8 +356,7 @@ class Replica:
                     await asyncio.sleep(0)
                     began = clock()
             _notify(self._changed)
-            status = self.core.status()
-            if not self._leads and status.role is Role.LEADER and ready.committed[-1].term == status.term:
+            if not self._leads and self.is_leader and ready.committed[-1].term == self.core.member.term:
                 self._leads = True  # all entries of earlier terms are now applied
                 self._on_role(True)
 

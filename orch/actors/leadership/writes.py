@@ -44,7 +44,7 @@ class Writes:
             if not commands:
                 return Packed(request.pack_response(respond(replica.store.snapshot().index)))
             await large_writes.encode_ahead(request, commands)
-            if replica.core.status().successor:
+            if (leadership := replica.core.member.leadership) is not None and leadership.successor:
                 raise NoLeader  # leadership is being transferred, so the request is retried with the next leader
             response = request.pack_response(respond(replica.next_index))
             record = IdempotencyRecord(request_id=message.request_id, answer=response) if message.request_id else None

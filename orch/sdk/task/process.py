@@ -68,22 +68,12 @@ def describe(error: BaseException) -> bytes:
     return text.encode(errors="replace")
 
 
-def pickled(value: object) -> bytes:
-    from .pickling import dumps_plain
-
-    if (data := dumps_plain(value)) is not None:
-        return data
-    with late_imports.importing():
-        from .picklers import dumps_result
-    return dumps_result(value)
-
-
 def attempt(program: Program, number: int) -> tuple[bytes, bytes]:
     try:
         args, kwargs = program.arguments(number)
         value = program.awaited(program.function(*program.state, *args, **kwargs))
         try:
-            data = pickled(value)
+            data = program.pickled(value)
         except Exception as error:
             raise TypeError(f"the return value cannot be pickled: {error}") from None
     except BaseException as error:

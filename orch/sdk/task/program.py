@@ -15,7 +15,8 @@ import types
 from collections.abc import Callable, Iterator
 from importlib.machinery import ModuleSpec
 
-from .pickling import Unpickler, loads
+from . import late_imports
+from .pickling import Unpickler, dumps_plain, loads
 from .standin import leading_arguments
 
 TYPE_CHECKING = False
@@ -100,6 +101,14 @@ class Program:
         for _ in range(record[0] - 1):
             stream.load()  # shared objects, which the call's own pickle finds in the memo
         return stream.load()
+
+    def pickled(self, value: object) -> bytes:
+        """The result of a call."""
+        if (data := dumps_plain(value)) is not None:
+            return data
+        with late_imports.importing():
+            from .picklers import dumps_result
+        return dumps_result(value)
 
     def awaited(self, value: Any) -> Any:
         """One event loop serves the set-up and all calls, so that they can share connections."""

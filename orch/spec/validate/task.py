@@ -87,8 +87,13 @@ def _has_null(value: object) -> bool:
     if isinstance(value, str):
         return "\0" in value
     if isinstance(value, dict):
-        return any(map(_has_null, value)) or any(map(_has_null, value.values()))
-    return isinstance(value, tuple) and any(map(_has_null, value))
+        value = (*value, *value.values())
+    if not isinstance(value, tuple):
+        return False
+    try:
+        return "\0" in "".join(value)
+    except TypeError:  # not all items are strings
+        return any(map(_has_null, value))
 
 
 def _check_nested(task: Task, group: TaskGroup, *, into: Faults) -> None:
