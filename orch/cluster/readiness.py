@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import math
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from orch.actors.protocols.to_any import PING, Status
 from orch.agent.host_calls import last_line
 from orch.agent.running import call_actor
+from orch.cluster.waves import WAVE_SIZE, Throttle, concurrently
 from orch.model.errors import OrchError, SystemFailure, UserError
 
 READY_SECONDS: Final = 60.0
@@ -49,36 +51,59 @@ def is_working(name: str, status: Status, *, needs_leader: bool = True) -> bool:
 
 def wait_for_actor(name: str, *, needs_leader: bool) -> None:
     """Wait for a restarted server or node agent. Raises: SystemFailure with the reason."""
-    deadline, failing_since = time.monotonic() + LOADING_SECONDS, math.inf
-    while not is_working(name, status := ping(name), needs_leader=needs_leader):
-        now = time.monotonic()
-        failing_since = min(failing_since, now) if status.get("trouble") else math.inf
-        deadline = min(deadline, now + NODE_SECONDS) if status else deadline
-        if now > min(deadline, failing_since + TRANSIENT_SECONDS):
-            raise SystemFailure(f"{name} did not start: {status.get('trouble') or 'it did not become ready in time'}")
-        time.sleep(POLL_SECONDS)
+    if errors := wait_for_actors([name], needs_leader=needs_leader):
+        raise SystemFailure(errors[name])
+
+
+def wait_for_actors(names: Sequence[str], *, needs_leader: bool) -> dict[str, str]:
+    """Wait for one wave of restarted actors. Returns the actors that did not start, with the error."""
+    deadlines = dict.fromkeys(names, time.monotonic() + LOADING_SECONDS)
+    failing_since: dict[str, float] = {}
+    errors = {}
+    while waiting := list(deadlines):
+        for name, status in zip(waiting, concurrently(ping, waiting), strict=True):
+            now = time.monotonic()
+            failing_since[name] = min(failing_since.get(name, now), now) if status.get("trouble") else math.inf
+            if status:
+                deadlines[name] = min(deadlines[name], now + NODE_SECONDS)
+            if is_working(name, status, needs_leader=needs_leader):
+                del deadlines[name]
+            elif now > min(deadlines[name], failing_since[name] + TRANSIENT_SECONDS):
+                del deadlines[name]
+                errors[name] = f"{name} did not start: {status.get('trouble') or 'it did not become ready in time'}"
+        if deadlines:
+            time.sleep(POLL_SECONDS)
+    return errors
 
 
 def wait_for_nodes(names: Sequence[str], progress: Callable[[str], None]) -> dict[str, str]:
     """Wait until the node agents have registered. Returns the agents that did not, with the reason."""
-    waiting, failed = dict.fromkeys(names, math.inf), {}
-    deadline, reported = time.monotonic() + NODE_SECONDS, time.monotonic()
-    while waiting and time.monotonic() < deadline:
-        for name in list(waiting):
-            status, now = ping(name), time.monotonic()
-            waiting[name] = min(waiting[name], now) if status.get("trouble") else math.inf
+    waiting = deque(names)
+    failing_since: dict[str, float] = {}
+    failed: dict[str, str] = {}
+    registered = 0
+    report = Throttle(lambda count: progress(f"{count} of {len(names)} nodes have registered"))
+    deadline = time.monotonic() + NODE_SECONDS
+    unasked = len(waiting)
+    while waiting and (unasked > 0 or time.monotonic() < deadline):
+        wave = [waiting.popleft() for _ in range(min(len(waiting), WAVE_SIZE))]
+        unasked -= len(wave)
+        before = registered
+        for name, status in zip(wave, concurrently(ping, wave), strict=True):
+            now = time.monotonic()
+            if not status.get("trouble"):
+                failing_since.pop(name, None)
             if is_working(name, status):
-                del waiting[name]
+                registered += 1
                 deadline = now + NODE_SECONDS
-            elif now > waiting[name] + TRANSIENT_SECONDS:
-                del waiting[name]
+            elif status.get("trouble") and now > failing_since.setdefault(name, now) + TRANSIENT_SECONDS:
                 failed[name] = status["trouble"]
-            elif now > deadline:
-                break
-        if waiting and time.monotonic() > reported + 5:
-            reported = time.monotonic()
-            progress(f"{len(names) - len(waiting) - len(failed)} of {len(names)} nodes have registered")
-        time.sleep(POLL_SECONDS if waiting else 0)
+            else:
+                waiting.append(name)
+        if waiting:
+            report.tell(registered)
+        if waiting and registered == before:
+            time.sleep(POLL_SECONDS)
     return failed | dict.fromkeys(waiting, f"it did not register within {NODE_SECONDS:g} s")
 
 

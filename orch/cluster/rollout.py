@@ -1,10 +1,10 @@
-"""Applies new settings to a running cluster by replacing its actors one at a time. Tasks keep running."""
+"""Applies new settings to a running cluster by replacing its actors. Tasks keep running."""
 
 from __future__ import annotations
 
 import importlib
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
@@ -14,8 +14,9 @@ from orch.agent import host_calls, running
 from orch.agent.ray_launcher import differs, node_settings, server_settings
 from orch.cluster import readiness
 from orch.cluster.planning import Plan
+from orch.cluster.waves import concurrently, restart_waves
 from orch.model.codec import pack
-from orch.model.errors import OrchError, UserError
+from orch.model.errors import UserError
 
 _STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 
@@ -67,58 +68,75 @@ def check_servers_reachable(plan: Plan) -> None:
 
 
 def roll(pending: list[Replacement], progress: Callable[[str], None], undo: Callable[[], None]) -> None:
-    """Replace the actors: unhealthy servers, followers, the leader, then nodes.
+    """Replace the actors: one server at a time (unhealthy servers, followers, the leader), then nodes in waves.
 
     Raises: UserError if an actor does not work with its new settings, after calling `undo` and restoring all actors.
     """
     pings = {one.name: readiness.ping(one.name) for one in pending if one.is_server}
     has_leader = not pings or any(ping.get("leader") for ping in pings.values())
 
-    def order(one: Replacement) -> tuple[bool, bool, bool]:
-        ping = pings.get(one.name, {})
-        return not one.is_server, bool(ping.get("is_open")), ping.get("leader") == ping.get("id")
+    def order(one: Replacement) -> tuple[bool, bool]:
+        ping = pings[one.name]
+        return bool(ping.get("is_open")), ping.get("leader") == ping.get("id")
 
-    done: list[Replacement] = []
-    for one in sorted(pending, key=order):
-        progress(f"restarting {one.name} on {one.host.label} with the new settings ({len(done) + 1}/{len(pending)})")
-        was_working = readiness.is_working(one.name, readiness.ping(one.name), needs_leader=has_leader)
-        done.append(one)
-        try:
-            _replace(one, one.new)
-            readiness.wait_for_actor(one.name, needs_leader=has_leader)
-        except OrchError as error:
-            if not was_working:  # the new settings are not the cause; the final check reports it
-                continue
-            undo()
-            _restore(done, progress, needs_leader=has_leader)
-            raise UserError(f"{error}. The previous settings were restored") from error
-
-
-def _restore(done: list[Replacement], progress: Callable[[str], None], *, needs_leader: bool) -> None:
-    for one in reversed(done):
-        progress(f"restoring the previous settings of {one.name}")
-        _replace(one, one.old)
-        try:
-            readiness.wait_for_actor(one.name, needs_leader=needs_leader)
-        except OrchError as error:
-            progress(str(error))
+    servers = sorted((one for one in pending if one.is_server), key=order)
+    waves = [*([server] for server in servers), *restart_waves([one for one in pending if not one.is_server])]
+    done: list[Sequence[Replacement]] = []
+    count = 0
+    for wave in waves:
+        done.append(wave)
+        count += len(wave)
+        progress(f"restarting {_named(wave)} with the new settings ({count}/{len(pending)})")
+        statuses = concurrently(readiness.ping, [one.name for one in wave])
+        errors = _replace(wave, lambda one: one.new, needs_leader=has_leader)
+        for one, status in zip(wave, statuses, strict=True):
+            # If the actor did not work before, the new settings are not the cause; the final check reports the actor.
+            if one.name in errors and readiness.is_working(one.name, status, needs_leader=has_leader):
+                undo()
+                _restore(done, progress, needs_leader=has_leader)
+                raise UserError(f"{errors[one.name]}. The previous settings were restored")
 
 
-def _replace(one: Replacement, config: bytes) -> None:
-    current = running.describe([one.name]).get(one.name)
-    if current and current.config == config:  # a concurrent `orch up` was faster
-        return
-    restart_actor(one.name, one.host, config)
+def _named(wave: Sequence[Replacement]) -> str:
+    return f"{wave[0].name} on {wave[0].host.label}" if len(wave) == 1 else f"{len(wave)} node agents"
+
+
+def _restore(done: list[Sequence[Replacement]], progress: Callable[[str], None], *, needs_leader: bool) -> None:
+    for wave in reversed(done):
+        progress(f"restoring the previous settings of {wave[0].name if len(wave) == 1 else _named(wave)}")
+        for error in _replace(wave, lambda one: one.old, needs_leader=needs_leader).values():
+            progress(error)
+
+
+def _replace(
+    wave: Sequence[Replacement], config_of: Callable[[Replacement], bytes], *, needs_leader: bool
+) -> dict[str, str]:
+    """Restart the actors together and wait for them. Returns the actors that do not work, with the error."""
+    current = {name: actor.config for name, actor in running.describe(one.name for one in wave).items()}
+    outdated = [one for one in wave if current.get(one.name) != config_of(one)]  # a concurrent `orch up` may be faster
+    _restart([(one.name, one.host, config_of(one)) for one in outdated])
+    return readiness.wait_for_actors([one.name for one in wave], needs_leader=needs_leader)
 
 
 def restart_actor(name: str, host: Host, config: bytes) -> None:
     """Replace an actor with a new process, which loads the package that is installed on its host."""
-    role = name.partition("-")[0]
-    if role in ("server", "node"):
-        host_calls.try_on_hosts([(host, _preload, (role,))])
-    with _uninterrupted():
+    _restart([(name, host, config)])
+
+
+def _restart(actors: Sequence[tuple[str, Host, bytes]]) -> None:
+    def replace(actor: tuple[str, Host, bytes]) -> None:
+        name, host, config = actor
         supervisor.end_actor(name)
-        supervisor.ensure_actor(name, host, f"orch.entry:make_{role}", config)
+        supervisor.ensure_actor(name, host, f"orch.entry:make_{_role(name)}", config)
+
+    slow = [(host, _role(name)) for name, host, _ in actors if _role(name) in ("server", "node")]
+    host_calls.try_on_hosts([(host, _preload, (role,)) for host, role in slow])
+    with _uninterrupted():
+        concurrently(replace, actors)
+
+
+def _role(name: str) -> str:
+    return name.partition("-")[0]
 
 
 def _preload(role: str) -> None:

@@ -76,8 +76,8 @@ def up(call: Call) -> None:
     """Start orch on the running Ray cluster, or change its settings.
 
     Settings are stored: a flag changes only what it names, and a bare `orch up` brings the cluster back as it was.
-    On a running cluster, actors whose settings changed restart one at a time, and tasks keep running. Each host may
-    override settings in /etc/orch/*.hcl or with Ray labels.
+    On a running cluster, actors whose settings changed restart, servers one at a time and node agents in waves, and
+    tasks keep running. Each host may override settings in /etc/orch/*.hcl or with Ray labels.
 
     Example:
       $ orch up -servers 3 -secure
