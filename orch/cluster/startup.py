@@ -29,6 +29,7 @@ from orch.cluster.changes import Changes
 from orch.cluster.placement import found_cluster
 from orch.cluster.planning import Plan, make_plan
 from orch.cluster.ray_checks import check_ray
+from orch.cluster.waves import in_waves
 from orch.model.errors import SystemFailure, UserError
 from orch.model.record import Record
 from orch.options.drivers import RAW_EXEC
@@ -137,8 +138,11 @@ def _start_missing(plan: Plan, progress: Callable[[str], None]) -> None:
             start_server(plan.settings[host], identity, host)
     if not plan.founding:  # clients are waiting for the API, so the other actors must not compete for the CPU yet
         describe(name for name in names if name not in actors)
-    for host in plan.nodes:
-        start_node(plan.settings[host], names, host)
+    in_waves(
+        lambda host: start_node(plan.settings[host], names, host),
+        plan.nodes,
+        lambda count: progress(f"{count} of {len(plan.nodes)} node agents are starting"),
+    )
     for position, (identity, host) in enumerate(plan.places):
         start_broker(plan.settings[host], identity.server_id, host)
         schedulers = [name for name in actors if name.startswith(f"scheduler-{identity.server_id}-")]

@@ -46,6 +46,9 @@ ends when that has been untrue for the same time, in which the last healthy node
 PACED_SHARE: Final = 0.01
 PACED_PERIOD: Final = 10 * SECOND
 """A mass expiry that outlasts the failover TTL reports `PACED_SHARE` of the fleet in each period."""
+ARRIVAL_WINDOW: Final = 2 * MINUTE
+"""If more than `MASS_NODES` nodes first reach a new leader in this last part of the failover TTL, the fleet is still
+joining Ray in waves. The nodes that are yet to come then get this time once more."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +140,10 @@ class Heartbeats:
         """The earliest deadline of each node whose agent an operator is restarting."""
         self._heard: dict[str, int] = {}
         """When each node sent its newest heartbeat."""
+        self._awaited: dict[str, None] = {}
+        """The nodes that have sent this leader no heartbeat yet."""
+        self._awaited_until = 0
+        self._late_arrivals = 0
         self._stalled = 0
         self._awake: int | None = None
         """Time of the leader's last tick."""
@@ -160,9 +167,11 @@ class Heartbeats:
         self._late = TimerHeap()
         self._certain = TimerHeap()
         self._brake = _Brake(self._policy.failover_ttl)
-        for node in snapshot.nodes():
-            if node.status != DOWN:
-                self._timely.put(node.id, now - self._stalled + self._policy.failover_ttl)
+        self._awaited = {node.id: None for node in snapshot.nodes() if node.status != DOWN}
+        self._awaited_until = now - self._stalled + self._policy.failover_ttl
+        self._late_arrivals = 0
+        for node_id in self._awaited:
+            self._timely.put(node_id, self._awaited_until)
 
     def look(self, *, now: int) -> None:
         """Record a leader tick. Call every second."""
@@ -174,6 +183,8 @@ class Heartbeats:
         """Record a heartbeat and return the next TTL, which counts from `age` ago, or from a newer heartbeat."""
         if self._awake is not None:  # after a pause, a heartbeat may arrive before the next tick
             self.look(now=now)
+        if node_id in self._awaited:
+            self._note_arrival(node_id, now - self._stalled)
         interval = self._policy.interval(len(self))
         ttl = interval + self._rng.randrange(max(interval, 1))
         if self._policy.max_ttl is not None and ttl > self._policy.max_ttl:
@@ -187,6 +198,21 @@ class Heartbeats:
         deadline = sent + ttl + self._policy.grace
         self._timely.put(node_id, max(deadline, self._restarting.get(node_id, deadline)))
         return ttl
+
+    def _note_arrival(self, node_id: str, now: int) -> None:
+        del self._awaited[node_id]
+        window = min(ARRIVAL_WINDOW, self._policy.failover_ttl // 2)
+        self._late_arrivals += now > self._awaited_until - window
+        if self._late_arrivals <= MASS_NODES:
+            return
+        earlier = self._awaited_until
+        self._awaited_until += window
+        self._late_arrivals = 0
+        for awaited in self._awaited:
+            if self.deadline(awaited) == earlier:  # neither shortened nor expired
+                self._late.drop(awaited)
+                self._certain.drop(awaited)
+                self._timely.put(awaited, self._awaited_until)
 
     def expect_restart(self, node_id: str, *, now: int) -> None:
         """Give a node the failover TTL, which the last heartbeats of its old agent do not shorten."""

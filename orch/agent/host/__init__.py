@@ -10,6 +10,8 @@ all agents move to the higher-ranked head as soon as they see both.
 
 - `settings.py`     what the agent needs from the configuration, validated
 - `election.py`     which head to run or join (pure)
+- `waves.py`        when each host of a large fleet joins a head, and when enough have joined (pure)
+- `joining.py`      the agent's part in those waves
 - `discovery.py`    the authenticated status exchange between agents
 - `watch.py`        a client host's long poll to one server host
 - `ray_process.py`  starting, watching and stopping this agent's own Ray

@@ -49,6 +49,8 @@ class BringUp:
         self._had_all_hosts = False
         self.has_ended = False
         """Whether a run that began with all reachable server hosts has ended, however it ended."""
+        self.awaits_hosts = False
+        """Set by the agent while many client hosts have yet to join. A takeover needs one more run after them."""
 
     @property
     def is_running(self) -> bool:
@@ -66,6 +68,8 @@ class BringUp:
         `awaits_takeover`: a quorum of servers has started, and the old Ray still has their data directories.
         """
         has_quorum = len(runs) > self._settings.servers // 2
+        if self.awaits_hosts:
+            self.has_ended = self._had_all_hosts = False
         if runs - self._seen:
             self._seen |= runs
             self._due = now if is_complete and has_quorum else now + GATHER_SECONDS
@@ -76,6 +80,8 @@ class BringUp:
         if self._process is not None and self._process.poll() is not None:
             self.has_ended |= self._had_all_hosts
             self._finished(self._process.returncode, now, awaits_takeover=awaits_takeover)
+        if self.awaits_hosts and awaits_takeover:  # each run would load the head, and survey the hosts again
+            return
         # Without a quorum a retry cannot succeed, and would undo the `orch down` of an operator who is recovering.
         if self._process is not None and self._is_retry and not has_quorum:
             self.close()

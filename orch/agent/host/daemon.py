@@ -20,6 +20,7 @@ from orch.agent.host.bring_up import BringUp
 from orch.agent.host.discovery import Discovery, Status, runtime, versions
 from orch.agent.host.election import Election, Head
 from orch.agent.host.handover import Handover, accept_requests, ray_settings, re_execute, take_handover
+from orch.agent.host.joining import Joining
 from orch.agent.host.last_data_dir import check_data_dir, record_data_dir
 from orch.agent.host.local_ray import ENVIRONMENT_FILE
 from orch.agent.host.log_relay import host_log
@@ -174,6 +175,7 @@ class Agent:
         self._waiting = WaitingHosts(settings.ray_dir)
         self.discovery = Discovery(settings, self._status, on_change)
         self.node = NodeStarter(settings)
+        self._joining = Joining(settings.name)
         self._ray: RayProcess | None = None
         self._old: RayProcess | None = None
         """The Ray of an earlier head, whose actors keep working until the new head has taken over."""
@@ -195,7 +197,7 @@ class Agent:
     def pause(self) -> float:
         """The seconds until the next step."""
         is_taking_over = self._settings.is_server and self._old is not None and self._ray is not None and self._ray.run
-        return TAKEOVER_POLL_SECONDS if is_taking_over else POLL_SECONDS
+        return TAKEOVER_POLL_SECONDS if is_taking_over else self._joining.pause(POLL_SECONDS, time.monotonic())
 
     @property
     def head(self) -> Head | None:
@@ -241,6 +243,7 @@ class Agent:
             release=own_release(),
             ray_run=ray.run if ray is not None and ray.head == self._election.head else "",
             server_head=self._server_head,
+            waves=self._joining.arrivals.waves,
             has_new_server=self._election.head in self._server_heads,
             is_dedicated=settings.is_dedicated,
             node_order=self._order if ray is not None and ray.head == self._election.head else "",
@@ -278,6 +281,8 @@ class Agent:
         if rays and rays[0].head == self._election.head:
             is_linked = has_quorum if rays[0].is_head else any(one.vote.host == rays[0].head.host for one in statuses)
             self._linked_at = now if is_linked else self._linked_at
+        if settings.is_server and (head := self._election.head) is not None:
+            self._joining.count(head, self.discovery.census(head), statuses, now)
         self._log_problems(rejections, statuses, now)
         try:
             await self._follow(statuses)
@@ -363,6 +368,8 @@ class Agent:
             await self._stop_old_ray()
         is_own = head.host == self._settings.name
         is_ready = any(one.vote.host == head.host and one.vote.head == head and one.ray_run for one in statuses)
+        if self._ray is None and is_ready and not self._settings.is_server:
+            is_ready = self._joining.is_turn(head, statuses, time.monotonic())
         if self._ray is None and (is_own or (is_ready and time.monotonic() >= self._retry_at)):
             self._start_ray(head)
         elif self._ray is not None and not (self._settings.data_dir / ENVIRONMENT_FILE).exists():
@@ -410,6 +417,7 @@ class Agent:
             runs = {one.ray_run for one in hosts if one.ray_run and one.vote.head == self._ray.head}
             is_complete = all(one.ray_run in runs for one in hosts)
             awaits_takeover = self._election.is_standby and self._has_new_quorum(statuses)
+            self._up.awaits_hosts = self._joining.arrivals.is_pending
             self._up.step(runs, is_complete=is_complete, awaits_takeover=awaits_takeover, now=now)
 
     def _has_new_quorum(self, statuses: list[Status]) -> bool:
@@ -421,18 +429,19 @@ class Agent:
     def _end_standby(self, statuses: list[Status], now: float) -> None:
         """Take over once the new actors have started, or once the old Ray cannot accept writes anyway.
 
-        While `orch up` cannot start a quorum of servers, the servers of the old Ray keep serving.
+        The old Ray keeps serving while `orch up` cannot start a quorum of servers, or many hosts have yet to join.
         """
         election = self._election
         if not election.is_standby or self._up is None:
             return
         old_servers = sum(one.server_head not in (None, election.head) for one in (self._status(), *statuses))
         is_cut_off = self._quorum_at < now and election.head is not None and election.head.term > 0
-        is_late = now > self._ray_started + STANDBY_SECONDS
+        arrivals = self._joining.arrivals
+        is_late = now > max(self._ray_started, arrivals.settled_at) + STANDBY_SECONDS
         may_serve_elsewhere = is_cut_off and not is_late  # unreachable hosts may still serve on the old Ray
         if may_serve_elsewhere or old_servers > self._settings.servers // 2:
             self._old_quorum_at = now
-        is_ready = self._has_new_quorum(statuses) and (self._up.has_ended or is_late)
+        is_ready = self._has_new_quorum(statuses) and not arrivals.is_pending and (self._up.has_ended or is_late)
         if is_ready or now > self._old_quorum_at + NO_QUORUM_SECONDS:
             election.is_standby = False
 

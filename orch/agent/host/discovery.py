@@ -21,6 +21,7 @@ import secrets
 import socket
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable
 from contextlib import closing, suppress
 from importlib import metadata
@@ -32,6 +33,7 @@ from orch.actors.installation import own_release
 from orch.agent.host.election import Head, Vote
 from orch.agent.host.settings import Address, AgentSettings
 from orch.agent.host.watch import MAX_LINE, SHORTEST_INTERVAL, TIMEOUT, Watch, jittered, renewal_interval, spread
+from orch.agent.host.waves import Census
 from orch.model.errors import UserError
 from orch.model.levels import Release
 from orch.model.record import Record
@@ -74,6 +76,10 @@ class Status(Record):
     is_dedicated: bool = False
     node_order: str = ""
     """On the host of a dedicated cluster's head: the name of the order from which the hosts start their nodes."""
+    waves: int = 0
+    """On a server host: in how many waves the client hosts join the vote's head; 0 if they join at once."""
+    census: Census = Census()
+    """In a response to a server host: the client hosts whose long polls this host holds."""
     is_watching: bool = False
     """In a client's request: keep the connection, and respond again whenever the view changes."""
     was_away: bool = False
@@ -171,6 +177,8 @@ class Discovery:
         self._returned: set[str] = set()
         # on a server host
         self._clients: dict[asyncio.StreamWriter, _Client] = {}
+        self._arrived = Counter[Head | None]()
+        """How many of the clients run Ray with each head."""
         self._others: tuple[Status, ...] = ()
         self._published: tuple[Status, ...] = ()
         # on a client host
@@ -214,7 +222,7 @@ class Discovery:
             await self._keep_watching()
             return self._view, self._rejections
         statuses, rejections = await self._poll_all()
-        bare = (msgspec.structs.replace(status, nonce="", servers=()) for status in statuses)
+        bare = (msgspec.structs.replace(status, nonce="", servers=(), census=Census()) for status in statuses)
         self._others = tuple(sorted(bare, key=lambda status: status.address))
         self.publish()
         return statuses, set(map(str, rejections))
@@ -232,6 +240,10 @@ class Discovery:
     def clients(self) -> list[Status]:
         """The client hosts whose long polls this host holds. A client reports each change of its status."""
         return [client.request for client in self._clients.values()]
+
+    def census(self, head: Head | None) -> Census:
+        """How many long polls this host holds, and how many of those hosts have joined a head."""
+        return Census(hosts=len(self._clients), arrived=self._arrived[head])
 
     def take_returned(self) -> set[str]:
         """The IP addresses of the hosts that have become reachable again since the last call."""
@@ -404,7 +416,7 @@ class Discovery:
                         line = await reader.readline()
                     timeout = self._answer(line, writer) if line else 0.0
         finally:
-            if (client := self._clients.pop(writer, None)) is not None:
+            if (client := self._drop(writer)) is not None:
                 self._claim_name(client.request, RECENT_SECONDS)
 
     def _answer(self, line: bytes, writer: asyncio.StreamWriter) -> float:
@@ -417,10 +429,17 @@ class Discovery:
         self._send(writer, response)
         if not caller.is_watching or response.name_taken_by:
             return 0.0
+        self._drop(writer)
         self._clients[writer] = _Client(caller, asyncio.current_task())
+        self._arrived[caller.vote.head] += bool(caller.ray_run)
         timeout = response.interval + RECENT_SECONDS
         self._claim_name(caller, timeout)
         return timeout
+
+    def _drop(self, writer: asyncio.StreamWriter) -> _Client | None:
+        if (client := self._clients.pop(writer, None)) is not None:
+            self._arrived[client.request.vote.head] -= bool(client.request.ray_run)
+        return client
 
     def _send(self, writer: asyncio.StreamWriter, response: Status) -> None:
         if writer.transport.get_write_buffer_size() > MAX_UNSENT:
@@ -437,7 +456,10 @@ class Discovery:
             self._note(caller)
         if not is_taken and caller.is_server:  # a clone's round must not take the name from a client elsewhere
             self._claim_name(caller, RECENT_SECONDS)
-        response = msgspec.structs.replace(own, servers=self._recent()) if caller.is_server else self._for_clients(own)
+        if caller.is_server:
+            response = msgspec.structs.replace(own, servers=self._recent(), census=self.census(own.vote.head))
+        else:
+            response = self._for_clients(own)
         return msgspec.structs.replace(response, name_taken_by=holder[0] if is_taken else "", nonce=caller.nonce)
 
     def _for_clients(self, own: Status) -> Status:

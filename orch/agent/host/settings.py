@@ -18,6 +18,7 @@ from orch.options.kinds import DURATION, is_true
 
 DEFAULT_TOKEN_FILE: Final = "/etc/orch/ray-token"
 MIN_TOKEN_LENGTH: Final = 16
+DEFAULT_HEAD_TIMEOUT: Final = 30
 MIN_HEAD_TIMEOUT: Final = 5.0
 MAX_RAY_DIR: Final = 40
 """Ray puts Unix sockets in its directory, and a socket path is limited to 107 bytes."""
@@ -67,7 +68,7 @@ def agent_settings(host: HostConfig, config_paths: tuple[str, ...], flags: bytes
             f"{ray_dir} is too long a path for Ray's sockets: set ray.temp_dir to a directory of at most "
             f"{MAX_RAY_DIR} characters"
         )
-    head_timeout = DURATION(host.ray.get("head_timeout", "30s")) / SECOND
+    head_timeout = DURATION(host.ray.get("head_timeout", f"{DEFAULT_HEAD_TIMEOUT}s")) / SECOND
     if head_timeout < MIN_HEAD_TIMEOUT:
         raise UserError(f"ray.head_timeout must be at least {MIN_HEAD_TIMEOUT:g}s")
     join = tuple(parse_address(text, host.serf_port) for text in host.join)
