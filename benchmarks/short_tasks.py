@@ -17,6 +17,8 @@ from __future__ import annotations
 import statistics
 import tempfile
 import time
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -31,6 +33,8 @@ from benchmarks.support import add_only, argument_parser, job, note, report
 from orch.client.sync_client import Client
 
 WARM_UP: Final = 20
+SAMPLE_SECONDS: Final = 0.5
+NOTE_ITEMS: Final = 100_000
 
 
 def run_job(client: Client, name: str, tasks: int, parallel: int) -> float:
@@ -66,10 +70,12 @@ def run_array(client: Client, tasks: int, parallel: int) -> float:
         run = orch.run_command(
             "/bin/true", array=range(tasks), max_parallel=parallel, working_dir=empty, cluster=orch.Cluster(client)
         )
-    finished = sum(1 for _ in run.as_completed())  # raises if an item fails
+    for finished, _ in enumerate(run.as_completed(), 1):  # raises if an item fails
+        if finished % NOTE_ITEMS == 0:
+            note(f"array: {finished} items after {time.perf_counter() - began:.0f} s")
     run.wait("complete", TIMEOUT)
     seconds = time.perf_counter() - began
-    note(f"array: {finished} items on {len(run.allocations())} workers")
+    note(f"array: {tasks} items on {len(run.allocations())} workers")
     return seconds
 
 
@@ -80,23 +86,32 @@ def array_seconds(*, tasks: int, parallel: int) -> float:
         return run_array(dev.client, tasks, parallel)
 
 
-def _resident_bytes(root: psutil.Process) -> int:
+def _resident_bytes(processes: Iterable[psutil.Process]) -> int:
     total = 0
-    for process in (root, *root.children(recursive=True)):
+    for process in processes:
         with suppress(psutil.NoSuchProcess):
             total += process.memory_info().rss
     return total
 
 
 def measure_scale(tasks: int, parallel: int) -> None:
-    """Report an array's time, and what the array adds to the memory of the cluster's processes."""
-    with orch_dev() as dev:
+    """Report an array's time, and the peak memory of this process and of the processes of `orch dev`."""
+    with orch_dev() as dev, ThreadPoolExecutor(1) as pool:
         run_array(dev.client, WARM_UP, parallel)
-        cluster_before = _resident_bytes(dev.process)
-        seconds = run_array(dev.client, tasks, parallel)
-        cluster_bytes = _resident_bytes(dev.process) - cluster_before
+        parts = {"caller": [psutil.Process()], "cluster": [dev.process, *dev.process.children(recursive=True)]}
+        before = {part: _resident_bytes(processes) for part, processes in parts.items()}
+        peak = dict(before)
+        running = pool.submit(run_array, dev.client, tasks, parallel)
+        while not running.done():
+            wait([running], SAMPLE_SECONDS)
+            peak = {part: max(peak[part], _resident_bytes(processes)) for part, processes in parts.items()}
+        seconds = running.result()
     report("short_tasks.scale.time", seconds / tasks * 1e6, "us/item", tasks=tasks, seconds=round(seconds, 1))
-    report("short_tasks.scale.cluster_memory", cluster_bytes / tasks, "bytes/item", tasks=tasks)
+    for part in parts:
+        sizes = {"before_mib": before[part] >> 20, "peak_mib": peak[part] >> 20}
+        report(
+            f"short_tasks.scale.{part}_memory", (peak[part] - before[part]) / tasks, "bytes/item", tasks=tasks, **sizes
+        )
 
 
 def main() -> None:
