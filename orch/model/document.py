@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from functools import cache, lru_cache
 from itertools import compress
 from math import isfinite
-from operator import is_not
+from operator import is_not, itemgetter
 from types import UnionType
 from typing import Annotated, Any, ClassVar, Final, NamedTuple, Self, TypeVar, Union, get_args, get_origin
 
@@ -238,10 +238,11 @@ def _short_encoder(kind: type[Document], without: str = "") -> Callable[[Documen
         if field.name != without
     ]
     attributes, defaults = [field[0] for field in fields], [field[2] for field in fields]
+    values_of: Convert = itemgetter(*attributes) if len(attributes) > 1 else lambda values: map(values.get, attributes)
 
     def encode(document: Document) -> dict[str, Any]:
         values, shown = document.__dict__, {}
-        differing = compress(fields, map(is_not, map(values.__getitem__, attributes), defaults))
+        differing = compress(fields, map(is_not, values_of(values), defaults))
         for attribute, name, default, write, is_omitted in differing:
             value = values[attribute]
             if default is not None and value == default:

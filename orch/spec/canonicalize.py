@@ -16,7 +16,7 @@ from typing import Any, Final
 from orch.model.job import BATCH, SERVICE, SYSBATCH, SYSTEM
 from orch.model.values import DAY, HOUR, MINUTE, SECOND
 from orch.options.server import JOB_DEFAULT_PRIORITY
-from orch.spec.schema import SCHEMA, Field
+from orch.spec.schema import SCHEMA
 
 Json = dict[str, Any]
 Outer = tuple[Json, ...]
@@ -75,28 +75,28 @@ def _block(kind: str, written: Json, outer: Outer) -> Json:
         if not block[name]:
             block[name] = default
     around = (*outer, block)
-    for field in inner:
-        value = block.get(field.json)
+    for name, shape, item in inner:
+        value = block.get(name)
         if value is None:
             continue
-        if field.shape == "one":
-            block[field.json] = _block(field.item, value, around)
-        elif field.shape == "list":
-            block[field.json] = [_block(field.item, one, around) for one in value]
+        if shape == "one":
+            block[name] = _block(item, value, around)
+        elif shape == "list":
+            block[name] = [_block(item, one, around) for one in value]
         else:
-            block[field.json] = {name: _block(field.item, one, around) for name, one in value.items()}
+            block[name] = {key: _block(item, one, around) for key, one in value.items()}
     return block
 
 
 @cache
-def _plan(kind: str) -> tuple[list[tuple[str, object]], list[tuple[str, object]], list[Field]]:
+def _plan(kind: str) -> tuple[list[tuple[str, object]], list[tuple[str, object]], list[tuple[str, str, str]]]:
     """What replaces a null, what replaces an empty value, and the inner blocks of a block type."""
     fields = SCHEMA[kind].fields
     defaulted = [one for one in fields if one.default is not None or one.drops_empty]
     return (
         [(one.json, one.default) for one in defaulted if one.absent is None and not one.drops_empty],
         [(one.json, one.default) for one in defaulted if one.absent is not None or one.drops_empty],
-        [one for one in fields if one.is_block and f"{kind}.{one.json}" not in _AS_WRITTEN],
+        [(one.json, one.shape, one.item) for one in fields if one.is_block and f"{kind}.{one.json}" not in _AS_WRITTEN],
     )
 
 

@@ -14,7 +14,10 @@ STEP: Final = 64 * 1024
 _HEAD: Final = struct.Struct("<II")
 _TAIL: Final = struct.Struct("<II4s")
 _END: Final = b"\xe5ND\xe5"
-_MASK: Final = bytes(byte ^ 0xA5 for byte in range(256))
+_MASK_BITS: Final = 0xA5
+_MASK: Final = bytes(byte ^ _MASK_BITS for byte in range(256))
+VECTOR_BYTES: Final = 2048
+"""From this size, numpy masks a payload faster than `translate` does."""
 OVERHEAD: Final = _HEAD.size + _TAIL.size
 
 
@@ -39,10 +42,18 @@ def frame(payload: bytes) -> bytes:
 
     The payload is masked, so that its zeros are not mistaken for unwritten space.
     """
-    masked = payload.translate(_MASK)
+    masked = _masked(payload)
     size = len(payload)
     head = _HEAD.pack(size, _head_check(size))
     return b"".join((head, masked, _TAIL.pack(google_crc32c.value(head + masked), size, _END)))
+
+
+def _masked(payload: bytes) -> bytes:
+    if len(payload) < VECTOR_BYTES:
+        return payload.translate(_MASK)
+    import numpy as np  # a server has it anyway, and the commands that only read a log do without
+
+    return (np.frombuffer(payload, np.uint8) ^ _MASK_BITS).tobytes()
 
 
 def _head_check(size: int) -> int:

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orch.storage.frames import SECTOR, Damage, frame, read_frames
+from orch.storage.frames import SECTOR, VECTOR_BYTES, Damage, frame, read_frames
 
 START = 16
 PAYLOADS = st.lists(
@@ -54,3 +54,9 @@ def test_overwritten_bytes_never_read_back_as_different_payloads(payloads: list[
     except Damage:
         return
     assert found.payloads == payloads[: len(found.payloads)]
+
+
+@pytest.mark.parametrize("size", [VECTOR_BYTES - 1, VECTOR_BYTES, 3 * VECTOR_BYTES + 5])
+def test_small_and_large_payloads_have_the_same_mask(size):
+    payload = bytes(position % 256 for position in range(size))
+    assert bytes(byte ^ 0xA5 for byte in payload) in frame(payload)
