@@ -57,6 +57,8 @@ class Federation(Protocol):
 
     def names(self) -> tuple[str, ...]: ...
 
+    def api_ports(self, region: str) -> list[tuple[str, int]]: ...
+
     async def request(
         self, region: str, method: str, path: str, *, body: Any, as_server: bool, timeout: float
     ) -> Reply: ...
@@ -205,7 +207,8 @@ class Multiregion:
             return await self._send(Call(offer.region, operation, message, BLOB_SECONDS))
 
         job = (offer.message.namespace, offer.message.job_id)
-        await uploads.copy_upload(self._server.run_data, self._server.state, job, send)
+        ports = self._server.regions.api_ports(offer.region)
+        await uploads.copy_upload(self._server.run_data, self._server.state, job, send, ports)
 
     # --- serving calls -----------------------------------------------------------------------------------------------
 

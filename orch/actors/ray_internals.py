@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import pkgutil
+import threading
 from collections.abc import Mapping, Sequence
 from enum import Enum
 from functools import cache
@@ -265,6 +266,11 @@ def is_restarting(handle: Any) -> bool:
     """
     restarting = find(Private.RESTARTING)
     return find(Private.ACTOR_STATE) is not None and restarting is not None and handle._get_local_state() == restarting
+
+
+def has_concurrency_group(name: str) -> bool:
+    """Whether this actor was declared with the group, which shows in the name of a thread. Falls back to False."""
+    return any(thread.name == f"AsyncIO Thread: {name}" for thread in threading.enumerate())
 
 
 def dashboard_address() -> str:

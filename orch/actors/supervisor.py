@@ -12,17 +12,21 @@ import importlib
 import logging
 import os
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from typing import Any, ClassVar, Final
 
 from orch.actors.installation import exit_if_replaced, own_release
 from orch.actors.protocols.to_any import DESCRIBE, PING, Description
+from orch.actors.ray_internals import has_concurrency_group
 from orch.actors.rpc.batching import Sessions
+from orch.actors.rpc.bulk import BULK_GROUP
 from orch.actors.rpc.dispatch import Dispatcher
 from orch.actors.rpc.transport import LIVENESS_METHOD, RAY_NAMESPACE, Receiver, liveness_response, respond_in_envelope
 from orch.model.errors import OrchError, SystemFailure
+from orch.platform import WINDOWS
 
 log: Final = logging.getLogger("orch.actors")
 
@@ -118,10 +122,12 @@ class Shell:
         module, _, function = entry.partition(":")
         self._make: Callable[[bytes], Receiver] = getattr(importlib.import_module(module), function)
         self._config = config
-        description = Description(version=version(), config=config, release=own_release())
+        takes_bulk = has_concurrency_group(BULK_GROUP) and not WINDOWS  # there, a socket keeps its first loop
+        description = Description(version=version(), config=config, release=own_release(), has_bulk_group=takes_bulk)
         self._dispatcher = Dispatcher("shell", [DESCRIBE.bind(lambda _: description)])
         self._receiver: Receiver = Waiting("the actor has not started yet")
-        self._sessions = Sessions(self.handle)
+        self._sessions: defaultdict[asyncio.AbstractEventLoop, Sessions] = defaultdict(partial(Sessions, self.handle))
+        """Each concurrency group has its own event loop."""
         self._start()
 
     def _start(self) -> None:
@@ -135,7 +141,7 @@ class Shell:
 
     async def exchange(self, batch: bytes) -> bytes:
         """Start a batch of another actor's requests, and return the next responses for that actor."""
-        return await self._sessions.exchange(batch)
+        return await self._sessions[asyncio.get_running_loop()].exchange(batch)
 
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Handle one message; the result or the error is returned as bytes."""
@@ -184,7 +190,10 @@ def _actor_class(role: type[Shell]) -> Any:
     import ray
 
     declare: Any = ray.remote  # Ray's type hints lack concurrency groups
-    return declare(concurrency_groups={LIVENESS_METHOD: 1})(role)
+    groups = {LIVENESS_METHOD: 1}
+    if role is OrchServer:
+        groups[BULK_GROUP] = MAX_CALLS
+    return declare(concurrency_groups=groups)(role)
 
 
 def ensure_actor(name: str, host: Host, entry: str, config: bytes) -> Any:

@@ -6,7 +6,7 @@ Callers and handlers both refer to the declaration, so mypy checks both. `actors
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, NewType, TypeVar
@@ -52,6 +52,13 @@ class Method(Generic[Q, R]):
     """The response is encrypted, and the message has no unencrypted form."""
     omits_none: bool = False
     """The response None travels as an empty payload, instead of MessagePack's nil."""
+    is_bulk: bool = False
+    """The message has much content, which must not cross a server's event loop (`actors/rpc/bulk.py`)."""
+
+    @cached_property
+    def as_bulk(self) -> Method[Q, R]:
+        """The same message, for a caller that sends or expects much content."""
+        return replace(self, is_bulk=True)
 
     def bind(self, handler: Callable[[Q], R | Coroutine[Any, Any, R]]) -> Binding:
         """Pair the message with the function or coroutine function that serves the message."""
@@ -59,7 +66,7 @@ class Method(Generic[Q, R]):
 
     def narrowed(self, response: TypeForm[N]) -> Method[Q, N]:
         """The same message, for a caller whose request selects one of several response types."""
-        return Method(self.name, self.request, response, self.for_leader, self.is_secret, self.omits_none)
+        return Method(self.name, self.request, response, self.for_leader, self.is_secret, self.omits_none, self.is_bulk)
 
     def encode_request(self, request: Q) -> bytes:
         return b"" if self.request is None else _encode(request)

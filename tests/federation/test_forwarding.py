@@ -16,11 +16,13 @@ import pytest
 from orch.actors.regions.transport import GrpcStream
 from orch.actors.regions.wire import Frame, Open
 from orch.api.server.connection_limits import ORIGIN_HEADER
+from orch.client.sync_client import Client
 from orch.model.codec import pack
 from orch.model.errors import Timeout
 from orch.model.federation import RegionUnreachable, UnknownRegion
 from tests.federation.support import eventually, ok, orch
 from tests.support.cluster import until
+from tests.support.loop_bytes import LoopBytes
 from tests.support.regions import World, local_regions
 from tests.support.secured import job_of, shell_task
 
@@ -108,6 +110,24 @@ async def _idempotency_and_errors(world: World) -> None:
     assert (unknown.status, unknown.text) == (500, 'No path to region "mars": the known regions are eu, us')
     with pytest.raises(UnknownRegion):
         await world["eu"].server.regions.request("mars", "GET", "/v1/jobs")
+
+
+async def test_large_bodies_cross_the_event_loop_of_neither_region(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    blob = random.Random(1).randbytes(12 << 20)
+    async with local_regions(tmp_path, "eu", "us", nodes=0) as world:
+        await ok(world, "us", "PUT", "/v1/jobs", {"Job": job_of("run", shell_task("true"), Type="batch")})
+        for region in ("eu", "us"):  # the test's proxies would copy on this loop
+            links = world[region].server.regions.links
+            links.route = str
+            links.keep_only(())
+        await eventually(lambda: _is_served(world, "/v1/jobs?region=us"))
+        client = Client(world["eu"].address)
+        counter = LoopBytes(asyncio.get_running_loop(), monkeypatch)
+        await asyncio.to_thread(client.put, "/v1/blob/large", blob, job="run", region="us")
+        assert await asyncio.to_thread(b"".join, client.read("/v1/blob/large", job="run", region="us")) == blob
+        assert 0 < counter.on_loop.total() < len(blob) // 6, counter.on_loop
 
 
 async def test_requests_reuse_streams_and_each_gets_its_own_response(

@@ -1,4 +1,4 @@
-"""Whole logs of a collected job reach the client without crossing the server's event loop."""
+"""Logs and files of a job reach the client without crossing the server's event loop."""
 
 import base64
 import gzip
@@ -44,11 +44,22 @@ def test_a_log_is_read_from_its_node_and_from_the_archive_on_threads(tmp_path, m
         with monkeypatch.context() as patch:
             patch.setattr(store.copies.disk, "room", lambda: 0)
             assert world.log(alloc) == LOG, "with a full store, the log travels in messages"
-        assert store.fallback.recent_bytes() == len(LOG)
 
         check_reads(world, alloc)
         archive.unlink()
         wait_until(lambda: all(piece.is_archived for piece in world.row("long").pieces))
         check_reads(world, alloc)
         assert counter.on_loop.total() < len(LOG) // 10, counter.on_loop
-        assert store.fallback.recent_bytes() == len(LOG)
+        assert store.fallback.recent_bytes() == 0
+
+
+def test_logs_and_files_of_a_node_are_written_by_threads(tmp_path, monkeypatch):
+    with world_of(tmp_path, {}, is_started=False) as world:
+        [alloc] = world.finish(batch("long", "seq 300000"))
+        counter = LoopBytes(world.cluster.loop, monkeypatch)
+        assert world.log(alloc) == LOG
+        assert b"".join(base64.b64decode(frame.get("Data", "")) for frame in frames(world, alloc)) == LOG
+        with closing(world.client.connect(60)) as connection:
+            connection.request("GET", f"/v1/client/fs/cat/{alloc}?path=alloc/logs/main.stdout.0")
+            assert connection.getresponse().read() == LOG
+        assert 0 < counter.on_loop.total() < len(LOG) // 10, counter.on_loop

@@ -25,7 +25,8 @@ async def test_a_full_disk_with_damaged_and_unreadable_copies(probe, monkeypatch
 
 
 @moves("orch.run_data.fallback_bytes")
-async def test_an_upload_through_the_event_loop(probe):
+async def test_an_upload_through_the_event_loop(probe, monkeypatch):
+    monkeypatch.setattr("orch.api.server.lent_socket.WINDOWS", True)
     upkeep = probe.cluster.server.run_data.upkeep
     await probe.run(batch("train", "true"))
     await upkeep.round(0)

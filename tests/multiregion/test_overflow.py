@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -11,11 +12,16 @@ from typing import Any
 import pytest
 
 import orch
+from orch.client.run_data import open_remote
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
+from orch.model.run_data import INPUT_KEY
 from orch.sdk.cluster import Cluster
 from orch.sdk.handle import JobHandle, register
+from orch.sdk.results import patiently
 from tests.multiregion.conftest import Federation, Ran, found
+from tests.rundata.store.world import MIB, files_of, noise, send
+from tests.support.loop_bytes import LoopBytes
 from tests.support.wait import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.slow
@@ -134,6 +140,23 @@ def test_the_input_of_a_function_follows_the_job(federation: Federation) -> None
         return os.environ["NOMAD_REGION"], number + 1
 
     assert where.submit(1).result(TIMEOUT) == ("us", 2)
+
+
+def test_an_upload_reaches_the_other_region_between_threads(federation: Federation, monkeypatch: Any) -> None:
+    blob = noise(3 * MIB, 1)
+    name = f"part-{hashlib.sha256(blob).hexdigest()}"
+    files = {"data": noise(3 * MIB, 2)}
+    federation.eu.put(f"/v1/blob/{name}", blob, job="large")
+    with open_remote(federation.eu, ("default", "large"), patiently) as remote:
+        remote.commit(send(remote, files)[0])
+    monkeypatch.setattr(federation.world["eu"].server.regions.links, "route", str)  # a proxy would copy on the loop
+    counter = LoopBytes(federation.loop, monkeypatch)
+    register(federation.eu, job(federation, "large", Orch={"Regions": ["us"]}, Meta={INPUT_KEY: "1"}))
+    wait_until(lambda: "us" in regions_with(federation, "large"))
+    assert 0 < counter.on_loop.total() < MIB, counter.on_loop
+    assert b"".join(federation.us.read(f"/v1/blob/{name}", job="large")) == blob
+    with open_remote(federation.us, ("default", "large"), patiently) as remote:
+        assert files_of(remote, [remote.describe().input]) == files
 
 
 def test_a_handle_follows_a_job_that_names_its_region(federation: Federation) -> None:

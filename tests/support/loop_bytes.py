@@ -1,12 +1,14 @@
-"""Counts the bytes that an event loop writes to sockets, encrypts, compresses, encodes as Base64 or hashes."""
+"""Counts the bytes that an event loop moves: through sockets and Ray calls, or by encrypting, encoding or hashing."""
 
 import asyncio
 import base64
+import socket
 import ssl
 import zlib
-from asyncio import selector_events
 from collections import Counter
 
+from orch.actors.rpc import batching
+from orch.actors.transit import Channel
 from orch.rundata.core import chunks
 
 
@@ -16,22 +18,35 @@ class LoopBytes:
     def __init__(self, loop, monkeypatch):
         self._loop = loop
         self.on_loop = Counter()
-        for owner, name, position in (
-            (selector_events._SelectorSocketTransport, "write", 1),
-            (chunks, "decode", 1),
-            (chunks, "digest_of", 0),
-            (base64, "b64encode", 0),
+        for kind, owner, name, position in (
+            ("write", socket.socket, "send", None),
+            ("write", socket.socket, "sendmsg", None),
+            ("read", socket.socket, "recv", None),
+            ("read", socket.socket, "recv_into", None),
+            ("encrypt", ssl.SSLObject, "write", 1),
+            ("tunnel", Channel, "encrypt", 1),
+            ("tunnel", Channel, "decrypt", 1),
+            ("ray", batching, "_encode", None),
+            ("ray", batching, "_decode_batch", 0),
+            ("ray", batching, "_decode_reply", 0),
+            ("hash", chunks, "decode", 1),
+            ("hash", chunks, "digest_of", 0),
+            ("base64", base64, "b64encode", 0),
         ):
-            monkeypatch.setattr(owner, name, self._counted(name, getattr(owner, name), position))
-        monkeypatch.setattr(ssl.SSLObject, "write", self._counted("encrypt", ssl.SSLObject.write, 1))
+            if hasattr(owner, name):
+                monkeypatch.setattr(owner, name, self._counted(kind, getattr(owner, name), position))
         real = zlib.compressobj
-        monkeypatch.setattr(zlib, "compressobj", lambda *settings: _Packer(real(*settings), self._counted))
+        monkeypatch.setattr(zlib, "compressobj", lambda *args, **named: _Packer(real(*args, **named), self._counted))
 
     def _counted(self, kind, function, position):
-        def counted(*arguments):
+        """Counts the argument at `position`, or else the result."""
+
+        def counted(*arguments, **named):
+            result = function(*arguments, **named)
             if asyncio._get_running_loop() is self._loop:
-                self.on_loop[kind] += len(arguments[position])
-            return function(*arguments)
+                data = result if position is None else arguments[position]
+                self.on_loop[kind] += data if isinstance(data, int) else len(data)
+            return result
 
         return counted
 

@@ -45,6 +45,7 @@ class Description(Record):
     version: str = ""
     config: bytes = b""
     release: Release = Release()
+    has_bulk_group: bool = False
 
 
 PING: Final = Method("ping", None, Status)

@@ -139,7 +139,7 @@ OPEN_FILE: Final = Method("host.file", FollowFile, str)
 OPEN_CONTENT: Final = Method("host.content", FileRange, str)
 OPEN_SNAPSHOT: Final = Method("host.snapshot", OfAlloc, str)
 OPEN_EXEC: Final = Method("host.exec", Exec, str)
-READ_STREAM: Final = Method("host.read", ReadStream, Parts)
+READ_STREAM: Final = Method("host.read", ReadStream, Parts, is_bulk=True)
 WRITE_STREAM: Final = Method("host.write", WriteStream, None)
 CLOSE_STREAM: Final = Method("host.close", OfStream, None)
 
@@ -244,7 +244,7 @@ class OfBlob(OfJob):
     name: str
 
 
-LOG_TAILS: Final = Method("host.tails", LogTails, dict[str, list[LogTail]])
+LOG_TAILS: Final = Method("host.tails", LogTails, dict[str, list[LogTail]], is_bulk=True)
 SEND_LOG: Final = Method("host.send_log", SendLog, Content)
 LIST_BLOBS: Final = Method("host.blob_names", OfJob, list[str])
-READ_BLOB: Final = Method("host.blob", OfBlob, bytes)
+READ_BLOB: Final = Method("host.blob", OfBlob, bytes, is_bulk=True)

@@ -11,5 +11,6 @@ The only method is a bidirectional stream of `wire.Frame`s. The first message na
 | `usage` | whether a follower uses a namespace or node pool that is about to be deleted | `service.py` |
 | `http` | a request to the target's own HTTP API | `api/server/gateway.py` |
 
-`service.Regions` is the entry point. Only `transport.py` imports grpc, and only once a cluster federates.
+`service.Regions` is the entry point. Only `transport.py` imports grpc, and only once a cluster federates. gRPC runs
+on the bulk loop, behind `bridges.py`.
 """

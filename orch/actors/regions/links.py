@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, final
 
+from orch.actors.regions.bridges import ChannelBridge, ListenerBridge
 from orch.actors.regions.credentials import Credentials, check_expiry, check_plaintext, read_credentials
 from orch.actors.regions.probe import probe
 from orch.actors.regions.wire import Hello
@@ -16,7 +18,7 @@ from orch.model.errors import UserError
 from orch.model.federation import RegionUnreachable
 
 if TYPE_CHECKING:
-    from orch.actors.regions.transport import Channel, Handler, Listener
+    from orch.actors.regions.transport import Handler
 
 CONNECT_SECONDS: Final = 3.0
 """How long a request waits for a connection to any server of its region."""
@@ -36,9 +38,9 @@ class Links:
         self._settings = settings
         self._handler = handler
         self._transport: Any = None
-        self._channels: dict[tuple[str, str], Channel] = {}
+        self._channels: dict[tuple[str, str], ChannelBridge] = {}
         self._draining: set[asyncio.Task[None]] = set()
-        self._listener: Listener | None = None
+        self._listener: ListenerBridge | None = None
         self._lock = asyncio.Lock()
 
     async def reload(self) -> None:
@@ -64,8 +66,8 @@ class Links:
         async with self._lock:
             if self._listener is None:
                 await self._prepare()
-                listener = self._transport.Listener(self._handler, lambda: self.credentials)
-                await listener.start()
+                listener = ListenerBridge(self._handler)
+                await listener.start(partial(self._transport.Listener, credentials=lambda: self.credentials))
                 self._listener = listener
         assert self._listener is not None, "the listener was just started"
         return self._listener.port
@@ -77,7 +79,7 @@ class Links:
             check_plaintext(address)
         return await probe(address, self.route(address), self.credentials, self._settings)
 
-    async def connect(self, region: str, addresses: Sequence[str], timeout: float = CONNECT_SECONDS) -> Channel:
+    async def connect(self, region: str, addresses: Sequence[str], timeout: float = CONNECT_SECONDS) -> ChannelBridge:
         """A connection to the first of these servers that is connected. Raises: RegionUnreachable."""
         loop = asyncio.get_running_loop()
         try:
@@ -94,11 +96,12 @@ class Links:
             raise RegionUnreachable(f'region "{region}" is unreachable: {error}') from error
         raise RegionUnreachable(f'region "{region}" is unreachable: no connection to {", ".join(addresses)}')
 
-    def _channel(self, region: str, address: str) -> Channel:
+    def _channel(self, region: str, address: str) -> ChannelBridge:
         if (region, address) not in self._channels:
             if self.credentials is None:
                 check_plaintext(address)
-            self._channels[region, address] = self._transport.Channel(self.route(address), region, self.credentials)
+            make = partial(self._transport.Channel, self.route(address), region, self.credentials)
+            self._channels[region, address] = ChannelBridge(make)
         return self._channels[region, address]
 
     def keep_only(self, wanted: Collection[tuple[str, str]]) -> None:

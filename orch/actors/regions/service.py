@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from orch.actors.protocols import to_region
 from orch.actors.regions import gossip, joining, replicator
+from orch.actors.regions.bridges import StreamBridge
 from orch.actors.regions.duties import Duties
 from orch.actors.regions.interface import Owner
 from orch.actors.regions.links import CONNECT_SECONDS, Links
@@ -133,12 +134,21 @@ class Regions:
 
     # --- calls to other regions --------------------------------------------------------------------------------------
 
-    async def open(self, region: str, method: Method[Q, R], request: Q, *, timeout: float | None = None) -> Stream:
-        """Start a stream to a server of another region. Raises: UnknownRegion, RegionUnreachable, Broken."""
+    def _addresses(self, region: str) -> list[str]:
         record, peer = self.peers().get(region), self.duties.peers.get(region)
         if record is None:
             raise self.unknown(region)
-        addresses = [one.address for one in record.servers] if peer is None else peer.addresses(record)
+        return [one.address for one in record.servers] if peer is None else peer.addresses(record)
+
+    def api_ports(self, region: str) -> list[tuple[str, int]]:
+        """The hosts and ports of another region's servers, in the order of preference. Raises: UnknownRegion."""
+        dialed = (self.links.route(address).rpartition(":") for address in self._addresses(region))
+        return [(host.strip("[]"), int(port)) for host, _, port in dialed]
+
+    async def open(self, region: str, method: Method[Q, R], request: Q, *, timeout: float | None = None) -> Stream:
+        """Start a stream to a server of another region. Raises: UnknownRegion, RegionUnreachable, Broken."""
+        addresses = self._addresses(region)
+        peer = self.duties.peers.get(region)
         loop = asyncio.get_running_loop()
         started = loop.time()
         try:
@@ -229,7 +239,8 @@ class Regions:
                     raise RegionUnreachable(str(error)) from None
                 request = to_region.HTTP.decode_request(first.payload)
                 if request.as_server:  # no token is checked, so the membership must last as long as the stream
-                    stream = _MemberStream(stream, partial(self.authenticate, caller))
+                    checked = _MemberStream(stream, partial(self.authenticate, caller))
+                    stream = StreamBridge(checked, asyncio.get_running_loop())  # the check reads the state
                     request = replace(request, as_server=not self.is_unverified)
                 await self._http(caller.region, request, stream)
             case to_region.FEED.name:

@@ -55,6 +55,8 @@ class Router:
         if method.is_secret:
             call, decrypt = encrypted_call(method, request)
             return decrypt(await self.call_server(server_id, ENCRYPTED, call, timeout=timeout))
+        if method.is_bulk and server_id != self.id:
+            return await send(self._peers, f"server-{server_id}", method, request, timeout=timeout)
         return method.decode_response(
             await self.ask_server(server_id, method.name, method.encode_request(request), timeout)
         )

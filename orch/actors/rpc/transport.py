@@ -11,12 +11,13 @@ import logging
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final, Protocol
 
 from orch.actors import ray_internals
 from orch.actors.protocols import to_any
 from orch.actors.rpc.batching import Link
+from orch.actors.rpc.bulk import BulkCalls, Call
 from orch.actors.rpc.reconnect import Reconnector
 from orch.model.backoff import Backoff
 from orch.model.codec import pack, unpack
@@ -80,6 +81,8 @@ class Peers(Protocol):
 
 async def send(peers: Peers, target: str, method: Method[Q, R], request: Q, *, timeout: float = 10.0) -> R:
     """Call an actor with a declared message. Raises: as `Peers.call`."""
+    if method.is_bulk and isinstance(peers, RayPeers):
+        return await peers.bulk.send(target, method, request, timeout)
     return method.decode_response(
         await peers.call(target, method.name, method.encode_request(request), timeout=timeout)
     )
@@ -160,11 +163,14 @@ class RayPeers:
     def __init__(self, find: Callable[[str], Any] | None = None) -> None:
         """`find` returns an actor's handle and may block. By default it queries Ray's head."""
         self._find = find or _find
+        self._group = ""
         self._handles: dict[str, Any] = {}
         self._searches: dict[str, asyncio.Task[Any]] = {}
         self._greetings: set[asyncio.Task[None]] = set()
         self._head = ThreadPoolExecutor(HEAD_THREADS, "ray-head")
         self._links: dict[str, Link] = {}
+        self._linked: dict[str, Any] = {}
+        """The handle of each link. The transports of `bulk` may replace a shared handle."""
         self._stalled: dict[str, list[Link]] = {}
         """The links, including replaced links, to each server that has not responded since a call timed out."""
         self._exit_check: asyncio.TimerHandle | None = None
@@ -172,6 +178,18 @@ class RayPeers:
         self._head_probe: asyncio.Task[None] | None = None
         self._probe_pauses = Backoff(PROBE_PAUSE, LONGEST_PROBE_PAUSE)
         self._probes_paused_until = 0.0
+
+    @cached_property
+    def bulk(self) -> BulkCalls:
+        """The calls with much content. Their transports run on another event loop, and share only the handles."""
+
+        def transport(group: str) -> Call:
+            peers = RayPeers(self._find)
+            peers._group = group
+            peers._handles = self._handles
+            return peers.call
+
+        return BulkCalls(transport)
 
     async def call(self, target: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
         deadline = asyncio.get_running_loop().time() + min(timeout, MAX_CALL_SECONDS)
@@ -193,8 +211,9 @@ class RayPeers:
             if not isinstance(error, RayError | ConnectionError):
                 raise
             if isinstance(error, ActorDiedError) and self._handles.get(target) is handle:
-                del self._handles[target]
+                self._handles.pop(target, None)
                 self._links.pop(target, None)
+                self._linked.pop(target, None)
             self._after_failure()
             raise Timeout(f"{target} disconnected during {method}; the outcome is unknown") from error
         self._stalled.pop(target, None)
@@ -231,8 +250,9 @@ class RayPeers:
 
     def _link(self, target: str, handle: Any) -> Link:
         link = self._links.get(target)
-        if link is None or not link.is_usable:
-            link = self._links[target] = Link(partial(_exchange, handle))
+        if link is None or not link.is_usable or self._linked[target] is not handle:
+            self._linked[target] = handle
+            link = self._links[target] = Link(partial(_exchange, handle, self._group))
             if target in self._stalled:
                 self._stalled[target] = [*(old for old in self._stalled[target] if old.is_waiting), link]
         if self._exit_check is None:
@@ -246,7 +266,7 @@ class RayPeers:
         if waiting:
             self._exit_check = asyncio.get_running_loop().call_later(EXIT_CHECK_SECONDS, self._check_for_exits)
         for target, link in waiting.items():
-            if link.has_connected and ray_internals.is_restarting(self._handles[target]):
+            if link.has_connected and ray_internals.is_restarting(self._linked[target]):
                 link.fail(ConnectionResetError("the actor's process has exited"))
 
     def meet(self, targets: Iterable[str]) -> None:
@@ -308,7 +328,7 @@ class RayPeers:
             del self._searches[target]
 
 
-def _exchange(handle: Any, batch: bytes, receive: Callable[[bytes | BaseException], None]) -> None:
+def _exchange(handle: Any, group: str, batch: bytes, receive: Callable[[bytes | BaseException], None]) -> None:
     """Send a batch in one Ray call, and pass the result to `receive` on this event loop."""
     loop = asyncio.get_running_loop()
 
@@ -316,7 +336,8 @@ def _exchange(handle: Any, batch: bytes, receive: Callable[[bytes | BaseExceptio
         with suppress(RuntimeError):  # the loop is closed
             loop.call_soon_threadsafe(receive, result.exception() or result.result())
 
-    handle.exchange.remote(batch).future().add_done_callback(completed)
+    exchange = handle.exchange.options(concurrency_group=group) if group else handle.exchange
+    exchange.remote(batch).future().add_done_callback(completed)
 
 
 def _restart(handle: Any) -> None:

@@ -4,14 +4,19 @@ The API may listen only on a server's loopback address, so a node cannot connect
 server's actor, which passes them to its API. Connections from a task's socket enter through the Task API, which always
 requires a token; connections to the node's port are treated as if made to the server's port. The bytes are not parsed,
 so streams and WebSockets work too. They are encrypted in transit, because they carry tokens and variables.
+
+Once a direction of a tunnel has carried `FIRST_BYTES`, its messages are bulk messages (`bulk.py`). The server's
+handlers of reads and writes therefore run on either of its event loops.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
+import threading
+import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from dataclasses import dataclass
+from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple, Protocol, final
 
 from orch.actors.messages import OpenedTunnel, OpenTunnel, TunnelData
@@ -33,6 +38,9 @@ from orch.runtime.workers import fault
 TASKS, CLIENTS = "tasks", "clients"
 """The API's two entry points: the Task API, and the regular API."""
 PIECE: Final = 256 << 10
+FIRST_BYTES: Final = 64 << 10
+"""Short exchanges share their Ray calls with the node's other messages."""
+CLOSED: Final = "the connection is closed"
 MAX_TUNNELS: Final = 1024
 """Maximum tunneled connections on one server."""
 MAX_CONNECTIONS: Final = 2048
@@ -45,12 +53,73 @@ OPEN_SECONDS: Final = 20.0
 ACCEPT_RETRY_SECONDS: Final = 0.1
 
 
-@dataclass
+@final
 class _Tunnel:
-    reader: asyncio.StreamReader
-    writer: asyncio.StreamWriter
-    timer: asyncio.TimerHandle
-    channel: Channel
+    """The server's end of one tunnel. A read and a write may be in progress, on different event loops."""
+
+    def __init__(self, connection: socket.socket, channel: Channel) -> None:
+        self.idle_since: float | None = time.monotonic()
+        self._connection = connection
+        self._channel = channel
+        self._first_bytes = FIRST_BYTES
+        self._receiving: asyncio.Task[bytes] | None = None
+        self._eviction: OverShare | None = None
+        self._lock = threading.Lock()
+        self._users = 0
+        self._is_closed = False
+
+    async def write(self, data: bytes) -> None:
+        """Raises: NotFound."""
+        try:
+            with self._using() as connection:
+                await asyncio.get_running_loop().sock_sendall(connection, self._channel.decrypt(data))
+        except OSError:
+            raise NotFound(CLOSED) from None
+
+    async def read(self) -> Parts:
+        """A receive outlasts a read that times out, since a cancellation could lose data. Raises: OverShare."""
+        receiving = self._receiving = self._receiving or asyncio.create_task(self._receive())
+        self.idle_since = None
+        try:
+            await asyncio.wait([receiving], timeout=READ_SECONDS)
+        finally:
+            self.idle_since = time.monotonic()
+        if self._eviction is not None:
+            raise self._eviction
+        if not receiving.done():
+            return Parts()
+        self._receiving = None
+        data = receiving.result()
+        self._first_bytes = max(self._first_bytes - len(data), 0)
+        return Parts(parts=(self._channel.encrypt(data),) if data else (), is_over=not data)
+
+    async def _receive(self) -> bytes:
+        try:
+            with self._using() as connection:
+                return await asyncio.get_running_loop().sock_recv(connection, self._first_bytes or PIECE)
+        except OSError:
+            return b""
+
+    def close(self, eviction: OverShare | None = None) -> None:
+        """End the read and the write. The last of them closes the descriptor, for which its loop may be waiting."""
+        self._eviction = self._eviction or eviction
+        with suppress(OSError), self._using() as connection:
+            self._is_closed = True
+            connection.shutdown(socket.SHUT_RDWR)
+
+    @contextmanager
+    def _using(self) -> Iterator[socket.socket]:
+        with self._lock:
+            if self._is_closed:
+                raise ConnectionAbortedError
+            self._users += 1
+        try:
+            yield self._connection
+        finally:
+            with self._lock:
+                self._users -= 1
+                if self._is_closed and not self._users:
+                    self._connection.close()
 
 
 @final
@@ -61,6 +130,7 @@ class TunnelEnds:
         self.entry_points: Mapping[str, Callable[[socket.socket], Awaitable[Any]]] = {}
         self._server = server
         self._tunnels: dict[str, _Tunnel] = {}
+        self._timers: dict[str, asyncio.TimerHandle] = {}
         self._slots: Slots[str] = Slots(Pool.TUNNELS, MAX_TUNNELS, self._evict)
         self._next = 0
 
@@ -72,8 +142,8 @@ class TunnelEnds:
     def bindings(self) -> Iterator[Binding]:
         """The handlers of the nodes' tunnel calls."""
         yield to_server.OPEN_TUNNEL.bind(self._connect)
-        yield to_server.READ_TUNNEL.bind(lambda request: self._read(request.tunnel_id, self._find(request.tunnel_id)))
-        yield to_server.WRITE_TUNNEL.bind(self._write)
+        yield to_server.READ_TUNNEL.bind(lambda request: self._find(request.tunnel_id).read())
+        yield to_server.WRITE_TUNNEL.bind(lambda request: self._find(request.tunnel_id).write(request.data))
         yield to_server.CLOSE_TUNNEL.bind(lambda request: self._close(request.tunnel_id))
 
     async def _connect(self, request: OpenTunnel) -> OpenedTunnel:
@@ -84,13 +154,8 @@ class TunnelEnds:
     def _find(self, tunnel_id: str) -> _Tunnel:
         tunnel = self._tunnels.get(tunnel_id)
         if tunnel is None:
-            raise NotFound("the connection is closed")
+            raise NotFound(CLOSED)
         return tunnel
-
-    async def _write(self, request: TunnelData) -> None:
-        tunnel = self._find(request.tunnel_id)
-        tunnel.writer.write(tunnel.channel.decrypt(request.data))
-        await tunnel.writer.drain()
 
     async def _open(self, request: OpenTunnel, channel: Channel) -> str:
         if request.entry_point not in self.entry_points:
@@ -100,9 +165,10 @@ class TunnelEnds:
         self._slots.take(tunnel_id, request.owner)
         try:
             inner, outer = socket.socketpair()
+            outer.setblocking(False)
             await self.entry_points[request.entry_point](inner)
-            reader, writer = await asyncio.open_connection(sock=outer)
-            self._tunnels[tunnel_id] = _Tunnel(reader, writer, self._end_later(tunnel_id), channel)
+            self._tunnels[tunnel_id] = _Tunnel(outer, channel)
+            self._close_when_idle(tunnel_id)
             self._slots.take(tunnel_id, request.owner)  # the slot may have been lost meanwhile
         except BaseException:
             self._close(tunnel_id)
@@ -112,31 +178,22 @@ class TunnelEnds:
     def _evict(self, tunnel_id: str, reason: OverShare) -> None:
         """The record stays until the node has read the reason."""
         if (tunnel := self._tunnels.get(tunnel_id)) is not None:
-            tunnel.reader.set_exception(reason)
-            tunnel.writer.transport.abort()
+            tunnel.close(reason)
 
-    async def _read(self, tunnel_id: str, tunnel: _Tunnel) -> Parts:
-        tunnel.timer.cancel()
-        try:
-            async with asyncio.timeout(READ_SECONDS):
-                data = await tunnel.reader.read(PIECE)
-        except TimeoutError:
-            return Parts()
-        except ConnectionError:
-            data = b""
-        finally:
-            tunnel.timer = self._end_later(tunnel_id)
-        return Parts(parts=(tunnel.channel.encrypt(data),) if data else (), is_over=not data)
-
-    def _end_later(self, tunnel_id: str) -> asyncio.TimerHandle:
-        return asyncio.get_running_loop().call_later(IDLE_SECONDS, self._close, tunnel_id)
+    def _close_when_idle(self, tunnel_id: str) -> None:
+        since = self._tunnels[tunnel_id].idle_since
+        left = IDLE_SECONDS if since is None else since + IDLE_SECONDS - time.monotonic()
+        if left > 0:
+            self._timers[tunnel_id] = asyncio.get_running_loop().call_later(left, self._close_when_idle, tunnel_id)
+        else:
+            self._close(tunnel_id)
 
     def _close(self, tunnel_id: str) -> None:
         self._slots.release(tunnel_id)
-        tunnel = self._tunnels.pop(tunnel_id, None)
-        if tunnel is not None:
-            tunnel.timer.cancel()
-            tunnel.writer.close()
+        if (timer := self._timers.pop(tunnel_id, None)) is not None:
+            timer.cancel()
+        if (tunnel := self._tunnels.pop(tunnel_id, None)) is not None:
+            tunnel.close()
 
 
 class _Source(NamedTuple):
@@ -257,14 +314,21 @@ async def _relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, ask
     """Relay bytes in both directions until one side closes."""
 
     async def up() -> None:
+        sent = 0
         while data := await reader.read(PIECE):
-            await ask(to_server.WRITE_TUNNEL, channel.encrypt(data))
+            sent += len(data)
+            method = to_server.WRITE_TUNNEL
+            await ask(method.as_bulk if sent > FIRST_BYTES else method, channel.encrypt(data))
 
     async def down() -> None:
+        received = 0
         while True:
-            parts = await ask(to_server.READ_TUNNEL)
+            method = to_server.READ_TUNNEL
+            parts = await ask(method.as_bulk if received >= FIRST_BYTES else method)
             for part in parts.parts:
-                writer.write(channel.decrypt(part))
+                data = channel.decrypt(part)
+                received += len(data)
+                writer.write(data)
             await writer.drain()
             if parts.is_over:
                 return

@@ -15,8 +15,9 @@ from orch.api.encoding.numbers import bool_param, int_param
 from orch.api.encoding.responses import TEXT, json_response, text_response
 from orch.api.endpoints.history import stored_logs
 from orch.api.endpoints.keyring import AUDIENCE
+from orch.api.server.downloads import Download, relay
 from orch.api.server.if_match import check_first, if_match_param
-from orch.api.server.node_proxy import Sender, ask_alloc, ask_host, chosen_node, node_of_alloc, opened, parts_of, relay
+from orch.api.server.node_proxy import ask_alloc, ask_host, batches_of, chosen_node, node_of_alloc, opened
 from orch.api.server.permissions import NODE_READ, NODE_WRITE, PUBLIC, READ_FILES, of_alloc
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, call, raw
@@ -91,18 +92,18 @@ async def _content(server: Server, query: Query, request: web.Request) -> web.St
     whole = None if limit <= 0 else limit
     wanted = to_node.FileRange(alloc_id=alloc_id, path=query.text("path"), offset=offset, limit=whole)
     async with opened(server, node_id, to_node.OPEN_CONTENT, wanted) as flow:
-        sender: Sender | None = None
+        download: Download | None = None
         try:
-            async for part in parts_of(server, node_id, flow):
-                if sender is None:
-                    sender = Sender(request, {"Content-Type": safe_type(part), **NO_SCRIPTS})
-                    await sender.begin()
-                await sender.send(part)
+            async for batch in batches_of(server, node_id, flow):
+                if download is None:
+                    download = Download(server, request, {"Content-Type": safe_type(batch[0]), **NO_SCRIPTS})
+                    await download.begin()
+                await download.send_batch(batch)
         except OrchError:
-            if sender is None:
+            if download is None:
                 raise
-            return sender.abort()
-        return text_response(request, "", {}, 200) if sender is None else await sender.end()
+            return download.abort()
+        return text_response(request, "", {}, 200) if download is None else await download.end()
 
 
 def safe_type(head: bytes) -> str:

@@ -221,8 +221,6 @@ async def _content(
                 )
             if content is not None:
                 async for streamed in content:
-                    if not is_short:
-                        server.run_data.fallback.count(len(streamed))
                     yield at, streamed
                     at += len(streamed)
                 return

@@ -142,7 +142,7 @@ async def access(server: Server, query: Query, request: web.Request) -> web.Resp
 @call("/v1/run-data/chunk/{digest}", needs=permissions.WRITE_CHUNKS, is_json=False)
 async def put_chunk(server: Server, query: Query) -> None:
     """Store a reserved chunk: for small chunks, and for clients behind an HTTP proxy."""
-    await server.run_data.ask(protocol.PUT, _transfer(query))
+    await server.run_data.put_chunk(_transfer(query))
 
 
 @raw("GET", "/v1/run-data/chunk/{digest}", needs=permissions.READ_CHUNKS)
@@ -156,7 +156,7 @@ async def get_chunk(server: Server, query: Query, request: web.Request) -> web.S
 class RunDataServer(Record):
     """One server's copies. `lacking_bytes` are being copied from other servers.
 
-    `fallback_bytes` took the slower path through the server's event loop in the last hour.
+    `fallback_bytes` took a slower path through the server in the last hour.
     """
 
     id: int

@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-from contextlib import suppress
+from collections.abc import Iterator
 from typing import Final
 
 from aiohttp import web
 
 from orch.actors.protocols import to_node
 from orch.actors.server import Server
-from orch.api.server.node_proxy import Sender, opened, parts_of
+from orch.api.server.downloads import SMALL_BATCH, Download
+from orch.api.server.node_proxy import opened, parts_of
 from orch.api.server.permissions import spaces
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
@@ -40,7 +41,7 @@ async def gang_log(server: Server, query: Query, request: web.Request) -> web.St
     allocs = [one for one in map(state.alloc, ids) if one is not None and one.namespace == query.namespace]
     if len(allocs) < len(ids):
         raise NotFound("allocation not found: check the IDs and the namespace")
-    lines: asyncio.Queue[dict[str, str]] = asyncio.Queue(MAX_STREAMS)
+    updates: asyncio.Queue[tuple[str, bytes | OrchError]] = asyncio.Queue(MAX_STREAMS)
 
     async def follow(alloc: Allocation) -> None:
         wanted = to_node.LogsRequest(
@@ -55,20 +56,29 @@ async def gang_log(server: Server, query: Query, request: web.Request) -> web.St
         try:
             async with opened(server, alloc.node_id, to_node.OPEN_LOGS, wanted) as flow:
                 async for part in parts_of(server, alloc.node_id, flow):
-                    await lines.put({"ID": alloc.id, "Data": base64.b64encode(part).decode()})
+                    await updates.put((alloc.id, part))
         except OrchError as error:
-            await lines.put({"ID": alloc.id, "Error": str(error)})
+            await updates.put((alloc.id, error))
 
-    sender = Sender(request, {"Content-Type": "application/x-ndjson"})
-    await sender.begin()
+    download = Download(server, request, {"Content-Type": "application/x-ndjson"})
+    await download.begin()
     followers = [asyncio.create_task(follow(alloc)) for alloc in allocs]
     try:
-        while not (lines.empty() and all(one.done() for one in followers)):
-            text = ""
-            with suppress(TimeoutError):
-                text = json.dumps(await asyncio.wait_for(lines.get(), KEEP_ALIVE_SECONDS))
-            await sender.send(f"{text}\n".encode())
+        while not (updates.empty() and all(one.done() for one in followers)):
+            try:
+                alloc_id, update = await asyncio.wait_for(updates.get(), KEEP_ALIVE_SECONDS)
+            except TimeoutError:
+                await download.send_batch([b"\n"])
+                continue
+            is_small = isinstance(update, OrchError) or len(update) <= SMALL_BATCH
+            await download.send(_line(alloc_id, update), is_small=is_small)
     finally:
         for one in followers:
             one.cancel()
-    return await sender.end()
+    return await download.end()
+
+
+def _line(alloc_id: str, update: bytes | OrchError) -> Iterator[bytes]:
+    """A generator, so that the thread that writes a long line also encodes the line."""
+    content = {"Error": str(update)} if isinstance(update, OrchError) else {"Data": base64.b64encode(update).decode()}
+    yield json.dumps({"ID": alloc_id, **content}).encode() + b"\n"

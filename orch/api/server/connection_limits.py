@@ -36,6 +36,8 @@ MAX_PER_CLIENT: Final = 4_000
 """Maximum connections per client address. High, because many blocking queries may come through one proxy."""
 MAX_LINE: Final = 8190
 """aiohttp's limit for the request line and for each header."""
+READ_AHEAD: Final = 128 << 10
+"""The loop stops reading a body at this size, until the handler asks for the body."""
 FIRST_REQUEST_SECONDS: Final = 20.0
 """How long a new connection may take to send its first request."""
 IDLE_SECONDS: Final = 120.0
@@ -79,7 +81,8 @@ class Passing(web.RequestHandler):
     __slots__ = ()
 
     def __init__(self, server: web.Server, **options: Any) -> None:
-        super().__init__(server, auto_decompress=False, **options)  # `request_body.py` decompresses, within limits
+        # `request_body.py` decompresses, within limits
+        super().__init__(server, auto_decompress=False, read_bufsize=READ_AHEAD // 2, **options)
 
     def pass_on(self, data: bytes) -> bool:
         """Write without copying; returns whether the buffer can take more. Raises: ConnectionError."""
@@ -155,7 +158,8 @@ class HTTPConnection(Passing):
     def data_received(self, data: bytes) -> None:
         """Parse the client's data. Data that follows invalid HTTP is discarded."""
         if self.is_refused:
-            self._have_wait()
+            if data:  # aiohttp passes b"" to resume its parser, also on a thread of `lent_socket.py`
+                self._have_wait()
             return
         if not self.has_asked and data.startswith(PREFACE) and self._hand_to_grpc(data):
             return

@@ -1,22 +1,24 @@
-"""Responses with run data. The event loop passes only references: threads frame, compress, encrypt and write."""
+"""Responses with run data, logs and files. The loop passes references: threads frame, compress, encrypt and write."""
 
 from __future__ import annotations
 
 import asyncio
+import json
 import zlib
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping
-from contextlib import AbstractAsyncContextManager, ExitStack, aclosing, nullcontext
-from functools import partial
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
 from typing import Final, final
 
 from aiohttp import web
 
 from orch.actors.server import Server
 from orch.api.encoding.responses import FAST, GZIP
-from orch.api.server import callers
-from orch.api.server.lent_socket import Buffer, can_lend, lend
-from orch.api.server.node_proxy import Sender, framed
+from orch.api.server import callers, lent_socket, node_proxy
+from orch.api.server.lent_socket import Buffer
+from orch.api.server.node_proxy import A, Sender, batches_of, framed, opened
 from orch.model.errors import OrchError
+from orch.model.method import Method
+from orch.model.shares import CLOSED_EVENT, INTERRUPTED_EVENT, OverShare
 from orch.pools.turns import Turns
 from orch.rundata.core.chunks import SMALL_BYTES
 
@@ -27,6 +29,8 @@ BINARY: Final = {"Content-Type": "application/octet-stream"}
 DOWNLOADS: Final = 12
 SPARE_DOWNLOADS: Final = 12
 """Large downloads at once, each with a thread and about a chunk in memory. The spare is for other namespaces."""
+SMALL_BATCH: Final = 32 << 10
+"""The loop itself writes this much of a live stream: handing over to a thread would cost more than the write."""
 
 
 @final
@@ -75,31 +79,103 @@ async def send_parts(
 
     Raises: the OrchError of the first part. After a later error, the client sees that the response is incomplete.
     """
-    encoding = _Encoding("Content-Length" not in headers and "gzip" in request.headers.get("Accept-Encoding", ""))
-    sender = Sender(request, {**headers, **encoding.headers}, may_compress=False)
+    download = Download(server, request, headers)
     async with aclosing(parts):
         part = await anext(parts, None)
-        await sender.begin()
-        with ExitStack() as stack:
-            write: Callable[[Part], Awaitable[None]]
-            if _is_small(size):
-                write = partial(_write_small, sender)
-            elif can_lend(request):
-                lent = stack.enter_context(lend(request))
-                stack.enter_context(server.run_data.gateway.ending_at_close(lent.connection))
-                is_chunked = "Transfer-Encoding" in sender.response.headers
-                write = partial(_write_lent, lent.write, is_chunked)
-            else:
-                write = partial(_write_on_loop, server, sender)
-            try:
-                while part is not None:
-                    await write(encoding.encode(part))
-                    part = await anext(parts, None)
-            except OrchError:
-                stack.close()
-                return sender.abort()
-            await write(encoding.finish())
-    return await sender.end()
+        await download.begin()
+        try:
+            while part is not None:
+                await download.send(part, is_small=_is_small(size))
+                part = await anext(parts, None)
+        except OrchError:
+            return download.abort()
+    return await download.end()
+
+
+async def relay(
+    server: Server, request: web.Request, node_id: str, method: Method[A, str], wanted: A, headers: Mapping[str, str]
+) -> web.StreamResponse:
+    """Relay a node's stream. Raises: OrchError when the stream cannot start."""
+    async with opened(server, node_id, method, wanted) as flow:
+        download = Download(server, request, headers)
+        await download.begin()
+        try:
+            async for batch in batches_of(server, node_id, flow):
+                await download.send_batch(batch)
+        except OverShare as reason:
+            if "follow" in wanted and not wanted.get("plain"):  # the response consists of frames
+                await download.send_batch([json.dumps({"FileEvent": f"{CLOSED_EVENT}{reason}"}).encode()])
+            return download.abort()
+        except OrchError:
+            if not wanted.get("follow"):  # a followed file has no end that the client could miss
+                return download.abort()
+            if "task" in wanted and not wanted.get("plain"):
+                await download.send_batch([json.dumps({"FileEvent": INTERRUPTED_EVENT}).encode()])
+        return await download.end()
+
+
+@final
+class Download:
+    """Streams a response, which is compressed on request unless it has a `Content-Length`.
+
+    Methods raise ConnectionError when the client has disconnected or stopped reading.
+    """
+
+    def __init__(
+        self, server: Server, request: web.Request, headers: Mapping[str, str], *, may_compress: bool = True
+    ) -> None:
+        accepts_gzip = "gzip" in request.headers.get("Accept-Encoding", "")
+        self._server = server
+        self._request = request
+        self._encoding = _Encoding(may_compress and accepts_gzip and "Content-Length" not in headers)
+        self._sender = Sender(request, {**headers, **self._encoding.headers}, may_compress=False)
+
+    async def begin(self, status: int = 200) -> None:
+        """Send the headers."""
+        self._sender.response.set_status(status)
+        await self._sender.begin()
+
+    async def send_batch(self, batch: Sequence[bytes]) -> None:
+        """Send what one read of a stream has brought."""
+        await self.send(batch, is_small=sum(map(len, batch)) <= SMALL_BATCH)
+
+    async def send(self, part: Part, *, is_small: bool) -> None:
+        """Send a part from a thread, unless the part `is_small`."""
+        pieces = self._encoding.encode(part)
+        if is_small:
+            await self._write_small(pieces)
+            return
+        await lent_socket.flush(self._request, node_proxy.WRITE_SECONDS)
+        if not lent_socket.can_lend(self._request):
+            await self._write_on_loop(pieces)
+            return
+        if "Transfer-Encoding" in self._sender.response.headers:
+            pieces = _chunked(pieces)
+        watch = self._server.run_data.gateway.ending_at_close
+        await lent_socket.write(self._request, pieces, node_proxy.WRITE_SECONDS, watch)
+
+    def abort(self) -> web.StreamResponse:
+        """Close the connection, so that the client sees that the response is incomplete."""
+        return self._sender.abort()
+
+    async def end(self) -> web.StreamResponse:
+        """Finish the response."""
+        await self._write_small(self._encoding.finish())
+        return await self._sender.end()
+
+    async def _write_small(self, pieces: Part) -> None:
+        for piece in pieces:
+            if piece:
+                await self._sender.send(bytes(piece))
+
+    async def _write_on_loop(self, pieces: Part) -> None:
+        """The fallback: the loop only writes, in small pieces and in turns with the other callers."""
+        for piece in await asyncio.to_thread(lambda: [memoryview(buffer) for buffer in pieces]):
+            for start in range(0, len(piece), SMALL_BYTES):
+                data = bytes(piece[start : start + SMALL_BYTES])
+                await self._sender.send(data)
+                self._server.run_data.fallback.count(len(data))
+                await callers.rest()
 
 
 @final
@@ -121,25 +197,7 @@ class _Encoding:
             yield self._packer.flush()
 
 
-async def _write_small(sender: Sender, part: Part) -> None:
-    await sender.send(b"".join(part))
-
-
-async def _write_lent(write: Callable[[Part], Awaitable[None]], is_chunked: bool, part: Part) -> None:
-    await write(_chunked(part) if is_chunked else part)
-
-
 def _chunked(part: Part) -> Iterator[Buffer]:
     for piece in part:
         if piece:  # an empty chunk would end the body
             yield framed(bytes(piece))
-
-
-async def _write_on_loop(server: Server, sender: Sender, part: Part) -> None:
-    """The fallback: the loop only writes, in small pieces and in turns with the other callers."""
-    for piece in await asyncio.to_thread(lambda: [memoryview(buffer) for buffer in part]):
-        for start in range(0, len(piece), SMALL_BYTES):
-            data = bytes(piece[start : start + SMALL_BYTES])
-            server.run_data.fallback.count(len(data))
-            await sender.send(data)
-            await callers.rest()

@@ -1,6 +1,7 @@
 """The target's side of forwarding: replays another region's HTTP request against this server's own API.
 
 The request passes the same routing, ACL checks and audit log as a local request, so no route needs code for regions.
+The replaying client runs on the bulk loop.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import aiohttp
 from aiohttp import WSMsgType, web
 from yarl import URL
 
+from orch.actors.bulk_loop import bulk_loop, run_on
 from orch.actors.regions.wire import (
     BINARY,
     CHUNK,
@@ -52,14 +54,15 @@ def end_to_end(headers: Mapping[str, str]) -> dict[str, str]:
 class _InProcess(aiohttp.BaseConnector):
     """Connects to the API through a socket pair, which no other process can reach."""
 
-    def __init__(self, accept: Callable[[], asyncio.Protocol]) -> None:
+    def __init__(self, accept: Callable[[], asyncio.Protocol], api_loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(limit=0)
         self._accept = accept
+        self._api_loop = api_loop
 
     async def _create_connection(self, req: Any, traces: Any, timeout: Any) -> Any:
         ours, theirs = socket.socketpair()
         try:
-            await self._loop.connect_accepted_socket(self._accept, theirs)
+            await run_on(self._api_loop, self._api_loop.connect_accepted_socket(self._accept, theirs))
             return (await self._loop.create_connection(self._factory, sock=ours))[1]
         except BaseException:
             ours.close()
@@ -73,20 +76,24 @@ class Gateway:
     def __init__(self, accept: Callable[[], asyncio.Protocol]) -> None:
         """`accept` makes the API's protocol for a new connection."""
         self._accept = accept
+        self._loop = asyncio.get_running_loop()
         self._session: aiohttp.ClientSession | None = None
 
     async def close(self) -> None:
         """Close the connections to the API."""
         if self._session is not None:
-            await self._session.close()
+            await run_on(bulk_loop(), self._session.close())
 
     async def serve(self, region: str, request: HTTPRequest, stream: Stream) -> None:
         """Send the API's response to `stream`. Raises: Broken if the API aborts the response, BadRequest."""
+        await run_on(bulk_loop(), self._serve(region, request, stream))
+
+    async def _serve(self, region: str, request: HTTPRequest, stream: Stream) -> None:
         if not request.target.startswith("/"):
             raise BadRequest("the path of a forwarded request must start with a slash")
         if self._session is None:
             self._session = aiohttp.ClientSession(
-                connector=_InProcess(self._accept),
+                connector=_InProcess(self._accept, self._loop),
                 cookie_jar=aiohttp.DummyCookieJar(),
                 timeout=aiohttp.ClientTimeout(),
                 auto_decompress=False,

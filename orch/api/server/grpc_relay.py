@@ -1,6 +1,6 @@
 """Recognizes gRPC connections on the API's port, and relays their bytes to this server's gRPC listener.
 
-TLS is not terminated here, so gRPC itself verifies the certificates of both sides.
+TLS is not terminated here, so gRPC itself verifies the certificates of both sides. The bulk loop copies the bytes.
 """
 
 from __future__ import annotations
@@ -8,12 +8,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-from collections.abc import Awaitable, Callable
-from typing import Final, final
+from collections.abc import Callable, Coroutine
+from typing import Any, Final, final
 
+from orch.actors.bulk_loop import bulk_loop, run_on
 from orch.actors.tasks import end_tasks
 from orch.model.backoff import Backoff
 from orch.model.errors import OrchError
+from orch.platform import WINDOWS
 
 log: Final = logging.getLogger("orch.regions")
 
@@ -26,7 +28,7 @@ MAX_RECORD: Final = RECORD_HEADER + (1 << 14)
 MAX_RELAYS: Final = 1024
 """Each server of another region needs one connection."""
 
-Port = Callable[[], Awaitable[int]]
+Port = Callable[[], Coroutine[Any, Any, int]]
 """Returns the loopback port of the gRPC listener. Raises: OrchError if the server cannot federate."""
 
 
@@ -85,18 +87,33 @@ class Relays:
 
     def take(self, transport: asyncio.Transport, first: bytes) -> None:
         """Relay a connection whose reading is paused."""
-        if len(self._tasks) >= MAX_RELAYS:
-            transport.abort()
+        if WINDOWS:  # there, a socket that one loop has read cannot move to another loop
+            self._start(lambda: relay(transport, first, self._port), transport.abort)
             return
-        task = asyncio.create_task(relay(transport, first, self._port))
+        connection = transport.get_extra_info("socket").dup()
+        transport.abort()
+        self.take_socket(connection, first)
+
+    def take_socket(self, connection: socket.socket, first: bytes = b"") -> None:
+        """Relay a connection that no event loop uses."""
+        loop = asyncio.get_running_loop()
+
+        async def serve() -> None:
+            transport, _ = await asyncio.get_running_loop().connect_accepted_socket(Paused, connection.dup())
+            assert isinstance(transport, asyncio.Transport), "the connection is a stream socket"
+            connection.close()
+            await relay(transport, first, lambda: run_on(loop, self._port()))
+
+        self._start(lambda: run_on(bulk_loop(), serve()), connection.close)
+
+    def _start(self, work: Callable[[], Coroutine[Any, Any, None]], close: Callable[[], None]) -> None:
+        if len(self._tasks) >= MAX_RELAYS:
+            close()
+            return
+        task = asyncio.create_task(work())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-
-    async def take_socket(self, connection: socket.socket) -> None:
-        """Relay a connection from which nothing was read."""
-        transport, _ = await asyncio.get_running_loop().connect_accepted_socket(Paused, connection)
-        assert isinstance(transport, asyncio.Transport), "the connection is a stream socket"
-        self.take(transport, b"")
+        task.add_done_callback(lambda _: close())
 
     async def close(self) -> None:
         """Abort all connections."""

@@ -133,7 +133,7 @@ class HandshakePool:
         try:
             protocol = await _protocol(connection)
             if protocol == GRPC and self._relays is not None:
-                await self._relays.take_socket(connection)
+                self._relays.take_socket(connection)
             elif protocol == CHUNKS and self._limiter.take_chunks is not None:
                 self._limiter.take_chunks(connection, b"")
             elif protocol:
@@ -162,7 +162,7 @@ async def _protocol(connection: socket.socket) -> str:
     """`HTTPS`, `GRPC` or `CHUNKS`. Empty for anything else: the connection is then closed, with advice."""
     try:
         async with asyncio.timeout(HANDSHAKE_SECONDS):
-            await _readable(connection)
+            await readable(connection)
             first = connection.recv(1, socket.MSG_PEEK)
             if first == HANDSHAKE:
                 return GRPC if await is_grpc_handshake(connection) else HTTPS
@@ -181,7 +181,7 @@ async def _protocol(connection: socket.socket) -> str:
     return ""
 
 
-async def _readable(connection: socket.socket) -> None:
+async def readable(connection: socket.socket) -> None:
     """Wait until the socket has data or is closed."""
     if WINDOWS:  # its event loop reports only completed reads, which would consume the data
         backoff = Backoff(0.002, 0.2)

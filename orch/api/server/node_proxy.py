@@ -1,9 +1,8 @@
-"""Calls from handlers to nodes: choosing the node, and relaying its streams as HTTP responses."""
+"""Calls from handlers to nodes: choosing the node, reading its streams, and streaming HTTP responses."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import socket
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Mapping
@@ -17,13 +16,8 @@ from orch.actors.server import Server
 from orch.api.encoding.responses import FAST, GZIP
 from orch.api.server.connection_limits import Passing
 from orch.api.server.query import Query, Rejected
-from orch.model.errors import BadRequest, NotFound, OrchError, UserError
+from orch.model.errors import BadRequest, NotFound, UserError
 from orch.model.method import Method, Q, R
-from orch.model.shares import (
-    CLOSED_EVENT,
-    INTERRUPTED_EVENT,
-    OverShare,
-)
 from orch.state.prefixes import ID_LENGTH
 
 A = TypeVar("A", bound=to_node.OfAlloc)
@@ -84,14 +78,21 @@ async def opened(server: Server, node_id: str, method: Method[Q, str], wanted: Q
         closing.add_done_callback(lambda done: done.cancelled() or done.exception())
 
 
-async def parts_of(server: Server, node_id: str, flow: str) -> AsyncIterator[bytes]:
-    """The data of a stream until it finishes. Raises: the OrchError that stopped the stream."""
+async def batches_of(server: Server, node_id: str, flow: str) -> AsyncIterator[tuple[bytes, ...]]:
+    """The parts of each read of a stream, until the stream finishes. Raises: the OrchError that stopped the stream."""
     while True:
         parts = await ask_host(server, node_id, to_node.READ_STREAM, to_node.ReadStream(flow=flow, wait=READ_WAIT))
-        for part in parts.parts:
-            yield part
+        if parts.parts:
+            yield parts.parts
         if parts.is_over:
             return
+
+
+async def parts_of(server: Server, node_id: str, flow: str) -> AsyncIterator[bytes]:
+    """As `batches_of`, one part at a time."""
+    async for batch in batches_of(server, node_id, flow):
+        for part in batch:
+            yield part
 
 
 def framed(data: bytes) -> bytes:
@@ -166,25 +167,3 @@ class Sender:
             await self.response.write(self._packer.flush())
         await self.response.write_eof()
         return self.response
-
-
-async def relay(
-    server: Server, request: web.Request, node_id: str, method: Method[A, str], wanted: A, headers: Mapping[str, str]
-) -> web.StreamResponse:
-    """Relay a node's stream. Raises: OrchError when the stream cannot start."""
-    async with opened(server, node_id, method, wanted) as flow:
-        sender = Sender(request, headers)
-        await sender.begin()
-        try:
-            async for part in parts_of(server, node_id, flow):
-                await sender.send(part)
-        except OverShare as reason:
-            if "follow" in wanted and not wanted.get("plain"):  # the response consists of frames
-                await sender.send(json.dumps({"FileEvent": f"{CLOSED_EVENT}{reason}"}).encode())
-            return sender.abort()
-        except OrchError:
-            if not wanted.get("follow"):  # a followed file has no end that the client could miss
-                return sender.abort()
-            if "task" in wanted and not wanted.get("plain"):
-                await sender.send(json.dumps({"FileEvent": INTERRUPTED_EVENT}).encode())
-        return await sender.end()

@@ -196,7 +196,7 @@ class RestorePreview(Record):
 class CopyStatus(Record):
     """One server's copies, as of its last round of maintenance.
 
-    `fallback_bytes` have crossed the server's event loop in the last hour.
+    `fallback_bytes` took a slower path in the last hour (`server/fallback.py`).
     """
 
     server: int = 0
@@ -219,8 +219,8 @@ CUT: Final = Method("store.cut", CutReport, CutOrder, for_leader=True)
 DISCARD: Final = Method("store.discard", Describe, Done, for_leader=True)
 ACCESS: Final = Method("store.access", AskAccess, Access, is_secret=True)
 LOCATE: Final = Method("store.locate", Locate, list[str])
-PUT: Final = Method("store.put", Transfer, Done)
-GET: Final = Method("store.get", Transfer, bytes)
+PUT: Final = Method("store.put", Transfer, Done, is_bulk=True)
+GET: Final = Method("store.get", Transfer, bytes, is_bulk=True)
 
 # --- between servers -------------------------------------------------------------------------------------------------
 

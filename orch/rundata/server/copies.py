@@ -167,11 +167,13 @@ class Copies:
         """Write one server's copy, or without `data`, read that copy."""
         if server == self._host.id:
             return await self._workers.on_thread(self.own_copy, chunk, data)
+        method = protocol.COPY
         if (len(data) or chunk.size) > chunks.SMALL_BYTES:
+            method = protocol.COPY.as_bulk
             with suppress(Unreachable):
                 return await self._workers.on_thread(self._link(server).exchange, Header(copy=chunk), data)
         request = protocol.Copy(chunk=chunk, stored=self.fallback.count_message(data))
-        return self.fallback.count_message(await self._host.call(server, protocol.COPY, request))
+        return self.fallback.count_message(await self._host.call(server, method, request))
 
     def _link(self, server: int) -> Link:
         def ask() -> protocol.Access:

@@ -1,4 +1,7 @@
-"""Bounds and measures the run data that crosses the event loop, because no path through threads is open."""
+"""Bounds and measures the run data that takes a slower path.
+
+That is a chunk in a message, where the chunk port is unreachable, and an HTTP body on Windows, which the loop moves.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ class Fallback:
         self._reads = asyncio.Semaphore(READS)
 
     def count(self, size: int) -> None:
-        """Record bytes of a large transfer that have crossed the loop."""
+        """Record bytes of a large transfer that have taken a slower path."""
         self._forget_old()
         self._by_minute[self._now() // MINUTE] += size
 

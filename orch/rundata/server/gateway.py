@@ -25,7 +25,7 @@ from orch.pools.slots import Slots
 from orch.rundata import wire
 from orch.rundata.core.protocol import Access
 from orch.rundata.server.copies import Copies
-from orch.rundata.server.host import Workers
+from orch.rundata.server.host import STOPPING, Workers
 
 log: Final = logging.getLogger("orch.rundata")
 
@@ -108,7 +108,12 @@ class Gateway:
 
     @contextmanager
     def ending_at_close(self, connection: socket.socket) -> Iterator[None]:
-        """Within the block, `close` also ends this connection, on which another thread may be waiting."""
+        """Within the block, `close` also ends this connection, on which another thread may be waiting.
+
+        Raises: ConnectionError after `close`.
+        """
+        if self._is_closed:
+            raise ConnectionAbortedError(STOPPING)
         self._connections.add(connection)
         try:
             yield

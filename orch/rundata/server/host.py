@@ -86,6 +86,12 @@ class Workers:
             return future.result()
         raise Unavailable(STOPPING)
 
+    async def from_any_loop(self, work: Coroutine[Any, Any, T]) -> T:
+        """Have the event loop do the work. A bulk message is decoded, and its response encoded, on another loop."""
+        if asyncio.get_running_loop() is self._loop:
+            return await work
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
+
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """A task that may outlive its caller, and whose failure nobody need read."""
         task = asyncio.create_task(work)

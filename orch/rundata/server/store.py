@@ -55,6 +55,8 @@ class RunDataStore:
         self._cuts = Coordinator()
         self._migration = Migration(host, workers, self.contents, settings.get("data_dir", ""))
         self.spawn = workers.spawn
+        self.on_thread = workers.on_thread
+        self.on_loop = workers.on_loop
         self.recall: Callable[[JobHistory], Awaitable[None]] | None = None
         """Set by job history: copies a collected job's evicted generations back, or says that they are gone."""
         self._handlers = {method.name: handler for method, handler in self.bindings()}
@@ -68,9 +70,9 @@ class RunDataStore:
         yield protocol.DISCARD.bind(self._commits.discard)
         yield protocol.ACCESS.bind(self._access)
         yield protocol.LOCATE.bind(self._locate)
-        yield protocol.PUT.bind(self._put)
-        yield protocol.GET.bind(self._get)
-        yield protocol.COPY.bind(self._copy)
+        yield protocol.PUT.bind(lambda request: self._workers.from_any_loop(self._put(request)))
+        yield protocol.GET.bind(lambda request: self._workers.from_any_loop(self._get(request)))
+        yield protocol.COPY.bind(lambda request: self._workers.from_any_loop(self._copy(request)))
         yield protocol.SURVEY.bind(self.copies.lacking)
         yield protocol.STATUS.bind(self._status)
         yield protocol.OLD_DIGESTS.bind(self._migration.digests)
@@ -192,7 +194,6 @@ class RunDataStore:
     async def write(self, job: JobKey, name: str, data: bytes) -> None:
         """Store a blob for a job, which may be registered afterwards. Raises: Conflict if it has other content."""
         blobs.check_name(name)
-        self.fallback.count_message(data)
         if not await self._workers.on_thread(blobs.fits_name, name, data):
             digest = await self._workers.on_thread(lambda: hashlib.sha256(data).hexdigest())
             raise BadRequest(f"the content of blob {name} has another SHA-256 digest: its name is part-{digest}")
@@ -201,37 +202,41 @@ class RunDataStore:
 
     # --- chunks ------------------------------------------------------------------------------------------------------
 
-    def _space(self, scope: Scope) -> str:
+    def space(self, scope: Scope) -> str:
         return scope.space or stored.space_of(self._host.state(), scope.namespace)
 
     async def _key(self, request: protocol.Transfer) -> ChunkKey:
         """A stale state may lack the namespace, or have an earlier namesake."""
         with suppress(NotFound):
-            if (key := (self._space(request.scope), request.digest)) in stored.chunks(self._host.state()):
+            if (key := (self.space(request.scope), request.digest)) in stored.chunks(self._host.state()):
                 return key
         await self._host.read_barrier()
-        return self._space(request.scope), request.digest
+        return self.space(request.scope), request.digest
 
     async def _access(self, request: protocol.AskAccess) -> protocol.Access:
         if request.is_peer:
             return self.gateway.grant(PEERS)
         await self._host.read_barrier()  # a server that is cut off must not attract transfers
-        access = self.gateway.grant(self._space(request.scope))
+        access = self.gateway.grant(self.space(request.scope))
         if request.is_node and self.copies.has_bucket:
             return replace(access, bucket=(await self._workers.on_thread(self.copies.bucket)).settings)
         return access
 
     async def _locate(self, request: protocol.Locate) -> list[str]:
         await self._host.read_barrier()
-        space = self._space(request.scope)
+        space = self.space(request.scope)
         rows = stored.chunks(self._host.state())
         located = (rows.get((space, digest)) for digest in request.digests)
         return [chunk.name if chunk is not None and chunk.is_in_bucket else "" for chunk in located]
 
     async def _put(self, request: protocol.Transfer) -> Done:
         with self.fallback.receiving(request.stored):
-            await self.copies.put(await self._key(request), request.stored)
+            await self.put_chunk(request)
         return Done()
+
+    async def put_chunk(self, request: protocol.Transfer) -> None:
+        """Store a reserved chunk."""
+        await self.copies.put(await self._key(request), request.stored)
 
     async def stored_form(self, request: protocol.Transfer) -> bytes:
         """A chunk as it is stored."""

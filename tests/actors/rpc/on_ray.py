@@ -7,6 +7,7 @@ import json
 import os
 import random
 import sys
+import threading
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -14,11 +15,13 @@ from typing import Any
 import psutil
 
 from orch.actors import supervisor
-from orch.actors.rpc.transport import LIVENESS_METHOD, RayPeers
+from orch.actors.rpc.transport import LIVENESS_METHOD, RayPeers, send
 from orch.agent.own_ray import private_ray, set_ray_environment
 from orch.model.errors import NotFound, OrchError, Timeout
+from orch.model.method import Method
 
 ACTORS = ("server-1", "broker-1", "scheduler-1-1", "node-a")
+THREAD = Method("thread", None, int)
 
 
 class Echo:
@@ -26,6 +29,8 @@ class Echo:
         self._released = asyncio.Event()
 
     async def handle(self, method: str, payload: bytes) -> bytes:
+        if method == THREAD.name:
+            return THREAD.encode_response(threading.get_ident())
         if method == "poll":
             await self._released.wait()
         elif method == "release":
@@ -62,6 +67,9 @@ async def observe() -> dict[str, Any]:
     seen["small"] = await asyncio.gather(*(peers.call("server-1", "echo", one, timeout=60) for one in small)) == small
     large = random.Random(1).randbytes(50 << 20)  # twice this would not fit into the object store
     seen["large"] = await peers.call("server-1", "echo", large, timeout=120) == large
+    for actor in ("server-1", "node-a"):
+        threads = {await send(peers, actor, method, None, timeout=60) for method in (THREAD, THREAD.as_bulk)}
+        seen[f"threads of {actor}"] = len(threads)
     seen["error"] = await error_of(peers.call("server-1", "missing", timeout=60))
     seen["deadline"] = await error_of(peers.call("server-1", "poll", timeout=0.01))
     seen["pulse"] = await error_of(peers.call("server-1", LIVENESS_METHOD, timeout=60))

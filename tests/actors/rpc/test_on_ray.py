@@ -34,6 +34,8 @@ def test_actors_show_their_role_and_are_called_through_ray_alone() -> None:
         "listeners": [1, 1, 1, 1],  # the port of the Ray worker
         "small": True,
         "large": True,
+        "threads of server-1": 2,  # a bulk message arrives on another thread
+        "threads of node-a": 1,
         "error": "NotFound: no such job",
         "deadline": "Timeout: server-1 did not respond to poll within 0.01 s",
         "pulse": "",

@@ -1,6 +1,5 @@
 """Downloads over HTTP: no bulk bytes cross the event loop, and the fallback is bounded and reported."""
 
-import asyncio
 import io
 import socket
 import tarfile
@@ -10,17 +9,12 @@ from http.client import IncompleteRead
 
 import pytest
 
-from orch.api.server.http import serve
 from orch.cli.main import main
-from orch.client.sync_client import Client
 from orch.model.errors import DataLost, Unavailable
 from orch.model.run_data import INPUT_KEY
 from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
 from tests.rundata.store.world import MIB, noise
-from tests.support.certificates import client_tls, make, server_options
-from tests.support.cluster import _listens
 from tests.support.loop_bytes import LoopBytes
-from tests.support.ports import free_port
 from tests.support.wait import wait_until
 
 MODEL = noise(2 * CHUNK_BYTES + 5)
@@ -28,28 +22,11 @@ OUTPUT = "/v1/runs/output?job=run&name=out/model"
 CONTROL_BYTES = 32 << 10
 
 
-def store_model(world):
-    world.register(Meta={INPUT_KEY: "1"})
-    world.store({"model": MODEL})
-
-
-@pytest.fixture(params=["plain", "tls"])
-def client(request, single, tmp_path):
-    store_model(single)
-    if request.param == "plain":
-        return single.client
-    make(tmp_path, "-server")
-    make(tmp_path, "-cli")
-    port = free_port()
-
-    async def listen():
-        server = single.parts.server
-        server.settings.update(server_options(tmp_path))
-        server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
-
-    single.do(listen())
-    wait_until(lambda: _listens(port))
-    return Client(f"https://127.0.0.1:{port}", tls=client_tls(tmp_path))
+@pytest.fixture
+def single(single):
+    single.register(Meta={INPUT_KEY: "1"})
+    single.store({"model": MODEL})
+    return single
 
 
 def get(connection, path):
@@ -75,7 +52,6 @@ def test_every_route_sends_from_a_thread_and_the_connection_stays_usable(single,
     values = "values-" + "0" * 32
     single.client.put(f"/v1/blob/{values}", MODEL[:MIB], job="run")
     parts = [name for name in client.get("/v1/blobs", job="run").data if name.startswith("output")][1:]
-    uploaded = fallback_bytes(single)
     counter = LoopBytes(single.cluster.loop, monkeypatch)
     with closing(client.connect(60)) as connection:
         assert get(connection, OUTPUT).read() == MODEL
@@ -89,7 +65,7 @@ def test_every_route_sends_from_a_thread_and_the_connection_stays_usable(single,
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
         assert [files.extractfile(member).read() for member in files if member.isfile()] == [MODEL]
     assert 0 < counter.on_loop.total() < CONTROL_BYTES, counter.on_loop
-    assert fallback_bytes(single) == uploaded == [MIB]
+    assert fallback_bytes(single) == [0]
 
 
 def test_a_lost_chunk_gives_an_error_or_an_incomplete_response(single, client):
@@ -120,16 +96,25 @@ def test_a_client_that_does_not_read_frees_its_thread_and_its_turn(client, how, 
     wait_until(lambda: not download_threads())
 
 
-def test_a_tunnel_takes_the_loop_only_for_writing_and_the_operator_is_told(single, monkeypatch, capsys):
-    store_model(single)
+def test_a_thread_writes_to_a_tunnel(single, monkeypatch):
     ours, theirs = socket.socketpair()
     single.do(single.parts.server.tunnels.entry_points["clients"](theirs))
     counter = LoopBytes(single.cluster.loop, monkeypatch)
     with closing(single.client.connect(60)) as connection:
         connection.sock = ours
         assert get(connection, OUTPUT).read() == MODEL
-    assert counter.on_loop.pop("write") > len(MODEL) and counter.on_loop.total() < CONTROL_BYTES
-    assert fallback_bytes(single) == [len(MODEL)]
+    assert 0 < counter.on_loop.total() < CONTROL_BYTES
+
+
+def test_without_a_loan_the_loop_only_reads_and_writes_and_the_operator_is_told(single, monkeypatch, capsys):
+    monkeypatch.setattr("orch.api.server.lent_socket.WINDOWS", True)
+    counter = LoopBytes(single.cluster.loop, monkeypatch)
+    with closing(single.client.connect(60)) as connection:
+        assert get(connection, OUTPUT).read() == MODEL
+    single.client.put("/v1/blob/values", MODEL[:MIB], job="run")
+    assert counter.on_loop.pop("write") > len(MODEL) and counter.on_loop.pop("read") > MIB
+    assert counter.on_loop.total() < CONTROL_BYTES
+    assert fallback_bytes(single) == [len(MODEL) + MIB]
     monkeypatch.setattr("orch.cli.command.Call.is_terminal", True)
     monkeypatch.setattr("orch.cli.attention.NOTABLE_FALLBACK_BYTES", MIB)
     assert main(["status", "-address", single.cluster.address]) == 0

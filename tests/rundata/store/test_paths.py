@@ -65,9 +65,11 @@ def test_a_port_with_mutual_tls_carries_chunks_too(single, tmp_path):
     assert round_trip(single, Client(f"https://127.0.0.1:{port}", tls=client_tls(tmp_path))) == FILES
 
 
-def test_without_a_chunk_port_everything_still_works(three):
-    for server in three.parts.servers.values():
-        server.run_data.gateway.close()
+def test_without_a_chunk_port_everything_still_works(three, monkeypatch):
+    def refuse(address, access):
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr(wire, "connect", refuse)
     assert round_trip(three) == FILES
     three.store({"more": noise(MIB, 1)})
     assert three.generations() == [{"more": noise(MIB, 1)}]
