@@ -77,6 +77,7 @@ def make_server(config: bytes) -> Receiver:
 def _open_server(settings: ServerSettings) -> Receiver:
     import ray
 
+    from orch.actors.rpc.server_list import publish_servers
     from orch.agent.collector import freeze_modules
     from orch.agent.fast_failover import tie
     from orch.agent.head_move import spare_waiting_hosts
@@ -105,6 +106,7 @@ def _open_server(settings: ServerSettings) -> Receiver:
     shrinking = shrink_server(lambda: len(server.state().rows("allocs")), server.replica.need_snapshot)
     sparing = server.replica.telemetry.supervised("hosts", lambda: spare_waiting_hosts(server))
     server.keep([asyncio.create_task(shrinking), asyncio.create_task(sparing)])
+    server.keep([asyncio.create_task(publish_servers(server.names, lambda: server.replica.is_leader))])
     server.keep([api, keeper, *tie(server, address)])
     return server
 

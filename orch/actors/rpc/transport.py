@@ -19,6 +19,7 @@ from orch.actors.protocols import to_any
 from orch.actors.rpc.batching import Link
 from orch.actors.rpc.bulk import BulkCalls, Call
 from orch.actors.rpc.reconnect import Reconnector
+from orch.actors.rpc.server_list import published_servers
 from orch.model.backoff import Backoff
 from orch.model.codec import pack, unpack
 from orch.model.errors import JobFileError, NotFound, OrchError, Problem, Timeout, error_named
@@ -70,7 +71,7 @@ class Peers(Protocol):
         """Resolve these actors in advance. Resolved actors stay reachable while Ray's head is down."""
 
     async def servers(self) -> tuple[str, ...]:
-        """The names of all server actors, whether or not they are in the peer set. Raises: Timeout."""
+        """The actor names of the peer set if that is known, or else of all servers. Raises: Timeout."""
 
     async def is_reachable(self, target: str) -> bool:
         """Whether an actor's process exists and its host responds, which a host does even while the process hangs."""
@@ -350,6 +351,11 @@ def _restart(handle: Any) -> None:
 def _find_servers() -> tuple[str, ...]:
     import ray
 
+    published = published_servers()
+    for name in published:
+        with suppress(NoActor):
+            _find(name)
+            return published
     listed = ray.util.list_named_actors(all_namespaces=True)
     names = [actor["name"].removeprefix("orch-") for actor in listed if actor["namespace"] == RAY_NAMESPACE]
     return tuple(name for name in names if name.startswith("server-"))
