@@ -38,6 +38,8 @@ class Dequeue(Record):
     """Identifies this run of the scheduler's process. Its evaluations are released when the run exits."""
     open: tuple[str, ...] = ()
     """Tokens of the evaluations in progress. Any other evaluation sent to this run was lost in transit."""
+    takes_scope: bool = False
+    """The scheduler's release knows `EvalBundle.scope`."""
 
 
 class LivenessCall(Record):

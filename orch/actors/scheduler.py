@@ -172,6 +172,7 @@ class Scheduler:
             wait_ms=WAIT_MS,
             run=self._life,
             open=tuple(self.open),
+            takes_scope=True,
         )
         return self._learn(await self._servers.call(to_server.DEQUEUE, request, timeout=WAIT_MS / 1000 + 5))
 
@@ -257,7 +258,7 @@ class Scheduler:
     def _propose(self, bundle: EvalBundle) -> Proposal | _Begun:
         """Process an evaluation on the assumption that its plan is accepted, if the plan only adds allocations."""
         evaluator, plan, _ = begun = self._begin(bundle, bundle.token)
-        if not (isinstance(plan, Plan) and plan.only_adds):
+        if not (isinstance(plan, Plan) and plan.only_adds) or evaluator.has_several_plans:
             return begun
         expected = PlanResult(
             node_update=plan.node_update,

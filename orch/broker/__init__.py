@@ -14,6 +14,7 @@ a plan against the latest state, commits the nodes that fit, and tells the sched
 - `backlog.py`         the waiting jobs as columns; `similarity.py` and `wake_conditions.py` say which to skip
 - `vacancy.py`         what a node has free after an allocation ends, which spares most evaluations that would fail
 - `blocked_evals.py`   the other blocked evaluations, mostly of system jobs, and the changes that unblock them
+- `system_scopes.py`   the nodes that the next evaluation of a system job must cover
 - `queues.py`          the broker, the job queue and the blocked evaluations, kept in step with the Raft log
 - `plan_queue.py`      plans in priority order
 - `verify.py`          which part of a plan still fits

@@ -20,6 +20,7 @@ from orch.broker.deliveries import Deliveries, DeliveryPolicy
 from orch.broker.eval_broker import EvalBroker
 from orch.broker.job_queue import JobQueue
 from orch.broker.order import queued_job
+from orch.broker.system_scopes import SystemScopes
 from orch.broker.wake_conditions import ANY_VOLUME, NODES, RETRY
 from orch.model import alloc as alloc_words
 from orch.model import evaluation as words
@@ -74,6 +75,7 @@ class LeaderQueues(Generic[B]):
         self.broker = cast(B, broker or EvalBroker(ids=ids, policy=policy))
         self.blocked = BlockedEvals()
         self.waiting = JobQueue(share_of)
+        self._scopes = SystemScopes()
         self._ids = ids
         self._rng = rng
         self._delivery_limit = (policy or DeliveryPolicy()).delivery_limit
@@ -90,6 +92,7 @@ class LeaderQueues(Generic[B]):
         self.broker.set_enabled(False)
         self.blocked = BlockedEvals()
         self.waiting = JobQueue(share_of)
+        self._scopes = SystemScopes()
         self._given_up, self._protections = {}, TimerHeap()
         self._next_retry = now + RETRY_FAILED_INTERVAL
         config = snapshot.scheduler_config()
@@ -124,6 +127,8 @@ class LeaderQueues(Generic[B]):
         if config is not None and config.preemption_config != self._preemption:
             self._preemption = config.preemption_config
             self._all_nodes_have_capacity(snapshot, now)
+        events = tuple(events)
+        self._scopes.observe(events, snapshot)
         freed: dict[str, bool] = {}  # by node: whether nothing changed but its free capacity
         keys: dict[str, None] = {}
         has_quotas, has_reservations = bool(snapshot.rows("quota_specs")), self.waiting.has_reservations
@@ -241,9 +246,11 @@ class LeaderQueues(Generic[B]):
         """
         self.broker.reset_timer(evaluation.id, token, now=now)
 
-    def bundle(self, snapshot: Snapshot, evaluation: Evaluation, token: str) -> EvalBundle:
+    def bundle(self, snapshot: Snapshot, evaluation: Evaluation, token: str, *, takes_scope: bool = True) -> EvalBundle:
         """What a scheduler needs for an evaluation, with the reservations that the job must respect."""
-        bundle = eval_bundle(snapshot, evaluation, token=token, may_omit=not evaluation.annotate_plan)
+        scope = self._scopes.scope(snapshot, evaluation)
+        may_omit = not evaluation.annotate_plan
+        bundle = eval_bundle(snapshot, evaluation, token=token, may_omit=may_omit, scope=scope if takes_scope else None)
         terms = self.waiting.terms(snapshot, evaluation)
         return bundle if terms is None else replace(bundle, terms=terms)
 

@@ -31,6 +31,16 @@ class SlotWindow(Record):
     """How many of the allocations that are left out are on nodes."""
 
 
+class NodeScope(Record):
+    """The nodes on which a system job is reconciled (`broker/system_scopes.py`).
+
+    `omitted` counts each group's allocations on all other nodes, which need no change and are not in the bundle.
+    """
+
+    node_ids: tuple[str, ...] = ()
+    omitted: Mapping[str, int] = {}
+
+
 class EvalBundle(Record):
     """An evaluation with everything that a scheduler needs about its job, at one state index.
 
@@ -59,6 +69,7 @@ class EvalBundle(Record):
     policy: NamespacePolicy = NO_POLICY
     windows: Mapping[str, SlotWindow] = {}
     claim_holders: tuple[Allocation, ...] = ()
+    scope: NodeScope | None = None
 
 
 class JobFacts(Record, gc=False):

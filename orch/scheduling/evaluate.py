@@ -29,6 +29,7 @@ from orch.reconcile.view import ids_from
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.backfill import attempt_behind
 from orch.scheduling.eval_cache import attempt_cached
+from orch.scheduling.plan_parts import plan_parts
 from orch.scheduling.preemption.protection import with_retry
 from orch.scheduling.ranking.select import Shard
 from orch.scheduling.requests import Committed, CreateEvals, Finish, Request, Steps
@@ -85,6 +86,8 @@ class Evaluator:
         self._blocked_eval = self._next_eval = ""
         self.short_of_room = 0
         """The number of the latest attempt, if that attempt failed a placement or preempts; otherwise 0."""
+        self.has_several_plans = False
+        """Whether the latest attempt is submitted in parts."""
         self._steps: Steps = self._run()
 
     def begin(self) -> Request:
@@ -119,17 +122,28 @@ class Evaluator:
                 yield CreateEvals(evals=new_evals)
             if attempt.plan.is_noop and not self._eval.annotate_plan:
                 return self._complete(attempt)
-            result = yield attempt.plan
-            assert result is not None, "a plan must be resumed with its result"
-            attempt = _less_committed(attempt, result.result)
-            self._view.take_over(result.result)
-            if not result.result.refresh_index:
+            parts = self._parts(attempt.plan)
+            self.has_several_plans = len(parts) > 1
+            for part in parts:
+                result = yield part
+                assert result is not None, "a plan must be resumed with its result"
+                attempt = _less_committed(attempt, result.result)
+                self._view.take_over(result.result)
+                if result.result.refresh_index:
+                    break
+            else:
                 return self._complete(attempt)
             quota, self._bundle = self._bundle.quota, result.bundle or self._bundle
             tries = 0 if is_unsharded or _made_progress(result.result) or self._bundle.quota != quota else tries + 1
         if kind in (SERVICE, BATCH):
             yield CreateEvals(evals=(self._block(attempt, after_conflicts=True),))
         return self._end(attempt, words.FAILED, f"maximum attempts reached ({MAX_ATTEMPTS[kind]})")
+
+    def _parts(self, plan: Plan) -> list[Plan]:
+        """The job's type decides, because the evaluation that stops a system job has the type `service`."""
+        job = self._bundle.job
+        is_split = job is not None and job.type in (SYSTEM, SYSBATCH) and not self._eval.annotate_plan
+        return plan_parts(plan) if is_split else [plan]
 
     def _attempt(self, seed: str, shard: Shard | None) -> Attempt:
         """One attempt. Service and batch jobs respect the reservations ahead of them, and say why they wait."""

@@ -15,7 +15,7 @@ from msgspec.structs import asdict, replace
 
 from orch.model.alloc import PENDING, RUN, UNKNOWN, Allocation, AllocDeploymentStatus, AllocMetric, NodeScore
 from orch.model.bundle import EvalBundle
-from orch.model.deployment import SUCCESSFUL, Deployment
+from orch.model.deployment import Deployment
 from orch.model.evaluation import (
     BLOCKED,
     NODE_UPDATE,
@@ -52,8 +52,8 @@ from orch.scheduling.quota_gate import Admission, QuotaGate
 from orch.scheduling.quota_wait import waiting_for_quota
 from orch.scheduling.ranking.select import BINPACK, Choice, Placer, Shard
 from orch.scheduling.settings import settings_for
-from orch.scheduling.system_nodes import feasible_rows, is_excluded, slot_rows
-from orch.scheduling.system_rollout import GroupProgress, plan_canaries, roll_out
+from orch.scheduling.system_nodes import feasible_rows, is_excluded, scope_rows, slot_rows
+from orch.scheduling.system_rollout import GroupProgress, deployment_for, plan_canaries, roll_out
 from orch.scheduling.view import ClusterView
 
 STOP_ORDER: Final = ("stop", "migrate", "")
@@ -74,9 +74,10 @@ def attempt_system(
     draft = PlanDraft(Overlay(view, job), now)
     versions = versions_by_key((*bundle.versions, job))
     candidates = ready_nodes(view, job)
-    in_pool = candidate_rows(view, job.node_pool, ("*",)) & ~view.ready[: view.size]
-    deployment = _deployment_for(job, bundle.deployment)
-    rows = slot_rows(view, job, bundle.versions, deployment)
+    in_scope = scope_rows(view, bundle.scope)
+    in_pool = candidate_rows(view, job.node_pool, ("*",)) & ~view.ready[: view.size] & in_scope
+    deployment = deployment_for(job, bundle.deployment)
+    rows = slot_rows(view, job, bundle.versions, deployment) & in_scope
     lose_stopped(bundle, view, into=draft)
     result = reconcile_nodes(
         NodeReconcileInput(
@@ -100,18 +101,6 @@ def attempt_system(
     for group in job.task_groups:
         run.replace_outdated(group, outdated.get(group.name, ()), quota)
     return run.finish()
-
-
-def _deployment_for(job: Job, known: Deployment | None) -> Deployment | None:
-    """The deployment that is relevant to this job version.
-
-    A failed or cancelled deployment of an older version is ignored. Nomad keeps it, so that later versions get no
-    deployment and their updates stop after the first few nodes (T-113).
-    """
-    if known is None or job.type != SYSTEM:
-        return None
-    is_of_version = (known.job_create_index, known.job_version) == (job.create_index, job.version)
-    return known if is_of_version or known.is_active or known.status == SUCCESSFUL else None
 
 
 @final
@@ -140,6 +129,9 @@ class _Run:
             for name, admission in result.admissions.items()
         }
         counts = {name: Counter(asdict(update)) for name, update in result.desired_updates.items()}
+        if bundle.scope is not None:
+            for name, omitted in bundle.scope.omitted.items():
+                counts[name]["ignore"] += omitted
         self.counts = {name: numbers for name, numbers in sorted(counts.items()) if numbers.total()}
         self.queued: Counter[str] = Counter()
         self.failed: dict[str, AllocMetric] = {}
@@ -167,8 +159,9 @@ class _Run:
 
     def _stop_excluded(self) -> None:
         """Stop the current allocations whose node has changed, and no longer meets their constraints (R-325)."""
+        candidates = self.reach.rows & scope_rows(self.view, self.bundle.scope)
         for group in self.job.task_groups:
-            infeasible = self.reach.rows & ~feasible_rows(self.view, self.job, group)
+            infeasible = candidates & ~feasible_rows(self.view, self.job, group)
             node_ids = {node.id for row in infeasible.nonzero()[0] if (node := self.view.nodes[row])}
             suspects = [alloc for alloc in self.kept if alloc.node_id in node_ids and alloc.task_group == group.name]
             excluded = [alloc for alloc in suspects if self._is_excluded(alloc, self._version_of(alloc))]

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+import numpy as np
+
+from orch.model.bundle import NodeScope
 from orch.model.constraint import Constraint
 from orch.model.deployment import FAILED, Deployment
 from orch.model.job import SYSTEM, Job, TaskGroup
@@ -25,6 +28,15 @@ def slot_rows(view: ClusterView, job: Job, versions: Iterable[Job], deployment: 
         return candidates.rows
     stable = max(versions, key=lambda version: (version.stable, version.version), default=job)
     rows: Bools = candidates.rows | ready_nodes(view, stable).rows
+    return rows
+
+
+def scope_rows(view: ClusterView, scope: NodeScope | None) -> Bools:
+    """The nodes whose allocations are in the bundle. A node that joined after the bundle has a later evaluation."""
+    if scope is None:
+        return np.ones(view.size, np.bool_)
+    rows = np.zeros(view.size, np.bool_)
+    rows[[view.rows[node_id] for node_id in scope.node_ids if node_id in view.rows]] = True
     return rows
 
 

@@ -19,7 +19,7 @@ from orch.model.deployment import (
     DeploymentStatusUpdate,
     GroupDeployment,
 )
-from orch.model.job import Job
+from orch.model.job import SYSTEM, Job
 from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission
 from orch.reconcile.facts import is_older
@@ -37,6 +37,18 @@ class GroupProgress:
     """The slots that the attempt changes, or that still wait for their update."""
     desired_canaries: int = 0
     canaries: tuple[str, ...] = ()
+
+
+def deployment_for(job: Job, known: Deployment | None) -> Deployment | None:
+    """The deployment that is relevant to this job version.
+
+    A failed or cancelled deployment of an older version is ignored. Nomad keeps it, so that later versions get no
+    deployment and their updates stop after the first few nodes (T-113).
+    """
+    if known is None or job.type != SYSTEM:
+        return None
+    is_of_version = (known.job_create_index, known.job_version) == (job.create_index, job.version)
+    return known if is_of_version or known.is_active or known.status == SUCCESSFUL else None
 
 
 def plan_canaries(admission: Admission, allocs: Iterable[Allocation], updates: int, *, into: GroupProgress) -> int:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
 from orch.model.alloc import COMPLETE, FAILED, LOST, RUN, Allocation
-from orch.model.bundle import EvalBundle
+from orch.model.bundle import EvalBundle, NodeScope
 from orch.model.evaluation import Evaluation
 from orch.model.holds import array_limit
 from orch.model.job import Job
 from orch.model.security import policy_of
 from orch.model.volume import HostVolume
+from orch.state.job_nodes import allocs_on
 from orch.state.progress import is_finished
 from orch.state.quotas import borrowers, job_quota
 from orch.state.snapshot import Snapshot
@@ -18,7 +21,13 @@ from orch.state.windows import claim_holders, slot_windows
 
 
 def eval_bundle(
-    view: Snapshot, evaluation: Evaluation, *, token: str = "", job: Job | None = None, may_omit: bool = False
+    view: Snapshot,
+    evaluation: Evaluation,
+    *,
+    token: str = "",
+    job: Job | None = None,
+    may_omit: bool = False,
+    scope: NodeScope | None = None,
 ) -> EvalBundle:
     """Gather the evaluation's job as of this index: versions, allocations, deployments, volumes.
 
@@ -28,7 +37,11 @@ def eval_bundle(
     key = (evaluation.namespace, evaluation.job_id)
     job = job or _current(view, key)
     windows = slot_windows(view, job, evaluation) if may_omit and job is not None else {}
-    stored = view.job_progress(*key).open() if windows else view.allocs_by_job(*key)
+    stored: Iterable[Allocation]
+    if scope is not None:
+        stored = allocs_on(view, key, scope.node_ids)
+    else:
+        stored = view.job_progress(*key).open() if windows else view.allocs_by_job(*key)
     allocs = tuple([_with_live_followup(view, one) if one.followup_eval_id else one for one in stored])
     versions = _older_versions(view, key, job, {alloc.job_version for alloc in allocs})
     return EvalBundle(
@@ -39,6 +52,7 @@ def eval_bundle(
         versions=versions,
         allocs=_completed_as_stubs(allocs, job) if job is not None and array_limit(job) and not job.is_gang else allocs,
         windows=windows,
+        scope=scope,
         claim_holders=tuple(claim_holders(view, job)) if windows and job is not None else (),
         deployment=view.latest_deployment(*key),
         quota=job_quota(view, *key),

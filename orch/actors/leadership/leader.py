@@ -299,7 +299,7 @@ class Leader:
             given = await self.link.dequeue(request.scheduler, credit, request.wait_ms / 1000)
         if self._schedulers[request.scheduler] is seen:
             self._schedulers[request.scheduler] = replace(seen, is_busy=bool(given))
-        bundles = tuple(self._bundle(evaluation, token) for evaluation, token in given)
+        bundles = tuple(self._bundle(evaluation, token, takes_scope=request.takes_scope) for evaluation, token in given)
         return self._respond(request, bundles)
 
     def refresh(self, request: Refresh) -> Work:
@@ -363,8 +363,8 @@ class Leader:
         if self.queues.broker.outstanding(eval_id) != token:
             raise NotHeld(f"evaluation {eval_id} has been dequeued by another scheduler")
 
-    def _bundle(self, evaluation: Evaluation, token: str) -> EvalBundle:
-        return self.queues.bundle(self._replica.store.snapshot(), evaluation, token)
+    def _bundle(self, evaluation: Evaluation, token: str, *, takes_scope: bool = False) -> EvalBundle:
+        return self.queues.bundle(self._replica.store.snapshot(), evaluation, token, takes_scope=takes_scope)
 
 
 @final
