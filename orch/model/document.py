@@ -162,6 +162,10 @@ def _is_document(kind: Any) -> bool:
     return isinstance(kind, type) and issubclass(kind, Document)
 
 
+def _is_flat(kind: type[Document]) -> bool:
+    return all(field.kind in (str, int, bool) for field in _fields(kind))
+
+
 @cache
 def _decoder(kind: type[Document]) -> Convert:
     """The function behind `trusted`. Flat blocks, such as policies, are the same in most jobs and are built once."""
@@ -177,7 +181,7 @@ def _decoder(kind: type[Document]) -> Convert:
                 given.add(attribute)
         return _made(kind, fields, given)
 
-    if any(field.kind not in (str, int, bool) for field in _fields(kind)):
+    if not _is_flat(kind):
         return decode
 
     @lru_cache(MAX_SHARED)
@@ -253,7 +257,23 @@ def _short_encoder(kind: type[Document], without: str = "") -> Callable[[Documen
                 shown[name] = value
         return shown
 
-    return encode
+    if not _is_flat(kind):
+        return encode
+
+    @lru_cache(MAX_SHARED, typed=True)
+    def shared(*values: Any) -> dict[str, Any]:
+        if sum(len(str(value)) for value in values) > MAX_SHARED_LENGTH:
+            raise OverflowError  # the cache keeps nothing of a call that raises
+        return encode(_made(kind, dict(zip(attributes, values, strict=True)), set()))
+
+    def encode_flat(document: Document) -> dict[str, Any]:
+        """Most jobs have the same policies."""
+        try:
+            return shared(*values_of(document.__dict__)).copy()
+        except (TypeError, OverflowError):  # a value is a list or a map, or the block is long
+            return encode(document)
+
+    return encode_flat
 
 
 def _writer(kind: Any, encoder: Callable[[Any], Convert]) -> Convert | None:

@@ -16,6 +16,7 @@ from orch.model.alloc import Allocation, AllocMetric, NodeScore, TaskState
 from orch.model.blocks import AllocBlock, from_blocks, to_blocks
 from orch.model.codec import decode_command, encode_command, pack, to_json, unpack
 from orch.model.command import JobRegister
+from orch.model.constraint import Constraint
 from orch.model.job import Task, TaskGroup
 from orch.model.packed_metric import packed_metric
 from orch.model.task_states import packed
@@ -124,3 +125,10 @@ def test_stored_allocations_share_their_metrics_and_add_nothing_to_a_full_collec
     assert {(one.job_version, one.client_status) for one in world.allocs("sweep")} == {(1, "complete")}
     check(world.store)
     check(load(dump(world.store)()))
+
+
+def test_the_short_json_of_a_flat_block_belongs_to_the_caller():
+    for target in ("short", "long" * 1000):
+        block = Constraint.trusted({"LTarget": target, "Operand": "regexp"})
+        block.to_short_json().clear()
+        assert block.to_short_json() == {"LTarget": target, "Operand": "regexp"}
