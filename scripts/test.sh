@@ -3,7 +3,8 @@
 #
 #   scripts/test.sh              static checks, the manual, the fast tests and the slow tests
 #   scripts/test.sh --fast       without the slow tests; needs no root, and installs only into .venv
-#   scripts/test.sh --extended   only the extended tests: a qemu guest, wine, peers, torch, long runs, whole grids and new simulation seeds
+#   scripts/test.sh --extended   only the extended tests: a qemu guest, wine, peers, torch, long runs, whole grids, new simulation seeds,
+#                                and the oldest and newest Python and Ray
 #
 # Skipped tests are listed with their reasons. Where the variable CI is set, an unexpected skip fails the run.
 set -euo pipefail
@@ -19,7 +20,13 @@ pytest=(pytest -rfEs -p tests.support.skips)
 [ -z "${CI:-}" ] || [ "$tier" = --fast ] || pytest+=(--strict-skips)
 export CI=1  # property tests use fixed seeds
 unset PYTHONDONTWRITEBYTECODE  # or every pytest worker compiles all test modules again
-[ "$tier" != --extended ] || exec "${pytest[@]}" -m extended --verbose --verbose
+if [ "$tier" = --extended ]; then
+    status=0
+    "${pytest[@]}" -m extended --verbose --verbose --junitxml=.venv/extended-tests.xml || status=1
+    scripts/versions.sh oldest || status=1
+    scripts/versions.sh newest || status=1
+    exit $status
+fi
 
 ruff check
 ruff format --check

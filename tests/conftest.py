@@ -79,6 +79,10 @@ def _lane(item: pytest.Item) -> str:
     return next(shared, item.nodeid.removeprefix("tests/").partition("/")[0].partition(".")[0])
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--lane", help="run only the tests of this lane, such as ray or docker")
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """With `--dist loadgroup`, one worker runs the tests of a lane in order, and then takes the next lane.
@@ -86,6 +90,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     So at most one Ray cluster and one docker daemon exist at a time. Every other package is a lane of its own, which
     keeps its tests on the cluster that they share.
     """
+    if lane := config.getoption("lane"):
+        config.hook.pytest_deselected(items=[item for item in items if _lane(item) != lane])
+        items[:] = [item for item in items if _lane(item) == lane]
     if not config.getoption("loadgroup", False):
         return
     ranks = {lane: rank for rank, lane in enumerate(_FIRST_LANES)}
