@@ -72,6 +72,8 @@ class Client(Caller, Calls):
                 raise error_of(response.status, response.read(), response.headers)
             while part := response.read1(CHUNK):
                 yield part
+            if response.length:  # unlike `read`, `read1` takes an early end for the end
+                raise http.client.IncompleteRead(b"", response.length)
         except (OSError, http.client.HTTPException) as error:
             raise self.broken(error) from error
         finally:
