@@ -11,6 +11,8 @@ from orch.model.calls import MAX_BATCH, Exchange, Grant, LogEntry
 
 Standing = Literal["live", "stopping", "gone", "failed"]
 StandingOf = Callable[[str], Standing]
+MAX_SHRINK: Final = 4
+"""A worker wants half a second of work. Below a quarter of that, the exchanges cost more than an even finish saves."""
 _OPEN: Final = 0
 _SUCCEEDED: Final = 1
 _FAILED: Final = 2
@@ -71,6 +73,7 @@ class CallQueue:
         kept = tuple(call for call in before if call in holding and call not in outcomes)
         # Batches shrink towards the end of a run, so that all workers finish together.
         share = (self.total - self.succeeded - self.failed) // (2 * max(workers, 1)) + 1
+        share = max(share, request.want // MAX_SHRINK)
         count = max(min(request.want, share, MAX_BATCH), 0) if standing_of(request.worker) == "live" else 0
         offered = chain((call for call in before if call not in holding), self._available(standing_of))
         claims = (*kept, *islice((call for call in offered if call not in outcomes), count))

@@ -72,9 +72,17 @@ def test_the_call_of_a_failed_worker_comes_last_and_that_of_a_lost_worker_first(
     assert [run.exchange("c", run.held.get("c", ()), want=1).calls for _ in range(5)] == [(1,), (2,), (3,), (0,), ()]
 
 
+def test_the_last_batches_of_short_calls_stay_large():
+    run = Run(200)
+    sizes = []
+    while calls := run.exchange("a", run.held.get("a", ()), want=200).calls:
+        sizes.append(len(calls))
+    assert sizes == [50] * 4
+
+
 def test_an_idle_worker_stays_while_another_may_give_up_claims():
     run = Run(12)
-    assert run.exchange("a", want=100).calls == (0, 1, 2)
+    assert run.exchange("a", want=8).calls == (0, 1, 2)
     while (grant := run.exchange("b", run.held.get("b", ()), want=100)).calls:
         pass
     assert grant.should_wait

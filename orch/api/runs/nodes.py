@@ -121,7 +121,7 @@ async def resources_of(server: Server, state: Snapshot, job: Job) -> Resources:
         gpus = gpus or sum(len(device.device_ids) for device in cards)
         is_gpu_shared = any(device.memory_mb for device in cards)
     return Resources(
-        alloc_count=group.count,
+        alloc_count=min(group.count, len(allocs) or group.count),
         memory_mb=memory_mb,
         gpus=gpus,
         now=highest(usage.now for usage in live),
