@@ -53,7 +53,8 @@ def open_node(settings: NodeSettings, peers: Peers) -> NodeAgent:
     own_directory(config.data_dir, mode=0o711)  # other users' tasks must reach their directories, but not list this one
     lock = lock_directory(config.data_dir)
     try:
-        agent = NodeAgent(settings.actor, Servers(settings.servers, peers))
+        pool = Servers(settings.servers, peers)
+        agent = NodeAgent(settings.actor, pool)
         servers = agent.for_tasks(*node_identity(config.data_dir))
         vaults = open_vaults(config.options)
         client = open_client(config, servers=servers, on_updates=agent.report, vaults=vaults)
@@ -61,7 +62,7 @@ def open_node(settings: NodeSettings, peers: Peers) -> NodeAgent:
         xids = XidEvents(fatal_xids(config.options))
         agent.health = NodeHealth(client, checks_of(config.options), xids.poll, agent.record_changed)
         if isinstance(peers, RayPeers) and not started_by_dedicated_agent():
-            attach_ledger(agent, client, settings.actor, config.options)
+            attach_ledger(agent, client, pool, settings.actor, config.options)
         agent.start(client, lock)
         python = cast(object, client.drivers.get("python"))
         agent.report_caches(TaskCaches(python.caches if isinstance(python, PythonDriver) else None, client))

@@ -16,9 +16,11 @@ from orch.actors.history.keeper import HistoryKeeper
 from orch.actors.history.uploads import Uploader
 from orch.actors.leadership.membership import ServerLauncher
 from orch.actors.logs.decisions import DecisionLog
+from orch.actors.protocols import to_server
 from orch.actors.rpc.transport import Peers
 from orch.actors.server import Server
 from orch.agent.disks import check_prepared, prepare
+from orch.agent.ledger.readings import Readings
 from orch.agent.settings import ServerSettings
 from orch.agent.vitals import watch_vitals
 from orch.api.notifier import Notifier
@@ -85,7 +87,14 @@ def measure_vitals(server: Server) -> None:
     server.keep([asyncio.create_task(server.replica.telemetry.supervised("autopilot", lambda: watch_vitals(server)))])
 
 
+def read_ray(server: Server) -> None:
+    """Read Ray's free resources for the hosts' ledgers."""
+    readings = Readings(lambda: server.replica.telemetry.fault("hosts", is_logged=True))
+    server.rpc.dispatcher.add([to_server.WATCH_RAY.bind(readings.watch)])
+
+
 DUTIES: Final = (
+    read_ray,
     log_decisions,
     keep_time,
     measure_vitals,

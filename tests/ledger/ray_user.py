@@ -95,9 +95,9 @@ class Calls:
         return record
 
     def demanded(self) -> list[str]:
-        from orch.agent.ledger.groups import HostGroups
+        from orch.agent.ledger.groups import demanded
 
-        return sorted(HostGroups().demanded())
+        return sorted(demanded())
 
     def ask_for_memory(self, is_wanted: bool) -> None:
         """A placement group that stays pending."""

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from itertools import pairwise
 from pathlib import Path
-from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
 from orch.actors import supervisor
 from orch.agent import host_calls, host_watcher, ray_launcher
-from orch.agent.ledger import autoscaler, groups, keeper
-from orch.agent.ledger.core import Claim
-from orch.agent.ledger.layout import CPU, MEMORY, layout_of
+from orch.agent.ledger import autoscaler, groups
+from orch.agent.ledger.layout import layout_of
 from tests.ledger.test_core import NODE, TOTALS
 from tests.support.cluster import local_cluster, until
 
@@ -52,28 +49,6 @@ def test_the_groups_of_a_dead_node_are_removed_without_a_listing(monkeypatch: py
     assert names == {groups.name_of("a", slot) for slot in slots}
     leader.refresh()
     assert not listing.called and release.call_count == 2
-
-
-@pytest.mark.parametrize(("nodes", "is_waiting", "period"), [(3, False, 2), (3, True, 1), (500, True, 10)])
-def test_an_agent_lists_a_larger_cluster_less_often(
-    monkeypatch: pytest.MonkeyPatch, nodes: int, is_waiting: bool, period: float
-) -> None:
-    now, listed_at = 0.0, []
-
-    def available() -> dict[str, float]:
-        listed_at.append(now)
-        return {CPU: 0, MEMORY: 0, "GPU": 4}
-
-    monkeypatch.setattr(keeper, "time", SimpleNamespace(monotonic=lambda: now))
-    host = Mock(groups.HostGroups, totals=TOTALS, cluster_size=nodes, worker_type="", available=available, visible=dict)
-    host.exists.return_value, host.state.return_value = False, "PENDING"
-    agent = keeper.Keeper(host, lambda: NODE, on_change=Mock(), on_idle=Mock())
-    if is_waiting:
-        agent._core.request("waiting", Claim(cpu_mhz=1000), now)
-    while now < 30:
-        agent._sync(is_last=False)
-        now += 0.125
-    assert {later - earlier for earlier, later in pairwise(listed_at)} == {period}
 
 
 @pytest.mark.slow

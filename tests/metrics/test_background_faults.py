@@ -201,7 +201,7 @@ async def test_both_threads_of_the_ledger_survive_faults(
     before = faults()["ledger"]
     synced = calls_after_fault(monkeypatch, Keeper, "_sync", without_ray)
     decided = calls_after_fault(monkeypatch, Keeper, "_decide")
-    keeper = Keeper(HostGroups.__new__(HostGroups), lambda: Node(id="n"), on_change=list, on_idle=list)
+    keeper = Keeper(HostGroups.__new__(HostGroups), lambda: Node(id="n"), ask=None, on_change=list, on_idle=list)
     keeper.start()
     try:
         await until(lambda: len(synced) > 1 and decided)

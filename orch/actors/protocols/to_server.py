@@ -7,6 +7,7 @@ them.
 from typing import Any, Final
 
 from orch.actors import messages
+from orch.actors.ledger_messages import RayReading, WatchRay
 from orch.actors.recent_log import LogLine, ReadLog
 from orch.actors.rpc.streams import Parts
 from orch.actors.status import GroupHealth, LeaderFacts, ServerFacts
@@ -41,6 +42,8 @@ REPORT_ALLOCS: Final = Method("node.report", messages.ReportAllocs, messages.Nod
 REPORT_CACHES: Final = Method("node.caches", messages.ReportCaches, CacheOrders, for_leader=True)
 LEAVE_NODE: Final = Method("node.leave", messages.LeaveNode, bool, for_leader=True)
 SYNC_FAKE_NODES: Final = Method("fleet.sync", messages.FakeNodeCall, messages.FakeNodeWork, for_leader=True)
+WATCH_RAY: Final = Method("ledger.watch", WatchRay, RayReading | None)
+"""Returns None if Ray's head does not respond, or does not list the node."""
 REPORT_SPOOL: Final = Method("history.spool", SpoolReport, SpoolVerdict)
 FLUSH_HISTORY: Final = Method("history.flush", str, bool)
 """Takes a node's ID, or "" for all finished jobs. Returns whether some of that history is still to be stored."""

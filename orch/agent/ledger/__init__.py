@@ -12,6 +12,8 @@ that the scheduler places around it; an allocation that loses a race with Ray is
     free_ids.py                  the IDs of removed groups, for reuse
     scaling.py                   whether an autoscaler really runs
     holders.py                   which of Ray's actors and tasks hold the GPUs
+    readings.py                  runs on each server: one listing of Ray's free resources for all hosts
+    feed.py                      a host's part of that listing
     keeper.py                    runs the core on a node agent
     autoscaler.py                runs on the leader: demand, idle hosts, stale groups
     ray_driver.py                the environment of a task that is a Ray driver

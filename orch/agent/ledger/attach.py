@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import threading
 from collections.abc import Mapping, Sequence
+from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any, Final
 
 from orch.actors import supervisor
-from orch.actors.protocols import to_node
+from orch.actors.ledger_messages import RayReading, WatchRay
+from orch.actors.protocols import to_node, to_server
 from orch.agent.ledger import groups
+from orch.agent.ledger.feed import Ask
 from orch.agent.ledger.keeper import CLOSE_TIMEOUT, Keeper, remove_groups
 from orch.agent.ledger.scaling import Scaling, ScalingCache
 from orch.agent.running import start_call
@@ -20,9 +24,13 @@ from orch.options.node import RAY_IDLE_TIMEOUT, RAY_LEDGER
 
 if TYPE_CHECKING:
     from orch.actors.node import NodeAgent
+    from orch.actors.rpc.server_pool import Servers
     from orch.runtime.client import Client
 
 log: Final = logging.getLogger("orch.ledger")
+
+RESPONSE_SECONDS: Final = 60.0
+"""How long after its wait a request for a reading is given up. The feed does not depend on this timeout."""
 
 
 def is_enabled(options: Mapping[str, str]) -> bool:
@@ -35,7 +43,7 @@ def asks_for_parking(options: Mapping[str, str]) -> bool:
     return RAY_IDLE_TIMEOUT.given(options) not in (None, inf)
 
 
-def attach_ledger(agent: NodeAgent, client: Client, actor: str, options: Mapping[str, str]) -> None:
+def attach_ledger(agent: NodeAgent, client: Client, servers: Servers, actor: str, options: Mapping[str, str]) -> None:
     """Make the client's allocations wait for their reservations. Call it in a Ray actor, before the agent starts."""
     if not is_enabled(options):
         threading.Thread(target=_remove_leftovers, args=(client,), name="ledger", daemon=True).start()
@@ -44,11 +52,23 @@ def attach_ledger(agent: NodeAgent, client: Client, actor: str, options: Mapping
     agent.ledger = client.admission = Keeper(
         groups.HostGroups(),
         lambda: client.node,
+        ask=asking(servers),
         on_change=agent.ray_usage_changed,
         on_idle=partial(agent.park, partial(supervisor.end_actor, actor)),
         idle_timeout=RAY_IDLE_TIMEOUT.of(options),
         may_park=lambda worker_type: asks_for_parking(options) or scaling.get(worker_type) is Scaling.ELASTIC,
     )
+
+
+def asking(servers: Servers) -> Ask:
+    """Lets the keeper's thread call the servers on the running event loop."""
+    loop = asyncio.get_running_loop()
+
+    def ask(request: WatchRay) -> Future[RayReading | None]:
+        call = servers.call(to_server.WATCH_RAY, request, timeout=request.wait_ms / 1000 + RESPONSE_SECONDS)
+        return asyncio.run_coroutine_threadsafe(call, loop)
+
+    return ask
 
 
 def _remove_leftovers(client: Client) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cache
 from typing import Any, Final, final
@@ -13,6 +13,7 @@ from orch.actors import ray_internals
 from orch.actors.supervisor import PIN
 from orch.agent.ledger import free_ids
 from orch.agent.ledger.layout import ACCELERATORS, ANCHOR, CPU, MEMORY, MIB, Slot, layout_of
+from orch.model.errors import SystemFailure
 from orch.model.node import Node
 
 log: Final = logging.getLogger("orch.ledger")
@@ -41,6 +42,28 @@ def _ray() -> Any:
 def alive_nodes() -> dict[str, Mapping[str, Any]]:
     """Ray's records of its live nodes, by node ID."""
     return {node["NodeID"]: node for node in _ray().nodes() if node["Alive"]}
+
+
+def node_record(node_id: str = "") -> Mapping[str, Any]:
+    """Ray's record of one live node; without an ID, of the head's node. Raises: SystemFailure."""
+    selector: dict[str, Any] = {"node_id": bytes.fromhex(node_id)} if node_id else {"is_head_node": True}
+    try:
+        records: Iterable[Mapping[str, Any]] = ray_internals.live_nodes(ray_internals.head_client(), **selector)
+    except (SystemFailure, TypeError, ValueError):  # this Ray's private API has no such selector
+        records = alive_nodes().values()
+    for record in records:
+        if record["NodeID"] == node_id or (not node_id and HEAD in record["Resources"]):
+            return record
+    raise SystemFailure(f"Ray's head has no record of the live node {node_id or 'on which it runs'}")
+
+
+def demanded() -> set[str]:
+    """The resources for which anything in the cluster waits, except the nodes' own groups."""
+    requests = ray_internals.pending_requests()
+    if requests is None:
+        return {CPU, MEMORY, *ACCELERATORS}
+    others = (names for group, names in requests if group.startswith(DEMAND) or not group.startswith(PREFIX))
+    return {name for names in others for name in names}
 
 
 def find(name: str) -> Any | None:
@@ -142,19 +165,17 @@ class HostGroups:
     """The placement groups of the Ray node on which this process runs."""
 
     def __init__(self) -> None:
-        self._node_id: str = _ray().get_runtime_context().get_node_id()
+        self.node_id: str = _ray().get_runtime_context().get_node_id()
         self._handles: dict[Slot, Any] = {}
         self._pin = ""
         self.totals: Mapping[str, float] = {}
         self.worker_type = ""
         """Empty on a node that no autoscaler could remove."""
-        self.cluster_size = 1
 
     def connect(self) -> None:
         """Read what this node advertises."""
-        nodes = alive_nodes()
-        node = nodes[self._node_id]
-        self.totals, self.cluster_size = node["Resources"], len(nodes)
+        node = node_record(self.node_id)
+        self.totals = node["Resources"]
         self._pin = f"node:{node['NodeManagerAddress']}"
         self.worker_type = "" if HEAD in self.totals else node.get("Labels", {}).get(NODE_GROUP, "")
 
@@ -169,30 +190,16 @@ class HostGroups:
                 found[resource] = ray_internals.original_mask(resource)
         return found
 
-    def available(self) -> dict[str, float]:
-        """This node's free resources, with memory in MiB."""
-        nodes = ray_internals.available_by_node()
-        self.cluster_size = len(nodes)
-        return {**nodes[self._node_id], MEMORY: nodes[self._node_id].get(MEMORY, 0) / MIB}
-
-    def demanded(self) -> set[str]:
-        """The resources for which anything in the cluster waits, except the nodes' own groups."""
-        requests = ray_internals.pending_requests()
-        if requests is None:
-            return {CPU, MEMORY, *ACCELERATORS}
-        others = (names for group, names in requests if group.startswith(DEMAND) or not group.startswith(PREFIX))
-        return {name for names in others for name in names}
-
     def actors(self) -> list[ray_internals.LiveActor]:
         """The actors on this node."""
-        return ray_internals.live_actors(self._node_id)
+        return ray_internals.live_actors(self.node_id)
 
     def foreign_groups(self) -> list[ray_internals.LiveGroup]:
         """The placement groups on this node that orch has not created."""
-        return [one for one in ray_internals.live_groups(self._node_id) if not one.name.startswith(PREFIX)]
+        return [one for one in ray_internals.live_groups(self.node_id) if not one.name.startswith(PREFIX)]
 
     def _name(self, slot: Slot) -> str:
-        return name_of(self._node_id, slot)
+        return name_of(self.node_id, slot)
 
     def exists(self, slot: Slot) -> bool:
         """Whether Ray has the group."""
@@ -203,7 +210,7 @@ class HostGroups:
         bundle = {self._pin: PIN} if slot.resource == ANCHOR else {slot.resource: float(amount)}
         if slot.resource == MEMORY:
             bundle[MEMORY] *= MIB
-        self._handles[slot] = create(self._name(slot), [bundle], self._node_id)
+        self._handles[slot] = create(self._name(slot), [bundle], self.node_id)
 
     def state(self, slot: Slot) -> str:
         """Ray's state of a group that `create` has returned for."""

@@ -14,12 +14,16 @@ from dataclasses import replace
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
+from msgspec import structs
+
+from orch.actors.ledger_messages import RayView, WatchRay
 from orch.actors.ray_report import HeadQuery
 from orch.actors.supervisor import HOST_RESOURCE, PIN
-from orch.agent.ledger.blocks import Group
+from orch.agent.ledger.blocks import STEADY, Group
 from orch.agent.ledger.core import Claim, Ledger
+from orch.agent.ledger.feed import WAIT, Ask, Feed
 from orch.agent.ledger.groups import HostGroups
-from orch.agent.ledger.layout import ACCELERATORS, Layout, Slot, layout_of
+from orch.agent.ledger.layout import ACCELERATORS, CPU, MEMORY, MIB, Layout, Slot, layout_of
 from orch.agent.ray_errors import is_outage, log_retry
 from orch.model.alloc import TaskEvent
 from orch.model.fit import amounts_of
@@ -35,10 +39,9 @@ from orch.runtime.workers import fault
 log: Final = logging.getLogger("orch.ledger")
 
 TICK: Final = 0.5
-OBSERVE_PERIOD: Final = 2.0
-"""Seconds between two observations of Ray's free resources; half as long while an allocation waits."""
-NODES_PER_SECOND: Final = 25
-"""Each observation lists every node, so in a large cluster the period grows to keep the head's load linear."""
+SETTLE: Final = 2 * STEADY
+"""Seconds after a change of Ray's own use in which the core gets every reading, to tell whether the use is steady."""
+PINS: Final = ("node:", HOST_RESOURCE)
 VERIFY_PERIOD: Final = 30.0
 CLOSE_TIMEOUT: Final = 5.0
 
@@ -75,6 +78,7 @@ class Keeper:
         groups: HostGroups,
         node: Callable[[], Node],
         *,
+        ask: Ask,
         on_change: Callable[[], None],
         on_idle: Callable[[], None],
         idle_timeout: float = inf,
@@ -98,7 +102,8 @@ class Keeper:
         """The groups that may exist in Ray; False: the outcome of the last call is unknown."""
         self._identifying: dict[Slot, Callable[[], str | None]] = {}
         self._busy_at = self._changed_at = self._verified_at = time.monotonic()
-        self._observed_at = self._demand_read_at = -inf
+        self._feed = Feed(ask, self._wake.set)
+        self._view: RayView | None = None
 
     # --- for the runtime and the agent ---------------------------------------------------------------------
 
@@ -195,6 +200,7 @@ class Keeper:
                     fault("ledger", is_logged=True)
                 pause, problem = 2 * TICK, repr(error)
             if is_last:
+                self._feed.close()
                 return
             self._wake.wait(pause)
 
@@ -222,22 +228,17 @@ class Keeper:
                 self._groups.create(slot, layout.slots()[slot])
                 self._in_ray[slot] = True
         now = time.monotonic()
-        period = max(OBSERVE_PERIOD, self._groups.cluster_size / NODES_PER_SECOND)
         must_verify = now - self._verified_at >= VERIFY_PERIOD
         self._verified_at = now if must_verify else self._verified_at
         advanced = [self._advance(slot, group, layout, must_verify) for slot, group in wanted.items()]
-        if now - self._observed_at >= (period / 2 if has_waiting else period):
-            self._observe()
-        if not keeps_unused:
-            self._core.demanded = frozenset()
-        elif now - self._demand_read_at >= period:
-            self._demand_read_at, self._core.demanded = now, self._groups.demanded()
+        has_ungranted = not all(group.is_granted for group in wanted.values())
+        self._observe(has_waiting=has_waiting, has_ungranted=has_ungranted, wants_demand=keeps_unused)
         if any(advanced):
             self._changed_at = time.monotonic()
             if not self._closing.is_set():
                 self._decide()
             return 0
-        is_pending = self._identifying or not all(group.is_granted for group in wanted.values())
+        is_pending = self._identifying or has_ungranted
         return min(max((now - self._changed_at) / 10, 0.002), TICK) if is_pending else TICK
 
     def _layout(self) -> Layout:
@@ -293,21 +294,45 @@ class Keeper:
             self._core.identified(slot, str(card), time.monotonic())
         return True
 
-    def _observe(self) -> None:
-        available = self._groups.available()
-        now = self._observed_at = time.monotonic()
-        totals = self._groups.totals
-        pins = sum(
-            totals[name] - available.get(name, 0) for name in totals if name.startswith(("node:", HOST_RESOURCE))
+    def _observe(self, *, has_waiting: bool, has_ungranted: bool, wants_demand: bool) -> None:
+        """Pass a new reading of Ray's resources to the core, and ask for the next reading."""
+        pins = (name for name in self._groups.totals if name.startswith(PINS))
+        wanted = WatchRay(
+            node_id=self._groups.node_id,
+            resources=(CPU, MEMORY, *ACCELERATORS, *pins),
+            is_urgent=has_waiting,
+            wants_demand=wants_demand,
         )
-        with self._lock:
-            self._core.observe(available, now)
-            is_busy = self._core.has_work or not self._core.is_ray_idle
-        if is_busy or pins > 1.5 * PIN or not self._groups.worker_type:  # a second pin is a server or a scheduler
+        view = self._feed.take(wanted, time.monotonic())
+        now = time.monotonic()
+        if view is not None:
+            self._view = view
+            with self._lock:
+                self._core.observe({**view.available, MEMORY: view.available[MEMORY] / MIB}, now)
+        self._core.demanded = frozenset(self._view.demanded if self._view and wants_demand else ())
+        if self._is_busy():
             self._busy_at = now
-        elif now - self._busy_at >= self._idle_timeout and self._may_park(self._groups.worker_type):
+        elif (
+            view is not None and now - self._busy_at >= self._idle_timeout and self._may_park(self._groups.worker_type)
+        ):
             self._busy_at = now
             self._on_idle()
+        is_settling = not self._core.is_ray_idle and now - self._feed.changed_at < SETTLE
+        if not (has_waiting or has_ungranted or is_settling):
+            # Parking needs a reading at the idle timeout. A host that may not park then asks less and less often.
+            wait = min(abs(self._busy_at + self._idle_timeout - now), WAIT)
+            wanted = structs.replace(wanted, wait_ms=max(int(wait * 1000), 1))
+        self._feed.ask(wanted, now)
+
+    def _is_busy(self) -> bool:
+        """Whether orch or Ray uses the host, or no autoscaler could remove the host."""
+        if self._view is None or not self._groups.worker_type:
+            return True
+        totals = self._groups.totals
+        pins = sum(totals[name] - free for name, free in self._view.available.items() if name.startswith(PINS))
+        with self._lock:
+            is_used = self._core.has_work or not self._core.is_ray_idle
+        return is_used or pins > 1.5 * PIN  # a second pin is a server or a scheduler
 
 
 def remove_groups(groups: HostGroups, node: Node) -> None:

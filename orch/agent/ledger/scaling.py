@@ -62,7 +62,7 @@ def ask_head(node_type: str) -> Scaling:
     """Blocks. Raises: OrchError, and Ray's own exceptions."""
     import ray
 
-    (head,) = (name for name, node in groups.alive_nodes().items() if groups.HEAD in node["Resources"])
+    head = groups.node_record()["NodeID"]
     arguments = (node_type, ray.get_runtime_context().gcs_address)
     (result,) = try_on_hosts([(Host(groups.HEAD, "", head), _scaling_here, arguments)])
     if isinstance(result, Exception):
