@@ -9,7 +9,9 @@ from __future__ import annotations
 import asyncio
 import json
 import time
+from collections.abc import Sequence
 from heapq import heappop, heappush
+from itertools import cycle, islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
@@ -86,10 +88,10 @@ class _Connection:
 
 @final
 class NomadNodes:
-    """Fake nodes of one Nomad server."""
+    """Fake nodes of one Nomad server, or spread over that server and the servers at `other_ports`."""
 
-    def __init__(self, port: int, size: int) -> None:
-        self._port = port
+    def __init__(self, port: int, size: int, other_ports: Sequence[int] = ()) -> None:
+        self._ports = (port, *other_ports)
         self._numbers = iter(range(1, size + 1))
         self.absent = size
         """The number of nodes that are not ready yet."""
@@ -97,12 +99,12 @@ class NomadNodes:
     async def run(self) -> None:
         """Register all nodes, and send their heartbeats until cancelled."""
         async with asyncio.TaskGroup() as group:
-            for _ in range(CONNECTIONS):
-                group.create_task(self._serve())
+            for port in islice(cycle(self._ports), CONNECTIONS):
+                group.create_task(self._serve(port))
 
-    async def _serve(self) -> None:
+    async def _serve(self, port: int) -> None:
         """Serve a share of the nodes over one connection. Heartbeats that are due precede registrations."""
-        reader, writer = await asyncio.open_connection(HOST, self._port)
+        reader, writer = await asyncio.open_connection(HOST, port)
         connection = _Connection(reader, writer)
         due: list[tuple[float, str, str]] = []
         try:

@@ -9,4 +9,10 @@
 - `generator.py`   the actor with many hollow hosts; `plan.py` has its settings
 - `hollow.py`      one hollow host; `runtime.py` is its stub runtime
 - `usage.py`       CPU time and memory of processes
+
+Ray's head, with hollow raylets:
+
+- `raylets.py`, `head_move.py`, `bring_up.py`   the cases; `nomad_idle.py` measures Nomad
+- `raylets_rig.py`     the real head and one real host, whose calls `raylets_trace.py` records
+- `raylets_hollow.py`  the hollow raylets, which replay those calls as `raylets_script.py` adapts them
 """

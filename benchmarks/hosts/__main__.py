@@ -16,6 +16,15 @@ and makes its own Ray calls. The hosts are split evenly among the regions. All c
 `--slow` divides the rate of `busy`. Heartbeats and failover always have their real pace. `calibrate` compares the calls
 and bytes of hollow hosts with those of real hosts, by method.
 
+These cases have default sizes of their own, and their modules say what is real and what is simulated:
+
+    gcs              Ray's head with idle dedicated hosts, whose raylets are hollow (`raylets.py`)
+    gcs-calibration  a hollow raylet's calls to Ray's head beside a real host's, by method
+    head-move        2,000 hosts join a new head in waves (`head_move.py`)
+    shared-ledger    Ray's head under `orch up`, with the ledger on 300 hosts of eight GPUs (`bring_up.py`)
+    shared-plain     Ray's head under `orch up`, with 2,000 hosts and no ledger
+    nomad            three idle Nomad servers with 10,000 fake nodes (`nomad_idle.py`)
+
 Each figure is one JSON line, printed as soon as it is known. A failed case does not end the other cases. If
 `cpu.all` is near the number of cores, the machine limited that case.
 """
@@ -23,11 +32,13 @@ Each figure is one JSON line, printed as soon as it is known. A failed case does
 from __future__ import annotations
 
 import argparse
+import shutil
 import signal
 import sys
 import traceback
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from importlib import import_module
 from pathlib import Path
 from typing import Final
 
@@ -39,8 +50,20 @@ from benchmarks.hosts.region import MAX_GENERATORS, MAX_REGIONS, show_logs
 from benchmarks.picture import draw
 from benchmarks.support import add_only, argument_parser, note, report
 
+
+def _imported_late(module: str, function: str) -> Callable[[argparse.Namespace], None]:
+    """These modules import Ray, which would read its settings before the other cases have set them."""
+    return lambda wanted: getattr(import_module(f"benchmarks.hosts.{module}"), function)(wanted)
+
+
 STANDALONE: Final[Mapping[str, Callable[[argparse.Namespace], None]]] = {
     "calibrate": calibrate,
+    "gcs": _imported_late("raylets", "measure_idle"),
+    "gcs-calibration": _imported_late("raylets", "calibrate"),
+    "head-move": _imported_late("head_move", "measure"),
+    "shared-ledger": _imported_late("bring_up", "measure_ledger"),
+    "shared-plain": _imported_late("bring_up", "measure_plain"),
+    "nomad": _imported_late("nomad_idle", "measure"),
 }
 """Cases that start a cluster of their own, and run only if `--only` names them.
 
@@ -88,11 +111,14 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--hosts", type=sizes, default=[], help="numbers of hosts; default: 1000,3000,10000")
     parser.add_argument("--regions", type=sizes, default=[1, 4], help="numbers of regions; default: 1,4")
     parser.add_argument("--picture", type=Path, default=Path("hosts.svg"), help="for the curves; default: %(default)s")
+    parser.add_argument("--nomad", default="", metavar="BINARY", help="for the case nomad")
     add_only(parser, (*cases.CASES, *STANDALONE), default=",".join(cases.CASES))
     wanted = parser.parse_args()
     for name in SIZES:
         if getattr(wanted, name) < 1:
             parser.error(f"--{name.replace('_', '-')} must be at least 1")
+    if "nomad" in wanted.only and not shutil.which(wanted.nomad):
+        parser.error("the case nomad needs --nomad with the path of Nomad's binary")
     if cases.CASES.keys().isdisjoint(wanted.only):
         return wanted
     hosts = wanted.hosts or DEFAULT_HOSTS

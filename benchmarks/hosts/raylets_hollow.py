@@ -1,0 +1,332 @@
+"""Hollow Ray hosts: each repeats a real host's calls to a real GCS, and responds to the GCS as a raylet does.
+
+A hollow host has its own address, IDs, subscriptions, resource stream and connections. It starts no process, and drops
+what it receives. All hollow hosts share one event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+import resource
+import struct
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from typing import Any, Final, final
+
+import grpc
+from ray.core.generated import gcs_service_pb2 as messages
+from ray.core.generated import node_manager_pb2 as raylet
+
+from benchmarks.hosts.raylets_script import Script, Step
+from benchmarks.hosts.raylets_trace import POLL, SYNC, Call, Metadata, connect
+from benchmarks.support import progress
+
+POLLS_PER_SECOND: Final = 1500
+"""For all hosts together, so that the event loop stays responsive. Real hosts poll again at once."""
+REPORT_SECONDS: Final = 0.1
+"""A raylet publishes its changed resources at this period."""
+SPARE_FILES: Final = 2000
+WORKERS_IP: Final = "10.0.0.3"
+SERVING: Final = b"\x08\x01"
+PARALLEL_HOSTS: Final = 50
+BUNDLE_MARKER: Final = 1000
+SERVER_OPTIONS: Final = (
+    ("grpc.server.max_pending_requests", 100_000),
+    ("grpc.server.max_pending_requests_hard_limit", 100_000),
+)
+
+
+def _varint(number: int) -> bytes:
+    return bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + _varint(number >> 7)
+
+
+def _field(number: int, value: bytes) -> bytes:
+    return bytes([number << 3 | 2]) + _varint(len(value)) + value
+
+
+def _amounts(number: int, amounts: Mapping[str, float]) -> bytes:
+    """A protobuf map from strings to doubles."""
+    entries = (_field(1, name.encode()) + b"\x11" + struct.pack("<d", amount) for name, amount in amounts.items())
+    return b"".join(_field(number, entry) for entry in entries)
+
+
+@final
+class HollowHost:
+    """One host. `gcs` is the address that it calls."""
+
+    def __init__(self, fleet: HollowFleet, number: int, gcs: str) -> None:
+        self._fleet = fleet
+        self._gcs = gcs
+        script = fleet.script
+        self.name = f"host-{number:05}"
+        self.ip = f"10.1.{number // 250}.{number % 250 + 1}"
+        self._own = script.new_identifiers(self.name)
+        self.node_id = self._own[script.node.node_id]
+        totals = script.node.resources_total.items()
+        self.totals = {self._own_text(name): amount for name, amount in totals if not name.startswith("node:")}
+        self.totals |= {f"node:{self.ip}": 1.0, **fleet.resources}
+        self._labels = {name: self._own_text(value) for name, value in script.node.labels.items()}
+        self._labels["orch/enabled"] = "false"  # or the real leader would start a node agent here
+        self.bundles: dict[str, dict[str, float]] = {}
+        """The resources of each placement group, by the group's ID."""
+        self._jobs = 0
+        self._version = 0
+        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._changed = asyncio.Event()
+        self._load = b""
+
+    def _own_text(self, text: str) -> str:
+        return self._own_bytes(text.encode(), list(self._own)).decode()
+
+    def _own_bytes(self, data: bytes, identifiers: Sequence[bytes]) -> bytes:
+        for identifier in identifiers:
+            data = data.replace(identifier, self._own.get(identifier, identifier))
+        return data
+
+    # --- calls to the GCS ---------------------------------------------------------------------------------------------
+
+    async def replay(self, steps: Sequence[Step]) -> None:
+        """Send these calls in order. The polls and the stream of a process that stays continue afterwards."""
+        brief_polls: dict[str, asyncio.Task[None]] = {}
+        last_steps = {step.call.peer: step for step in steps}
+        for step in steps:
+            call = step.call
+            request = self._registration() if call.method == "RegisterNode" else call.request
+            request = self._own_bytes(request, step.identifiers)
+            is_resident = call.peer in self._fleet.script.resident_peers
+            channel = self._channel(call.peer) if is_resident else self._fleet.common_channel(self._gcs)
+            if call.method == SYNC:
+                self._fleet.spawn(self._sync(channel, call))
+            elif call.method == POLL:
+                task = self._fleet.spawn(self._poll(channel.unary_unary(call.path), request, call.metadata))
+                if not is_resident:
+                    brief_polls[call.peer] = task
+            else:
+                response = await channel.unary_unary(call.path)(request, metadata=call.metadata)
+                if call.method == "GetNextJobID":
+                    self._own |= self._fleet.script.job_identifiers(self._jobs, response)
+                    self._jobs += 1
+            if step is last_steps[call.peer] and call.peer in brief_polls:
+                brief_polls[call.peer].cancel()
+
+    async def repeat(self, cycle: Sequence[Step], seconds: float) -> None:
+        """Send the calls of the idle real host in every period of this length, from a random point on."""
+        began = time.monotonic() - random.uniform(0, seconds)
+        first = time.monotonic()
+        while cycle:
+            for step in cycle:
+                due = began + step.call.at - cycle[0].call.at
+                if due >= first:
+                    await asyncio.sleep(due - time.monotonic())
+                    await self.replay([step])
+            began += seconds
+
+    async def run_worker(self) -> None:
+        """What the GCS hears of a worker that starts for one task, and later exits."""
+        script, channel = self._fleet.script, self._fleet.common_channel(self._gcs)
+        start = messages.AddWorkerInfoRequest(worker_data=script.worker)
+        start.worker_data.worker_address.worker_id = os.urandom(len(self.node_id))
+        start.worker_data.worker_address.node_id = self.node_id
+        end = messages.ReportWorkerFailureRequest(worker_failure=start.worker_data)
+        end.worker_failure.is_alive = False
+        end.worker_failure.exit_type = "INTENDED_SYSTEM_EXIT"
+        for method, request in (("AddWorkerInfo", start), ("ReportWorkerFailure", end)):
+            call = channel.unary_unary(f"/ray.rpc.WorkerInfoGcsService/{method}")
+            await call(request.SerializeToString(), metadata=script.metadata)
+
+    def _channel(self, peer: str) -> grpc.aio.Channel:
+        if peer not in self._channels:
+            self._channels[peer] = self._fleet.new_channel(self._gcs)
+        return self._channels[peer]
+
+    def _registration(self) -> bytes:
+        request = messages.RegisterNodeRequest(node_info=self._fleet.script.node)
+        node = request.node_info
+        node.node_manager_address = self.ip
+        node.node_manager_port = self._fleet.port
+        node.resources_total.clear()
+        node.resources_total.update(self.totals)
+        node.labels.update(self._labels)
+        return bytes(request.SerializeToString())
+
+    async def _poll(self, call: Callable[..., Awaitable[bytes]], first: bytes, metadata: Metadata) -> None:
+        request = messages.GcsSubscriberPollRequest.FromString(first)
+        while True:
+            reply = messages.GcsSubscriberPollReply.FromString(
+                await call(request.SerializeToString(), metadata=metadata)
+            )
+            if reply.pub_messages:
+                request.publisher_id = reply.publisher_id
+                request.max_processed_sequence_id = reply.pub_messages[-1].sequence_id
+                self._fleet.counts["announcements"] += len(reply.pub_messages)
+            del reply  # thousands of hosts would each hold a large reply during the pause
+            await self._fleet.wait_to_poll()
+
+    def report_resources(self) -> asyncio.Task[None]:
+        """Keep only the resource stream open, until the task is cancelled."""
+        call = next(step.call for step in self._fleet.script.listening if step.call.method == SYNC)
+        return self._fleet.spawn(self._sync(self._channel(call.peer), call))
+
+    async def _sync(self, channel: grpc.aio.Channel, call: Call) -> None:
+        metadata = tuple((key, self._own_text(value)) for key, value in call.metadata)
+        stream = channel.stream_stream(call.path)(metadata=metadata)
+        publisher = self._fleet.spawn(self._publish(stream)) if self._fleet.publishes else None
+        try:
+            while (batch := await stream.read()) is not grpc.aio.EOF:
+                self._fleet.counts["broadcast_bytes"] += len(batch)
+        finally:
+            if publisher is not None:
+                publisher.cancel()
+            stream.cancel()
+        raise ConnectionError(f"the GCS has closed the resource stream of {self.name}")
+
+    async def _publish(self, stream: Any) -> None:
+        """Ray's Python package lacks the classes of `ray_syncer.proto`, so this writes the fields by their numbers."""
+        while True:
+            self._version += 1
+            self._changed.clear()
+            available, totals = self._resources()
+            labels = (_field(1, name.encode()) + _field(2, value.encode()) for name, value in self._labels.items())
+            view = _amounts(1, available) + _amounts(2, totals) + b"".join(_field(8, label) for label in labels)
+            await stream.write(_field(1, b"\x08" + _varint(self._version) + _field(3, view) + _field(4, self.node_id)))
+            self._fleet.counts["resource_reports"] += 1
+            await self._changed.wait()
+            await asyncio.sleep(random.uniform(0, REPORT_SECONDS))
+
+    def _resources(self) -> tuple[dict[str, float], dict[str, float]]:
+        """The available and the total resources, with those that a raylet adds for each bundle."""
+        available, added = dict(self.totals), {}
+        for group, amounts in self.bundles.items():
+            for name, amount in amounts.items():
+                available[name] -= amount
+            for name, amount in {**amounts, "bundle": BUNDLE_MARKER}.items():
+                added |= {f"{name}_group_{group}": amount, f"{name}_group_0_{group}": amount}
+        return {name: amount for name, amount in available.items() if amount > 0} | added, self.totals | added
+
+    # --- calls from the GCS -------------------------------------------------------------------------------------------
+
+    def respond(self, method: str, request: bytes) -> bytes:
+        """A raylet's response. An empty response is a success."""
+        match method:
+            case "Check":
+                return SERVING
+            case "GetResourceLoad":
+                self._load = self._load or self._resource_load()
+                return self._load
+            case "RequestWorkerLease":
+                worker = {"node_id": self.node_id, "ip_address": WORKERS_IP, "port": self._fleet.port}
+                worker["worker_id"] = self._own[self._fleet.script.worker.worker_address.worker_id]
+                return bytes(raylet.RequestWorkerLeaseReply(worker_address=worker, worker_pid=1).SerializeToString())
+            case "PrepareBundleResources":
+                return bytes(raylet.PrepareBundleResourcesReply(success=True).SerializeToString())
+            case "CommitBundleResources":
+                for bundle in raylet.CommitBundleResourcesRequest.FromString(request).bundle_specs:
+                    self.bundles[bundle.bundle_id.placement_group_id.hex()] = dict(bundle.unit_resources)
+            case "RemovePlacementGroupBundles":
+                group = raylet.RemovePlacementGroupBundlesRequest.FromString(request).placement_group_id
+                self.bundles.pop(group.hex(), None)
+            case _:
+                return b""
+        self._load = b""
+        self._changed.set()
+        return b""
+
+    def _resource_load(self) -> bytes:
+        available, totals = self._resources()
+        load = {"node_id": self.node_id, "resources_available": available, "resources_total": totals}
+        return bytes(raylet.GetResourceLoadReply(resources=load | {"labels": self._labels}).SerializeToString())
+
+
+@final
+class HollowFleet(grpc.GenericRpcHandler):
+    """`resources` replace the real host's. The GCS's file limit decides how many connections `size` hosts get."""
+
+    def __init__(self, script: Script, size: int, resources: Mapping[str, float] | None = None) -> None:
+        self.script = script
+        self.resources = resources or {}
+        self.publishes = script.publishes
+        self.hosts: dict[str, HollowHost] = {}
+        """By address."""
+        self.counts = Counter[str]()
+        self._server = grpc.aio.server(handlers=[self], options=SERVER_OPTIONS)
+        self.port = self._server.add_insecure_port("0.0.0.0:0")  # the namespace has only the loopback device
+        self._most_channels = max(resource.getrlimit(resource.RLIMIT_NOFILE)[0] - size - SPARE_FILES, 1)
+        self.channels: list[grpc.aio.Channel] = []
+        self._common: dict[str, grpc.aio.Channel] = {}
+        self._next_poll = 0.0
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._error: BaseException | None = None
+
+    async def start(self, size: int, gcs: str) -> list[HollowHost]:
+        """Make more hosts, which have not called the GCS yet."""
+        if not self.hosts:
+            await self._server.start()
+        added = [HollowHost(self, len(self.hosts) + number, gcs) for number in range(1, size + 1)]
+        self.hosts |= {host.ip: host for host in added}
+        return added
+
+    async def replay(self, steps: Sequence[Step], what: str) -> None:
+        """Have all hosts send these calls, a few hosts at a time."""
+        hosts = list(self.hosts.values())
+        for start in range(0, len(hosts), PARALLEL_HOSTS):
+            progress(f"{start} of {len(hosts)} hollow hosts have {what}")
+            await asyncio.gather(*(host.replay(steps) for host in hosts[start : start + PARALLEL_HOSTS]))
+            self.check()
+        progress("")
+
+    def service(self, details: Any) -> Any:
+        """gRPC's lookup of a handler."""
+        method = details.method.rpartition("/")[2]
+
+        async def respond(request: bytes, context: Any) -> bytes:
+            self.counts[method] += 1
+            host = self.hosts.get(context.peer().split(":")[1])
+            return b"" if host is None else host.respond(method, request)  # without a host, a worker is called
+
+        return grpc.unary_unary_rpc_method_handler(respond)
+
+    def new_channel(self, gcs: str) -> grpc.aio.Channel:
+        """The connection of a process that stays. Beyond the file limit, processes share connections."""
+        if len(self.channels) >= self._most_channels:
+            return random.choice(self.channels)
+        self.channels.append(connect(gcs))
+        return self.channels[-1]
+
+    def common_channel(self, gcs: str) -> grpc.aio.Channel:
+        """One connection for all short-lived processes."""
+        if gcs not in self._common:
+            self._common[gcs] = connect(gcs)
+        return self._common[gcs]
+
+    async def wait_to_poll(self) -> None:
+        """Keep all polls together under `POLLS_PER_SECOND`."""
+        now = time.monotonic()
+        self._next_poll = max(self._next_poll + 1 / POLLS_PER_SECOND, now)
+        await asyncio.sleep(self._next_poll - now)
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Run work in the background. `check` raises its error."""
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._ended)
+        return task
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled():
+            self._error = self._error or task.exception()
+
+    def check(self) -> None:
+        """Raises: the first error of any host."""
+        if self._error is not None:
+            raise self._error
+
+    async def count_alive(self, gcs: str) -> int:
+        """How many hollow hosts the GCS holds to be alive."""
+        request = messages.CheckAliveRequest(node_ids=[host.node_id for host in self.hosts.values()])
+        call = self.common_channel(gcs).unary_unary("/ray.rpc.NodeInfoGcsService/CheckAlive")
+        response = await call(request.SerializeToString(), metadata=self.script.metadata)
+        return sum(messages.CheckAliveReply.FromString(response).raylet_alive)
