@@ -16,6 +16,7 @@ from benchmarks.hosts.region import Region
 from benchmarks.hosts.usage import MIB
 from benchmarks.support import progress
 from orch.model.errors import OrchError
+from orch.runtime.templates import watch
 
 POOL: Final = probe.HOLLOW
 BASELINE_SECONDS: Final = 15
@@ -133,6 +134,7 @@ def system(fleet: Fleet) -> None:
         fleet.report("system.seconds", time.monotonic() - began, "s")
     for region in fleet.regions:
         _check_running(region, document["ID"], fleet.hosts[region])
+    pause(3 * watch.PERIOD, "the hosts start to watch the service")
     seconds = min(2 * BASELINE_SECONDS, fleet.wanted.seconds)
     with fleet.metered("templates", seconds=seconds):
         pause(seconds, "with a template on every host")
@@ -167,11 +169,7 @@ def failover(fleet: Fleet) -> None:
         fleet.await_count(f"running {document['ID']}", new_tasks)
         running_at = time.time()
         fleet.report("failover.new_job_running", running_at - killed_at, "s", tasks=new_tasks)
-
-        def unserved_generators() -> int:
-            return sum(one["oldest_poll"] < killed_at or one["counts"]["failing"] > 0 for one in fleet.statuses(region))
-
-        fleet.wait(unserved_generators, "generators have hosts that have not polled")
+        _await_polls(fleet, region, since=killed_at)
         served_at = max(running_at, *(status["last_recovery"] for status in fleet.statuses(region)))
         fleet.report("failover.seconds", served_at - killed_at, "s")
     changes = fleet.counts() - before
@@ -180,13 +178,24 @@ def failover(fleet: Fleet) -> None:
     fleet.report("failover.nodes_changed", len(_node_indexes(fleet).items() - indexes.items()), "hosts")
 
 
+def _await_polls(fleet: Fleet, region: Region, *, since: float) -> None:
+    """Wait until the last poll of every host has succeeded after this time."""
+
+    def remaining() -> int:
+        return sum(one["oldest_poll"] < since or one["counts"]["failing"] > 0 for one in fleet.statuses(region))
+
+    fleet.wait(remaining, "generators have hosts that have not polled")
+
+
 def gang(fleet: Fleet) -> None:
     """A gang in the first region, whose members each download the upload. The time starts after the upload."""
     region = fleet.regions[0]
     members = min(fleet.wanted.gang, fleet.hosts[region])
     size = fleet.wanted.upload_mib * MIB
     config = {"members": members, "upload_mib": fleet.wanted.upload_mib}
+    uploaded_from = time.time()
     jobs.upload(region.follower(), "gang", size)
+    _await_polls(fleet, region, since=uploaded_from)  # after an election, hosts leave the new leader with a poll
     leader = region.leader()
     time.sleep(2 * probe.WRITE_SECONDS)
     before = {host: region.counts(host) for host in region.servers}
