@@ -24,8 +24,9 @@ from benchmarks.hosts.raylets_script import Script, Step
 from benchmarks.hosts.raylets_trace import POLL, SYNC, Call, Metadata, connect
 from benchmarks.support import progress
 
-POLLS_PER_SECOND: Final = 1500
-"""For all hosts together, so that the event loop stays responsive. Real hosts poll again at once."""
+POLLS_AT_ONCE: Final = 5
+POLL_PAUSE: Final = 0.01
+"""All hosts together poll at most 500 times a second, and less on a busy event loop. Real hosts poll again at once."""
 REPORT_SECONDS: Final = 0.1
 """A raylet publishes its changed resources at this period."""
 SPARE_FILES: Final = 2000
@@ -256,7 +257,7 @@ class HollowFleet(grpc.GenericRpcHandler):
         self._most_channels = max(resource.getrlimit(resource.RLIMIT_NOFILE)[0] - size - SPARE_FILES, 1)
         self.channels: list[grpc.aio.Channel] = []
         self._common: dict[str, grpc.aio.Channel] = {}
-        self._next_poll = 0.0
+        self._poll_turns = asyncio.Semaphore(POLLS_AT_ONCE)
         self._tasks: set[asyncio.Task[None]] = set()
         self._error: BaseException | None = None
 
@@ -302,10 +303,9 @@ class HollowFleet(grpc.GenericRpcHandler):
         return self._common[gcs]
 
     async def wait_to_poll(self) -> None:
-        """Keep all polls together under `POLLS_PER_SECOND`."""
-        now = time.monotonic()
-        self._next_poll = max(self._next_poll + 1 / POLLS_PER_SECOND, now)
-        await asyncio.sleep(self._next_poll - now)
+        """Leave most of the event loop to the hosts that are joining."""
+        async with self._poll_turns:
+            await asyncio.sleep(POLL_PAUSE)
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run work in the background. `check` raises its error."""
