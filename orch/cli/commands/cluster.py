@@ -168,7 +168,8 @@ def _connect_to_stop(call: Call) -> None:
     except NoRayCluster as error:
         raise UserError(
             f"no Ray cluster responds at {call.text('address')!r}, so nothing was stopped. Run this command on a host "
-            "of the cluster, or name its head with -address. Ctrl-C stops `orch dev`"
+            "of the cluster, or name its head with -address. If the head is lost, stop and start Ray on all hosts, "
+            "which also ends orch's actors. Ctrl-C stops `orch dev`"
         ) from error
 
 
@@ -276,7 +277,14 @@ def recover(call: Call) -> None:
         last = f"{one.last[1]} of term {one.last[0]}" if one.last[1] else "-"
         rows.append((one.id, one.host, "kept" if one.is_kept else "archived", last))
     call.say(table(rows))
-    call.say("Start them with `orch up`" if call.on("yes") else "Nothing was changed; add -yes to apply")
+    if not call.on("yes"):
+        call.say("Nothing was changed; add -yes to apply")
+        return
+    call.say("Start them with `orch up`")
+    call.say(
+        "Lost nodes then count as ready until failover_heartbeat_ttl has passed. To replace a node's tasks sooner, run "
+        "`orch operator api -X PUT /v1/node/ID/purge`"
+    )
 
 
 def _peers(name: str) -> tuple[tuple[int, ...], tuple[int, ...]]:

@@ -69,8 +69,8 @@ def print_log(call: Call, kinds: Sequence[str]) -> None:
     item = next((item for item in job._item_reader().finished() if item.index == int(index)), None)
     if item is None:
         raise Failure(
-            f'Job "{job.id}" has no finished item {index}. `{call.program} job logs {job.id}` has the lines of '
-            f"unfinished items, after [item {index}]"
+            f'Job "{job.id}" has no finished item {index}. `{call.program} job items {job.id}` lists the finished '
+            f"items. `{call.program} job logs {job.id}` has the lines of a running item, after [item {index}]"
         )
     for kind in kinds:
         for part in item.output(stderr=kind == "stderr"):
