@@ -77,6 +77,11 @@ async def test_a_scheduler_submits_its_plan_before_the_next_dequeue(
 ) -> None:
     """The user is waiting for the plan, and the leader handles a scheduler's calls in order."""
     async with local_cluster(tmp_path) as cluster:
+        state = cluster.server.state
+        await cluster.server.ask("job.register", {"Job": sleeper("first")})  # the scheduler loads its view
+        await until(
+            lambda: any(alloc.client_status == "running" for alloc in state().allocs_by_job("default", "first"))
+        )
         calls: list[str] = []
         deliver = cluster.peers.deliver
 
