@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import sys
 import tempfile
@@ -49,7 +50,9 @@ def test_three_faults_lose_nothing_and_need_no_operator():
     root = run_without_violations(
         [parse(one) for one in ("isolate:leader:5", "kill-server:leader:1", "kill-host:both:1")]
     )
-    assert "the Ray head moves from a to b" in (root / "c/agent.log").read_text(), "a new head on a stops the old Ray"
+    logs = "".join(log.read_text() for log in root.glob("*/agent.log"))
+    moves = re.findall(r"the Ray head moves from (\w) to (\w)", logs)  # the first head is whichever host starts first
+    assert any(old != new for old, new in moves), "a new head on the same host stops the old Ray"
     shutil.rmtree(root)
 
 
