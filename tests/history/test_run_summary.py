@@ -5,8 +5,10 @@ import re
 import pytest
 
 import orch
+from orch.api.runs import nodes
 from orch.cli.command import Call
 from orch.cli.main import main
+from orch.model.command_history import HistoryUpdate
 from orch.model.errors import Forbidden, NotFound
 from orch.rundata.core.chunks import CHUNK_BYTES
 from tests.history.conftest import batch, world_of
@@ -160,3 +162,20 @@ def test_help_separates_the_flags_of_a_script_from_those_of_a_job_file(capsys):
     script, _, job_file = capsys.readouterr().out.partition("Options for a job file:")
     assert "-name=<name>" in script and "-output <path>" in script and "-var=" not in script
     assert "-var=" in job_file and "-gpus" not in job_file
+
+
+@pytest.mark.parametrize("part", ["resources_of", "log_end"])
+def test_a_write_between_the_parts_of_a_summary_does_not_fail_it(world, tmp_path, monkeypatch, part):
+    read = getattr(nodes, part)
+
+    async def after_a_write(server, *arguments):
+        await server.replica.propose(HistoryUpdate())
+        return await read(server, *arguments)
+
+    monkeypatch.setattr(nodes, part, after_a_write)
+    (tmp_path / "short.py").write_text("print('done')")
+    job = orch.run_script(
+        tmp_path / "short.py", cluster=orch.Cluster(world.client), working_dir=tmp_path, cpu=50, memory=256
+    )
+    job.wait("complete")
+    assert summary(world.client, job.id)["Log"]["Stdout"] == ["done"]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -74,12 +74,12 @@ async def _tail(server: Server, alloc: Allocation, task: str, kind: str) -> byte
     return next(own, b"")[-TAIL_BYTES:]
 
 
-async def log_end(server: Server, state: Snapshot, job: Job) -> LogEnd | None:
+async def log_end(server: Server, state: Callable[[], Snapshot], job: Job) -> LogEnd | None:
     """None before a task has started. Raises: OrchError."""
-    alloc = _alloc_for_log(state, job)
+    alloc = _alloc_for_log(state(), job)
     if alloc is None:
         return None
-    task = log_task(state, alloc)
+    task = log_task(state(), alloc)
     stdout, stderr = await asyncio.gather(*(_tail(server, alloc, task, kind) for kind in ("stdout", "stderr")))
     error_lines = lines_of(stderr)
     raised = last_raised(error_lines) if reason_of(alloc) is Reason.EXIT_CODE else None
@@ -104,9 +104,9 @@ async def _live_usages(server: Server, running: Sequence[Allocation]) -> list[Li
     return [usage for usage in responses if usage is not None]
 
 
-async def resources_of(server: Server, state: Snapshot, job: Job) -> Resources:
+async def resources_of(server: Server, state: Callable[[], Snapshot], job: Job) -> Resources:
     """A node that does not respond contributes only the peak that it has reported."""
-    allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False)
+    allocs = state().allocs_by_job(job.namespace, job.id, any_create_index=False)
     live = await _live_usages(server, [alloc for alloc in allocs if alloc.client_status == RUNNING])
     reported = [task.peak for alloc in allocs for task in alloc.task_states.values()]
     group = job.task_groups[0]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, TypeVar
 
 from orch.actors.server import Server
@@ -31,7 +31,7 @@ class Run(NamedTuple):
     """A run, and the state that has its allocations. `record` is set for a garbage-collected run."""
 
     job: Job
-    state: Snapshot
+    state: Callable[[], Snapshot]
     record: FinalRecord | None = None
 
     @property
@@ -42,12 +42,12 @@ class Run(NamedTuple):
 async def find_run(server: Server, key: JobKey) -> Run:
     """Raises: NotFound."""
     await server.run_data.catch_up()
-    state = server.state()
+    state: Callable[[], Snapshot] = server.state
     record = None
-    if (row := collected_job(state, *key)) is not None and (past := await last_state(server, row)) is not None:
-        state = past.snapshot()
+    if (row := collected_job(state(), *key)) is not None and (past := await last_state(server, row)) is not None:
+        state = past.snapshot
         record = await server.history.record(row)
-    job = state.job(*key)
+    job = state().job(*key)
     if job is None:
         raise NotFound("job not found")
     if not is_run(job):
@@ -83,7 +83,7 @@ async def summarize(server: Server, query: Query, run: Run) -> RunSummary:
             notes.append(f"Cannot read {what}: {error}.")
         return None
 
-    label = label_of(run.state, query, job)
+    label = label_of(run.state(), query, job)
     command = label.command
     if not may_read_command(query, job):
         notes.append(f"The command line needs the read-fs capability in namespace {job.namespace}.")
