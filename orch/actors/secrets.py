@@ -30,6 +30,8 @@ KEY_SECONDS: Final = 10.0
 
 KNOWN_IDENTITIES: Final = 10_000
 """Size of the cache of verified workload identities: verifying a signature takes longer than most requests."""
+KNOWN_FOR: Final = 300 * SECOND
+"""The cache starts over after this time, since most of its identities belong to tasks that have ended."""
 SEES: Final = ("list", "read")
 """Either capability shows a variable's metadata."""
 UNKNOWN_KEY: Final = "the workload identity was not signed by a root key of this cluster"
@@ -46,6 +48,7 @@ class Secrets:
         self._clock = clock
         self._ids = ids
         self._known: dict[str, tuple[str, Mapping[str, Any]]] = {}
+        self._known_since = 0
         self._audited: set[tuple[object, ...]] = set()
         self.audit: AuditLog | None = None
 
@@ -82,8 +85,9 @@ class Secrets:
         """The claims of a workload identity. Raises: Forbidden if this cluster did not sign it, or it has expired."""
         found = self._known.get(token)
         if found is None:
-            if len(self._known) >= KNOWN_IDENTITIES:
+            if len(self._known) >= KNOWN_IDENTITIES or self._clock.now() - self._known_since > KNOWN_FOR:
                 self._known.clear()
+                self._known_since = self._clock.now()
             key = _key_of(token, state)
             found = self._known[token] = key.key_id, self.keyring.claims(key, token)
         key_id, claims = found

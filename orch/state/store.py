@@ -195,6 +195,7 @@ class StateStore:
                 events = self._execute(command, index)
                 record = replace(command.receipt, index=index, result=result_of(command, self._view))
                 self._tables.receipts.put(record, quiet=True)
+            self._tables.expire_receipt(index)
         except UserError as error:
             self._tables.undo(marks, everything=isinstance(command, Together))
             error.events = events_of(type(command), index, self._tables.journal.changes)

@@ -374,6 +374,13 @@ class Tables:
         self.reservations.take_changed()  # from a rollback
         return [table.modified for table in self.all.values()]
 
+    def expire_receipt(self, index: int) -> None:
+        """Free this index's slot of the ring, even if its command has no record. Otherwise the ring only fills up."""
+        slot = index % IDEMPOTENCY_SLOTS
+        record = self.receipts.rows.get(slot)
+        if record is not None and record.index < index:
+            self.receipts.restore(slot, None)
+
     def keep(self) -> None:
         """Keep the writes so far, even if the command is rejected later."""
         self.journal.kept = len(self.journal.changes)

@@ -86,6 +86,16 @@ def test_old_idempotency_records_are_evicted(monkeypatch: pytest.MonkeyPatch) ->
     assert kept == {f"r{index}" for index in range(90, 100)}
 
 
+def test_commands_without_a_record_also_evict_old_idempotency_records(monkeypatch):
+    monkeypatch.setattr(tables, "IDEMPOTENCY_SLOTS", 10)
+    store = StateStore()
+    for index in range(1, 100):
+        record = None if index % 3 else IdempotencyRecord(request_id=f"r{index}", answer=b"")
+        store.apply(index, ClusterMetadata(cluster_id="c", receipt=record))
+        store.validate()
+    assert {row.index for row in store.snapshot().rows("receipts").values()} == {90, 93, 96, 99}
+
+
 REPLAY = """
 from hypothesis import HealthCheck, Phase, given, seed, settings, strategies as st
 from orch.model.errors import UserError
