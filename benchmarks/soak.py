@@ -7,9 +7,10 @@ private memory, descriptors and threads of each kind of process, the tasks' cgro
 of each directory, Ray's included. History, the upload cache and orch's logs get small limits, so that they are full
 after one round.
 
-A gauge is level if its peak in the last third of the rounds exceeds its peak in the middle third by no more than the
-tolerance. The exit code is 1 if a gauge grows. A short run ends before history is evicted, the Raft log is compacted
-and the thread pools are full, so only its counts of processes, descriptors, cgroups and mounts mean much. Needs Linux.
+A gauge is level if its median in the last third of the rounds exceeds its median in the middle third by no more than
+the tolerance. A steady leak moves the median as far as the peak, but a sample just before a compaction moves only the
+peak. The exit code is 1 if a gauge grows. A short run ends before history is evicted, the Raft log is compacted and
+the thread pools are full, so only its counts of processes, descriptors, cgroups and mounts mean much. Needs Linux.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from statistics import median
 from typing import Final, NamedTuple
 
 import psutil
@@ -229,15 +231,16 @@ def judge(samples: list[Sample]) -> list[str]:
     third = len(samples) // 3
     growing = []
     for gauge in sorted(set().union(*samples)):
-        before = max(sample[gauge] for sample in samples[-2 * third : -third])
-        after = max(sample[gauge] for sample in samples[-third:])
+        before = median(sample[gauge] for sample in samples[-2 * third : -third])
+        after = median(sample[gauge] for sample in samples[-third:])
         tolerance = TOLERANCES[gauge.kind]
         if gauge.kind in ("disk", "files"):
             tolerance = max(tolerance, DISK_SHARE * before)
         is_level = after - before <= tolerance
         unit = "MiB" if gauge.kind in ("memory", "disk") else gauge.kind
         verdict = "level" if is_level else "grows"
-        report(f"soak.{gauge.kind}.growth", after - before, unit, of=gauge.subject, peak=round(after), verdict=verdict)
+        sizes = {"median": round(after), "peak": round(max(sample[gauge] for sample in samples))}
+        report(f"soak.{gauge.kind}.growth", after - before, unit, of=gauge.subject, **sizes, verdict=verdict)
         if not is_level:
             growing.append(f"{gauge.kind} of {gauge.subject}: from {before:.0f} to {after:.0f} {unit}")
     return growing
