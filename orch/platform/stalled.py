@@ -23,6 +23,8 @@ MIN_RETRANSMISSIONS: Final = 3
 """A connection with fewer tries again within a second."""
 _ESTABLISHED: Final = "01"
 _LISTENING: Final = "0A"
+_NO_RETRANSMISSION: Final = " 00000000 "
+"""No other column has this form. A server host has a row for each node, and splitting all rows takes long."""
 _SYS_PIDFD_OPEN: Final = 434
 _SYS_PIDFD_GETFD: Final = 438
 _ABORT_ON_CLOSE: Final = struct.pack("ii", 1, 0)
@@ -39,7 +41,8 @@ class Connection(NamedTuple):
 
 def stalled_in(table: str) -> list[Connection]:
     """The stalled connections in the text of `/proc/net/tcp` or `/proc/net/tcp6`."""
-    rows = [line.split() for line in table.splitlines()[1:]]
+    lines = table.splitlines()[1:]
+    rows = [line.split() for line in lines if _NO_RETRANSMISSION not in line or f" {_LISTENING} " in line]
     listening = {_port(local) for _, local, _, state, *_ in rows if state == _LISTENING}
     return [
         Connection(int(inode), str(_address(remote)), _port(remote), is_outgoing=_port(local) not in listening)

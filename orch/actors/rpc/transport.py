@@ -174,6 +174,8 @@ class RayPeers:
         """The handle of each link. The transports of `bulk` may replace a shared handle."""
         self._stalled: dict[str, list[Link]] = {}
         """The links, including replaced links, to each server that has not responded since a call timed out."""
+        self._called: set[str] = set()
+        """The targets that may have open calls. A leader has a link to every node, and nearly all are idle."""
         self._exit_check: asyncio.TimerHandle | None = None
         self._reconnector = Reconnector(self._fail_stalled_calls)
         self._head_probe: asyncio.Task[None] | None = None
@@ -256,6 +258,7 @@ class RayPeers:
             link = self._links[target] = Link(partial(_exchange, handle, self._group))
             if target in self._stalled:
                 self._stalled[target] = [*(old for old in self._stalled[target] if old.is_waiting), link]
+        self._called.add(target)
         if self._exit_check is None:
             self._exit_check = asyncio.get_running_loop().call_later(EXIT_CHECK_SECONDS, self._check_for_exits)
         return link
@@ -263,7 +266,8 @@ class RayPeers:
     def _check_for_exits(self) -> None:
         """Fail the open calls to actors whose process has exited."""
         self._exit_check = None
-        waiting = {target: link for target, link in self._links.items() if link.is_waiting}
+        waiting = {target: link for target in self._called if (link := self._links.get(target)) and link.is_waiting}
+        self._called = set(waiting)
         if waiting:
             self._exit_check = asyncio.get_running_loop().call_later(EXIT_CHECK_SECONDS, self._check_for_exits)
         for target, link in waiting.items():
