@@ -13,14 +13,19 @@ from typing import Final, NamedTuple, final
 from orch.actors.catalog import find_services
 from orch.actors.consensus.replica import Replica
 from orch.actors.messages import FindServices
+from orch.actors.rpc.wakeups import Wakeups
 from orch.actors.secrets import Secrets
-from orch.actors.watch_messages import SHORT_WAIT_MS, CatalogChanges, WatchCatalog, WatchedRead, version_of
+from orch.actors.watch_messages import (
+    SHORT_WAIT_MS,
+    CatalogChanges,
+    WatchCatalog,
+    WatchedRead,
+    long_wait_ms,
+    version_of,
+)
 from orch.model.errors import OrchError
 from orch.state.snapshot import Snapshot
 
-LONG_WAIT_MS: Final = 30_000
-LONG_WAIT_NODES: Final = 500
-"""In a smaller fleet the queries are short, so that a node soon notices a hung server."""
 SCAN_SECONDS: Final = 0.1
 """The least time between two checks of the watched topics."""
 TABLES: Final = ("service_registrations", "variables")
@@ -40,7 +45,8 @@ _Topic = FindServices | _Variables
 class CatalogWatch:
     """A write costs one check for each watched topic, however many nodes watch the topic."""
 
-    def __init__(self, replica: Replica, secrets: Secrets) -> None:
+    def __init__(self, replica: Replica, secrets: Secrets, wakeups: Wakeups) -> None:
+        self._wakeups = wakeups
         self._replica = replica
         self._secrets = secrets
         self._waiters: dict[_Topic, dict[asyncio.Event, None]] = {}
@@ -62,9 +68,10 @@ class CatalogWatch:
                     while not self._changed(request):
                         await woken.wait()
                         woken.clear()
-            is_large = self._replica.store.snapshot().node_count() >= LONG_WAIT_NODES
-            return CatalogChanges(changed=self._changed(request), wait_ms=LONG_WAIT_MS if is_large else SHORT_WAIT_MS)
+            wait_ms = max(SHORT_WAIT_MS, long_wait_ms(self._replica.store.snapshot().node_count()))
+            return CatalogChanges(changed=self._changed(request), wait_ms=wait_ms)
         finally:
+            self._wakeups.discard(woken)
             for topic in topics:
                 self._unsubscribe(topic, woken)
 
@@ -116,7 +123,7 @@ class CatalogWatch:
         if mark != self._marks.get(topic):
             self._marks[topic] = mark
             for woken in self._waiters.get(topic, ()):
-                woken.set()
+                self._wakeups.add(woken, woken.set, is_urgent=False)
 
 
 def _topic_of(read: WatchedRead) -> _Topic:

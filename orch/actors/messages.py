@@ -209,6 +209,8 @@ class NodeWork(Record):
     """The followers that hold polls, over which the nodes spread; none in a small fleet."""
     leader_epoch: str = ""
     """For the stamps of the node's writes."""
+    nodes: int = 0
+    """The size of the fleet, by which a node spreads its retries."""
 
 
 class ReportAllocs(Record):

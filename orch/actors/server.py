@@ -44,6 +44,7 @@ from orch.actors.rpc.poll_relay import PollRelay
 from orch.actors.rpc.router import Router
 from orch.actors.rpc.transport import Peers
 from orch.actors.rpc.tunnels import TunnelEnds
+from orch.actors.rpc.wakeups import Wakeups
 from orch.actors.secrets import Secrets, active_key
 from orch.actors.status import GroupHealth, ServerFacts, Vitals
 from orch.actors.store_host import StoreHost
@@ -122,7 +123,8 @@ class Server:
         """Build the parts that need the replica, and join the cluster."""
         self.replica = replica
         self.rpc = Router(self.id, self._peers, replica, lambda: self._term.leader.refusals if self._term else None)
-        self.relay = PollRelay(replica, self.rpc)
+        self._wakeups = Wakeups(replica.read_barrier)
+        self.relay = PollRelay(replica, self.rpc, self._wakeups)
         self.timekeeper = Timekeeper(replica, self.clock, facts_of=self.facts_of, on_role=self._on_role)
         self.run_data = RunDataStore(StoreHost(replica, self.rpc, self.clock, self.ids), self.settings)
         self.call_logs = calls.CallLogs(replica, self.rpc, self.run_data)
@@ -160,6 +162,7 @@ class Server:
     async def close(self) -> None:
         """Give up leadership and stop."""
         await end_tasks(self._tasks)
+        await self._wakeups.close()
         await self.relay.close()
         self.run_data.close()
         self._on_role(False)
@@ -265,7 +268,7 @@ class Server:
         yield to_server.SYNC_FAKE_NODES.bind(lambda request: self._leading.fake_nodes.sync(request))
 
         yield to_server.FIND_SERVICES.bind(lambda request: catalog.find_services(self.state(), request))
-        yield to_server.WATCH_CATALOG.bind(CatalogWatch(self.replica, self.secrets).watch)
+        yield to_server.WATCH_CATALOG.bind(CatalogWatch(self.replica, self.secrets, self._wakeups).watch)
         yield to_server.FIND_ALLOC.bind(lambda request: catalog.find_alloc(self.state(), request))
         yield to_server.CLAIM_VOLUME.bind(lambda request: self._leader_state.volumes.claim(request))
         yield from self.secrets.bindings(self.replica)

@@ -14,6 +14,10 @@ from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 
 SHORT_WAIT_MS: Final = 7_000
+LONG_WAIT_NODES: Final = 500
+"""In a smaller fleet the queries are short, so that a node soon notices a hung server."""
+WAIT_MS_PER_NODE: Final = 60
+LONGEST_WAIT_MS: Final = 300_000
 
 
 class HeardNodes(Record):
@@ -65,6 +69,16 @@ class CatalogChanges(Record):
 
     changed: tuple[int, ...] = ()
     wait_ms: int = SHORT_WAIT_MS
+
+
+def long_wait_ms(nodes: int) -> int:
+    """How long a query for the data of templates blocks in a large fleet; 0 in a small fleet.
+
+    A node's heartbeat still notices a hung server, and takes the query to the next server.
+    """
+    if nodes < LONG_WAIT_NODES:
+        return 0
+    return min(nodes * WAIT_MS_PER_NODE, LONGEST_WAIT_MS)
 
 
 def version_of(result: tuple[ServiceRegistration, ...] | list[str] | StoredVariable | None) -> int:

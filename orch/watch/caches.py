@@ -13,7 +13,7 @@ from orch.model.values import MINUTE
 from orch.state.snapshot import Snapshot
 
 EXPIRY: Final = 5 * MINUTE
-"""How long a report counts. A node with caches reports every minute."""
+"""How long a report counts. A node with caches reports at least every four minutes."""
 RETIRED_FROM: Final = 0.75
 """The part of the available bytes from which caches are retired. Caches grow in normal use, and should be replaced
 before they reach the limit, at which tasks fail."""

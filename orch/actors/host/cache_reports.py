@@ -19,6 +19,9 @@ from orch.runtime.workers import containing
 log: Final = logging.getLogger("orch.node")
 
 REPORT_SECONDS: Final = 60.0
+QUIET_NODES: Final = 500
+QUIET_ROUNDS: Final = 3
+"""How many reports of unchanged, unused caches a node of a larger fleet omits. The leader keeps a report for longer."""
 
 
 class Caches(Protocol):
@@ -39,6 +42,9 @@ class CacheReports:
         self._servers, self._caches, self._proof = servers, caches, proof
         self._sizes: dict[str, int] | None = None
         """As last reported. What the agent finds at its start does not count as growth."""
+        self._accepted: tuple[NodeCache, ...] = ()
+        """The last report, if the leader had no orders."""
+        self._omitted = 0
 
     async def run(self, registered: asyncio.Event) -> None:
         """Report until cancelled."""
@@ -58,10 +64,21 @@ class CacheReports:
             found = await asyncio.to_thread(self._caches.trim, time.time())
             if before is not None:
                 found = tuple(replace(one, has_grown=one.size > before.get(one.name, 0)) for one in found)
+            if self._is_quiet(found):
+                self._omitted += 1
+                return
+            self._accepted = ()
+            self._omitted = 0
             orders = CacheOrders()
             if found or self._sizes:
                 orders = await self._servers.call(to_server.REPORT_CACHES, replace(self._proof, caches=found))
             self._sizes = {one.name: one.size for one in found}
             if orders == CacheOrders():
+                self._accepted = found
                 return
             await asyncio.to_thread(self._caches.follow, orders)
+
+    def _is_quiet(self, caches: tuple[NodeCache, ...]) -> bool:
+        if not caches or caches != self._accepted or any(cache.is_used for cache in caches):
+            return False
+        return self._servers.fleet_size > QUIET_NODES and self._omitted < QUIET_ROUNDS

@@ -17,7 +17,7 @@ from orch.actors.messages import FindServices, ReadVariables
 from orch.actors.protocols import to_server
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.tasks import drop_tasks, end_tasks
-from orch.actors.watch_messages import SHORT_WAIT_MS, WatchCatalog, WatchedRead, version_of
+from orch.actors.watch_messages import SHORT_WAIT_MS, WatchCatalog, WatchedRead, long_wait_ms, version_of
 from orch.model.errors import NotFound, OrchError
 from orch.runtime.workers import fault
 
@@ -129,7 +129,8 @@ class CatalogCache:
         await self._has_new.wait()
 
     async def _query(self, watched: dict[Read, WatchedRead]) -> None:
-        query = WatchCatalog(reads=tuple(watched.values()), wait_ms=self._wait_ms)
+        wait_ms = max(self._wait_ms, long_wait_ms(self._servers.fleet_size))
+        query = WatchCatalog(reads=tuple(watched.values()), wait_ms=wait_ms)
         timeout = query.wait_ms / 1000 + RESPONSE_GRACE
         response = await self._servers.call(to_server.WATCH_CATALOG, query, timeout=timeout)
         self._wait_ms = response.wait_ms

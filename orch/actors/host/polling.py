@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from typing import Final, final
 
 from orch.actors.messages import NodeWork, PollNode
 from orch.actors.protocols import to_server
-from orch.actors.rpc.server_pool import Servers
+from orch.actors.rpc.server_pool import LONGEST_SPREAD, Servers
 from orch.model.backoff import delay_after
 from orch.model.errors import Timeout
 from orch.runtime.client import Client
@@ -34,6 +35,8 @@ class Poller:
         self._client = client
         self._epoch = epoch
         self._ttl_ms = 0
+        self._due_at = 0.0
+        """The end of the last confirmed heartbeat's TTL, in event loop time."""
         self._failures = 0
         """Failed polls and registrations since the last successful poll."""
         self._has_moved = False
@@ -58,6 +61,7 @@ class Poller:
             wait_ms=wait_ms,
             stopping=self._client.deleted_but_running(),
         )
+        sent_at = asyncio.get_running_loop().time()
         try:
             work = await self._servers.call(to_server.POLL_NODE, request, timeout=wait_ms / 1000 + self._grace)
         except Timeout as error:
@@ -66,6 +70,8 @@ class Poller:
             await self.back_off()
             return None
         self._ttl_ms = work.ttl_ms
+        self._due_at = sent_at + work.ttl_ms / 1000
+        self._servers.fleet_size = work.nodes
         self._grace = RESPONSE_GRACE
         self._failures = 0
         self.has_polled = True
@@ -80,3 +86,16 @@ class Poller:
         longest = self._client.poll_wait_ms(min(self._ttl_ms, 2 * WAIT_MS) // RETRIES_PER_TTL) / 1000
         self._failures += 1
         await self._servers.pause(delay_after(self._failures - 1, RETRY_SECONDS, max(longest, RETRY_SECONDS)))
+        if delay := self._servers.retry_delay(self._spare_seconds()):
+            await asyncio.sleep(delay)
+
+    def _spare_seconds(self) -> float:
+        """How long a retry may wait for the retries of other nodes.
+
+        The deadline counts until every server has failed. Then there is no leader, and the next leader sets a new TTL.
+        """
+        spare = self._client.poll_wait_ms(int(LONGEST_SPREAD * 1000)) / 1000
+        left = self._due_at - asyncio.get_running_loop().time()
+        if left > 0 or self._failures < len(self._servers.names):
+            return min(spare, max(left, 0.0))
+        return spare

@@ -215,8 +215,13 @@ class NodeEndpoint:
         return caller
 
     def _work(self, ttl_ms: int) -> NodeWork:
-        servers = members(self._replica.core.member.conf)
-        return NodeWork(ttl_ms=ttl_ms, servers=servers, relays=self.feed.relays(), leader_epoch=self._leader_epoch)
+        return NodeWork(
+            ttl_ms=ttl_ms,
+            servers=members(self._replica.core.member.conf),
+            relays=self.feed.relays(),
+            leader_epoch=self._leader_epoch,
+            nodes=self._replica.store.snapshot().node_count(),
+        )
 
     async def report(self, request: ReportAllocs) -> NodeResponse:
         """Write a node's allocation and service updates."""

@@ -3,6 +3,7 @@
 The follower sends the leader the heartbeats in batches, and holds one long poll for the nodes whose allocations have
 changed. It responds to a node only to say that nothing changed, and only if the current leader has confirmed that
 heartbeat. Every other poll is forwarded, as in a small fleet: for a change, an error, or any doubt about the leader.
+When many polls must be forwarded together, they take turns (`wakeups.py`), and their heartbeats continue meanwhile.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import asyncio
 import logging
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Final, final
 
@@ -20,6 +22,7 @@ from orch.actors.consensus.replica import Replica
 from orch.actors.messages import NodeWork, PollNode
 from orch.actors.protocols.to_server import POLL_NODE, RELAY_HEARTBEATS, WATCH_NODES
 from orch.actors.rpc.router import Router
+from orch.actors.rpc.wakeups import Wakeups
 from orch.actors.tasks import end_tasks
 from orch.actors.watch_messages import NodeChanges, WatchNodes
 from orch.model.errors import NotFound, OrchError
@@ -31,8 +34,8 @@ LARGE_FLEET: Final = 100
 SHORTEST_WAIT_MS: Final = 2_500
 """A shorter poll is forwarded: its node is looking for a server, or has a short `stop_on_client_after`."""
 GATHER_SECONDS: Final = 0.25
+"""Between two batches of heartbeats. Polls also end at this period: calls that come together cost less CPU."""
 MAX_BATCH: Final = 500
-"""Also paces the nodes that a new leader must learn, many of which need their full list of allocations."""
 BATCH_SECONDS: Final = 5.0
 WATCH_MS: Final = 5_000
 WATCH_SECONDS: Final = WATCH_MS / 1000 + 3.0
@@ -62,10 +65,11 @@ class _Held:
 class PollRelay:
     """One server's held polls. A server that becomes the leader holds them to their end, and takes no more."""
 
-    def __init__(self, replica: Replica, router: Router) -> None:
+    def __init__(self, replica: Replica, router: Router, wakeups: Wakeups) -> None:
         self.large_fleet = LARGE_FLEET
         self._replica = replica
         self._router = router
+        self._wakeups = wakeups
         self._held: dict[str, _Held] = {}
         self._unsent: dict[str, _Held] = {}
         self._leader = NodeChanges()
@@ -95,13 +99,17 @@ class PollRelay:
     async def close(self) -> None:
         """Stop, and forward the held polls."""
         await end_tasks(task for task in (self._watching, self._sending) if task is not None)
+        for held in tuple(self._held.values()):
+            self._release(held)
 
     async def poll(self, payload: bytes) -> bytes:
         """Serve an encoded `POLL_NODE`. Raises: the leader's error, NoLeader, Timeout."""
         request = POLL_NODE.decode_request(payload)
-        if request.wait_ms < SHORTEST_WAIT_MS or self._has_change(request):
+        if request.wait_ms < SHORTEST_WAIT_MS:
             return await self._router.handle(POLL_NODE.name, payload)
         held = self._hold(request)
+        if self._has_change(request):
+            self._forward_in_turn(held, is_urgent=True)
         try:
             is_quiet = await held.is_quiet
         finally:
@@ -109,9 +117,14 @@ class PollRelay:
         if not is_quiet:
             return await self._router.handle(POLL_NODE.name, POLL_NODE.encode_request(held.aged()))
         leader = self._leader
-        return POLL_NODE.encode_response(
-            NodeWork(ttl_ms=held.ttl_ms, servers=leader.servers, relays=leader.relays, leader_epoch=leader.epoch)
+        work = NodeWork(
+            ttl_ms=held.ttl_ms,
+            servers=leader.servers,
+            relays=leader.relays,
+            leader_epoch=leader.epoch,
+            nodes=self._replica.store.snapshot().node_count(),
         )
+        return POLL_NODE.encode_response(work)
 
     async def gather(self) -> None:
         """Delay a node's periodic report until the next full second, so that many reports share one Ray call."""
@@ -134,7 +147,8 @@ class PollRelay:
     def _end_after(self, held: _Held, wait_ms: int) -> None:
         if held.timer is not None:
             held.timer.cancel()
-        held.timer = asyncio.get_running_loop().call_at(held.arrived + wait_ms / 1000, self._end_wait, held)
+        end = held.arrived + wait_ms / 1000
+        held.timer = asyncio.get_running_loop().call_at(end - end % GATHER_SECONDS, self._end_wait, held)
 
     def _end_wait(self, held: _Held) -> None:
         self._release(held, is_quiet=self._is_confirmed(held))
@@ -142,12 +156,18 @@ class PollRelay:
     def _is_confirmed(self, held: _Held) -> bool:
         return self._is_connected and held.confirmed_by == self._leader.epoch
 
+    def _forward_in_turn(self, held: _Held, *, is_urgent: bool) -> None:
+        if not held.is_quiet.done():
+            self._wakeups.add(held.request.node_id, partial(self._release, held), is_urgent=is_urgent)
+
     def _release(self, held: _Held, *, is_quiet: bool = False) -> None:
         """Stop holding a poll. Idempotent."""
         node_id = held.request.node_id
         if self._held.get(node_id) is held:
             del self._held[node_id]
             self._unsent.pop(node_id, None)
+            if not is_quiet:  # otherwise the node's next poll inherits the turn
+                self._wakeups.discard(node_id)
         if held.timer is not None:
             held.timer.cancel()
         if not held.is_quiet.done():
@@ -169,19 +189,33 @@ class PollRelay:
     async def _send(self, batch: list[_Held]) -> None:
         try:
             async with asyncio.timeout(BATCH_SECONDS):
-                heard = await self._router.call(RELAY_HEARTBEATS, tuple(held.aged() for held in batch))
+                heard = await self._router.call(RELAY_HEARTBEATS, tuple(map(self._heartbeat, batch)))
         except (OrchError, TimeoutError):
-            for held in batch:
-                self._release(held)
+            self._give_up(batch)
             return
         for held, ttl_ms in zip(batch, heard.ttl_ms, strict=True):
             if ttl_ms is None:
-                self._release(held)
+                self._forward_in_turn(held, is_urgent=False)
                 continue
             held.confirmed_by = heard.epoch
             held.ttl_ms = ttl_ms
             if ttl_ms < held.request.wait_ms:
                 self._end_after(held, ttl_ms)
+
+    def _heartbeat(self, held: _Held) -> PollNode:
+        """A change for which the node already awaits its turn must not keep the leader from confirming."""
+        request = held.aged()
+        if self._has_change(request):
+            return replace(request, index=self._changed[request.node_id])
+        return request
+
+    def _give_up(self, polls: Iterable[_Held]) -> None:
+        """No leader responds. A node whose heartbeat no leader has recorded is close to its deadline."""
+        for held in polls:
+            if held.confirmed_by:
+                self._forward_in_turn(held, is_urgent=False)
+            else:
+                self._release(held)
 
     # --- changes -----------------------------------------------------------------------------------------------------
 
@@ -202,8 +236,7 @@ class PollRelay:
         finally:
             self._is_connected = False
             self._leader = NodeChanges()
-            for held in tuple(self._held.values()):
-                self._release(held)
+            self._give_up(tuple(self._held.values()))
 
     async def _fetch_changes(self) -> bool:
         """Returns whether a leader responded. Raises: NotFound if the leader is of an earlier release."""
@@ -230,4 +263,4 @@ class PollRelay:
         for node_id in changes.changed:
             held = self._held.get(node_id)
             if held is not None and self._has_change(held.request):
-                self._release(held)
+                self._forward_in_turn(held, is_urgent=True)

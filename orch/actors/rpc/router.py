@@ -87,9 +87,10 @@ class Router:
                 return self.id
             if leader not in (0, self.id):
                 return leader
-            if asyncio.get_running_loop().time() > deadline:
+            left = deadline - asyncio.get_running_loop().time()
+            if left < 0:
                 raise NoLeader
-            await self._replica.changed(0.1)
+            await self._replica.changed(0.1 if leader else left + RETRY_PAUSE)  # thousands of calls may be waiting
 
     # --- serving -----------------------------------------------------------------------------------------------------
 

@@ -18,6 +18,9 @@ LISTING_BACKOFF: Final = 8
 """The time between two listings of the servers grows to this multiple of `Servers.fleet_pause`."""
 AVOID_SECONDS: Final = 120.0
 """How long a node does not move to a server that has failed. The leader may reach a server that the node cannot."""
+RETRIES_PER_SECOND: Final = 400
+LONGEST_SPREAD: Final = 25.0
+"""When all nodes fail together, they spread their retries so that about `RETRIES_PER_SECOND` arrive."""
 
 
 class Servers:
@@ -34,6 +37,8 @@ class Servers:
         self.fleet_pause = 0.0
         """Seconds between the attempts that all nodes may make at once; 0 in a small fleet. For example, all servers
         must fail for this long before Ray's head is asked for their names."""
+        self.fleet_size = 0
+        self._resume_at = 0.0
         self._listings = 0
         self._list_at: float | None = None
         self._ranks: dict[str, float] = {}
@@ -81,6 +86,8 @@ class Servers:
         except (SystemFailure, NoActor) as error:  # also a server that runs but cannot open its disk
             if not isinstance(error, NoLeader):
                 self._avoided_until[name] = asyncio.get_running_loop().time() + AVOID_SECONDS
+            if isinstance(error, NoLeader | Timeout | NoActor):
+                self._resume_at = asyncio.get_running_loop().time() + self.retry_delay()
             self._names.sort(key=lambda other: other == name)  # by name: concurrent calls fail on the same server
             self._failed.add(name)
             self._has_met = False
@@ -107,6 +114,12 @@ class Servers:
             with suppress(Timeout):
                 self._names = list(await self.peers.servers()) or self._names
 
+    def retry_delay(self, longest: float = LONGEST_SPREAD) -> float:
+        """This caller's random place among the retries of the whole fleet, in seconds; 0 in a small fleet."""
+        if self.fleet_size < RETRIES_PER_SECOND:
+            return 0.0
+        return self._rng.uniform(0.0, min(self.fleet_size / RETRIES_PER_SECOND, longest, LONGEST_SPREAD))
+
     async def pause(self, seconds: float) -> None:
         """Wait about this long before a retry. Callers that failed together do not retry together."""
         await asyncio.sleep(self._jittered(seconds))
@@ -117,13 +130,18 @@ class Servers:
     async def call_until(self, method: Method[Q, R], request: Q, *, within: float, timeout: float = 10.0) -> R:
         """Retry an idempotent call until it succeeds, for at most `within` seconds.
 
+        In a large fleet, each attempt first waits for the `retry_delay` that follows any failed call.
+
         Raises: NoLeader or Timeout from the last attempt; NoActor once all servers failed; any other error at once.
         """
         loop = asyncio.get_running_loop()
         deadline, pause = loop.time() + within, PAUSE
         while True:
+            allowed = min(timeout, max(deadline - loop.time(), 0.1))
+            if self._resume_at > loop.time():
+                await asyncio.sleep(self._resume_at - loop.time())
             try:
-                return await self.call(method, request, timeout=min(timeout, max(deadline - loop.time(), 0.1)))
+                return await self.call(method, request, timeout=allowed)
             except (NoLeader, Timeout):
                 if loop.time() + pause > deadline:
                     raise
