@@ -1,11 +1,11 @@
 """Whether a real node under `ray start` and `orch up` leaks. Prints one JSON line for each gauge.
 
-    python -m benchmarks.soak [--jobs 50000] [--runs 2000] [--rounds 25] [--samples FILE]
+    python -m benchmarks.soak [--jobs 50000] [--runs 2000] [--rounds 15] [--samples FILE]
 
 Each round runs its share of the batch jobs and Python runs, collects garbage, and then samples the idle cluster: the
 private memory, descriptors and threads of each kind of process, the tasks' cgroups and mounts, and the bytes and files
 of each directory, Ray's included. History, the upload cache and orch's logs get small limits, so that they are full
-after one round.
+after one round. History is trimmed once a minute, so a round must take longer, or a sample has an extra round's logs.
 
 A gauge is level if its median in the last third of the rounds exceeds its median in the middle third by no more than
 the tolerance. A steady leak moves the median as far as the peak, but a sample just before a compaction moves only the
@@ -163,6 +163,12 @@ def run_functions(numbers: range) -> None:
             progress(f"Python run {number + 1:,}")
 
 
+def is_node_empty(cluster: Cluster) -> bool:
+    """Whether the node has no directory of an allocation, and nothing in its spool."""
+    directory = cluster.directory / f"data/node-{HOST}"
+    return not any((directory / "alloc").glob("*-*")) and not any((directory / "spool").glob("*"))
+
+
 def _processes(cluster: Cluster) -> Iterator[tuple[str, psutil.Process]]:
     """Ray's processes, and the supervisors, which run outside Ray's process tree."""
     for process in cluster.ray.processes():
@@ -214,6 +220,7 @@ def soak(jobs: int, runs: int, rounds: int) -> Iterator[Sample]:
             run_functions(range(runs * (done - 1) // rounds, runs * done // rounds))
             alloc_ids |= {alloc["ID"] for alloc in cluster.client.get("/v1/allocations").data}
             collect_garbage(cluster.client)
+            poll(lambda: is_node_empty(cluster), "the node to remove the collected allocations", interval=0.5)
             sample = take_sample(cluster, alloc_ids)
             totals = ", ".join(f"{kind} {_total(sample, kind):.0f}" for kind in TOLERANCES)
             minutes = (time.monotonic() - began) / 60
@@ -248,7 +255,7 @@ def judge(samples: list[Sample]) -> list[str]:
 
 def main() -> None:
     """Run the rounds, and print the verdict."""
-    parser = argument_parser(__doc__, jobs=50_000, runs=2_000, rounds=25)
+    parser = argument_parser(__doc__, jobs=50_000, runs=2_000, rounds=15)
     parser.add_argument("--samples", type=Path, default=Path(os.devnull), help="a file for every round's gauges")
     options = parser.parse_args()
     if options.rounds < 3:
