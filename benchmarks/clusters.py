@@ -87,7 +87,7 @@ def orch_dev(*flags: str, port: int = 0) -> Iterator[Dev]:
 
 
 @contextmanager
-def orch_up(*flags: str, servers: int, fake_nodes: int) -> Iterator[range]:
+def orch_up(*flags: str, servers: int, fake_nodes: int, batch_seconds: int) -> Iterator[range]:
     """Run `ray start` for each server, then `orch up`, and add fake nodes. Yields the ports of the servers' APIs."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as directory:
@@ -99,7 +99,7 @@ def orch_up(*flags: str, servers: int, fake_nodes: int) -> Iterator[range]:
             result = ray.orch("up", *own, *flags, timeout=TIMEOUT)
             assert not result.returncode, result.stderr
             fleet = [sys.executable, "-um", "benchmarks.fleet", f"--nodes={fake_nodes}", f"--address={ray.address}"]
-            with started(fleet, "Ctrl-C", ray.environment):
+            with started([*fleet, f"--batch-seconds={batch_seconds}"], "Ctrl-C", ray.environment):
                 yield range(port, port + servers)
         finally:
             ray.kill()

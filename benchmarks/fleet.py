@@ -17,6 +17,7 @@ from orch import cluster
 from orch.actors.supervisor import actor_names, end_actor
 from orch.agent.settings import FakeNodeSettings
 from orch.model.errors import OrchError
+from orch.model.values import SECOND
 
 
 def main() -> None:
@@ -26,6 +27,7 @@ def main() -> None:
     parser.add_argument("--agents", type=int, default=0, help="default: one per 5,000 nodes")
     parser.add_argument("--pool", default="default", help="node pool, which must exist")
     parser.add_argument("--failures", type=int, default=0, help="of a million starts of tasks, how many fail")
+    parser.add_argument("--batch-seconds", type=int, default=5, help="how long a batch task runs")
     wanted = parser.parse_args()
     is_over = Event()
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -36,7 +38,12 @@ def main() -> None:
         if not servers:
             sys.exit("no server of orch runs on this Ray cluster: call `orch up` first")
         nodes = FakeNodeSettings(
-            actor="fleet", servers=servers, size=wanted.nodes, node_pool=wanted.pool, failures=wanted.failures
+            actor="fleet",
+            servers=servers,
+            size=wanted.nodes,
+            node_pool=wanted.pool,
+            failures=wanted.failures,
+            run_for=wanted.batch_seconds * SECOND,
         )
         agents = cluster.start_fake_nodes(nodes, agents=wanted.agents, progress=print)
     except OrchError as error:

@@ -7,6 +7,8 @@ Every run starts a new cluster on loopback and submits the cases in order to the
 when the event stream shows its evaluation as complete; afterwards the job summaries must add up. CPU time is given for
 each kind of process, from the first submission until the cluster is idle again, so it includes the status updates of
 orch's nodes. Each figure is one JSON line; progress and a table of the medians go to stderr.
+
+With `--batch-seconds 5`, orch's batch jobs also finish during their burst, and enter history.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ from typing import Final, Literal, NamedTuple
 import aiohttp
 import psutil
 
-from benchmarks.clusters import CLIENTS, orch_dev, orch_up, poll, started
+from benchmarks.clusters import CLIENTS, orch_up, poll, started
 from benchmarks.load import Load, Timing
 from benchmarks.nomad_peer import HOST, NomadNodes, Ports, server_command
 from benchmarks.support import add_only, argument_parser, note, report, spread
@@ -36,6 +38,8 @@ from orch.client.sync_client import Client
 from tests.support.ports import free_port
 
 RUN_SECONDS: Final = 900.0
+BATCH_SECONDS: Final = 3600
+"""As the jobs' commands say. No task ends on Nomad's fake nodes either."""
 IDLE_SECONDS: Final = 0.4
 IDLE_SHARE: Final = 0.35
 """A cluster that uses less than this share of one core for `IDLE_SECONDS` is idle."""
@@ -201,7 +205,7 @@ async def prepare_orch(load: Load) -> None:
 
 @asynccontextmanager
 async def warm_cluster(
-    system: str, *, nodes: int, schedulers: int, servers: int = 1, nomad: str = ""
+    system: str, *, nodes: int, schedulers: int, servers: int = 1, nomad: str = "", batch_seconds: int = BATCH_SECONDS
 ) -> AsyncIterator[Cluster]:
     """A new cluster of orch or Nomad that has its fake nodes and has placed its first jobs."""
     peers = [Ports(free_port(), free_port(), free_port()) for _ in range(servers)]
@@ -212,10 +216,8 @@ async def warm_cluster(
         if system == "orch":
             config = directory / "orch.json"
             config.write_text(json.dumps({"server": {"num_schedulers": schedulers}}))
-            if servers == 1:
-                stack.enter_context(orch_dev(f"-fake-nodes={nodes}", f"-config={config}", port=ports[0]))
-            else:
-                ports = stack.enter_context(orch_up(f"-config={config}", servers=servers, fake_nodes=nodes))
+            up = orch_up(f"-config={config}", servers=servers, fake_nodes=nodes, batch_seconds=batch_seconds)
+            ports = stack.enter_context(up)
         else:
             for one in peers:
                 stack.enter_context(started(server_command(nomad, directory, one, peers)))
@@ -246,7 +248,12 @@ def selected_cases(wanted: argparse.Namespace) -> list[Case]:
 async def run(system: str, wanted: argparse.Namespace, *, into: Results) -> None:
     """Start a cluster, measure the selected cases, and stop the cluster."""
     async with warm_cluster(
-        system, nodes=wanted.nodes, schedulers=wanted.schedulers, servers=wanted.servers, nomad=wanted.nomad
+        system,
+        nodes=wanted.nodes,
+        schedulers=wanted.schedulers,
+        servers=wanted.servers,
+        nomad=wanted.nomad,
+        batch_seconds=wanted.batch_seconds,
     ) as cluster:
         for case in selected_cases(wanted):
             into[system, case.name].append(await measure(cluster, case, wanted))
@@ -272,19 +279,19 @@ def summarize(results: Results) -> None:
 
 def main() -> None:
     """Run the systems in turns."""
-    parser = argument_parser(__doc__, nodes=10_000)
+    parser = argument_parser(__doc__, nodes=10_000, batch_seconds=BATCH_SECONDS)
     parser.add_argument("--servers", type=int, default=1, choices=(1, 3))
     parser.add_argument(
         "--schedulers", type=int, default=1, help="for each orch server; Nomad has one worker for each core"
     )
-    parser.add_argument("--runs", type=int, default=3, help="of orch; Nomad runs between them, and at least once")
+    parser.add_argument("--runs", type=int, default=3, help="of each system")
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the number of jobs of each case")
     add_only(parser, (case.name for case in CASES))
     parser.add_argument("--nomad", default="", metavar="BINARY", help="also measure this Nomad binary")
     wanted = parser.parse_args()
     turns = ["orch", "nomad"] * wanted.runs if wanted.nomad else ["orch"] * wanted.runs
     results: Results = defaultdict(list)
-    for system in turns[:-1] if wanted.nomad and wanted.runs > 1 else turns:
+    for system in turns:
         asyncio.run(run(system, wanted, into=results))
     summarize(results)
 
