@@ -123,7 +123,7 @@ class CallLogs:
         if request.exchange is None:
             return await self._page(log, request)
         async with log.lock:
-            workers = sum(group.count for group in job.task_groups)
+            workers = self._replica.store.snapshot().live_alloc_count(job.namespace, job.id)  # others may never fit
             if (entry := log.queue.decide(request.exchange, workers, self._standing)) is not None:
                 await self._append(log, replace(entry, previous=log.head))
             grant = log.queue.grant(request.exchange.worker, self._standing)

@@ -16,6 +16,8 @@ import orch
 from orch.rundata.core.chunks import CHUNK_BYTES
 from orch.sdk import item_outputs
 from orch.sdk.task.item_outcomes import BLOB_BYTES
+from orch.watch.calls import CallQueue
+from tests.scale.test_growth import count_calls
 from tests.sdk.conftest import Running
 from tests.sdk.projects import cli, write
 from tests.support.wait import wait_until
@@ -185,9 +187,11 @@ def test_workers_without_capacity_are_neither_awaited_nor_started_afterwards(run
         run.wait("complete", 0.3)
     assert "is waiting" not in caplog.text
     assert running.cluster.client.get("/v1/ui/job", job=run.id).data["Status"] == "running"
+    exchanges = count_calls(monkeypatch, CallQueue, "decide")
     for alloc in run.allocations():
         (next(running.directory.glob(f"*/alloc/{alloc['ID']}/main/local")) / "go").touch()
     assert [item.index for item in run.results(TIMEOUT)] == list(range(100))
+    assert max(workers for _, request, workers, _ in exchanges if request.outcomes) == 2  # no share for the other 62
     run.wait("complete", TIMEOUT)
     assert len(run.allocations()) == 2
 

@@ -105,10 +105,10 @@ class ItemProcess:
         stdout, stdout_end = os.pipe()
         stderr, stderr_end = os.pipe()
         self._pid = group = self._spawn(variables, (self._no_input, stdout_end, stderr_end))
-        os.close(stdout_end)
-        os.close(stderr_end)
         pipes = {stdout: self.stdout, stderr: self.stderr}
         is_in_time = self._wait(pipes, timeout)
+        os.close(stdout_end)  # only now, or the end of each pipe would wake the worker just before the exit does
+        os.close(stderr_end)
         deadline = time.monotonic() + DRAIN_SECONDS
         while pipes and time.monotonic() < deadline:
             self._poll(pipes, TICK_SECONDS)
