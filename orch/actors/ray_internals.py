@@ -48,6 +48,7 @@ class Private(Enum):
     ACTOR_ID = "ray.actor:ActorHandle._actor_id"
     ACTOR_STATE = "ray.actor:ActorHandle._get_local_state"
     RESTARTING = "ray.core.generated.gcs_pb2:ActorTableData.RESTARTING"
+    DEAD = "ray.core.generated.gcs_pb2:ActorTableData.DEAD"
     TOKEN_AUTH = "ray._private.authentication.authentication_utils:is_token_auth_enabled"
     ACCELERATOR_MASKS = "ray._private.worker:global_worker.original_visible_accelerator_ids"
     LOG_MONITOR = "ray._private.log_monitor:LogMonitor"
@@ -264,8 +265,17 @@ def is_restarting(handle: Any) -> bool:
 
     Falls back to False, so that calls to the actor fail only at their timeout.
     """
-    restarting = find(Private.RESTARTING)
-    return find(Private.ACTOR_STATE) is not None and restarting is not None and handle._get_local_state() == restarting
+    return _has_state(handle, Private.RESTARTING)
+
+
+def has_ended(handle: Any) -> bool:
+    """Whether Ray's head has told this process that the actor will never run again. Falls back to False."""
+    return _has_state(handle, Private.DEAD)
+
+
+def _has_state(handle: Any, name: Private) -> bool:
+    state = find(name)
+    return find(Private.ACTOR_STATE) is not None and state is not None and handle._get_local_state() == state
 
 
 def has_concurrency_group(name: str) -> bool:

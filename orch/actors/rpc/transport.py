@@ -196,6 +196,7 @@ class RayPeers:
 
     async def call(self, target: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
         deadline = asyncio.get_running_loop().time() + min(timeout, MAX_CALL_SECONDS)
+        self._forget_if_ended(target)
         handle = self._handles.get(target) or await self._found(target, timeout)
         try:
             if method == LIVENESS_METHOD:  # never batched: a thread of its own serves it
@@ -221,6 +222,14 @@ class RayPeers:
             raise Timeout(f"{target} disconnected during {method}; the outcome is unknown") from error
         self._stalled.pop(target, None)
         return open_envelope(response)
+
+    def _forget_if_ended(self, target: str) -> None:
+        """An upgrade replaces an actor under the same name. Otherwise the next call would fail, however much later."""
+        if target in self._called:
+            return
+        handle = self._handles.get(target)
+        if handle is not None and ray_internals.has_ended(handle):
+            self._handles.pop(target, None)
 
     def _after_failure(self) -> None:
         self._reconnector.watch()

@@ -14,7 +14,7 @@ from typing import Any
 
 import psutil
 
-from orch.actors import supervisor
+from orch.actors import ray_internals, supervisor
 from orch.actors.rpc.transport import LIVENESS_METHOD, RayPeers, send
 from orch.agent.own_ray import private_ray, set_ray_environment
 from orch.model.errors import NotFound, OrchError, Timeout
@@ -84,7 +84,17 @@ async def observe() -> dict[str, Any]:
     processes[-1].kill()
     seen["killed"] = await error_of(poll)
     seen["restarted"] = await pid_of(peers, "node-a") != processes[-1].pid
+    seen["replaced"] = await first_error_after_replacement(peers, "scheduler-1-1")
     return seen
+
+
+async def first_error_after_replacement(peers, actor):
+    old = peers._handles[actor]
+    await asyncio.to_thread(supervisor.end_actor, actor)
+    await asyncio.to_thread(supervisor.ensure_actor, actor, supervisor.hosts()[0], "tests.actors.rpc.on_ray:Echo", b"")
+    while not ray_internals.has_ended(old) or actor in peers._called:
+        await asyncio.sleep(0.05)
+    return await error_of(peers.call(actor, "echo", timeout=60))
 
 
 def exports_of_a_second_agent() -> int:

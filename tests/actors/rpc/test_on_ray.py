@@ -43,5 +43,6 @@ def test_actors_show_their_role_and_are_called_through_ray_alone() -> None:
         "poll": "late",
         "killed": "Timeout: node-a disconnected during poll; the outcome is unknown",
         "restarted": True,
+        "replaced": "",  # the first call to an actor that an upgrade has replaced
         "new_exports": 0,
     }
