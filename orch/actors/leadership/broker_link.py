@@ -38,6 +38,8 @@ LINGER: Final = 50 * MILLISECOND
 PROBE_SECONDS: Final = 1.0
 """The first interval between two probes of an actor that failed. It doubles up to `LONGEST_PROBE_SECONDS`."""
 LONGEST_PROBE_SECONDS: Final = 8.0
+QUIET_PROBES: Final = 4
+"""A restart takes fewer probes, and needs no warning."""
 
 
 class _Waiter(NamedTuple):
@@ -214,8 +216,8 @@ class BrokerLink:
             log.info("%s is not running, so the eval broker runs in the leader's process", self._actor)
         else:
             self.failures += 1
-            # A broker may still be starting, or may lack the session, as after a restore.
-            is_expected = isinstance(error, NotHeld) or not self._has_responded
+            # A broker may still be starting, or may lack the session, as after a restore. An upgrade restarts it.
+            is_expected = isinstance(error, NotHeld | Timeout) or not self._has_responded
             level = logging.INFO if is_expected else logging.WARNING
             log.log(level, "%s failed; the leader runs the eval broker until it is back: %s", self._actor, error)
         self._fallback = Broker(self._ids)
@@ -225,7 +227,11 @@ class BrokerLink:
 
     async def _await_actor(self) -> None:
         backoff = Backoff(PROBE_SECONDS, LONGEST_PROBE_SECONDS)
+        probes = 0
         while not self._is_over:
+            if probes == QUIET_PROBES and self._has_responded:
+                log.warning("%s is not back yet: read its log", self._actor)
+            probes += 1
             await asyncio.sleep(backoff.take())
             try:
                 if await self._is_usable():
