@@ -70,7 +70,8 @@ def print_log(call: Call, kinds: Sequence[str]) -> None:
     if item is None:
         raise Failure(
             f'Job "{job.id}" has no finished item {index}. `{call.program} job items {job.id}` lists the finished '
-            f"items. `{call.program} job logs {job.id}` has the lines of a running item, after [item {index}]"
+            f"items. If the item exists and has started, `{call.program} job logs {job.id}` has its lines, "
+            f"after [item {index}]"
         )
     for kind in kinds:
         for part in item.output(stderr=kind == "stderr"):
