@@ -83,7 +83,7 @@ def _open_server(settings: ServerSettings) -> Receiver:
     from orch.agent.head_move import spare_waiting_hosts
     from orch.agent.host_watcher import watch_hosts
     from orch.agent.ray_launcher import RayLauncher
-    from orch.agent.reclaim import shrink_server
+    from orch.agent.reclaim import release_large_buffers, shrink_server
     from orch.agent.server import open_server
 
     importlib.import_module("orch.api.server.http")  # a server that waits for its directory is then ready to serve
@@ -103,6 +103,7 @@ def _open_server(settings: ServerSettings) -> Receiver:
             server.replica.telemetry,
         )
     )
+    server.keep([asyncio.create_task(release_large_buffers())])
     shrinking = shrink_server(lambda: len(server.state().rows("allocs")), server.replica.need_snapshot)
     sparing = server.replica.telemetry.supervised("hosts", lambda: spare_waiting_hosts(server))
     server.keep([asyncio.create_task(shrinking), asyncio.create_task(sparing)])

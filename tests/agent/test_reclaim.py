@@ -3,10 +3,22 @@
 import asyncio
 import gc
 import weakref
+from random import Random
 
 import pytest
 
-from orch.agent.reclaim import MIN_REMOVED, TRIM_GROWTH, reclaim, shrink_server
+from orch.agent.reclaim import (
+    LARGE_BUFFER,
+    LARGEST_KEPT,
+    MIN_REMOVED,
+    TRANSFER_FAULTS,
+    TRIM_GROWTH,
+    reclaim,
+    release_large_buffers,
+    shrink_server,
+)
+from orch.sim.cluster.world import close_tasks
+from orch.sim.loop import VirtualLoop
 from tests.support.cluster import until
 
 
@@ -53,3 +65,29 @@ async def test_a_server_frees_pages_only_after_it_has_grown(monkeypatch):
     with pytest.raises(IndexError):
         await shrink_server(count, pytest.fail, period=0)
     assert trimmed_at == [6, 8, 3]
+
+
+def test_a_server_keeps_large_buffers_only_around_a_transfer(monkeypatch):
+    loop, changes = VirtualLoop(Random(1)), []
+    monkeypatch.setattr("orch.agent.reclaim.LINUX", True)
+    monkeypatch.setattr(
+        "orch.agent.reclaim._page_faults", lambda: 1000 * loop.time() + TRANSFER_FAULTS * (loop.time() > 99.5)
+    )
+    monkeypatch.setattr("orch.agent.reclaim.keep_buffers", lambda size: changes.append((round(loop.time()), size)))
+    loop.create_task(release_large_buffers())
+    loop.run_until(300.0)
+    close_tasks(loop)
+    assert changes == [(0, LARGE_BUFFER), (100, LARGEST_KEPT), (130, LARGE_BUFFER)]
+
+
+async def test_garbage_that_outlived_a_collection_is_freed_before_the_node_fills_up_again(monkeypatch):
+    counts, seen, collected_at = [2000, *range(0, 1000, 50)], [], []
+
+    def alloc_ids():
+        seen.append(counts.pop(0))
+        return set(range(seen[-1]))
+
+    monkeypatch.setattr("orch.agent.reclaim._trim_heap", lambda: collected_at.append(seen[-1]))
+    with pytest.raises(IndexError):
+        await reclaim(alloc_ids, period=0)
+    assert collected_at == [0, 200, 400, 800]
