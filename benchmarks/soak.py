@@ -3,9 +3,10 @@
     python -m benchmarks.soak [--jobs 50000] [--runs 2000] [--rounds 15] [--samples FILE]
 
 Each round runs its share of the batch jobs and Python runs, collects garbage, and then samples the idle cluster: the
-private memory, descriptors and threads of each kind of process, the tasks' cgroups and mounts, and the bytes and files
-of each directory, Ray's included. History, the upload cache and orch's logs get small limits, so that they are full
-after one round. History is trimmed once a minute, so a round must take longer, or a sample has an extra round's logs.
+number of processes of each kind, the largest private memory, descriptors and threads among those processes, the tasks'
+cgroups and mounts, and the bytes and files of each directory, Ray's included. History, the upload cache and orch's logs
+get small limits, so that they are full after one round. History is trimmed once a minute, so a round must take longer,
+or a sample has an extra round's logs.
 
 A gauge is level if its median in the last third of the rounds exceeds its median in the middle third by no more than
 the tolerance. A steady leak moves the median as far as the peak, but a sample just before a compaction moves only the
@@ -38,6 +39,7 @@ from benchmarks.support import argument_parser, job, note, progress, report
 from orch.agent.ray_settings import ray_variables
 from orch.client.sync_client import Client
 from orch.runtime import cgroups
+from orch.runtime.executor import MAX_SPARE
 from tests.support.ports import free_port
 from tests.support.ray_cluster import RayCluster
 
@@ -196,9 +198,10 @@ def take_sample(cluster: Cluster, alloc_ids: set[str]) -> Sample:
     for role, process in _processes(cluster):
         with suppress(psutil.Error):
             memory = process.memory_info()
-            sample[Gauge("memory", role)] += (memory.rss - memory.shared) / MIB
-            sample[Gauge("descriptors", role)] += process.num_fds()
-            sample[Gauge("threads", role)] += process.num_threads()
+            private = (memory.rss - memory.shared) / MIB
+            usage = {"memory": private, "descriptors": process.num_fds(), "threads": process.num_threads()}
+            for kind, value in usage.items():
+                sample[Gauge(kind, role)] = max(sample[Gauge(kind, role)], value)
             sample[Gauge("processes", role)] += 1
     for subject, status in _files(cluster):
         sample[Gauge("disk", subject)] += status.st_blocks * 512 / MIB
@@ -243,6 +246,8 @@ def judge(samples: list[Sample]) -> list[str]:
         tolerance = TOLERANCES[gauge.kind]
         if gauge.kind in ("disk", "files"):
             tolerance = max(tolerance, DISK_SHARE * before)
+        if gauge == Gauge("processes", "supervisors"):  # the idle pool and the zygote
+            tolerance = MAX_SPARE + 1 - before
         is_level = after - before <= tolerance
         unit = "MiB" if gauge.kind in ("memory", "disk") else gauge.kind
         verdict = "level" if is_level else "grows"
