@@ -195,7 +195,7 @@ class NodeAgent:
         """Send the non-urgent updates. After a failure they go with the next change."""
         with containing("reporter"), suppress(OrchError):
             while self._reports.has_waiting:  # more may arrive while a report is in flight
-                await asyncio.sleep(HOLD_SECONDS)
+                await asyncio.sleep(HOLD_SECONDS + self._servers.slack)
                 if rest := self._reports.take():
                     await self._report(rest)
 

@@ -118,3 +118,14 @@ async def test_a_write_costs_the_same_for_any_number_of_watching_nodes(tmp_path,
         await server.replica.propose(ServiceRegistrationUpsert(services=(instance("db", 1),)))
         assert {response.changed for response in await asyncio.gather(*queries)} == {(0,)}
         assert len(reads) == 1 and len(checks) == size + 1
+
+
+async def test_in_a_large_fleet_each_version_of_a_service_is_read_once(tmp_path, monkeypatch):
+    monkeypatch.setattr(catalog_cache, "LONG_WAIT_NODES", 0)
+    async with running_task(tmp_path, monkeypatch) as task:
+        services = partial(task.servers.services, "default", "db")
+        assert await task.read(services) == ((), False)
+        await until(lambda: task.calls[to_server.WATCH_CATALOG.name])
+        assert await task.read(services) == ((), True)
+        await task.api.cluster.server.replica.propose(ServiceRegistrationUpsert(services=(instance("db", 1),)))
+        await task.cached(services, lambda result: len(result) == 1)

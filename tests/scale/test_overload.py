@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.actors.host import cache_reports
+from orch.actors.host import cache_reports, polling
 from orch.actors.leadership.node_endpoint import NodeEndpoint
 from orch.actors.messages import ReportCaches
 from orch.actors.rpc import server_pool, wakeups
@@ -109,3 +109,21 @@ async def test_a_large_fleet_seldom_reports_caches_that_nobody_uses(nodes, is_us
 @pytest.mark.parametrize("nodes", [1000, 10_000])
 def test_the_queries_of_templates_stay_rare(nodes):
     assert nodes / 40 < long_wait_ms(nodes) / 1000 < MAX_CALL_SECONDS
+
+
+@pytest.mark.parametrize(("lateness", "stays"), [(10.0, True), (1000.0, False)])
+def test_a_large_fleet_waits_for_a_slow_follower_and_leaves_a_hung_follower_in_time(monkeypatch, lateness, stays):
+    monkeypatch.setattr(polling, "SLACK_NODES", 1)
+    with relayed(12) as cluster:
+        slow, other = followers(cluster)
+        poll, held = slow.relay.poll, len(other.relay)
+
+        async def late_poll(payload):
+            response = await poll(payload)
+            await asyncio.sleep(lateness)
+            return response
+
+        monkeypatch.setattr(slow.relay, "poll", late_poll)
+        run(cluster, 130.0)
+        assert held < 12 and len(other.relay) == (held if stays else 12)
+        assert not disturbed_nodes(cluster)

@@ -204,8 +204,10 @@ def test_no_write_is_rejected_for_its_stamp_at_a_join_or_after_an_election(monke
 
 
 @pytest.mark.parametrize("reports", [10, 200])
-def test_cache_reports_reach_the_leader_in_bursts(monkeypatch, reports):
+def test_the_first_report_reaches_the_leader_at_once_and_later_reports_in_bursts(monkeypatch, reports):
+    monkeypatch.setattr(poll_relay, "FULL_GATHER_NODES", 1)
     with relayed(1) as cluster:
+        began = cluster.loop.time()
         host, agent, times = cluster.hosts["node-0"], cluster._actors["node-0"].actor, []
         request = ReportCaches(node_id=host.node_id, secret_id=host.secret_id, epoch=agent._epoch)
         report = CacheEndpoint.report
@@ -214,4 +216,5 @@ def test_cache_reports_reach_the_leader_in_bursts(monkeypatch, reports):
             cluster.loop.create_task(agent._servers.call(to_server.REPORT_CACHES, request))
             run(cluster, 2.0 / reports)
         run(cluster, 2.0)
-        assert len(times) == reports and all(time % 1.0 < 0.1 for time in times)
+        assert len(times) == reports and times[0] < began + 0.01
+        assert all((time - began) % poll_relay.GATHER_SECONDS < 0.01 for time in times)

@@ -2,7 +2,7 @@
 
 Each update is an entry in every server's log. An update that drives decisions (a status, deployment health, a check
 that fails or recovers) is sent at once. A purely informational update, such as another event of a starting task, waits
-up to a second: most such updates are superseded by then, and are never sent.
+up to a second, and longer in a large fleet: most such updates are superseded by then, and are never sent.
 """
 
 from __future__ import annotations

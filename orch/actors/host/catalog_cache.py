@@ -1,7 +1,8 @@
 """Serves the repeated reads of templates on the node, for as long as one blocking query says that they are current.
 
 Templates check their services and variables every few seconds. A read that has given the same result twice joins the
-query (`actors/catalog_watch.py`). Data that changes all the time thus costs what it costs without the cache.
+query (`actors/catalog_watch.py`). Data that changes all the time thus costs what it costs without the cache. In a
+large fleet, where each call counts, a result that has a version joins at once.
 """
 
 from __future__ import annotations
@@ -17,7 +18,14 @@ from orch.actors.messages import FindServices, ReadVariables
 from orch.actors.protocols import to_server
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.tasks import drop_tasks, end_tasks
-from orch.actors.watch_messages import SHORT_WAIT_MS, WatchCatalog, WatchedRead, long_wait_ms, version_of
+from orch.actors.watch_messages import (
+    LONG_WAIT_NODES,
+    SHORT_WAIT_MS,
+    WatchCatalog,
+    WatchedRead,
+    long_wait_ms,
+    version_of,
+)
 from orch.model.errors import NotFound, OrchError
 from orch.runtime.workers import fault
 
@@ -37,7 +45,7 @@ class _Entry:
     result: Any
     used: float
     watched: WatchedRead | None = None
-    """Set once the result has been read twice."""
+    """Set once the result may join the query."""
     server: str = ""
     """The server whose query covers the result."""
 
@@ -76,7 +84,7 @@ class CatalogCache:
         is_repeated = known is not None and known.result == result
         if is_repeated and known is not None and known.watched is not None:
             entry.watched = known.watched
-        elif is_repeated:
+        elif is_repeated or (metadata is None and self._servers.fleet_size >= LONG_WAIT_NODES):
             versioned: Any = result
             if metadata is not None and result is not None:
                 versioned = metadata()

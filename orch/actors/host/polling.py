@@ -22,6 +22,9 @@ RESPONSE_GRACE: Final = 3.0
 RETRY_SECONDS: Final = 0.2
 RETRIES_PER_TTL: Final = 20
 """The pause between failed polls grows to this fraction of the heartbeat TTL, which grows with the fleet."""
+SLACK_NODES: Final = 1_000
+SLACK_SHARE: Final = 0.2
+"""The part of the heartbeat TTL by which the responses to a large fleet may be later."""
 SMALL_FLEET_TTL_MS: Final = 20_000
 """A longer TTL means a large fleet, whose nodes must not all list the servers at each election."""
 
@@ -76,10 +79,17 @@ class Poller:
         self._failures = 0
         self.has_polled = True
         self._servers.fleet_pause = min(max(work.ttl_ms - SMALL_FLEET_TTL_MS, 0), WAIT_MS) / 1000
+        self._servers.slack = self._slack(work)
         self._servers.learn(work.servers)
         self._has_moved = self._servers.spread(work.relays)
         self._client.heard_from_servers()
         return work
+
+    def _slack(self, work: NodeWork) -> float:
+        """In a large fleet, unless a `stop_on_client_after` leaves no time to spare."""
+        if work.nodes < SLACK_NODES or self._client.poll_wait_ms(2 * WAIT_MS) < 2 * WAIT_MS:
+            return 0.0
+        return SLACK_SHARE * min(work.ttl_ms, 2 * WAIT_MS) / 1000
 
     async def back_off(self) -> None:
         """Pause after a failed poll or registration."""

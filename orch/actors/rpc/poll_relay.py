@@ -20,7 +20,14 @@ from msgspec.structs import replace
 
 from orch.actors.consensus.replica import Replica
 from orch.actors.messages import NodeWork, PollNode
-from orch.actors.protocols.to_server import POLL_NODE, RELAY_HEARTBEATS, WATCH_NODES
+from orch.actors.protocols.to_server import (
+    POLL_NODE,
+    REGISTER_NODE,
+    RELAY_HEARTBEATS,
+    REPORT_ALLOCS,
+    REPORT_CACHES,
+    WATCH_NODES,
+)
 from orch.actors.rpc.router import Router
 from orch.actors.rpc.wakeups import Wakeups
 from orch.actors.tasks import end_tasks
@@ -35,6 +42,9 @@ SHORTEST_WAIT_MS: Final = 2_500
 """A shorter poll is forwarded: its node is looking for a server, or has a short `stop_on_client_after`."""
 GATHER_SECONDS: Final = 0.25
 """Between two batches of heartbeats. Polls also end at this period: calls that come together cost less CPU."""
+FULL_GATHER_NODES: Final = 10_000
+"""From this size on, the same period applies to forwarded calls. A smaller fleet has a shorter period in proportion."""
+GATHERED: Final = frozenset({REGISTER_NODE.name, REPORT_ALLOCS.name, REPORT_CACHES.name})
 MAX_BATCH: Final = 500
 BATCH_SECONDS: Final = 5.0
 WATCH_MS: Final = 5_000
@@ -77,6 +87,7 @@ class PollRelay:
         self._changed: dict[str, int] = {}
         """The index of each node's last change under that leader. A change may precede the node's next poll."""
         self._is_connected = False
+        self._forward_at = 0.0
         self._watching: asyncio.Task[None] | None = None
         self._sending: asyncio.Task[None] | None = None
 
@@ -106,6 +117,7 @@ class PollRelay:
         """Serve an encoded `POLL_NODE`. Raises: the leader's error, NoLeader, Timeout."""
         request = POLL_NODE.decode_request(payload)
         if request.wait_ms < SHORTEST_WAIT_MS:
+            await self.gather()
             return await self._router.handle(POLL_NODE.name, payload)
         held = self._hold(request)
         if self._has_change(request):
@@ -127,8 +139,15 @@ class PollRelay:
         return POLL_NODE.encode_response(work)
 
     async def gather(self) -> None:
-        """Delay a node's periodic report until the next full second, so that many reports share one Ray call."""
-        await asyncio.sleep(1.0 - asyncio.get_running_loop().time() % 1.0)
+        """Delay a call that is about to be forwarded, if another call was just forwarded.
+
+        The delayed calls share one Ray call to the leader, and their writes share one round of replication.
+        """
+        now = asyncio.get_running_loop().time()
+        if now > self._forward_at:
+            share = min(self._replica.store.snapshot().node_count() / FULL_GATHER_NODES, 1.0)
+            self._forward_at = max(now, self._forward_at + share * GATHER_SECONDS)
+        await asyncio.sleep(self._forward_at - now)
 
     # --- held polls --------------------------------------------------------------------------------------------------
 

@@ -38,6 +38,8 @@ class Servers:
         """Seconds between the attempts that all nodes may make at once; 0 in a small fleet. For example, all servers
         must fail for this long before Ray's head is asked for their names."""
         self.fleet_size = 0
+        self.slack = 0.0
+        """Seconds that are added to every timeout. Nodes that leave a busy server make more calls than if they wait."""
         self._resume_at = 0.0
         self._listings = 0
         self._list_at: float | None = None
@@ -82,7 +84,7 @@ class Servers:
         """
         name = self._names[0]
         try:
-            response = await send(self.peers, name, method, request, timeout=timeout)
+            response = await send(self.peers, name, method, request, timeout=timeout + self.slack)
         except (SystemFailure, NoActor) as error:  # also a server that runs but cannot open its disk
             if not isinstance(error, NoLeader):
                 self._avoided_until[name] = asyncio.get_running_loop().time() + AVOID_SECONDS

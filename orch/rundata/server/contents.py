@@ -38,10 +38,11 @@ class Contents:
         """Commit blobs of one job, all or none. Raises: Conflict if a blob has other content."""
         records = []
         blocks: dict[bytes, bytes] = {}
+        large = {name: data for name, data in blobs.items() if len(data) > inline_bytes}
+        splits = await self._workers.on_thread(_split_all, large) if large else {}
         for name, data in blobs.items():
             content = Content(size=len(data), inline=data)
-            if len(data) > inline_bytes:
-                split = await self._workers.on_thread(_split, data)
+            if split := splits.get(name):
                 blocks.update(split)
                 content = Content(size=len(data), chunks=b"".join(digest for digest, _ in split))
             records.append(DataRecord(name=name, content=content, is_upload=is_upload))
@@ -105,6 +106,10 @@ class BlockingChunks:
 
     def put(self, digest: bytes, content: bytes) -> None:
         self._workers.on_loop(self._copies.put((self._space, digest), chunks.encode(content)))
+
+
+def _split_all(blobs: Mapping[str, bytes]) -> dict[str, list[tuple[bytes, bytes]]]:
+    return {name: _split(data) for name, data in blobs.items()}
 
 
 def _split(data: bytes) -> list[tuple[bytes, bytes]]:
