@@ -8,6 +8,7 @@
 - `probe.py`       counters inside the real hosts' processes, which import `preload.py`
 - `generator.py`   the actor with many hollow hosts; `plan.py` has its settings
 - `hollow.py`      one hollow host; `runtime.py` is its stub runtime
+- `background.py`  the hosts' tasks
 - `usage.py`       CPU time and memory of processes
 
 Ray's head, with hollow raylets:

@@ -6,10 +6,11 @@
 The servers are real `orch agent` hosts. A hollow host is the real node agent and discovery client with a stub runtime,
 and makes its own Ray calls. The hosts are split evenly among the regions. All cases of one size share a fleet:
 
-    idle      `--seconds` without tasks; with several sizes, also the growth of the CPU for each host
+    idle      `--idle-seconds` without tasks; with several sizes, also the growth of the CPU for each host
     busy      `--rate` allocations a second for `--seconds`, each with a log that the servers store
     dead      a host stops sending
-    system    a system job with a service template, which keeps running through the later cases
+    system    a system job, which keeps running through the later cases
+    templates another system job, with a service template
     failover  the leader is killed
     gang      `--gang` members each download an upload of `--upload-mib`
 
@@ -110,6 +111,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argument_parser(__doc__, **SIZES)
     parser.add_argument("--hosts", type=sizes, default=[], help="numbers of hosts; default: 1000,3000,10000")
     parser.add_argument("--regions", type=sizes, default=[1, 4], help="numbers of regions; default: 1,4")
+    parser.add_argument("--idle-seconds", type=int, default=0, help="for the case idle; default: as --seconds")
     parser.add_argument("--picture", type=Path, default=Path("hosts.svg"), help="for the curves; default: %(default)s")
     parser.add_argument("--nomad", default="", metavar="BINARY", help="for the case nomad")
     add_only(parser, (*cases.CASES, *STANDALONE), default=",".join(cases.CASES))

@@ -82,7 +82,7 @@ def _measure(fleet: Fleet) -> Iterator[Comparison]:
     period = cache_reports.REPORT_SECONDS
     end = time.monotonic() + math.ceil(fleet.wanted.seconds / period) * period  # so that all hosts report equally often
     for kind in KINDS:
-        fleet.submit(region, jobs.system(kind))
+        fleet.submit(region, jobs.templates(kind))
     _run_gangs(fleet, "second")
     meter = Meter(region.real_host_processes(0))
     while time.monotonic() + 2 * ROUND_SECONDS < end:

@@ -45,7 +45,7 @@ def join(fleet: Fleet) -> None:
 
 def idle(fleet: Fleet) -> None:
     """Hosts without tasks: heartbeats, cache reports and discovery."""
-    seconds = fleet.wanted.seconds
+    seconds = fleet.wanted.idle_seconds or fleet.wanted.seconds
     before = _node_indexes(fleet)
     with fleet.metered("idle", seconds=seconds):
         pause(seconds, "idle")
@@ -120,24 +120,32 @@ def dead(fleet: Fleet) -> None:
 
 
 def system(fleet: Fleet) -> None:
+    """A system job, which then keeps running through the later cases."""
+    _run_everywhere(fleet, "system", jobs.system(POOL))
+
+
+def templates(fleet: Fleet) -> None:
     """A system job with a service template, which then keeps running through the later cases."""
     for region in fleet.regions:
         fleet.submit(region, jobs.backend(POOL))
     for region in fleet.regions:
         poll(lambda region=region: region.get(f"/v1/service/{jobs.BACKEND}"), "the service of the template")
-    document = jobs.system(POOL)
-    with fleet.metered("system"):
+    _run_everywhere(fleet, "templates", jobs.templates(POOL))
+    pause(3 * watch.PERIOD, "the hosts start to watch the service")
+    seconds = min(2 * BASELINE_SECONDS, fleet.wanted.seconds)
+    with fleet.metered("watching", seconds=seconds):
+        pause(seconds, "with a template on every host")
+
+
+def _run_everywhere(fleet: Fleet, name: str, document: jobs.Document) -> None:
+    with fleet.metered(name):
         began = time.monotonic()
         for region in fleet.regions:
             fleet.submit(region, document)
         fleet.await_count(f"running {document['ID']}", sum(fleet.hosts.values()))
-        fleet.report("system.seconds", time.monotonic() - began, "s")
+        fleet.report(f"{name}.seconds", time.monotonic() - began, "s")
     for region in fleet.regions:
         _check_running(region, document["ID"], fleet.hosts[region])
-    pause(3 * watch.PERIOD, "the hosts start to watch the service")
-    seconds = min(2 * BASELINE_SECONDS, fleet.wanted.seconds)
-    with fleet.metered("templates", seconds=seconds):
-        pause(seconds, "with a template on every host")
 
 
 def _check_running(region: Region, job_id: str, number: int) -> None:
@@ -222,6 +230,7 @@ CASES: Final[Mapping[str, Callable[[Fleet], None]]] = {
     "busy": busy,
     "dead": dead,
     "system": system,
+    "templates": templates,
     "failover": failover,
     "gang": gang,
 }

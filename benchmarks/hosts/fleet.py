@@ -135,7 +135,7 @@ class Fleet:
         while (number := remaining()) > 0:
             progress(f"{number} {what}")
             assert time.monotonic() < deadline, f"after {timeout:g} s, {number} {what}"
-            time.sleep(STATUS_SECONDS)
+            time.sleep(STATUS_SECONDS * math.ceil(self.size.hosts / HOSTS_PER_GENERATOR))
 
     def submit(self, region: Region, document: Document) -> None:
         """Register a job through the first server of the first region, which forwards the request."""

@@ -35,6 +35,7 @@ from orch.actors import supervisor
 from orch.actors.rpc.transport import Receiver
 from orch.agent.host.settings import AgentSettings
 from orch.agent.options import limits
+from orch.agent.reclaim import LARGEST_KEPT, keep_buffers
 from orch.drivers.catalog import open_client
 from orch.entry import SCHEDULER_NICENESS
 from orch.model.codec import pack, unpack
@@ -146,6 +147,7 @@ class Generator:
         hosts = self._hosts.values()
         counts = {
             **self._shared.counts,
+            "faults": int(self._shared.background.error is not None),
             "joined": sum(host.peers.polls > 0 for host in hosts),
             "failing": sum(host.peers.is_failing for host in hosts),
             "polls": sum(host.peers.polls for host in hosts),
@@ -168,6 +170,7 @@ def make_generator(config: bytes) -> Receiver:
     with suppress(OSError):  # the servers raise their priority, and would starve the hosts' heartbeats
         for thread in psutil.Process().threads():
             os.setpriority(os.PRIO_PROCESS, thread.id, SCHEDULER_NICENESS)
+    keep_buffers(2 * LARGEST_KEPT)  # the downloads of all hosts share the cores with the servers
     gc.set_threshold(50_000, 20, 100)
     logging.getLogger("orch").setLevel(logging.ERROR)
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)

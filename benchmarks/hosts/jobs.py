@@ -67,8 +67,13 @@ def backend(pool: str) -> Document:
 
 
 def system(pool: str) -> Document:
+    """A task on every host."""
+    return _job(f"system-{pool[0]}", pool, "system", 1, FOREVER)
+
+
+def templates(pool: str) -> Document:
     """A task on every host, with a template that reads `BACKEND`."""
-    document = _job(f"system-{pool[0]}", pool, "system", 1, FOREVER)
+    document = _job(f"templates-{pool[0]}", pool, "system", 1, FOREVER)
     _task(document)["Templates"] = [{"EmbeddedTmpl": TEMPLATE, "DestPath": "local/backends", "ChangeMode": "noop"}]
     _task(document)["Meta"][READS_KEY] = BACKEND
     return document

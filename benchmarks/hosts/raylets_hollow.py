@@ -13,13 +13,14 @@ import resource
 import struct
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, final
 
 import grpc
 from ray.core.generated import gcs_service_pb2 as messages
 from ray.core.generated import node_manager_pb2 as raylet
 
+from benchmarks.hosts.background import Background
 from benchmarks.hosts.raylets_script import Script, Step
 from benchmarks.hosts.raylets_trace import POLL, SYNC, Call, Metadata, connect
 from benchmarks.support import progress
@@ -258,8 +259,8 @@ class HollowFleet(grpc.GenericRpcHandler):
         self.channels: list[grpc.aio.Channel] = []
         self._common: dict[str, grpc.aio.Channel] = {}
         self._poll_turns = asyncio.Semaphore(POLLS_AT_ONCE)
-        self._tasks: set[asyncio.Task[None]] = set()
-        self._error: BaseException | None = None
+        self._background = Background()
+        self.spawn = self._background.spawn
 
     async def start(self, size: int, gcs: str) -> list[HollowHost]:
         """Make more hosts, which have not called the GCS yet."""
@@ -307,22 +308,10 @@ class HollowFleet(grpc.GenericRpcHandler):
         async with self._poll_turns:
             await asyncio.sleep(POLL_PAUSE)
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Run work in the background. `check` raises its error."""
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._ended)
-        return task
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled():
-            self._error = self._error or task.exception()
-
     def check(self) -> None:
         """Raises: the first error of any host."""
-        if self._error is not None:
-            raise self._error
+        if self._background.error is not None:
+            raise self._background.error
 
     async def count_alive(self, gcs: str) -> int:
         """How many hollow hosts the GCS holds to be alive."""

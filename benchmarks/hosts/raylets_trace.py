@@ -14,6 +14,8 @@ SUBSCRIBE: Final = "GcsSubscriberCommandBatch"
 SYNC: Final = "StartSync"
 UNLIMITED: Final = (("grpc.max_receive_message_length", -1), ("grpc.max_send_message_length", -1))
 OWN_CONNECTION: Final = (("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0))
+HEAD_LOG: Final = b"autoscaler"
+"""The real host shares the head's directory, and so publishes this log of the head. A separate host would not."""
 Metadata = tuple[tuple[str, str], ...]
 
 
@@ -77,6 +79,8 @@ class Recorder(grpc.GenericRpcHandler):
 
     async def _forward(self, call: Call, request: bytes, context: Any) -> bytes:
         call.request = request
+        if call.method == "GcsPublish" and HEAD_LOG in request:
+            self.calls.remove(call)
         try:
             response: bytes = await self._gcs.unary_unary(call.path)(request, metadata=call.metadata)
         except grpc.aio.AioRpcError as error:

@@ -7,17 +7,19 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import logging
 import random
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from itertools import cycle
 from typing import Any, Final, final
 
 from msgspec.structs import replace
 
 from benchmarks.hosts import jobs
+from benchmarks.hosts.background import Background
 from orch.actors.host.task_rpc import ServersForTasks
 from orch.actors.messages import FindServices
 from orch.actors.protocols import to_node
@@ -40,11 +42,10 @@ from orch.runtime.consul.records import service_id
 from orch.runtime.reporter import RETRY_DELAY, never_ran
 from orch.runtime.templates import watch
 
-log: Final = logging.getLogger("benchmarks.hosts")
-
 DOWNLOADS: Final = 6
 """Concurrent downloads of one generator, each with the threads and buffers of a real download."""
 CALLERS: Final = 64
+TEMPLATE_STEPS: Final = 12
 SIGTERM: Final = 15
 
 
@@ -57,20 +58,29 @@ class Shared:
         self.counts: Counter[str] = Counter()
         self.callers = ThreadPoolExecutor(CALLERS, "hollow-call")
         self.downloads = ThreadPoolExecutor(DOWNLOADS, "hollow-download")
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._reads: list[dict[asyncio.Event, Callable[[], None]]] = [{} for _ in range(TEMPLATE_STEPS)]
+        self.background = Background()
+        self.spawn = self.background.spawn
+        self.spawn(self._repeat_reads())
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Run work in the background. An exception is counted, so that the benchmark fails."""
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._ended)
-        return task
+    async def repeat_until_missed(self, read: Callable[[], None]) -> None:
+        """Repeat a template's read until it raises LookupError. A timer for each host would cost too much CPU."""
+        missed = asyncio.Event()
+        reads = random.choice(self._reads)
+        reads[missed] = read
+        try:
+            await missed.wait()
+        finally:
+            del reads[missed]
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled() and task.exception() is not None:
-            self.counts["faults"] += 1
-            log.error("a hollow host has failed", exc_info=task.exception())
+    async def _repeat_reads(self) -> None:
+        for reads in cycle(self._reads):
+            await asyncio.sleep(watch.PERIOD / TEMPLATE_STEPS)
+            for missed, read in reads.items():
+                try:
+                    read()
+                except LookupError:
+                    missed.set()
 
 
 @final
@@ -214,13 +224,10 @@ class StubRuntime:
 
     async def _watch_template(self, namespace: str, name: str) -> None:
         """Only a read that the node's cache cannot serve gets a thread, which costs far more than the read."""
-        request = FindServices(namespace=namespace, name=name)
+        read = partial(self._servers._catalog.read, FindServices(namespace=namespace, name=name), _not_cached)
         while True:
-            await asyncio.sleep(watch.PERIOD * JITTER.uniform(0.8, 1.2))
-            try:
-                self._servers._catalog.read(request, _not_cached)
-            except LookupError:
-                await self._blocking(self._shared.callers, self._servers.services, namespace, name)
+            await self._shared.repeat_until_missed(read)
+            await self._blocking(self._shared.callers, self._servers.services, namespace, name)
 
     def _registrations(self, alloc: Allocation, task: str, services: Iterable[Any]) -> list[ServiceRegistration]:
         return [
