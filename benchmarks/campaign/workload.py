@@ -9,6 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+import psutil
+
 import orch
 from benchmarks.campaign.churn_jobs import NAMESPACE
 from benchmarks.campaign.hosts import HOSTS, Hosts, until
@@ -16,6 +18,7 @@ from orch.model.values import SECOND
 
 GANG_SIZE: Final = 3
 MEMBER_MB: Final = 32
+SERVICE_COMMAND: Final = ["sleep", "7d"]
 QUOTA_MB: Final = (GANG_SIZE + 1) * MEMBER_MB
 """Space for one gang and one more member, so that a gang that is placed in part would show."""
 CALLS: Final = 6
@@ -68,7 +71,7 @@ class Workload:
 
     def register(self) -> None:
         """Create the service, the parameterized job and the quota. Raises: TimeoutError."""
-        serve = f"{self._log('service', '$$')}; exec sleep 7d"
+        serve = f"{self._log('service', '$$')}; exec {' '.join(SERVICE_COMMAND)}"
         near = {"LTarget": "${node.unique.name}", "Operand": "=", "Weight": 100}
         groups = [
             task_group(one, serve, Affinities=[{**near, "RTarget": one}], Update={"MaxParallel": 0}) for one in HOSTS
@@ -84,7 +87,7 @@ class Workload:
 
     def service_processes(self) -> dict[str, str]:
         """The host of each of the service's allocations that has a process, according to the process table."""
-        logged = {(int(pid), alloc_id) for pid, alloc_id in self._logged("service")}
+        logged = {(int(pid), alloc_id) for pid, alloc_id in self._logged("service") if _runs_service(int(pid))}
         pids = {host: set(self._hosts.net.pids(host)) for host in HOSTS}
         return {f"{alloc_id}/{pid}": host for pid, alloc_id in logged for host in HOSTS if pid in pids[host]}
 
@@ -216,3 +219,11 @@ def gang_violations(log: Sequence[Sequence[str]], allocs: Mapping[str, Json]) ->
     whole = {job for (job, _), size in finished.items() if size == GANG_SIZE}
     for job in sorted({job for job, _ in attempts.values()} - whole):
         yield f"no attempt of {job} finished on all members"
+
+
+def _runs_service(pid: int) -> bool:
+    """In a long campaign, other programs get the IDs of the service's earlier processes."""
+    try:
+        return bool(psutil.Process(pid).cmdline() == SERVICE_COMMAND)
+    except psutil.Error:
+        return False
