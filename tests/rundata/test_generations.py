@@ -6,6 +6,7 @@ import os
 import sys
 import textwrap
 
+import psutil
 import pytest
 
 from orch.client.run_data import open_remote, resume
@@ -346,6 +347,33 @@ def test_a_finished_run_waits_for_room_visibly_and_across_an_agent_restart(run, 
     run.end()
     assert (run.log(), run.files()) == ("ran\n", {"model": b"w" * 50_000})
     assert run.log("stderr").endswith("are stored\n")
+
+
+def test_a_restart_after_a_power_loss_gets_the_files_back_that_were_cut_short(run):
+    code = """
+        if os.path.exists('pid'):
+            sys.exit(print(read('lib.py'), read('c/state'), read('edited'), read('c/newer'), os.path.exists('gone')))
+        write('pid', str(os.getpid())); write('edited', 'e'); shutil.rmtree('gone')
+        write('c/newer', 'stored'); write('c/state', 'step-1'); wait('never')
+    """
+    upload = {"lib.py": b"code", "edited": b"original", "gone/file": b"x"}
+    run.start(code, upload, group={"RestartPolicy": {"Attempts": 1, "Delay": 10**8, "Mode": "fail"}})
+    wait_until(lambda: run.files().get("c/state") == b"step-1")
+    directory = run.runner().folders.root / "main/local/code"
+
+    def lose_power():
+        task = psutil.Process(int((directory / "pid").read_text()))
+        for process in (task.parent(), task):
+            process.kill()
+        (directory / "c/newer").write_text("n")
+        for path in (directory / "lib.py", directory / "c/state"):
+            modified = path.stat().st_mtime_ns
+            os.truncate(path, 0)
+            os.utime(path, ns=(modified, modified))
+
+    run.restart_agent(lose_power)
+    run.end()
+    assert run.log() == "code step-1 e n False\n"
 
 
 def test_a_stop_ends_the_wait_for_room(run):

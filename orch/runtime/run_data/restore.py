@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -20,7 +20,7 @@ from orch.platform import users
 from orch.rundata.core import tree
 from orch.rundata.core.manifest import PACKED_BYTES, Entry, Kind, Manifest
 from orch.rundata.core.protocol import JobData
-from orch.rundata.transfer import read_generation, read_manifest
+from orch.rundata.transfer import Source, read_generation, read_manifest
 from orch.runtime.context import TaskContext, owner_of
 from orch.runtime.run_data.baseline import load_baseline, save_baseline
 from orch.runtime.run_data.cache import CachedSource
@@ -61,6 +61,29 @@ class Restore:
                 self._transfer.pause(0.5)
         return self._restore(self._describe())
 
+    def repair(self) -> None:
+        """Write the files again that a power loss has cut short. An empty script would succeed without any work.
+
+        A file system records a file's size only after its data. Such a file still has the time of its stored copy,
+        unlike a file that the task has changed since. Raises: as `run`.
+        """
+        context = self._context
+        remote = self._transfer.remote
+        data = remote.describe()
+        own = [records for records, is_whole in self._own_records(data) if is_whole]
+        stored = Manifest()
+        if own:
+            stored = replace(read_generation(remote, own[0]), checkpoint=self._paths.checkpoint)
+        elif data.resume and self._paths.roots:
+            stored = read_generation(remote, data.resume)
+        entries = tree.overlay(self._upload(data, remote), tree.mapped(stored, self._paths))
+        with Cursor(context.directory) as cursor:
+            if short := [entry for entry in entries.values() if _is_cut_short(cursor, entry)]:
+                self._transfer.begin("Fetching the run's files", sum(entry.size for entry in short))
+                writer = Writer(context.files, cursor, self._transfer.advance)
+                writer.write(remote, short, _ownership(context), lambda _: False)
+                context.note(events.hook_message(f"Restored {len(short)} file(s) that the host's disk had cut short"))
+
     def _describe(self) -> JobData:
         context = self._context
         successor = context.alloc.alloc.id if self._paths.roots else ""
@@ -77,7 +100,7 @@ class Restore:
         return data
 
     def _restore(self, data: JobData) -> None:
-        upload = self._upload(data)
+        upload = self._upload(data, self._cached)
         candidates = self._own_generations(data)
         is_resume = not candidates and bool(data.resume and self._paths.roots)
         if is_resume:
@@ -91,35 +114,43 @@ class Restore:
                     raise
                 self._notices.tell(f"The newest checkpoint is lost, so the task uses the checkpoint before it: {error}")
 
-    def _upload(self, data: JobData) -> Manifest:
+    def _upload(self, data: JobData, source: Source) -> Manifest:
         if INPUT_KEY not in self._context.alloc.job.meta:
             return Manifest()
         if data.input is None:
             raise DataLost("the servers have no upload for this job: submit the run again")
         if data.input.content.size > MAX_MANIFEST_BYTES:
             raise BadRequest("the upload has too many files: put them into archives, or on a volume")
-        upload = read_manifest(self._cached, data.input)
+        upload = read_manifest(source, data.input)
         for entry in upload.entries:
             if len(entry.path) > MAX_PATH_BYTES:
                 raise BadRequest(f"the upload's path {tree.shown(entry.path)} is longer than {MAX_PATH_BYTES} bytes")
         return upload
 
-    def _own_generations(self, data: JobData) -> list[Generation]:
-        """What attempts at the same work have stored, newest first. A snapshot restore may revive an old attempt."""
+    def _own_records(self, data: JobData) -> Iterator[tuple[Generation, bool]]:
+        """What attempts at the same work have stored, newest first, and whether each generation is restorable.
+
+        A snapshot restore may revive an old attempt.
+        """
         if not self._paths.roots:
-            return []
+            return
         own = part_of(self._context)
         works = works_of(self._context)
-        generations: list[Generation] = []
         for generation in data.generations:
             records = tuple(
                 record
                 for record in generation
                 if (part := record.part) and part.slot == own.slot and part.work in works
             )
-            if records and is_restorable(generation):
+            if records:
+                yield records, is_restorable(generation)
+
+    def _own_generations(self, data: JobData) -> list[Generation]:
+        generations: list[Generation] = []
+        for records, is_whole in self._own_records(data):
+            if is_whole:
                 generations.append(records)
-            elif records and not generations:
+            elif not generations:
                 self._notices.tell("The previous attempt ended during a save, so its last files are not restored")
         return generations
 
@@ -197,6 +228,16 @@ class Restore:
             recyclable = tuple((entry, status) for entry in large if (status := cursor.status(entry.path)))
         time.sleep(CLOCK_TICK_SECONDS)
         return replace(baseline, recyclable=recyclable)
+
+
+def _is_cut_short(cursor: Cursor, entry: Entry) -> bool:
+    try:
+        status = cursor.status(entry.path)
+    except OSError:  # the task has removed or locked a directory above the file
+        return False
+    if status is None or not (status.kind is entry.kind is Kind.FILE):
+        return False
+    return status.mtime_ns == entry.mtime_ns and status.size < entry.size
 
 
 def _ownership(context: TaskContext) -> Ownership:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from orch.lifecycle import events
 from orch.lifecycle.restart import ExitResult
 from orch.model.errors import BadRequest, DataLost, OrchError
+from orch.model.job import SYSTEM
 from orch.model.run_data import INPUT_KEY
 from orch.model.termination import Reason, reason_of
 from orch.model.values import SECOND
@@ -48,6 +49,8 @@ class RunDataHook(TaskHook):
         self._storer: storer.Storer | None = None
         self._has_restored = False
         """Whether this agent has filled the task directory."""
+        self._is_intact = False
+        """Whether this agent has filled or checked the task directory, so that no power loss came since."""
         self._is_watching = False
         """Whether this agent has started or adopted the task, and so learns of the exit at once."""
         self._open_at_stop: list[bytes] = []
@@ -74,7 +77,10 @@ class RunDataHook(TaskHook):
         if self.works_at_exit:
             state_file(context, VERDICT).unlink(missing_ok=True)
         needs_files = self.may_block and not has_baseline(context)
-        if not needs_files and (context.task.driver != "python" or context.namespace_index is not None):
+        # A system job restarts even without servers.
+        needs_repair = self.may_block and not self._is_intact and context.alloc.job.type != SYSTEM
+        needs_index = context.task.driver == "python" and context.namespace_index is None
+        if not (needs_files or needs_repair or needs_index):
             return
         cancellation = context.cancellation
 
@@ -91,11 +97,20 @@ class RunDataHook(TaskHook):
                     self._has_restored = True
                 else:
                     context.namespace_index = transfer.remote.describe().namespace_index
+                    if needs_repair:
+                        self._repair(transfer)
+            self._is_intact = True
         except (OrchError, OSError) as error:
             check()
             event = events.setup_failure(f"cannot restore the run's files: {error}")
             raise SetupFailed(event, recoverable=not isinstance(error, DataLost | BadRequest)) from None
         self._notices.resolve("The task has its run data")
+
+    def _repair(self, transfer: Transfer) -> None:
+        try:
+            Restore(self.context, self._notices, transfer).repair()
+        except (DataLost, BadRequest) as error:  # the node may have the only copy
+            self._notices.tell(f"The task restarts with the files on the node, which cannot be checked: {error}")
 
     def restore(self) -> None:
         """Name the checkpoint directory."""

@@ -242,10 +242,21 @@ def _cached(base: Base, key: Sequence[object], cache: Path, build: Callable[[Pat
             _evict(cache)
             shutil.rmtree(target, ignore_errors=True)
             build(target)
+            _sync_file_system(building)
             (target / COMPLETE).touch()
     finally:
         os.close(building)
     return target
+
+
+def _sync_file_system(descriptor: int) -> None:
+    """After a power loss, an environment that is marked complete could otherwise have empty files for good."""
+    try:
+        import ctypes
+
+        ctypes.CDLL(None).syncfs(descriptor)
+    except (ImportError, AttributeError, OSError):  # not Linux, or an image's Python without ctypes
+        os.sync()
 
 
 def _digest(paths: Iterable[Path], root: Path) -> str:
