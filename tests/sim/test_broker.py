@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from dataclasses import replace
 from random import Random
 
@@ -55,6 +56,20 @@ def test_the_leader_has_a_hung_broker_restarted_and_returns_to_it() -> None:
         is_replaced = cluster.process("broker-1") is not hung
         cluster.close()
     assert seen == ["broker-1", "", "broker-1"] and is_replaced
+
+
+def test_only_a_broker_that_stays_away_causes_a_warning(monkeypatch) -> None:
+    warnings = []
+    monkeypatch.setattr("orch.actors.leadership.broker_link.log.warning", lambda text, *_: warnings.append(text))
+    options = replace(draw_cluster_options(1), servers=1, nodes=1, loss=0.0)
+    with shared_memory(), closing(Cluster(options)) as cluster:
+        cluster.loop.call_soon(cluster.begin)
+        cluster.loop.run_until(5.0)
+        cluster.kill("broker-1")
+        cluster.loop.run_until(12.0)
+        assert not warnings
+        cluster.loop.run_until(90.0)
+        assert warnings == ["%s is not back yet: read its log"]
 
 
 def test_an_idle_scheduler_gets_work_only_after_the_linger_or_for_a_full_batch() -> None:
