@@ -10,9 +10,9 @@ and makes its own Ray calls. The hosts are split evenly among the regions. All c
     busy      `--rate` allocations a second for `--seconds`, each with a log that the servers store
     dead      a host stops sending
     system    a system job, which keeps running through the later cases
-    templates another system job, with a service template
     failover  the leader is killed
     gang      `--gang` members each download an upload of `--upload-mib`
+    templates another system job, with a service template
 
 `--slow` divides the rate of `busy`. Heartbeats and failover always have their real pace. `calibrate` compares the calls
 and bytes of hollow hosts with those of real hosts, by method.

@@ -125,7 +125,7 @@ def system(fleet: Fleet) -> None:
 
 
 def templates(fleet: Fleet) -> None:
-    """A system job with a service template, which then keeps running through the later cases."""
+    """A system job with a service template, and then the cost of watching that service."""
     for region in fleet.regions:
         fleet.submit(region, jobs.backend(POOL))
     for region in fleet.regions:
@@ -230,7 +230,7 @@ CASES: Final[Mapping[str, Callable[[Fleet], None]]] = {
     "busy": busy,
     "dead": dead,
     "system": system,
-    "templates": templates,
     "failover": failover,
     "gang": gang,
+    "templates": templates,
 }
