@@ -40,7 +40,7 @@ from orch.actors.recent_log import read_log
 from orch.actors.regions import interface as regions
 from orch.actors.regions.service import Regions
 from orch.actors.rpc.leader_route import WATCH_SECONDS
-from orch.actors.rpc.poll_relay import GATHERED, PollRelay
+from orch.actors.rpc.poll_relay import PollRelay
 from orch.actors.rpc.router import Router
 from orch.actors.rpc.transport import Peers
 from orch.actors.rpc.tunnels import TunnelEnds
@@ -242,7 +242,7 @@ class Server:
         """Serve a message of `protocols/to_server.py`."""
         if method == to_server.POLL_NODE.name and self.relay.is_active:
             return await self.relay.poll(payload)
-        if method in GATHERED and self.relay.is_active:
+        if self.relay.gathers(method):
             await self.relay.gather()
         return await self.rpc.handle(method, payload)
 

@@ -138,6 +138,10 @@ class PollRelay:
         )
         return POLL_NODE.encode_response(work)
 
+    def gathers(self, method: str) -> bool:
+        """Whether a call of this method must pass `gather`."""
+        return method in GATHERED and self.is_active
+
     async def gather(self) -> None:
         """Delay a call that is about to be forwarded, if another call was just forwarded.
 
