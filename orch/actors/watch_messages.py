@@ -23,11 +23,13 @@ LONGEST_WAIT_MS: Final = 300_000
 class HeardNodes(Record):
     """The response to a follower's batch of heartbeats, from the leader with this `epoch`.
 
-    `ttl_ms` has the TTL for each heartbeat, or None if the follower must forward that poll.
+    `ttl_ms` has the TTL for each heartbeat, or None if the follower must forward that poll. `unsure` has the
+    positions of the polls that may wait, but must be forwarded at their end.
     """
 
     epoch: str
     ttl_ms: tuple[int | None, ...]
+    unsure: tuple[int, ...] = ()
 
 
 class WatchNodes(Record):

@@ -95,6 +95,18 @@ def test_changes_reach_held_polls_at_once_also_between_two_batches():
         assert all({one.alloc.job_id for one in host.runners()} == {"b", "c"} for host in cluster.hosts.values())
 
 
+def test_an_election_wakes_no_node_whose_tasks_run_but_each_node_syncs_once(monkeypatch):
+    with relayed(12) as cluster:
+        seconds_to_deliver(cluster, "a")
+        run(cluster, 10.0)
+        syncs = count_calls(monkeypatch, NodeEndpoint, "_allocs")
+        cluster.kill(f"server-{cluster.leader().id}")
+        run(cluster, 8.0)
+        assert cluster.leader() and not syncs
+        run(cluster, 90.0)
+        assert len(syncs) == 12 and not disturbed_nodes(cluster)
+
+
 def test_held_polls_survive_an_election_and_then_leave_the_new_leader():
     with relayed(12) as cluster:
         old, before = cluster.leader(), held(cluster)

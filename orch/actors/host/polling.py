@@ -43,6 +43,7 @@ class Poller:
         self._failures = 0
         """Failed polls and registrations since the last successful poll."""
         self._has_moved = False
+        """Whether the next poll tests a new server. A large fleet has time to recover, and would double its polls."""
         self._grace = RESPONSE_GRACE
         self.has_polled = False
         """Whether the leader has answered a heartbeat, and so knows this node as ready."""
@@ -81,7 +82,7 @@ class Poller:
         self._servers.fleet_pause = min(max(work.ttl_ms - SMALL_FLEET_TTL_MS, 0), WAIT_MS) / 1000
         self._servers.slack = self._slack(work)
         self._servers.learn(work.servers)
-        self._has_moved = self._servers.spread(work.relays)
+        self._has_moved = self._servers.spread(work.relays) and not self._servers.slack
         self._client.heard_from_servers()
         return work
 

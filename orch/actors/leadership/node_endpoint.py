@@ -7,7 +7,7 @@ an allocation, not when the node's own update does. A replacement is withheld un
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -58,12 +58,14 @@ class Listener(Protocol):
 class _Caller:
     """A polling node. Deletions of its allocations are tracked from index `known_from`."""
 
-    __slots__ = ("_feed", "_node_id", "changed", "gone", "known_from", "news")
+    __slots__ = ("_feed", "_node_id", "changed", "gone", "known_from", "news", "surely_changed")
 
     def __init__(self, node_id: str, feed: ChangeFeed, known_from: int) -> None:
         self._node_id = node_id
         self._feed = feed
         self.changed = 0
+        self.surely_changed = 0
+        """Below `changed` if the last writes of earlier terms were the node's own reports, or garbage collection."""
         self.known_from = known_from
         self.gone: list[tuple[int, str]] = []
         self.news = asyncio.Event()
@@ -81,6 +83,7 @@ class _Caller:
 
     def ring(self, index: int) -> None:
         self.changed = index
+        self.surely_changed = index
         self.news.set()
         self._feed.add(self._node_id, index)
 
@@ -193,9 +196,15 @@ class NodeEndpoint:
             self._work(ttl), allocs=self._allocs(request.node_id, request.index, gone), is_restored=is_restored
         )
 
-    def hear_all(self, polls: Iterable[PollNode]) -> HeardNodes:
+    def hear_all(self, polls: Sequence[PollNode]) -> HeardNodes:
         """Record the heartbeats of the polls that a follower holds. Later changes of their nodes are in the `feed`."""
-        return HeardNodes(epoch=self._leader_epoch, ttl_ms=tuple(map(self._hear_held, polls)))
+        ttls = tuple(map(self._hear_held, polls))
+        unsure = tuple(
+            position
+            for position, poll in enumerate(polls)
+            if ttls[position] is not None and self._callers[poll.node_id].changed > poll.index
+        )
+        return HeardNodes(epoch=self._leader_epoch, ttl_ms=ttls, unsure=unsure)
 
     def _hear_held(self, request: PollNode) -> int | None:
         """The next TTL in ms; None if `poll` has more to do than to wait."""
@@ -203,7 +212,7 @@ class NodeEndpoint:
             ttl, is_ready = self.hear(request)
         except UserError:
             return None
-        has_change = self._caller(request.node_id).changed > request.index
+        has_change = self._caller(request.node_id).surely_changed > request.index
         has_purged = request.node_id in self._replica.store.snapshot().purged_allocs()
         return ttl if is_ready and not (has_change or has_purged) else None
 
@@ -212,7 +221,16 @@ class NodeEndpoint:
         if caller is None:
             caller = self._callers[node_id] = _Caller(node_id, self.feed, self._replica.store.snapshot().index)
             caller.changed = self.listen(node_id, caller)
+            caller.surely_changed = min(caller.changed, self._last_order(node_id))
         return caller
+
+    def _last_order(self, node_id: str) -> int:
+        """An index from which on the servers have asked the node for nothing. A pending allocation may be withheld."""
+        snapshot = self._replica.store.snapshot()
+        allocs = snapshot.allocs_by_node(node_id)
+        if any(alloc.client_status == PENDING for alloc in allocs):
+            return snapshot.index
+        return max((self._replica.store.restored, *(alloc.alloc_modify_index for alloc in allocs)))
 
     def _work(self, ttl_ms: int) -> NodeWork:
         return NodeWork(

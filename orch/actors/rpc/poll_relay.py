@@ -66,6 +66,8 @@ class _Held:
     confirmed_by: str = ""
     """The epoch of the leader that has recorded the heartbeat."""
     ttl_ms: int = 0
+    is_unsure: bool = False
+    """A new leader cannot tell whether the node knows of all deletions. That is no reason to wake a whole fleet."""
 
     def aged(self) -> PollNode:
         return replace(self.request, age_ms=int((asyncio.get_running_loop().time() - self.arrived) * 1000))
@@ -174,7 +176,7 @@ class PollRelay:
         held.timer = asyncio.get_running_loop().call_at(end - end % GATHER_SECONDS, self._end_wait, held)
 
     def _end_wait(self, held: _Held) -> None:
-        self._release(held, is_quiet=self._is_confirmed(held))
+        self._release(held, is_quiet=self._is_confirmed(held) and not held.is_unsure)
 
     def _is_confirmed(self, held: _Held) -> bool:
         return self._is_connected and held.confirmed_by == self._leader.epoch
@@ -216,6 +218,8 @@ class PollRelay:
         except (OrchError, TimeoutError):
             self._give_up(batch)
             return
+        for position in heard.unsure:
+            batch[position].is_unsure = True
         for held, ttl_ms in zip(batch, heard.ttl_ms, strict=True):
             if ttl_ms is None:
                 self._forward_in_turn(held, is_urgent=False)
