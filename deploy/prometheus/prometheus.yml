@@ -12,6 +12,7 @@ scrape_configs:
     params:
       format: [prometheus]
       # Every server reports every node, so a dead server hides none. The rules and the dashboard count a node once.
+      # With thousands of nodes, write "none": a scrape makes one call to each node.
       node_id: ["*"]
     static_configs:
       - targets: ["10.0.0.1:4646", "10.0.0.2:4646", "10.0.0.3:4646"]
