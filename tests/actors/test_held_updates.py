@@ -5,13 +5,16 @@ import asyncio
 from msgspec.structs import replace
 
 from orch.actors import node
+from orch.actors.rpc.server_pool import Servers
+from orch.actors.rpc.transport import LocalPeers
 from orch.model.alloc import Allocation, TaskEvent, TaskState
 from tests.support.cluster import until
 
 
 async def test_an_update_that_arrives_during_a_report_is_sent_too(monkeypatch):
     monkeypatch.setattr(node, "HOLD_SECONDS", 0)
-    agent, sent, answered = node.NodeAgent("node-a", None), [], asyncio.Event()
+    servers = Servers(("server-1",), LocalPeers().seen_from("node-a"))
+    agent, sent, answered = node.NodeAgent("node-a", servers), [], asyncio.Event()
 
     async def report(allocs):
         sent.extend(allocs)

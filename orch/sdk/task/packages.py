@@ -256,7 +256,8 @@ def _sync_file_system(descriptor: int) -> None:
 
         ctypes.CDLL(None).syncfs(descriptor)
     except (ImportError, AttributeError, OSError):  # not Linux, or an image's Python without ctypes
-        os.sync()
+        if sys.platform != "win32":
+            os.sync()
 
 
 def _digest(paths: Iterable[Path], root: Path) -> str:
