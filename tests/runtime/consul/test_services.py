@@ -85,7 +85,7 @@ def test_a_failing_check_restarts_its_task_and_counts_in_deployments(agent: Test
         return status is not None and status.healthy is True
 
     wait_until(is_healthy, "the verdict")
-    assert agent.status("api") == "passing"
+    wait_until(lambda: agent.status("api") == "passing", "the catalog to follow the agent")
     (runner.folders.task("main") / "local" / "ok").unlink()
     wait_until(lambda: runner.report().task_states["main"].restarts == 1, "the restart")
     told = [event.display_message for event in runner.report().task_states["main"].events]
