@@ -42,7 +42,7 @@ class Poller:
         """The end of the last confirmed heartbeat's TTL, in event loop time."""
         self._failures = 0
         """Failed polls and registrations since the last successful poll."""
-        self._has_moved = False
+        self._must_probe = False
         """Whether the next poll tests a new server. A large fleet has time to recover, and would double its polls."""
         self._grace = RESPONSE_GRACE
         self.has_polled = False
@@ -55,7 +55,7 @@ class Poller:
         heartbeat TTL. Raises: the server's error.
         """
         wait_ms = self._client.poll_wait_ms(min(WAIT_MS, self._ttl_ms // 2))
-        if self._failures or self._has_moved:  # do not block again until this server has responded
+        if self._failures or self._must_probe:  # do not block again until this server has responded
             wait_ms = 0
         request = PollNode(
             node_id=self._client.node_id,
@@ -82,7 +82,7 @@ class Poller:
         self._servers.fleet_pause = min(max(work.ttl_ms - SMALL_FLEET_TTL_MS, 0), WAIT_MS) / 1000
         self._servers.slack = self._slack(work)
         self._servers.learn(work.servers)
-        self._has_moved = self._servers.spread(work.relays) and not self._servers.slack
+        self._must_probe = self._servers.spread(work.relays) and not self._servers.slack
         self._client.heard_from_servers()
         return work
 
