@@ -94,8 +94,7 @@ async def with_ledger(rig: Rig, hosts: int, seconds: int) -> None:
     ledgers = [_Ledger(fleet, host, asking(Servers(("server-1",), RayPeers()))) for host in fleet.hosts.values()]
     for start in range(0, hosts, PARALLEL_HOSTS):
         progress(f"{start} of {hosts} hollow hosts have reserved their GPUs")
-        async with asyncio.timeout(TIMEOUT):
-            await asyncio.gather(*(ledger.fill() for ledger in ledgers[start : start + PARALLEL_HOSTS]))
+        await asyncio.gather(*(ledger.fill() for ledger in ledgers[start : start + PARALLEL_HOSTS]))
     await asyncio.sleep(GAP_SECONDS)  # until the GCS has dropped the last of those streams
     await listen(rig, fleet, seconds)
     waits: list[float] = []
@@ -162,4 +161,5 @@ class _Ledger:
         runner: Any = SimpleNamespace(alloc=alloc, job=job, tasks=(), when_finished=when_finished)
         has_started = asyncio.Event()
         self._keeper.admit(runner, lambda: self._loop.call_soon_threadsafe(has_started.set))
-        await has_started.wait()
+        async with asyncio.timeout(TIMEOUT):  # a declined allocation never starts
+            await has_started.wait()

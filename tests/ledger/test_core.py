@@ -121,6 +121,22 @@ def test_a_gpu_that_ray_holds_is_reported_and_only_movable_allocations_are_decli
     assert list(host.running) == ["system"]
 
 
+@pytest.mark.parametrize("claim", [gpus(0), Claim(cpu_mhz=35_000)], ids=["GPU", "CPU"])
+def test_groups_that_a_busy_head_is_still_placing_do_not_count_as_rays_work(claim) -> None:
+    host = Host()
+    host.submit("a", claim)
+    for host.now in range(8):
+        host.ledger.plan(host.now)
+        for slot in host.ledger.groups():
+            host.take(slot, slot.resource, host.layout.slots()[slot], host.granted)
+            host.ledger.queued(slot, is_queued=True)
+        host.ledger.observe({name: host.free(name) for name in (CPU, MEMORY, "GPU")}, host.now)
+        host.ledger.decide(host.now)
+        assert host.ledger.ray_usage() is None
+    host.run(2)
+    assert list(host.running) == ["a"]
+
+
 def test_short_allocations_share_a_block_without_calls_to_ray() -> None:
     host = Host()
     host.submit("first", Claim(cpu_mhz=100))

@@ -27,6 +27,8 @@ class Group:
     is_granted: bool = False
     needed_at: float = -inf
     card: str | None = None
+    is_queued: bool = False
+    """Ray's head has yet to decide. It may already count the group as used, which looks like Ray's own work."""
 
 
 @final

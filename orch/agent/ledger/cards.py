@@ -132,7 +132,7 @@ class Cards:
         if not is_missing and not self._is_stale:
             return True
         unidentified = [group for group in self.groups.values() if group.card is None]
-        is_settled = bool(unidentified) and not any(group.is_granted for group in unidentified)
+        is_settled = bool(unidentified) and not any(group.is_granted or group.is_queued for group in unidentified)
         if is_settled and self._observed_at >= progress_at + SETTLE and self._ray_use > EPSILON:
             self.rays, self._explained_use, self.searched_at = frozenset(self.ids) - held, self._ray_use, now
             return True

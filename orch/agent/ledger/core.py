@@ -133,6 +133,11 @@ class Ledger:
         """Take over a group that an earlier agent created."""
         self._tables()[slot.resource].setdefault(slot.number, Group(needed_at=now))
 
+    def queued(self, slot: Slot, *, is_queued: bool) -> None:
+        """Take in whether a group waits only for a busy head, and not for resources."""
+        if group := self._tables()[slot.resource].get(slot.number):
+            group.is_queued = is_queued
+
     def granted(self, slot: Slot) -> None:
         """Ray has reserved the resources of a group."""
         if group := self.groups().get(slot):
@@ -241,6 +246,9 @@ class Ledger:
             )
         ]
 
+    def _is_decided(self, resource: str) -> bool:
+        return not any(group.is_queued for group in self._tables()[resource].values())
+
     def decide(self, now: float) -> Decisions:
         """Start or decline waiting allocations, oldest first, and report conflicts."""
         decisions = Decisions()
@@ -252,7 +260,7 @@ class Ledger:
             if self.layout is not None and not lacking:
                 self.adopt(alloc_id, claim)
                 decisions.start.append(alloc_id)
-            elif contended and claim.is_movable:
+            elif claim.is_movable and any(map(self._is_decided, contended)):
                 del self._waiting[alloc_id]
                 self._declined[alloc_id] = None
                 for name in self._blocks.keys() & contended:

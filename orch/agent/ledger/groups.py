@@ -105,8 +105,20 @@ def create(name: str, bundles: Sequence[Mapping[str, float]], node_id: str = "",
 
 def state_of(name: str, group: Any) -> str:
     """PENDING, PREPARED, CREATED, RESCHEDULING or REMOVED. A group whose ID has passed to another group is REMOVED."""
-    record = _ray().util.placement_group_table(group)
-    return str(record["state"]) if record.get("name") == name else "REMOVED"
+    return str(_record_of(name, group)["state"])
+
+
+def _record_of(name: str, group: Any) -> Mapping[str, Any]:
+    record: Mapping[str, Any] = _ray().util.placement_group_table(group)
+    return record if record.get("name") == name else {"state": "REMOVED"}
+
+
+def _is_queued(record: Mapping[str, Any]) -> bool:
+    """Whether a group waits only for Ray's head, which places the groups of all hosts one after another."""
+    if record["state"] != "PENDING":
+        return bool(record["state"] == "PREPARED")
+    stats = record["stats"]
+    return stats["scheduling_attempt"] <= 1 and stats["scheduling_state"] in ("QUEUED", "SCHEDULING_STARTED")
 
 
 def remove(name: str) -> None:
@@ -213,8 +225,9 @@ class HostGroups:
         self._handles[slot] = create(self._name(slot), [bundle], self.node_id)
 
     def state(self, slot: Slot) -> str:
-        """Ray's state of a group that `create` has returned for."""
-        return state_of(self._name(slot), self._handles[slot])
+        """Ray's state of a group that `create` has returned for; QUEUED while only the head delays the group."""
+        record = _record_of(self._name(slot), self._handles[slot])
+        return "QUEUED" if _is_queued(record) else str(record["state"])
 
     def remove(self, slot: Slot) -> None:
         """Remove a group. Idempotent."""

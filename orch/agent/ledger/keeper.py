@@ -273,6 +273,7 @@ class Keeper:
         if not group.is_granted or must_verify:
             state = self._groups.state(slot)
             with self._lock:
+                self._core.queued(slot, is_queued=state == "QUEUED")
                 if state == "REMOVED":
                     self._core.lost(slot)
                     self._identifying.pop(slot, None)
