@@ -80,6 +80,8 @@ class Member:
         self.leader = NOBODY
         self.leadership: Leadership | None = None
         self.election_timeout = 0
+        self.min_backoff = 1
+        """The least factor for this server's timeouts. The owner raises it where servers are slow to respond."""
         """Ticks without leader contact before this server campaigns; randomized for each term."""
         self._draw = draw
         self._votes: dict[int, bool] = {}
@@ -120,7 +122,8 @@ class Member:
         Split votes are common, and randomized timeouts soon resolve them. When elections keep failing, replies from
         busy processes or slow disks take longer than the timeout.
         """
-        return int(min(2 ** max(self._fruitless - 2, 0), MAX_BACKOFF))
+        backoff = int(min(2 ** max(self._fruitless - 2, 0), MAX_BACKOFF))
+        return max(backoff, self.min_backoff)
 
     def _tick_leader(self, leadership: Leadership) -> None:
         self._ticks_since_heartbeat += 1

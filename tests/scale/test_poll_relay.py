@@ -11,6 +11,7 @@ import pytest
 from msgspec import structs
 
 from benchmarks.virtual_cluster import job
+from orch.actors.consensus import replica
 from orch.actors.leadership.cache_endpoint import CacheEndpoint
 from orch.actors.leadership.node_endpoint import NodeEndpoint
 from orch.actors.messages import ReportCaches
@@ -125,6 +126,20 @@ def test_held_polls_survive_an_election_and_then_leave_the_new_leader():
         run(cluster, 40.0)
         assert all(len(server.relay) for server in followers(cluster)) and not len(leader.relay)
         assert cluster.network.calls[to_server.REGISTER_NODE.name] == 0 and not disturbed_nodes(cluster)
+
+
+@pytest.mark.parametrize(("nodes_per_timeout", "silence", "stays"), [(100, 3, False), (4, 3, True), (4, 20, False)])
+def test_a_large_fleet_waits_longer_for_a_silent_leader(monkeypatch, nodes_per_timeout, silence, stays):
+    monkeypatch.setattr(replica, "NODES_PER_TIMEOUT", nodes_per_timeout)
+    with relayed(12) as cluster:
+        old = cluster.leader()
+        links = [(f"server-{old.id}", f"server-{server.id}") for server in followers(cluster)]
+        cluster.network.cut = frozenset([*links, *(link[::-1] for link in links)])
+        run(cluster, silence)
+        assert (cluster.leader() is old) == stays
+        cluster.network.cut = frozenset()
+        run(cluster, 90.0)
+        assert seconds_to_deliver(cluster, "a") < 1.0 and not disturbed_nodes(cluster)
 
 
 def test_a_follower_that_is_cut_off_confirms_nothing_and_loses_its_nodes(monkeypatch):

@@ -58,6 +58,10 @@ log: Final = logging.getLogger("orch.replica")
 MAX_TICKS_AT_ONCE: Final = 2
 """The most missed ticks that a busy process makes up. With all of them it would blame its own pause on peers whose
 messages are still unread: a leader would step down, and a follower would start an election."""
+NODES_PER_TIMEOUT: Final = 2_500
+MAX_TIMEOUTS: Final = 4
+"""A large fleet has a longer election timeout. Raft's messages wait behind the calls of its nodes, and an election
+makes all nodes call again. The exit of the leader's process is still noticed at once."""
 APPLY_SECONDS: Final = 0.01
 """How long commands are applied before yielding to the event loop; a command may place a thousand allocations."""
 KEPT: Final = frozenset({ApplyPlanResults, AllocClientUpdate})
@@ -294,6 +298,8 @@ class Replica:
             await asyncio.sleep(self.tick_seconds)
             due = int((clock() - last) / self.tick_seconds)
             last += due * self.tick_seconds
+            nodes = self.store.snapshot().node_count()
+            self.core.member.min_backoff = min(1 + nodes // NODES_PER_TIMEOUT, MAX_TIMEOUTS)
             for _ in range(min(due, MAX_TICKS_AT_ONCE)):
                 self.core.tick()
             if self._saving_since is None or clock() - self._saving_since < SLOW_DISK_SECONDS:
