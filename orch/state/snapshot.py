@@ -245,8 +245,10 @@ class Snapshot:
     def allocs_by_job(self, namespace: str, job_id: str, any_create_index: bool = True) -> tuple[Allocation, ...]:
         """The job's allocations; without `any_create_index`, only those with the job's current create index (R-806)."""
         found = self._tables.allocs_by_job.find((namespace, job_id))
+        if any_create_index or not found:
+            return found
         job = self.job(namespace, job_id)
-        if any_create_index or job is None:
+        if job is None:
             return found
         return tuple(alloc for alloc in found if alloc.job_create_index == job.create_index)
 

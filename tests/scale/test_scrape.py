@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 
 import pytest
@@ -12,7 +13,7 @@ from prometheus_client import Metric, generate_latest
 from benchmarks.virtual_cluster import VirtualCluster, job, machine
 from orch.actors.telemetry import Measure
 from orch.api.encoding import metric_jobs
-from orch.api.encoding.metric_formats import prometheus_text
+from orch.api.encoding.metric_formats import RUN, Gauges, metrics_json, prometheus_text
 from orch.broker.order import list_queue, queue_reasons
 from tests.support.secured import job_of, secured, shell_task
 
@@ -35,7 +36,11 @@ def job_series(cluster, limit):
         *metric_jobs.status_measures(state, cluster.now, shown),
         *metric_jobs.blocked_measures(state, shown),
     )
-    return [measure for measure in series if measure is not None]
+    return decoded(metrics_json(filter(None, series)))
+
+
+def decoded(body):
+    return [Measure(gauge["Name"], gauge["Value"], gauge["Labels"]) for gauge in json.loads(body)["Gauges"]]
 
 
 def sums(series):
@@ -74,7 +79,15 @@ def test_the_text_equals_that_of_the_prometheus_library(text, value):
             return [metric]
 
     written = prometheus_text([Measure("a.b", value, {"job": text})], {"host": "h"})
-    assert written == generate_latest(Collector()).decode()
+    assert written == generate_latest(Collector())
+
+
+def test_gauges_with_shared_labels_are_written_like_single_series():
+    rows = [Gauges(("a", "b"), (number, number / 2), {"job": f'"{number}'}) for number in range(2 * RUN + 1)]
+    single = [Measure(name, row.values[column], row.labels) for row in rows for column, name in enumerate(row.names)]
+    assert prometheus_text(rows) == prometheus_text(single)
+    assert prometheus_text(rows).count(b"{job=") == len(single)
+    assert decoded(metrics_json(rows)) == single
 
 
 @pytest.mark.slow

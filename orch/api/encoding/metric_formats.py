@@ -1,17 +1,20 @@
 """Metrics as JSON and in Prometheus' text format. `common` are labels for every series that lacks them.
 
-Neighbouring series often share one object of labels, which is then converted once. The text is not written by
-`prometheus_client`, which escapes every label of every series again, and takes most of the time of a large scrape.
+The text is not written by `prometheus_client`, which escapes every label of every series again, and takes most of the
+time of a large scrape.
 """
 
 from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
-from typing import Any, Final
+from itertools import repeat
+from typing import Final, TypeAlias
 
+import msgspec
 from prometheus_client.utils import floatToGoString
 
 from orch.actors.telemetry import QUANTILES, Distribution, Measure
@@ -20,16 +23,42 @@ from orch.api.encoding.metric_catalog import CATALOG
 _NO_NAME: Final = re.compile(r"[^a-zA-Z0-9_]")
 _number: Final[Callable[[float], str]] = floatToGoString
 _SPECIAL: Final = re.compile(r'[\\\n"]')
+RUN: Final = 1000
+"""The items that are encoded in one call, which holds the GIL."""
 
 
-def metrics_json(found: Iterable[Measure], common: Mapping[str, str] | None = None) -> dict[str, Any]:
+class Gauges(msgspec.Struct, frozen=True, gc=False):
+    """Gauges with the same labels, which are converted only once."""
+
+    names: tuple[str, ...]
+    values: tuple[float, ...]
+    labels: Mapping[str, str]
+
+
+Series: TypeAlias = Measure | Gauges
+
+
+class _JsonGauge(msgspec.Struct, frozen=True, gc=False, rename="pascal"):
+    name: str
+    labels: msgspec.Raw
+    value: float
+
+
+def names_of(series: Series) -> tuple[str, ...]:
+    """The names of the metrics."""
+    return series.names if isinstance(series, Gauges) else (series.name,)
+
+
+def metrics_json(all_series: Iterable[Series], common: Mapping[str, str] | None = None) -> bytes:
     """Nomad's form. Counters and samples cover the life of the process, not Nomad's ten seconds."""
-    gauges, counters, samples = [], [], []
-    previous: Mapping[str, str] | None = None
-    labels: dict[str, str] = {}
-    for name, value, own, kind, spread in found:
-        if own is not previous:
-            previous, labels = own, {**(common or {}), **own}
+    gauges: list[_JsonGauge] = []
+    counters, samples = [], []
+    for series in all_series:
+        labels = msgspec.Raw(msgspec.json.encode({**(common or {}), **series.labels}))
+        if isinstance(series, Gauges):
+            gauges += map(_JsonGauge, series.names, repeat(labels), series.values)
+            continue
+        name, value, _, kind, spread = series
         if spread is not None:
             totals = {"Count": spread.samples, "Sum": value, "Mean": value / spread.samples}
             extremes = {"Min": spread.lowest, "Max": spread.highest, "Stddev": spread.deviation}
@@ -38,36 +67,58 @@ def metrics_json(found: Iterable[Measure], common: Mapping[str, str] | None = No
             same = dict.fromkeys(("Sum", "Min", "Max", "Mean", "Rate"), value)
             counters.append({"Name": name, "Labels": labels, "Count": 1, "Stddev": 0, **same})
         else:
-            gauges.append({"Name": name, "Labels": labels, "Value": value})
+            gauges.append(_JsonGauge(name, labels, value))
     stamp = time.strftime("%Y-%m-%d %H:%M:%S +0000 UTC", time.gmtime())
-    return {"Timestamp": stamp, "Gauges": gauges, "Counters": counters, "Points": [], "Samples": samples}
+    pieces = [f'{{"Timestamp":"{stamp}"'.encode()]
+    for key, items in (("Gauges", gauges), ("Counters", counters), ("Points", ()), ("Samples", samples)):
+        pieces += [f',"{key}":['.encode(), *_json_items(items), b"]"]
+    return b"".join([*pieces, b"}"])
 
 
-def prometheus_text(found: Iterable[Measure], common: Mapping[str, str] | None = None) -> str:
+def _json_items(items: Sequence[object]) -> Iterable[bytes]:
+    for start in range(0, len(items), RUN):
+        if start:
+            yield b","
+        yield msgspec.json.encode(items[start : start + RUN])[1:-1]
+
+
+def prometheus_text(all_series: Iterable[Series], common: Mapping[str, str] | None = None) -> bytes:
     """The Prometheus text exposition format. As in Nomad, counters have no `_total` suffix."""
-    families: dict[str, tuple[str, list[str]]] = {}
-    number = cache(_number)
-    previous: Mapping[str, str] | None = None
-    labels: dict[str, str] = {}
-    braces = ""
-    for name, value, own, kind, spread in found:
-        if own is not previous:
-            previous, labels = own, {**(common or {}), **own}
-            braces = _braces(labels)
-        if name not in families:
-            families[name] = _family(name, kind)
-        exported, lines = families[name]
+    kinds: dict[str, str] = {}
+    lines: dict[str, list[bytes]] = defaultdict(list)
+    tables: dict[tuple[str, ...], list[tuple[str, tuple[float, ...]]]] = defaultdict(list)
+    for series in all_series:
+        labels = {**(common or {}), **series.labels}
+        if isinstance(series, Gauges):
+            tables[series.names].append((_braces(labels), series.values))
+            continue
+        name, value, _, kind, spread = series
+        kinds.setdefault(name, kind)
         if spread is None:
-            lines.append(f"{exported}{braces} {number(value)}\n")
+            tables[name,].append((_braces(labels), (value,)))
         else:
-            lines += _summary(exported, labels, value, spread)
-    return "".join(["".join(families[name][1]) for name in sorted(families)])
+            lines[name] += map(str.encode, _summary(_exported(name), labels, value, spread))
+    number = cache(_number)
+    for names, rows in tables.items():
+        for start in range(0, len(rows), RUN):
+            run = rows[start : start + RUN]
+            for column, name in enumerate(names):
+                exported = _exported(name)
+                text = "".join([f"{exported}{braces} {number(values[column])}\n" for braces, values in run])
+                lines[name].append(text.encode())
+    pieces = []
+    for name in sorted(lines):
+        pieces += [_heading(name, kinds.get(name, "gauge")), *lines[name]]
+    return b"".join(pieces)
 
 
-def _family(name: str, kind: str) -> tuple[str, list[str]]:
-    """The exported name, and the first lines."""
-    exported = _NO_NAME.sub("_", name)
-    return exported, [f"# HELP {exported} {CATALOG.get(name, name)}\n", f"# TYPE {exported} {kind}\n"]
+def _exported(name: str) -> str:
+    return _NO_NAME.sub("_", name)
+
+
+def _heading(name: str, kind: str) -> bytes:
+    exported = _exported(name)
+    return f"# HELP {exported} {CATALOG.get(name, name)}\n# TYPE {exported} {kind}\n".encode()
 
 
 def _summary(name: str, labels: dict[str, str], total: float, spread: Distribution) -> list[str]:

@@ -12,6 +12,7 @@ from operator import attrgetter
 from typing import Final, TypeAlias
 
 from orch.actors.telemetry import Labels, Measure
+from orch.api.encoding.metric_formats import Gauges, Series
 from orch.api.summaries.health import DEGRADED, health_of, may_be_degraded
 from orch.broker.demand import gpus_of, missing_count
 from orch.broker.order import queue_reasons
@@ -22,6 +23,8 @@ from orch.state.snapshot import Snapshot
 
 SUMMARY: Final = ("queued", "complete", "failed", "running", "starting", "lost", "unknown")
 _SUMMARY_NAMES: Final = tuple(f"nomad.nomad.job_summary.{name}" for name in SUMMARY)
+_BLOCKED: Final = ("nomad.nomad.blocked_evals.cpu", "nomad.nomad.blocked_evals.memory")
+_BLOCKED_JOB: Final = ("nomad.nomad.blocked_evals.job.cpu", "nomad.nomad.blocked_evals.job.memory")
 _summary_values: Final = attrgetter(*SUMMARY)
 
 Shown: TypeAlias = Container[tuple[str, str]] | None
@@ -55,7 +58,7 @@ def _measures(sums: Counter[tuple[str, Labels]]) -> Iterator[Measure]:
     return (Measure(name, value, dict(labels)) for (name, labels), value in sums.items())
 
 
-def summary_measures(state: Snapshot, shown: Shown) -> Iterator[Measure | None]:
+def summary_measures(state: Snapshot, shown: Shown) -> Iterator[Series | None]:
     """The allocations of each task group by status."""
     others: Counter[tuple[str, tuple[int, ...]]] = Counter()
     for job in list(state.jobs()):
@@ -68,8 +71,7 @@ def summary_measures(state: Snapshot, shown: Shown) -> Iterator[Measure | None]:
                 continue
             labels = _labels(job)
             labels["task_group"] = group
-            for name, value in zip(_SUMMARY_NAMES, _summary_values(counts), strict=True):
-                yield Measure(name, value, labels)
+            yield Gauges(_SUMMARY_NAMES, _summary_values(counts), labels)
     sums: Counter[tuple[str, Labels]] = Counter()
     for (namespace, values), groups in others.items():
         for name, value in zip(_SUMMARY_NAMES, values, strict=True):
@@ -77,7 +79,7 @@ def summary_measures(state: Snapshot, shown: Shown) -> Iterator[Measure | None]:
     yield from _measures(sums)
 
 
-def status_measures(state: Snapshot, now: int, shown: Shown) -> Iterator[Measure | None]:
+def status_measures(state: Snapshot, now: int, shown: Shown) -> Iterator[Series | None]:
     """The outcome of each finished job, and whether each other job is degraded."""
     sums: Counter[tuple[str, Labels]] = Counter()
     for key in list(state.rows("jobs")):
@@ -97,13 +99,15 @@ def status_measures(state: Snapshot, now: int, shown: Shown) -> Iterator[Measure
             if may_be_degraded(state, job):
                 value = int((yield from health_of(state, job, now)).status == DEGRADED)
         if shown is None or key in shown:
-            yield Measure(name, value, _labels(job) | dict(details))
+            labels = _labels(job)
+            labels.update(details)
+            yield Gauges((name,), (value,), labels)
         else:
             sums[name, (("namespace", job.namespace), *details)] += value
     yield from _measures(sums)
 
 
-def queue_measures(state: Snapshot, now: int) -> Iterator[Measure | None]:
+def queue_measures(state: Snapshot, now: int) -> Iterator[Series | None]:
     """The waiting jobs by namespace and reason."""
     groups: dict[tuple[str, str], dict[str, float]] = defaultdict(lambda: defaultdict(int))
     for queued in queue_reasons(state):
@@ -123,7 +127,7 @@ def queue_measures(state: Snapshot, now: int) -> Iterator[Measure | None]:
             yield Measure(f"nomad.orch.queue.{name}", value, {"namespace": namespace, "reason": reason})
 
 
-def blocked_measures(state: Snapshot, shown: Shown) -> Iterator[Measure | None]:
+def blocked_measures(state: Snapshot, shown: Shown) -> Iterator[Series | None]:
     """The CPU and memory that blocked evaluations lack: by job, and by the kind of node that was exhausted."""
     places: dict[tuple[str, str, str], list[int]] = defaultdict(lambda: [0, 0])
     others: dict[str, list[int]] = defaultdict(lambda: [0, 0])
@@ -144,14 +148,9 @@ def blocked_measures(state: Snapshot, shown: Shown) -> Iterator[Measure | None]:
                     total[0] += task.get("CPU", 0)
                     total[1] += task.get("MemoryMB", 0)
         if is_shown:
-            yield from _lacking("nomad.nomad.blocked_evals.job", of_job, {"namespace": key[0], "job": key[1]})
+            yield Gauges(_BLOCKED_JOB, tuple(of_job), {"namespace": key[0], "job": key[1]})
     for namespace, total in others.items():
-        yield from _lacking("nomad.nomad.blocked_evals.job", total, {"namespace": namespace})
+        yield Gauges(_BLOCKED_JOB, tuple(total), {"namespace": namespace})
     for (datacenter, node_class, pool), total in places.items():
         labels = {"datacenter": datacenter, "node_class": node_class, "node_pool": pool}
-        yield from _lacking("nomad.nomad.blocked_evals", total, labels)
-
-
-def _lacking(prefix: str, total: list[int], labels: dict[str, str]) -> tuple[Measure, Measure]:
-    cpu, memory = total
-    return Measure(f"{prefix}.cpu", cpu, labels), Measure(f"{prefix}.memory", memory, labels)
+        yield Gauges(_BLOCKED, tuple(total), labels)

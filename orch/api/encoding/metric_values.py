@@ -13,6 +13,7 @@ from orch.actors.leadership.findings import CERTIFICATE, SERVER_KINDS, TOLERANCE
 from orch.actors.regions.service import Regions
 from orch.actors.status import GroupHealth
 from orch.actors.telemetry import Measure
+from orch.api.encoding.metric_formats import Series
 from orch.api.encoding.metric_jobs import Shown, blocked_measures, queue_measures, status_measures, summary_measures
 from orch.model.job import DEAD
 from orch.state.job_history import histories, pieces_to_upload, recent_losses
@@ -26,7 +27,7 @@ THOUSANDTHS: Final = 1000
 """Quotas count devices in thousandths."""
 
 
-def server_measures(replica: Replica, *, connections: int, shown: Shown = None) -> Iterator[Measure | None]:
+def server_measures(replica: Replica, *, connections: int, shown: Shown = None) -> Iterator[Series | None]:
     """The series of every server, without the `host` label."""
     state, status = replica.store.lasting(), replica.core.status()
     jobs = Counter(job.status for job in state.jobs())
@@ -46,7 +47,7 @@ def server_measures(replica: Replica, *, connections: int, shown: Shown = None) 
     yield from summary_measures(state, shown)
 
 
-def cluster_measures(state: Snapshot, now: int, shown: Shown = None) -> Iterator[Measure | None]:
+def cluster_measures(state: Snapshot, now: int, shown: Shown = None) -> Iterator[Series | None]:
     """The series that describe the whole cluster. Only the leader exports them, so that sums are right.
 
     The state may change between two items. None marks the end of a step that may have been long.

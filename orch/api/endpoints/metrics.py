@@ -20,9 +20,8 @@ from orch.actors.messages import LeaderOperation
 from orch.actors.protocols import to_node, to_server
 from orch.actors.server import Server
 from orch.actors.telemetry import Measure
-from orch.api.encoding.large import Deferred
 from orch.api.encoding.metric_catalog import CATALOG
-from orch.api.encoding.metric_formats import metrics_json, prometheus_text
+from orch.api.encoding.metric_formats import Series, metrics_json, names_of, prometheus_text
 from orch.api.encoding.metric_jobs import shown_jobs
 from orch.api.encoding.metric_nodes import node_measures
 from orch.api.encoding.metric_values import autopilot_measures, cluster_measures, federation_measures, server_measures
@@ -65,17 +64,17 @@ async def metrics(server: Server, query: Query, request: web.Request) -> web.Str
         found = await server_metrics(server, connections=connections, with_leader=with_leader, max_jobs=max_jobs)
         found += of_nodes
         if query.text("format") == "prometheus":
-            text = await asyncio.to_thread(lambda: prometheus_text(_catalogued(found), common).encode())
+            text = await asyncio.to_thread(lambda: prometheus_text(_catalogued(found), common))
             return make_response(request, text, PROMETHEUS, {}, 200)
-        body = Deferred(lambda: metrics_json(_catalogued(found), common))
-        return encoded_response(request, await asyncio.to_thread(body.to_bytes), {})
+        body = await asyncio.to_thread(lambda: metrics_json(_catalogued(found), common))
+        return encoded_response(request, body, {})
 
     return await callers.current.get().expensive(respond)
 
 
 async def server_metrics(
     server: Server, *, connections: int = 0, with_leader: bool = False, max_jobs: int | None = None
-) -> list[Measure]:
+) -> list[Series]:
     """The server's own series, and on the leader or `with_leader` those of the cluster, without the `host` label."""
     shown = shown_jobs(server.state().jobs(), max_jobs)
     found = await in_time_slices(_collected(server_measures(server.replica, connections=connections, shown=shown)))
@@ -91,9 +90,9 @@ async def server_metrics(
     return found
 
 
-def _collected(found: Iterable[Measure | None]) -> Steps[list[Measure]]:
+def _collected(found: Iterable[Series | None]) -> Steps[list[Series]]:
     """Checks the time itself, because a step of `in_time_slices` costs more than most series."""
-    measures: list[Measure] = []
+    measures: list[Series] = []
     step_ends = time.monotonic() + STEP_SECONDS
     for measure in found:
         if measure is not None:
@@ -104,10 +103,10 @@ def _collected(found: Iterable[Measure | None]) -> Steps[list[Measure]]:
     return measures
 
 
-def _catalogued(found: list[Measure]) -> list[Measure]:
-    if unknown := {one.name for one in found} - CATALOG.keys():
+def _catalogued(found: list[Series]) -> list[Series]:
+    if unknown := set().union(*set(map(names_of, found))) - CATALOG.keys():
         log.error("metrics are missing from the catalog and not exported: %s", ", ".join(sorted(unknown)))
-        return [one for one in found if one.name not in unknown]
+        return [series for series in found if unknown.isdisjoint(names_of(series))]
     return found
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from pathlib import Path
 
 import aiohttp
@@ -26,7 +27,7 @@ FOUND = [
 
 
 def test_the_prometheus_parser_accepts_the_exported_text() -> None:
-    families = {family.name: family for family in text_string_to_metric_families(prometheus_text(FOUND))}
+    families = {family.name: family for family in text_string_to_metric_families(prometheus_text(FOUND).decode())}
     memory = families["nomad_client_allocs_memory_rss"]
     assert memory.type == "gauge"
     assert [(sample.labels, sample.value) for sample in memory.samples] == [
@@ -37,7 +38,7 @@ def test_the_prometheus_parser_accepts_the_exported_text() -> None:
 
 
 def test_json_separates_gauges_from_counters() -> None:
-    shown = metrics_json(FOUND)
+    shown = json.loads(metrics_json(FOUND))
     assert [(one["Name"], one["Value"]) for one in shown["Gauges"]] == [(one.name, one.value) for one in FOUND[:2]]
     assert [(one["Name"], one["Sum"]) for one in shown["Counters"]] == [("nomad.client.allocs.running", 1)]
 
@@ -49,7 +50,7 @@ def _value(text: str, name: str) -> float:
 
 
 def test_counters_keep_nomads_names() -> None:
-    assert prometheus_text(FOUND[2:]).splitlines()[1:] == [
+    assert prometheus_text(FOUND[2:]).decode().splitlines()[1:] == [
         "# TYPE nomad_client_allocs_running counter",
         'nomad_client_allocs_running{job="c"} 1.0',
     ]
