@@ -10,6 +10,7 @@ In `shared-ledger` each host has eight GPUs in eight allocations, and replaces o
 a gap that makes the ledger remove its groups. Each host has a real `Keeper`, whose calls go to the real GCS and the
 real server. The hollow raylets reserve the bundles and publish their resources, which the GCS broadcasts to all hosts.
 No task identifies a card: the hollow host names the card, and reports the start and the exit of a worker.
+All keepers share one interpreter, so an idle keeper makes fewer of the rounds in which it calls nothing.
 """
 
 from __future__ import annotations
@@ -32,11 +33,12 @@ from benchmarks.support import progress, spread
 from orch import cluster
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.transport import RayPeers
+from orch.agent.ledger import keeper
 from orch.agent.ledger.attach import asking
 from orch.agent.ledger.core import LINGER
 from orch.agent.ledger.feed import Ask
 from orch.agent.ledger.groups import HostGroups
-from orch.agent.ledger.keeper import Keeper
+from orch.agent.ledger.keeper import TICK, VERIFY_PERIOD, Keeper
 from orch.agent.ledger.layout import MIB, Slot
 from orch.model.alloc import Allocation
 from orch.model.node import DeviceGroup, DeviceInstance, Node, NodeCPU, NodeMemory, NodeResources
@@ -88,6 +90,7 @@ async def with_ledger(rig: Rig, hosts: int, seconds: int) -> None:
     """One run of `shared-ledger`. The hosts fill up before they listen, which saves a million broadcasts."""
     await rig.start_shared(has_ledger=True)
     cluster.connect(rig.address)
+    vars(keeper)["TICK"] = VERIFY_PERIOD / 3
     fleet = HollowFleet(Script(rig.start_calls), hosts, {"CPU": CORES, "GPU": GPUS, "memory": MEMORY_MB * MIB})
     await fleet.start(hosts, rig.address)
     await fleet.replay(fleet.script.writes, "registered")
@@ -104,6 +107,8 @@ async def with_ledger(rig: Rig, hosts: int, seconds: int) -> None:
     groups = sum(len(host.bundles) for host in fleet.hosts.values())
     await measure(rig, fleet, "shared.ledger", seconds, groups=groups, change_seconds=CHANGE_SECONDS)
     spread("shared.ledger.reservation", waits, hosts=hosts, allocations=len(waits))
+    due = hosts * seconds // CHANGE_SECONDS
+    assert len(waits) >= 0.8 * due, f"only {len(waits)} of {due} allocations started, so the head's load was too low"
 
 
 @final
@@ -138,13 +143,21 @@ class _Ledger:
         await asyncio.sleep(delay)
         while True:
             card = random.randrange(GPUS)
+            ticker = self._fleet.spawn(self._tick())
             self._releases.pop(card)()
             await asyncio.sleep(GAP_SECONDS)
             began = time.monotonic()
             await self._allocate(card)
+            self._loop.call_later(GAP_SECONDS, ticker.cancel)
             waits.append(time.monotonic() - began)
             self._fleet.counts["allocations"] += 1
             await asyncio.sleep(CHANGE_SECONDS - GAP_SECONDS)
+
+    async def _tick(self) -> None:
+        """Wake the keeper at its real period."""
+        while True:
+            self._keeper.start()
+            await asyncio.sleep(TICK)
 
     async def _allocate(self, card: int) -> None:
         task = TaskResources(

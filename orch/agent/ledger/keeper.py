@@ -104,6 +104,8 @@ class Keeper:
         self._busy_at = self._changed_at = self._verified_at = time.monotonic()
         self._feed = Feed(ask, self._wake.set)
         self._view: RayView | None = None
+        self._is_head_busy = False
+        """Whether this round has found a queued group. Polling the other groups would only slow the head down."""
 
     # --- for the runtime and the agent ---------------------------------------------------------------------
 
@@ -230,6 +232,7 @@ class Keeper:
         now = time.monotonic()
         must_verify = now - self._verified_at >= VERIFY_PERIOD
         self._verified_at = now if must_verify else self._verified_at
+        self._is_head_busy = False
         advanced = [self._advance(slot, group, layout, must_verify) for slot, group in wanted.items()]
         has_ungranted = not all(group.is_granted for group in wanted.values())
         self._observe(has_waiting=has_waiting, has_ungranted=has_ungranted, wants_demand=keeps_unused)
@@ -271,7 +274,8 @@ class Keeper:
     def _advance(self, slot: Slot, group: Group, layout: Layout, must_verify: bool) -> bool:
         """Find out whether a group is granted, and then which card it has. Returns whether there was progress."""
         if not group.is_granted or must_verify:
-            state = self._groups.state(slot)
+            state = "QUEUED" if self._is_head_busy and not group.is_granted else self._groups.state(slot)
+            self._is_head_busy |= state == "QUEUED"
             with self._lock:
                 self._core.queued(slot, is_queued=state == "QUEUED")
                 if state == "REMOVED":
