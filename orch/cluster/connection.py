@@ -63,17 +63,18 @@ class NoRayCluster(UserError):
 
 def _explained(address: str, error: Exception) -> UserError:
     text = " ".join(str(error).split())
+    cluster = "the Ray cluster on this host" if address == "auto" else f"the Ray cluster at {address}"
     if "Authentication" in type(error).__name__ or "token" in text.lower():
-        return UserError(f"the Ray cluster at {address} rejected this token, or no token was found. {_TOKEN_HELP}")
+        return UserError(f"{cluster} rejected this token, or no token was found. {_TOKEN_HELP}")
     if "mismatch" in text.lower():
-        return UserError(f"cannot join the Ray cluster at {address}: {text}. Install the same versions on all hosts")
+        return UserError(f"cannot join {cluster}: {text}. Install the same versions on all hosts")
     if isinstance(error, OSError):
         return NoRayCluster(
             f"no Ray cluster responds at {address!r}: run `ray start --head` on one host and "
             "`ray start --address=<that host>:6379` on the others, then `orch up` again; "
             "or try orch on this machine alone with `orch dev`. If the head has moved, set RAY_ADDRESS to its address"
         )
-    return UserError(f"cannot join the Ray cluster at {address}: {text}")
+    return UserError(f"cannot join {cluster}: {text}")
 
 
 def _knock(address: str) -> None:
