@@ -64,9 +64,19 @@ _SHARED_LANES = {
     ),
 }  # fmt: skip
 """The tests that start a Ray cluster, and those that use a container daemon or the host's bridge."""
+_EXTENDED_LANES = {
+    "ray": ("tests/deploy/test_pod.py", "tests/windows/"),
+    "second-ray": ("tests/survival/", "tests/procedures/", "tests/ledger/", "tests/test_benchmarks.py"),
+    "guest": ("tests/drivers/test_guest.py",),
+    "docker": (
+        "tests/devices/", "tests/sdk/test_image.py", "tests/scenarios/test_documented.py",
+        "tests/scenarios/test_documented_containers.py",
+    ),
+}  # fmt: skip
+"""These take precedence for extended tests, whose clusters would take hours one after another."""
 _FIRST_LANES = (
-    "ray", "docker", "metrics", "sim", "sdk", "vectors", "api", "ui", "actors", "runtime", "cli", "manual",
-    "federation", "multiregion", "scenarios", "history",
+    "ray", "second-ray", "docker", "metrics", "sim", "sdk", "vectors", "api", "ui", "actors", "runtime", "cli",
+    "manual", "federation", "multiregion", "scenarios", "history",
 )  # fmt: skip
 """The long lanes start first, so that the run does not end with one busy worker.
 
@@ -75,7 +85,10 @@ _FIRST_LANES = (
 
 
 def _lane(item: pytest.Item) -> str:
-    shared = (lane for lane, paths in _SHARED_LANES.items() if item.nodeid.startswith(paths))
+    lanes = list(_SHARED_LANES.items())
+    if item.get_closest_marker("extended"):
+        lanes = [*_EXTENDED_LANES.items(), *lanes]
+    shared = (lane for lane, paths in lanes if item.nodeid.startswith(paths))
     return next(shared, item.nodeid.removeprefix("tests/").partition("/")[0].partition(".")[0])
 
 
@@ -87,8 +100,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """With `--dist loadgroup`, one worker runs the tests of a lane in order, and then takes the next lane.
 
-    So at most one Ray cluster and one docker daemon exist at a time. Every other package is a lane of its own, which
-    keeps its tests on the cluster that they share.
+    So one docker daemon exists at a time, and one Ray cluster for each Ray lane. Every other package is a lane of its
+    own, which keeps its tests on the cluster that they share.
     """
     if lane := config.getoption("lane"):
         config.hook.pytest_deselected(items=[item for item in items if _lane(item) != lane])
