@@ -14,6 +14,8 @@ and makes its own Ray calls. The hosts are split evenly among the regions. All c
     gang      `--gang` members each download an upload of `--upload-mib`
     templates another system job, with a service template
 
+One region has `--servers`. Each of several regions has `--federated-servers`: twelve idle servers already take a core.
+
 `--slow` divides the rate of `busy`. Heartbeats and failover always have their real pace. `calibrate` compares the calls
 and bytes of hollow hosts with those of real hosts, by method.
 
@@ -71,7 +73,16 @@ STANDALONE: Final[Mapping[str, Callable[[argparse.Namespace], None]]] = {
 `hosts` in their argument is the list from `--hosts`, or empty: each case has its own default sizes.
 """
 DEFAULT_HOSTS: Final = (1000, 3000, 10_000)
-SIZES: Final = {"seconds": 60, "servers": 3, "rate": 50, "slow": 1, "gang": 1000, "upload_mib": 64, "timeout": 300}
+SIZES: Final = {
+    "seconds": 60,
+    "servers": 3,
+    "federated_servers": 1,
+    "rate": 50,
+    "slow": 1,
+    "gang": 1000,
+    "upload_mib": 64,
+    "timeout": 300,
+}
 
 
 def sizes(text: str) -> list[int]:
@@ -99,9 +110,13 @@ def measure(size: Size, wanted: argparse.Namespace, figures: Figures, failed: li
     with contained(label, failed), running_fleet(size, wanted, figures.setdefault(size, {})) as fleet:
         cases.join(fleet)
         for name, case in cases.CASES.items():
-            if name in wanted.only:
-                with contained(f"{name} with {label}", failed):
-                    case(fleet)
+            if name not in wanted.only:
+                continue
+            if name == "failover" and fleet.servers < 3:
+                note(f"failover is left out with {label}: it needs --federated-servers 3")
+                continue
+            with contained(f"{name} with {label}", failed):
+                case(fleet)
         if len(failed) > earlier:
             show_logs(fleet.regions[0].directory)
 

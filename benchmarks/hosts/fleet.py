@@ -49,7 +49,8 @@ class Fleet:
         self.size = size
         self.wanted = wanted
         self.figures = figures
-        self.regions = [Region(directory, number + 1, wanted.servers) for number in range(size.regions)]
+        self.servers: int = wanted.servers if size.regions == 1 else wanted.federated_servers
+        self.regions = [Region(directory, number + 1, self.servers) for number in range(size.regions)]
         self.hosts = dict(zip(self.regions, shares(size.hosts, size.regions), strict=True))
         """The live hollow hosts of each region."""
         self.generators: dict[Region, list[Client]] = {}
@@ -148,7 +149,7 @@ class Fleet:
         """Print a figure, and keep it for the curves."""
         progress("")
         self.figures[name] = value
-        report(f"hosts.{name}", value, unit, **self.size._asdict(), servers=self.wanted.servers, **config)
+        report(f"hosts.{name}", value, unit, **self.size._asdict(), servers=self.servers, **config)
 
     @contextmanager
     def metered(self, name: str, **config: Any) -> Iterator[None]:
