@@ -129,6 +129,7 @@ runc runc
 iptables iptables
 /bin/busybox busybox-static
 git git
+ssh openssh-client
 curl curl
 podman podman
 crun crun

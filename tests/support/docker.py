@@ -32,8 +32,6 @@ def docker_daemon() -> Iterator[str]:
         make_image(address)
         yield address
         return
-    if shutil.which("dockerd") is None or os.getuid() != 0:
-        pytest.skip("no docker daemon answers, and none can be started here")
     with private_daemon() as address:
         make_image(address)
         yield address
@@ -54,6 +52,8 @@ class PrivateDaemon:
     def __init__(
         self, *, live_restore: bool = True, flags: tuple[str, ...] = (), data_root: Path | None = None
     ) -> None:
+        if shutil.which("dockerd") is None or os.getuid() != 0:
+            pytest.skip("starting a docker daemon needs dockerd and root")
         self._options = ("--live-restore", *flags) if live_restore else flags
         self._directory = Path(tempfile.mkdtemp(prefix="orch-docker-"))
         self._data_root = data_root or self._directory / "data"
