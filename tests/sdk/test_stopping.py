@@ -11,7 +11,7 @@ import pytest
 from uv import find_uv_bin
 
 from orch.sdk.task import entry
-from orch.sdk.task.stopping import KILL_SIGNAL
+from orch.sdk.task.stopping import KILL_SIGNAL, kill_tree
 from tests.sdk.projects import write
 from tests.support.wait import wait_until
 
@@ -94,3 +94,14 @@ def test_the_program_saves_with_its_worker(tmp_path, wrapper, name):
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGUSR1"])
 def test_a_member_of_a_gang_saves(tmp_path, name):
     assert stopped(tmp_path, WRAPPERS["tee"], name, is_gang=True) == f"[rank 0] training\n[rank 0] saved {name}\n"
+
+
+def test_a_killed_tree_loses_its_parents_first(monkeypatch):
+    script = "for i in $(seq 40); do sleep 60 & done; echo started; wait"
+    killed = []
+    kill = os.kill
+    with subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE) as shell:
+        shell.stdout.readline()
+        monkeypatch.setattr(os, "kill", lambda pid, number: (killed.append(pid), kill(pid, number)))
+        kill_tree(shell.pid)
+    assert killed[0] == shell.pid and len(killed) == 41

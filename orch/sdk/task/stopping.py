@@ -100,8 +100,8 @@ def _trees(roots: Iterable[int]) -> dict[int, Process]:
 
 
 def kill_tree(pid: int) -> None:
-    """Kill a process and its descendants."""
-    for member in {pid, *_trees([pid])}:
+    """Kill a process and its descendants. Parents come first, or a shell could start its next command."""
+    for member in _trees([pid]) or [pid]:
         with suppress(OSError):
             os.kill(member, SIGKILL)
 
