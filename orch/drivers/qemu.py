@@ -137,7 +137,8 @@ class QemuDriver(SupervisedDriver):
 
     def clean_up(self, handle: TaskHandle) -> None:
         super().clean_up(handle)
-        _monitor(handle.id).unlink(missing_ok=True)
+        with contextlib.suppress(OSError):
+            _monitor(handle.id).unlink()
 
 
 def _program(emulator: str) -> str:
@@ -148,12 +149,22 @@ def _program(emulator: str) -> str:
 def _prepare_monitor(task: TaskConfig) -> Path:
     if user_identity(task.user).get("uid", os.getuid()) != os.getuid():
         raise DriverError("graceful_shutdown needs the virtual machine to run as the agent's user; remove `user`")
-    SOCKETS.mkdir(mode=0o700, exist_ok=True)
+    directory = _socket_directory()
+    directory.mkdir(mode=0o700, exist_ok=True)
+    if directory != SOCKETS and directory.lstat().st_uid != os.getuid():
+        raise DriverError(f"graceful_shutdown needs {directory}, which belongs to another user; remove that path")
     return _monitor(task.id)
 
 
+def _socket_directory() -> Path:
+    """An agent without root cannot create `SOCKETS`."""
+    if os.getuid() == 0 or os.access(SOCKETS, os.W_OK) or os.access(SOCKETS.parent, os.W_OK):
+        return SOCKETS
+    return Path(f"/tmp/{SOCKETS.name}-{os.getuid()}")
+
+
 def _monitor(task_id: str) -> Path:
-    return SOCKETS / f"{hashlib.sha256(task_id.encode()).hexdigest()[:16]}.sock"
+    return _socket_directory() / f"{hashlib.sha256(task_id.encode()).hexdigest()[:16]}.sock"
 
 
 def _network(task: TaskConfig) -> list[str]:
