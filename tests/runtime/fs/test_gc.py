@@ -115,6 +115,7 @@ def test_finished_allocations_stay_within_the_disk_budget_and_hold_no_mount(
 def test_the_count_is_enforced_while_sizes_are_measured(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(gc, "NEWEST", 1)
     monkeypatch.setattr(gc, "MEASURED_AT_ONCE", 1)
+    monkeypatch.setattr(gc, "repeat", lambda *_: None)  # a periodic collection would measure too
     node = TestNode(tmp_path, options={"gc_max_allocs": "3", "gc_max_disk_mb": "100", "gc_disk_usage_threshold": "100"})
     counts, used_bytes = [], gc.used_bytes
 
