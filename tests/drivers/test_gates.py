@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from orch.agent.options import NODE_OPTIONS
-from orch.drivers.catalog import make_drivers
+from orch.drivers.catalog import OFF_BY_DEFAULT, make_drivers
 from orch.drivers.configs import CONFIGS
 from orch.drivers.container import ContainerDriver
 from orch.drivers.qemu_image import drive_source
@@ -130,6 +130,11 @@ def node(supervisors: Supervisors, tmp_path: Path) -> Node:
 def test_every_key_is_harmless_or_gated_by_a_node_option(driver: str) -> None:
     gates = {key: field.gate.format(driver=driver) for key, field in leaves(CONFIGS[driver])}
     assert {key for key, gate in gates.items() if gate != HARMLESS and gate not in NODE_OPTIONS} == set()
+
+
+def test_every_driver_with_gated_keys_is_tested_or_off_by_default() -> None:
+    gated = {driver for driver in CONFIGS if any(field.gate != HARMLESS for _, field in leaves(CONFIGS[driver]))}
+    assert gated <= BASE.keys() | OFF_BY_DEFAULT.keys()
 
 
 @pytest.mark.parametrize("gated", GATED)
