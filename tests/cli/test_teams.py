@@ -16,6 +16,7 @@ from orch.rundata.core.pacing import Timing
 from tests.cli.conftest import Run
 from tests.cli.test_advice import use_terminal
 from tests.manual.shell import cluster_shell
+from tests.support.marks import needs_isolation
 from tests.support.secured import job_of, shell_task
 from tests.support.wait import wait_until
 
@@ -120,6 +121,7 @@ def test_an_invitation_is_repeated_replaced_and_revoked(team: Run, run: Run, roo
     assert "was revoked" in run("context", "add", str(file)).err
 
 
+@needs_isolation
 def test_a_member_sees_when_a_checkpoint_was_stored(team: Run, run: Run, root: Client) -> None:
     actions(team, "saving", "-network", "host")
     token = invited(team, "saving", "m").token

@@ -4,7 +4,6 @@ import json
 import os
 import re
 import shlex
-import shutil
 import subprocess
 import sys
 from importlib.util import find_spec
@@ -19,12 +18,12 @@ from orch.sdk.runs import RunOptions
 from tests.devices.nvml import FakeNvml
 from tests.sdk.conftest import Running
 from tests.sdk.projects import cli, package, wheel, write
+from tests.support.marks import needs_isolation
 from tests.tidy.test_docs import ROOT
 
 NODES = 2
 HAS_TORCH = find_spec("torch") is not None
 needs_torch = pytest.mark.skipif(not HAS_TORCH, reason="torch is needed in this environment")
-needs_isolation = pytest.mark.skipif(os.getuid() != 0 or not shutil.which("runc"), reason="root and runc are needed")
 TRAIN = """
     import os
     from pathlib import Path

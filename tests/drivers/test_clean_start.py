@@ -24,12 +24,11 @@ from orch.model.resources import AllocatedDevice, CPUShare, MemoryShare, TaskRes
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
 from tests.drivers.contract import TIMEOUT, Running
+from tests.support.marks import needs_isolation, needs_root
 from tests.support.node import TestNode, job
 
 ROOT: Final = Path(__file__).parents[2]
-needs_root = pytest.mark.skipif(os.getuid() != 0, reason="cgroups need root")
-needs_runc = pytest.mark.skipif(os.getuid() != 0 or not shutil.which("runc"), reason="exec needs root and runc")
-BOTH: Final = ["raw_exec", pytest.param("exec", marks=[pytest.mark.slow, needs_runc])]
+BOTH: Final = ["raw_exec", pytest.param("exec", marks=[pytest.mark.slow, needs_isolation])]
 GLIBC_SIGNALS: Final = 0b11 << 31
 """Two signals that glibc reserves; its posix_spawn sets them to be ignored."""
 
@@ -222,7 +221,7 @@ def test_a_task_restarts_with_logs_after_the_log_directory_was_swapped(
 
 
 @pytest.mark.slow
-@needs_runc
+@needs_isolation
 class TestExec:
     NAMESPACES = "readlink /proc/self/ns/pid /proc/self/ns/ipc"
 
@@ -281,7 +280,7 @@ print(msgspec.json.encode([(one.handle, str(one.logs)) for one in started]).deco
 
 
 @pytest.mark.slow
-@needs_runc
+@needs_isolation
 def test_tasks_of_release_79be533_are_adopted_and_its_supervisors_get_no_new_task(tmp_path: Path) -> None:
     archive = ["git", "archive", f"--output={tmp_path}/old.tar", "79be533", "orch", "tests"]
     if not shutil.which("git") or subprocess.run(archive, cwd=ROOT, capture_output=True).returncode:

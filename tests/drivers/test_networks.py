@@ -17,9 +17,8 @@ from orch.drivers.container_policy import ContainerPolicy
 from orch.interfaces import LogFiles, NetworkSpec, TaskConfig
 from orch.model.resources import DNSConfig
 from orch.runtime.networking.resolv import Resolver, host_resolver
+from tests.support.marks import needs_isolation
 from tests.support.node import TestNode, job
-
-needs_exec = pytest.mark.skipif(os.getuid() != 0 or not shutil.which("runc"), reason="exec needs root and runc")
 
 
 def test_an_isolated_network_uses_the_upstream_servers_of_a_loopback_stub(tmp_path: Path) -> None:
@@ -77,7 +76,7 @@ def test_options_of_another_mount_type_are_reported() -> None:
 
 
 @pytest.mark.slow
-@needs_exec
+@needs_isolation
 def test_a_cni_network_gets_interpolated_arguments_and_provides_dns(tmp_path: Path) -> None:
     result = {"ips": [{"address": "10.9.0.2/24"}], "dns": {"nameservers": ["10.9.0.1"], "search": ["plugin.test"]}}
     (tmp_path / "cni").mkdir()

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.marks import needs_root
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 
@@ -41,6 +42,7 @@ def written(count: Path) -> int:
     return int(count.read_text().strip() or 0) if count.exists() else 0
 
 
+@needs_root
 def test_tasks_survive_a_full_disk_and_new_tasks_fail_with_a_reason(small_disk: Path, tmp_path: Path) -> None:
     node = TestNode(small_disk)
     try:

@@ -13,6 +13,7 @@ from orch.rundata.core.chunks import digest_of
 from orch.rundata.remote import Remote
 from orch.sdk.outputs import describe
 from tests.sdk.projects import cli, write
+from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cache")]
@@ -162,6 +163,7 @@ def test_a_run_that_would_resume_from_nothing_is_rejected(start):
         start("pass", resume=start("pass").wait("complete", TIMEOUT))
 
 
+@needs_isolation
 def test_outputs_of_other_work_are_left_out(running, tmp_path):
     def submit(text, count):
         code = f"import os; os.chdir('/local'); os.mkdir('out'); open('out/{text}${{NOMAD_ALLOC_INDEX}}', 'w')"

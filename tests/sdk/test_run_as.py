@@ -12,6 +12,7 @@ from orch.model.volume import ClientHostVolume
 from orch.requests.policy_spec import BadSetting, read_policy
 from tests.sdk.conftest import Running
 from tests.sdk.projects import cli, write
+from tests.support.marks import needs_isolation
 
 NAMESPACE = """
     name = "lab"
@@ -88,6 +89,7 @@ def check_a_mapped_run(running, directory, **settings):
 
 
 @pytest.mark.slow
+@needs_isolation
 def test_a_run_has_its_submitters_ids(lab, tmp_path):
     check_a_mapped_run(lab, tmp_path)
 
@@ -99,6 +101,7 @@ def document(namespace="lab", config=None, **task):
 
 
 @pytest.mark.slow
+@needs_isolation
 def test_a_submitter_cannot_choose_the_ids(lab, tmp_path):
     first, second, unknown = (member(lab, name).client for name in ("lab/first", "lab/second", "lab/third"))
 
@@ -131,6 +134,7 @@ def test_a_submitter_cannot_choose_the_ids(lab, tmp_path):
 
 
 @pytest.mark.slow
+@needs_isolation
 def test_a_variable_gives_no_mapped_user(lab, tmp_path):
     settings = {"cluster": lab.cluster, "working_dir": tmp_path, "meta": {"who": "uid=41001,gid=41001"}}
     with pytest.raises(OrchError, match="does not exist on this node"):

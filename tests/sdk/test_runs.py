@@ -18,6 +18,7 @@ from orch.model.volume import ClientHostVolume
 from tests.sdk.conftest import Running
 from tests.sdk.projects import cli, package, wheel, write
 from tests.sdk.test_batch import ONCE
+from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -59,6 +60,7 @@ def pinned(running):
     return {"constraint": [orch.Constraint("${node.unique.id}", "=", running.local.nodes["n1"].client.node_id)]}
 
 
+@needs_isolation
 def test_a_script_has_a_home_its_python_its_threads_and_a_lasting_model_cache(running, start):
     code = """
         import os, pathlib, subprocess, sys
@@ -72,6 +74,7 @@ def test_a_script_has_a_home_its_python_its_threads_and_a_lasting_model_cache(ru
     assert lines(start(code, cpu=4100, **pinned(running))) == ["True 3 3", "True"]
 
 
+@needs_isolation
 def test_a_run_mounts_the_volume_of_the_manual(running, start, tmp_path):
     section = (Path(__file__).parents[2] / "docs/scripts.md").read_text().partition("## Volumes")[2]
     specification = section.partition("```hcl")[2].partition("```")[0]
@@ -83,6 +86,7 @@ def test_a_run_mounts_the_volume_of_the_manual(running, start, tmp_path):
     assert lines(start(code, volumes=["manual:/data:ro"])) == ["kept False"]
 
 
+@needs_isolation
 def test_a_login_does_not_reach_the_next_run(running, start):
     code = """
         import os, pathlib
@@ -136,6 +140,7 @@ def test_a_secret_reaches_the_script_but_not_the_job_and_ends_with_the_job(runni
         running.cluster.client.get(f"/v1/var/nomad/jobs/{job.id}")
 
 
+@needs_isolation
 def test_orch_run_mounts_a_volume_and_returns_outputs_that_outlive_the_node(running, tmp_path, volume):
     (volume / "input").write_text("from the volume")
     code = """
@@ -198,6 +203,7 @@ def test_a_drained_script_resumes_on_another_node_with_its_checkpoint_and_output
     job.stop()
 
 
+@needs_isolation
 def test_a_preempted_script_resumes_only_when_its_last_checkpoint_is_stored(running, start, volume):
     client = running.cluster.client
     client.put("/v1/operator/scheduler/configuration", {"PreemptionConfig": {"BatchSchedulerEnabled": True}})
@@ -230,6 +236,7 @@ def test_a_requeued_script_continues_from_its_checkpoint_without_a_retry(running
 
 
 @pytest.mark.parametrize("afterwards", ["pass", "time.sleep(600)"])
+@needs_isolation
 def test_the_oom_kill_of_a_child_process_is_reported(start, afterwards):
     job = start(f"""
         import subprocess, sys, time

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from orch.runtime.fs.alloc_dir import AllocDir
+from tests.support.marks import needs_root
 
 ME = (os.getuid(), os.getgid())
 
@@ -34,6 +35,7 @@ def test_a_symlink_made_by_a_task_does_not_change_the_mode_of_its_target(tmp_pat
 
 
 @pytest.mark.slow
+@needs_root
 def test_a_symlink_made_by_a_task_unmounts_nothing_on_the_host(tmp_path: Path) -> None:
     disk = tmp_path / "disk"
     disk.mkdir()
