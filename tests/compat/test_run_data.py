@@ -17,6 +17,7 @@ from orch.api.server.http import serve
 from tests.compat.test_data import PINNED, read_expected, unpack
 from tests.sdk.projects import cli
 from tests.support.cluster import LocalCluster, _listens, until
+from tests.support.marks import needs_isolation
 from tests.support.ports import free_port
 
 pytestmark = pytest.mark.slow
@@ -148,11 +149,13 @@ def test_the_archive_has_the_outputs_and_the_whole_log_of_an_evicted_job(resumed
     check_run(resumed, tmp_path, "archived", 2000)
 
 
+@needs_isolation
 def test_a_queued_run_starts_from_its_upload(resumed, tmp_path):
     resumed.job("queued").wait("complete", timeout=TIMEOUT)
     check_run(resumed, tmp_path, "queued", 3)
 
 
+@needs_isolation
 def test_an_interrupted_run_resumes_from_its_checkpoint_with_its_outputs(resumed, tmp_path):
     run = resumed.job("interrupted")
     run.wait("complete", timeout=TIMEOUT)
@@ -160,6 +163,7 @@ def test_an_interrupted_run_resumes_from_its_checkpoint_with_its_outputs(resumed
     assert (tmp_path / "out/steps.txt").read_text() == "0 before\n1 before\n2 before\n3 after\n4 after\n5 after\n"
 
 
+@needs_isolation
 def test_an_interrupted_map_makes_only_the_remaining_calls(fixtures, resumed):
     if read_expected(fixtures)["run_data"]["python"] != list(sys.version_info[:2]):
         pytest.skip("the fixture's function was pickled by another minor version of Python")

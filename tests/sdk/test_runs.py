@@ -256,6 +256,7 @@ def test_a_signal_ends_a_script_as_it_does_in_a_shell(running, tmp_path, name, c
     assert (done.returncode, done.stdout) == (code, "")
 
 
+@needs_isolation
 def test_orch_run_says_which_flags_it_took_and_what_to_do_after_an_oom_kill(running, tmp_path):
     write(tmp_path, {"m.py": "import sys; print(sys.argv[1:]); data = b'x' * (400 << 20)"})
     done = cli(running, tmp_path, "run", "m.py", "--lr", "1", "--memory", "128MiB")
@@ -307,6 +308,7 @@ def test_no_rank_replaces_a_new_file_with_its_restored_or_uploaded_copy(start, t
     assert [(tmp_path / "out" / rank).read_text() for rank in "01"] == ["attempt 2"] * 2
 
 
+@needs_isolation
 def test_a_job_file_has_the_same_settings(running, tmp_path):
     wheel(tmp_path, "V = 7")
     encoded = (tmp_path / "tiny-1.0-py3-none-any.whl").read_bytes().hex()
@@ -384,6 +386,7 @@ def test_only_a_jobs_own_tasks_read_its_private_blobs_and_only_nodes_write_its_a
         b"".join(reader.read("/v1/blob/private-x", job=job.id))
 
 
+@needs_isolation
 def test_a_function_has_the_same_settings_and_returns_the_value_of_rank_0(running, tmp_path, volume):
     @orch.function(cluster=running.cluster, cpu=100, memory=200, nodes=2, volumes=["data:/data"], outputs=["out"])
     def member():
@@ -417,6 +420,7 @@ def test_a_private_ray_has_what_was_allocated_and_leaves_no_process(running, sta
     assert not [alloc["ID"] for alloc in job.allocations() if alloc["ID"] in groups]
 
 
+@needs_isolation
 def test_the_python_driver_installs_requirements_and_projects_and_starts_ray(running, tmp_path):
     package(tmp_path, "own", "V = 'project'")
     write(tmp_path, {"req.txt": "/local/project\n"})

@@ -14,6 +14,7 @@ from orch.model.errors import BadRequest, Timeout
 from orch.rundata.server.copies import Copies
 from orch.sdk import results
 from orch.sdk.task import heads
+from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -125,6 +126,7 @@ def test_setup_runs_once_for_each_process_and_again_after_a_crash_or_a_timeout(r
     assert [predict("ok"), predict("ok")] == [1, 2]
 
 
+@needs_isolation
 def test_a_failed_setup_and_exhausted_memory_are_explained(remote):
     broken = remote(abs).options(setup=lambda: {}["weights"]).map(range(100), max_parallel=1)
     greedy = remote(lambda: len(b"x" * (900 << 20))).submit()
