@@ -23,6 +23,7 @@ These cases have default sizes of their own, and their modules say what is real 
 
     gcs              Ray's head with idle dedicated hosts, whose raylets are hollow (`raylets.py`)
     gcs-calibration  a hollow raylet's calls to Ray's head beside a real host's, by method
+    head-loss        2,000 hosts with tasks lose the host of Ray's head (`head_loss.py`)
     head-move        2,000 hosts join a new head in waves (`head_move.py`)
     shared-ledger    Ray's head under `orch up`, with the ledger on 300 hosts of eight GPUs (`bring_up.py`)
     shared-plain     Ray's head under `orch up`, with 2,000 hosts and no ledger
@@ -45,7 +46,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final
 
-from benchmarks.hosts import cases
+from benchmarks.hosts import cases, head_loss
 from benchmarks.hosts.calibration import calibrate
 from benchmarks.hosts.curves import curves, growths
 from benchmarks.hosts.fleet import HOSTS_PER_GENERATOR, Figures, Size, running_fleet
@@ -63,6 +64,7 @@ STANDALONE: Final[Mapping[str, Callable[[argparse.Namespace], None]]] = {
     "calibrate": calibrate,
     "gcs": _imported_late("raylets", "measure_idle"),
     "gcs-calibration": _imported_late("raylets", "calibrate"),
+    "head-loss": head_loss.measure,
     "head-move": _imported_late("head_move", "measure"),
     "shared-ledger": _imported_late("bring_up", "measure_ledger"),
     "shared-plain": _imported_late("bring_up", "measure_plain"),
@@ -81,7 +83,7 @@ SIZES: Final = {
     "slow": 1,
     "gang": 1000,
     "upload_mib": 64,
-    "timeout": 300,
+    "timeout": 900,
 }
 
 
@@ -136,6 +138,9 @@ def parse_arguments() -> argparse.Namespace:
             parser.error(f"--{name.replace('_', '-')} must be at least 1")
     if "nomad" in wanted.only and not shutil.which(wanted.nomad):
         parser.error("the case nomad needs --nomad with the path of Nomad's binary")
+    for name in ("failover", "head-loss"):
+        if name in wanted.only and wanted.servers < 3:
+            parser.error(f"the case {name} needs --servers 3 or more: select other cases with --only")
     if cases.CASES.keys().isdisjoint(wanted.only):
         return wanted
     hosts = wanted.hosts or DEFAULT_HOSTS
@@ -143,8 +148,6 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"--regions is limited to {MAX_REGIONS}, and each region needs two hosts")
     if hosts[-1] > wanted.regions[0] * MAX_GENERATORS * HOSTS_PER_GENERATOR:
         parser.error(f"--hosts is limited to {MAX_GENERATORS * HOSTS_PER_GENERATOR} in each region")
-    if "failover" in wanted.only and wanted.servers < 3:
-        parser.error("the case failover needs --servers 3 or more: select other cases with --only")
     if not wanted.picture.parent.is_dir():
         parser.error(f"--picture: {wanted.picture.parent} is not a directory")
     return wanted

@@ -27,6 +27,8 @@ from orch.client.sync_client import Client
 from tests.support.ports import free_port
 
 HOSTS_PER_GENERATOR: Final = 2500
+JOINING: Final = 50
+"""The most hosts of one generator that are between their start and their first poll."""
 STATUS_SECONDS: Final = 0.25
 GENERATOR: Final = "generator"
 
@@ -70,11 +72,13 @@ class Fleet:
             assert joined["num_joined"], joined["error"]
             poll(lambda region=region: region.get(f"/v1/node/pool/{probe.HOLLOW}"), "the node pool to replicate")
         for region in self.regions:
-            self._start_generators(region)
+            self.start_generators(region)
 
-    def _start_generators(self, region: Region) -> None:
+    def start_generators(self, region: Region) -> None:
+        """Start generators on the Ray of the region's newest head."""
         progress(f"starting the generators of region {region.name}")
         sizes = shares(self.hosts[region], math.ceil(self.hosts[region] / HOSTS_PER_GENERATOR))
+        namespace = poll(lambda: region.get("/v1/namespace/default"), "the default namespace")
         plans = [
             Plan(
                 number=number,
@@ -83,7 +87,7 @@ class Fleet:
                 port=free_port(),
                 join=tuple((ip, region.serf_port) for ip in region.servers.values()),
                 token_file=str(region.token_file),
-                namespace_index=region.get("/v1/namespace/default")["CreateIndex"],
+                namespace_index=namespace["CreateIndex"],
             )
             for number, hosts in enumerate(sizes, 1)
         ]
@@ -102,11 +106,11 @@ class Fleet:
         for generator in self.generators[region]:
             poll(lambda generator=generator: generator.get("/status"), "a generator to listen")
 
-    def join(self) -> None:
+    def join(self, at_once: int = JOINING) -> None:
         """Start all hollow hosts, and wait until each has polled."""
         for generators in self.generators.values():
             for generator in generators:
-                generator.put("/join")
+                generator.put("/join", at_once=at_once)
         self.await_count("joined", self.size.hosts, timeout=max(self.wanted.timeout, self.size.hosts / 20))
 
     # --- the hosts' view ---------------------------------------------------------------------------------------------

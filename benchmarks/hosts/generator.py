@@ -17,7 +17,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, final
 
 import msgspec
 import psutil
@@ -44,9 +44,6 @@ from orch.model.run_data import NodeCache
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.runtime.config import ClientConfig
 from orch.runtime.run_data.cache import UploadCache
-
-JOINING: Final = 50
-"""The most hosts of one generator that are between their start and their first poll."""
 
 
 class _Inline(ThreadPoolExecutor):
@@ -93,14 +90,14 @@ class Generator:
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", self._plan.port).start()
 
-    async def _join(self, _: web.Request) -> web.Response:
-        self._shared.spawn(self._start_hosts())
+    async def _join(self, request: web.Request) -> web.Response:
+        self._shared.spawn(self._start_hosts(int(request.query["at_once"])))
         return web.json_response({})
 
-    async def _start_hosts(self) -> None:
+    async def _start_hosts(self, at_once: int) -> None:
         for number in range(self._plan.hosts):
             self._hosts[number] = self._start_host(number)
-            while number >= JOINING and not self._hosts[number - JOINING].peers.polls:
+            while number >= at_once and not self._hosts[number - at_once].peers.polls:
                 await asyncio.sleep(0.02)
         gc.freeze()  # a full collection of all hosts would delay their heartbeats
 
@@ -110,8 +107,8 @@ class Generator:
         ip = host_ip(plan.region_number, plan.number, number)
         node = replace(
             self._node,
-            id=str(uuid.uuid4()),
-            secret_id=str(uuid.uuid4()),
+            id=str(uuid.uuid5(uuid.NAMESPACE_DNS, ip)),  # the same in a generator's successor on a new Ray
+            secret_id=str(uuid.uuid5(uuid.NAMESPACE_URL, ip)),
             name=name,
             http_addr=f"{ip}:{plan.port}",
             attributes={**self._node.attributes, "unique.hostname": name},
@@ -202,6 +199,7 @@ def main(address: str, region: str, plans: str) -> None:
     cluster.connect(address)
     servers = tuple(name for name in supervisor.actor_names() if name.startswith("server-"))
     hosts = [host for host in supervisor.hosts() if not probe.kind_of(host.label)]
+    hosts = [host for host in hosts if not address.startswith(f"{host.address}:")] or hosts  # the head's may be lost
     for plan in msgspec.json.decode(plans, type=list[Plan]):
         name = f"{probe.HOLLOW}-{plan.number}"
         entry = "benchmarks.hosts.generator:make_generator"

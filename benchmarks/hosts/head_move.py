@@ -8,7 +8,7 @@ node was ready, and listens to the later hosts' announcements (`raylets_hollow.p
 last of these calls, and no sooner than the real host did. All hosts together poll at most 500 times a second, so
 announcements come in larger batches than real hosts would get, and the GCS's CPU time is a lower bound. If
 `cpu.generator` is near one core, the hollow hosts limited the run. There is no old Ray, and no node agent that would
-register with the new leader.
+register with the new leader: `head_loss.py` has those.
 
 `head_move.total` adds the default `ray.head_timeout`, for which the agents wait for the lost head, and the measured
 start of the new head.

@@ -7,28 +7,23 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, cast, final
+from typing import Any, cast, final
 
 from benchmarks.hosts import probe
-from benchmarks.hosts.runtime import Shared, StubRuntime, is_set_within
+from benchmarks.hosts.hollow_agent import HollowAgent
+from benchmarks.hosts.runtime import Shared, StubRuntime
 from orch.actors import ray_internals
-from orch.actors.installation import own_release
 from orch.actors.node import NodeAgent
 from orch.actors.protocols import to_node, to_server
 from orch.actors.rpc import transport
 from orch.actors.rpc.reconnect import Reconnector
 from orch.actors.rpc.server_pool import Servers
-from orch.agent.host import daemon, discovery
-from orch.agent.host.election import Election
 from orch.agent.host.settings import AgentSettings
 from orch.model.errors import OrchError
 from orch.model.method import Binding
 from orch.model.node import Node
-
-DISCOVERY_SECONDS: Final = 30.0
-"""Between two steps of an agent whose view is unchanged. A real agent takes a step each second, and sends nothing."""
 
 
 @final
@@ -42,8 +37,6 @@ class Machine:
         self.head_threads = ThreadPoolExecutor(transport.HEAD_THREADS, "ray-head")
         self.reconnector = Reconnector(lambda: None)  # loopback stalls no connection
         self.peers: list[HostPeers] = []
-        self.versions = discovery.versions()
-        self.runtime = discovery.runtime()
 
     async def watch_exits(self) -> None:
         """The check of `RayPeers`, whose timer for each host would cost more than all calls."""
@@ -136,7 +129,7 @@ class HollowHost(NodeAgent):
         self.runtime = StubRuntime(node, self.for_tasks(node.id, node.secret_id), self.report_async, machine.shared)
         self.start(cast(Any, self.runtime), lock=-1)
         self.report_caches(self.runtime)
-        self._changes.add(machine.shared.spawn(_discover(settings, machine)))
+        self._changes.add(machine.shared.spawn(HollowAgent(settings).run()))
 
     async def _check_spool(self) -> None:
         """A node without garbage-collected logs has nothing to ask."""
@@ -145,32 +138,3 @@ class HollowHost(NodeAgent):
         """Stop sending, without a word to the servers. The host must have no allocation that is about to change."""
         for task in (self._task, *self._changes):
             task.cancel()
-
-
-async def _discover(settings: AgentSettings, machine: Machine) -> None:
-    """The loop of `orch agent` on a client host whose Ray is running."""
-    election = Election(settings.name, is_server=False, servers=settings.servers, timeout=settings.head_timeout)
-    changed = asyncio.Event()
-    client = discovery.Discovery(settings, _status_of(settings, election, machine), changed.set)
-    try:
-        while True:
-            changed.clear()
-            statuses, rejections = await client.poll()
-            assert not rejections, rejections
-            election.step((status.vote for status in statuses), now=time.monotonic(), run="", address="")
-            await is_set_within(changed, DISCOVERY_SECONDS if statuses else daemon.POLL_SECONDS)
-    finally:
-        await client.close()
-
-
-def _status_of(settings: AgentSettings, election: Election, machine: Machine) -> Callable[[], discovery.Status]:
-    return lambda: discovery.Status(
-        vote=election.vote(now=time.monotonic()),
-        address=(settings.ip, settings.port),
-        is_server=False,
-        is_dedicated=settings.is_dedicated,
-        versions=machine.versions,
-        runtime=machine.runtime,
-        release=own_release(),
-        ray_run=f"{id(settings):016x}",
-    )

@@ -204,10 +204,21 @@ class Region:
         leader = self.leader()
         return next((client for name, client in self.clients.items() if name != leader), self.clients[leader])
 
+    def head_host(self) -> str:
+        """The name of the host with Ray's head."""
+        return next(name for name in self.servers if self.processes(name, "gcs_server"))
+
     def head_address(self) -> str:
         """The address of Ray's head."""
-        host = next(name for name in self.servers if self.processes(name, "gcs_server"))
-        return f"{self.servers[host]}:{self._ray_port}"
+        return f"{self.servers[self.head_host()]}:{self._ray_port}"
+
+    def power_off(self, host: str) -> None:
+        """Kill all processes of a server host, and forget the host."""
+        agent = self._agents.pop(host)
+        del self.servers[host], self.clients[host]
+        for process in (agent, *agent.children(recursive=True)):
+            with suppress(psutil.Error):
+                process.kill()
 
     def processes(self, host: str, title: str) -> list[psutil.Process]:
         """A host's processes whose command line starts with a program or an actor of this name."""

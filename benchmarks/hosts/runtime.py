@@ -26,7 +26,7 @@ from orch.actors.protocols import to_node
 from orch.lifecycle import events
 from orch.lifecycle.alloc import AllocMachine
 from orch.lifecycle.restart import ExitResult
-from orch.model.alloc import Allocation, NetworkStatus
+from orch.model.alloc import RUNNING, Allocation, NetworkStatus
 from orch.model.bundle import NodeAllocs
 from orch.model.errors import OrchError, SystemFailure
 from orch.model.job import Job
@@ -109,7 +109,7 @@ class StubRuntime:
     # --- what the node agent calls -----------------------------------------------------------------------------------
 
     def recover(self) -> None:
-        """A hollow host is always new."""
+        """A hollow host stores nothing. It adopts the allocations that the servers list as running."""
 
     def fingerprint(self) -> Node:
         return self.node
@@ -172,7 +172,9 @@ class StubRuntime:
         machine = AllocMachine(group, job.type, now=time.time_ns(), draw=JITTER.random, is_gang=job.is_gang)
         machine.begin(time.time_ns())
         machine.note(task.name, events.setup(), time.time_ns())
-        await self._send(_report_of(alloc, machine))
+        is_adopted = alloc.client_status == RUNNING
+        if not is_adopted:
+            await self._send(_report_of(alloc, machine))
         if INPUT_KEY in job.meta:
             downloaded = await self._blocking(self._shared.downloads, self._download, alloc)
             counts["bytes downloaded"] += downloaded
@@ -184,7 +186,7 @@ class StubRuntime:
             output = base64.b64encode(random.randbytes(size // 4 * 3))
             self._logs[alloc.id] = LogTail(alloc_id=alloc.id, task=task.name, kind="stdout", data=output)
         machine.task_started(task.name, time.time_ns())
-        counts["started"] += 1
+        counts["adopted" if is_adopted else "started"] += 1
         await self._send(_report_of(alloc, machine))
         counts[f"running {job.id}"] += 1
         if registrations := self._registrations(alloc, task.name, task.services):
