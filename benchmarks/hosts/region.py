@@ -118,7 +118,8 @@ class Region:
         self.token_file = directory / f"{self.name}.token"
         self.token_file.write_text(secrets.token_hex(32))
         self._http_port = free_port()
-        self._ray_port = free_port()
+        self._ray_ports: dict[str, int] = {}
+        """A head listens on all addresses: on a shared port, a new head would get the calls to the lost head."""
         self._counts = directory / f"{self.name}.counts"
         self._counts.mkdir()
         self._agents: dict[str, psutil.Popen] = {}
@@ -170,7 +171,8 @@ class Region:
     def _start(self, name: str, ip: str, role: str) -> None:
         home = self.directory / name.replace(f"{probe.REAL}-0", "c")  # Ray's sockets need a short path
         home.mkdir()
-        ports = {"http_port": self._http_port, "serf_port": self.serf_port, "ray_port": self._ray_port}
+        self._ray_ports[name] = free_port()
+        ports = {"http_port": self._http_port, "serf_port": self.serf_port, "ray_port": self._ray_ports[name]}
         config = _CONFIG.format(name=name, region=self.name, home=home, ip=ip, token_file=self.token_file, **ports)
         (home / "agent.hcl").write_text(config + role)
         with (home / "agent.log").open("wb") as log:
@@ -210,7 +212,8 @@ class Region:
 
     def head_address(self) -> str:
         """The address of Ray's head."""
-        return f"{self.servers[self.head_host()]}:{self._ray_port}"
+        host = self.head_host()
+        return f"{self.servers[host]}:{self._ray_ports[host]}"
 
     def power_off(self, host: str) -> None:
         """Kill all processes of a server host, and forget the host."""
