@@ -15,6 +15,7 @@ and makes its own Ray calls. The hosts are split evenly among the regions. All c
     templates another system job, with a service template
 
 One region has `--servers`. Each of several regions has `--federated-servers`: twelve idle servers already take a core.
+`failover` and `gang` need followers there. The heaviest fleet runs first, so a machine that is too small fails early.
 
 `--slow` divides the rate of `busy`. Heartbeats and failover always have their real pace. `calibrate` compares the calls
 and bytes of hollow hosts with those of real hosts, by method.
@@ -114,8 +115,8 @@ def measure(size: Size, wanted: argparse.Namespace, figures: Figures, failed: li
         for name, case in cases.CASES.items():
             if name not in wanted.only:
                 continue
-            if name == "failover" and fleet.servers < 3:
-                note(f"failover is left out with {label}: it needs --federated-servers 3")
+            if name in ("failover", "gang") and size.regions > 1 and fleet.servers < 3:
+                note(f"{name} is left out with {label}: it needs --federated-servers 3")
                 continue
             with contained(f"{name} with {label}", failed):
                 case(fleet)
@@ -160,8 +161,8 @@ def main() -> None:
     figures: Figures = {}
     failed: list[str] = []
     if not cases.CASES.keys().isdisjoint(wanted.only):
-        for regions in wanted.regions:
-            for hosts in wanted.hosts or DEFAULT_HOSTS:
+        for regions in reversed(wanted.regions):
+            for hosts in reversed(wanted.hosts or DEFAULT_HOSTS):
                 measure(Size(hosts, regions), wanted, figures, failed)
                 draw(wanted.picture, "orch with hollow hosts", curves(figures), "{:,.0f} hosts")
             for growth in growths(figures, regions):
