@@ -2,20 +2,14 @@
 
 from __future__ import annotations
 
-import os
-import shutil
 import sys
 from pathlib import Path
 from typing import Any
-
-import pytest
 
 from tests.scenarios.harness import Run, Scenarios, block
 
 scenarios = Scenarios()
 scenario = scenarios.add
-needs_exec = pytest.mark.skipif(os.getuid() != 0 or not shutil.which("runc"), reason="exec needs root and runc")
-needs_root = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
 
 SECOND = 1_000_000_000
 PRESTART = block("lifecycle", hook="prestart")

@@ -14,13 +14,12 @@ from tests.scenarios.jobs import (
     POSTSTOP,
     PRESTART,
     SIDECAR,
-    needs_exec,
-    needs_root,
     scenario,
     serve,
     wait_for,
     web_server,
 )
+from tests.support.marks import needs_isolation, needs_root
 
 QUICK_UPDATE = block("update", min_healthy_time="100ms")
 RETRY = block("restart", attempts=3, delay="100ms", interval="1h")
@@ -293,7 +292,7 @@ def root_init_task_prepares_a_directory_for_an_unprivileged_task(run: Run) -> No
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def exec_and_raw_exec_tasks_share_the_allocation_directory(run: Run) -> None:
     init = task("init", "echo shared >$NOMAD_ALLOC_DIR/data/f", PRESTART)
     conf = block("template", data='{{ env "NOMAD_ALLOC_DIR" }}\n', destination="${NOMAD_SECRETS_DIR}/conf")
@@ -302,7 +301,7 @@ def exec_and_raw_exec_tasks_share_the_allocation_directory(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def exec_task_is_pinned_to_its_reserved_core(run: Run) -> None:
     script = "echo $NOMAD_CPU_CORES; grep Cpus_allowed_list /proc/self/status | cut -f2"
     run.group("batch", NO_RETRY, task("main", script, driver="exec", resources="cores = 1\nmemory = 64"))

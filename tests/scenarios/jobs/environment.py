@@ -7,7 +7,8 @@ import json
 from typing import Any
 
 from tests.scenarios.harness import NO_RETRY, Run, block, task
-from tests.scenarios.jobs import PORT, needs_exec, needs_root, scenario
+from tests.scenarios.jobs import PORT, scenario
+from tests.support.marks import needs_isolation, needs_root
 from tests.support.ports import free_port
 
 
@@ -211,7 +212,7 @@ def secrets_stay_out_of_task_events(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def exec_task_sees_its_directories_at_the_root(run: Run) -> None:
     script = "echo $NOMAD_ALLOC_DIR $NOMAD_TASK_DIR $NOMAD_SECRETS_DIR $(id -un) $(ls @DIR@ 2>/dev/null || echo hidden)"
     run.group("batch", NO_RETRY, PORT, task("main", script, driver="exec"))
@@ -219,7 +220,7 @@ def exec_task_sees_its_directories_at_the_root(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def exec_task_gets_the_group_s_name_servers(run: Run) -> None:
     dns = block("dns", servers=["192.0.2.53"], searches=["${meta.rack}.example"], options=["ndots:2"])
     run.group("batch", NO_RETRY, block("network", dns), task("main", "cat /etc/resolv.conf", driver="exec"))
@@ -227,7 +228,7 @@ def exec_task_gets_the_group_s_name_servers(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def memory_hog_is_killed(run: Run) -> None:
     hog = task("main", "exec dd if=/dev/zero of=/dev/null bs=300M count=1", driver="exec", resources="memory = 32")
     run.group("batch", NO_RETRY, hog)

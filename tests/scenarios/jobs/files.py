@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 
 from tests.scenarios.harness import FOREVER, NO_RETRY, Run, block, task
-from tests.scenarios.jobs import PORT, PRESTART, needs_exec, needs_root, scenario
+from tests.scenarios.jobs import PORT, PRESTART, scenario
+from tests.support.marks import needs_isolation, needs_root
 
 VALUE = '{{ with nomadVar "nomad/jobs/@JOB@" }}{{ .v }}{{ end }}\n'
 QUICK_UPDATE = block("update", min_healthy_time="100ms")
@@ -75,7 +76,7 @@ def template_has_its_owner_and_mode(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def exec_task_reads_its_private_template(run: Run) -> None:
     private = template(data="sesame", destination="secrets/key", perms="600")
     run.group("batch", task("main", "cat secrets/key", private, driver="exec"))
@@ -206,7 +207,7 @@ def artifact_chown_gives_the_file_to_the_task_s_user(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def database_keeps_its_volume_across_versions(run: Run) -> None:
     path = run.host_volume()
 
@@ -222,7 +223,7 @@ def database_keeps_its_volume_across_versions(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def read_only_volumes_reject_writes(run: Run) -> None:
     (run.host_volume() / "model").write_text("weights\n")
     run.host_volume("@JOB@-2")
@@ -238,7 +239,7 @@ def read_only_volumes_reject_writes(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def each_replica_gets_its_own_volume(run: Run) -> None:
     paths = [run.host_volume(f"@JOB@[{index}]") for index in range(2)]
     mount = block("volume_mount", volume="v", destination="/data")
@@ -303,7 +304,7 @@ def sidecar_tails_the_main_task_s_log(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 @pytest.mark.skipif(not shutil.which("java"), reason="needs java")
 def jvm_service_gets_its_options(run: Run) -> None:
     source = (

@@ -7,7 +7,8 @@ import subprocess
 import pytest
 
 from tests.scenarios.harness import FOREVER, NO_RETRY, ApiError, Run, block, task
-from tests.scenarios.jobs import SECOND, needs_exec, scenario, serve, wait_for
+from tests.scenarios.jobs import SECOND, scenario, serve, wait_for
+from tests.support.marks import needs_isolation
 from tests.support.ports import free_port
 
 
@@ -62,7 +63,7 @@ def distinct_hosts_keeps_replicas_apart(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def single_writer_volume_admits_one_allocation(run: Run) -> None:
     run.host_volume()
     modes = {"access_mode": "single-node-single-writer", "attachment_mode": "file-system"}
@@ -73,7 +74,7 @@ def single_writer_volume_admits_one_allocation(run: Run) -> None:
 
 
 @scenario
-@needs_exec
+@needs_isolation
 def host_to_task_propagation_shows_later_mounts(run: Run) -> None:
     path = run.host_volume()
     (path / "late").mkdir()
