@@ -18,6 +18,8 @@ EXPECTED = (
     "this host lacks the loopback address",
     "this kernel lends no control groups",
     "systemd is needed",
+    # tests that tests/drivers/test_guest.py runs in its guest
+    "reloads the host's systemd",
     # the versions that the distribution has
     "Docker loads OCI archives only with the containerd image store",
     "needs a recent podman",
