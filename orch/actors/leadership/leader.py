@@ -108,7 +108,7 @@ class Leader:
             replica.telemetry.expect_faults(name)
         self._schedulers: dict[str, SchedulerFacts] = {}
         guard = partial(replica.telemetry.containing, "liveness")
-        self.hangs = Watchdog(peers, guard=guard)
+        self.hangs = Watchdog(peers, guard=guard, fleet_size=lambda: len(self.heartbeats))
         self.lost_hosts = LostHosts(
             peers, self.heartbeats, lambda: replica.store.snapshot(), now=clock.now, guard=guard
         )
