@@ -15,6 +15,7 @@ from benchmarks.hosts.fleet import Fleet
 from benchmarks.hosts.region import Region
 from benchmarks.hosts.usage import MIB
 from benchmarks.support import progress
+from orch.api.endpoints.history import PARTIAL
 from orch.model.errors import OrchError
 from orch.runtime.templates import watch
 
@@ -101,6 +102,8 @@ def _await_stored_logs(fleet: Fleet, region: Region, job_id: str) -> None:
         for alloc_id in list(missing):
             with suppress(OrchError):
                 log = b"".join(client.read(f"/v1/client/fs/logs/{alloc_id}", task="main", type="stdout", plain=True))
+                if log.endswith(PARTIAL):  # stored while the task ran; the final copy follows
+                    continue
                 assert len(log) == jobs.LOG_BYTES, f"the stored log of allocation {alloc_id} has {len(log)} bytes"
                 missing.remove(alloc_id)
         return len(missing)

@@ -143,9 +143,12 @@ class Fleet:
             time.sleep(STATUS_SECONDS * math.ceil(self.size.hosts / HOSTS_PER_GENERATOR))
 
     def submit(self, region: Region, document: Document) -> None:
-        """Register a job through the first server of the first region, which forwards the request."""
+        """Register a job through the first server of the first region, which forwards the request.
+
+        An election, which `metered` reports, makes the request fail. Registering a job twice changes nothing.
+        """
         client = next(iter(self.regions[0].clients.values()))
-        client.put("/v1/jobs", {"Job": document}, region=region.name)
+        poll(lambda: client.put("/v1/jobs", {"Job": document}, region=region.name), f"job {document['ID']}", 1.0)
 
     # --- figures -----------------------------------------------------------------------------------------------------
 
