@@ -67,10 +67,10 @@ def test_function_runs_in_an_image_without_orch(remote, tmp_path):
 
     @remote
     def inspect(number):
-        import importlib
+        import orch as imported  # with importlib, the variables of all collected test modules would travel
 
         print("called", number)
-        has_orch = not importlib.import_module("orch").__name__.endswith(".standin")
+        has_orch = not imported.__name__.endswith(".standin")
         return 6 // number, Path("/.dockerenv").exists(), has_orch, Path("data.txt").read_text()
 
     run = inspect.options(working_dir=tmp_path).map([2, 0], max_parallel=1)
