@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from orch.platform import disk
+from orch.platform import WINDOWS, disk
 from orch.rundata.core.manifest import Kind
 from orch.rundata.core.tree import Baseline, Status
 from orch.runtime.context import TaskContext
-from orch.runtime.run_data.declared import paths_of, state_file, works_of
-from orch.runtime.run_data.scanner import walk
+from orch.runtime.run_data.declared import part_of, paths_of, state_file, works_of
+from orch.runtime.run_data.scanner import GONE, Cursor, walk
 
 NAME: Final = "baseline"
 
@@ -25,11 +27,32 @@ def has_baseline(context: TaskContext) -> bool:
     return bool(listings) and len(listings) == len(works_of(context))
 
 
-def save_baseline(context: TaskContext, baseline: Baseline) -> None:
+def save_baseline(context: TaskContext, baseline: Baseline, check: Callable[[], None]) -> None:
+    """`check` may raise to cancel.
+
+    A gang's baseline and its files must outlast a power loss. Otherwise the shards of other ranks would count as this
+    rank's writes, and replace newer shards. A single rank's files can be repaired from the newest generation.
+    """
+    must_last = bool(baseline.listing) and part_of(context).ranks > 1
+    if must_last:
+        _sync_files(context, baseline, check)
     draft = state_file(context, f"{NAME}.draft")
     with open(disk.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:
         file.write(msgspec.msgpack.encode(baseline))
-    draft.replace(state_file(context, NAME))
+        if must_last:
+            file.flush()
+            disk.sync(file.fileno())
+    draft.replace(state_file(context, NAME))  # if a power loss undoes this, the node restores the task again
+
+
+def _sync_files(context: TaskContext, baseline: Baseline, check: Callable[[], None]) -> None:
+    flags = os.O_RDWR if WINDOWS else os.O_RDONLY
+    with Cursor(context.directory) as cursor:
+        for path, status in baseline.listing.items():
+            check()
+            if status.kind is Kind.FILE:
+                with suppress(*GONE, PermissionError), cursor.open(path, flags) as file:
+                    disk.sync(file.fileno())
 
 
 def load_baseline(context: TaskContext) -> Baseline:

@@ -74,8 +74,11 @@ class RunDataHook(TaskHook):
         context = self.context
         self.restore()
         self._open_at_stop = []
+        may_be_torn = False
         if self.works_at_exit:
-            state_file(context, VERDICT).unlink(missing_ok=True)
+            verdict = state_file(context, VERDICT)
+            may_be_torn = not verdict.exists() or bool(verdict.read_bytes())
+            verdict.unlink(missing_ok=True)
         needs_files = self.may_block and not has_baseline(context)
         # A system job restarts even without servers.
         needs_repair = self.may_block and not self._is_intact and context.alloc.job.type != SYSTEM
@@ -98,7 +101,7 @@ class RunDataHook(TaskHook):
                 else:
                     context.namespace_index = transfer.remote.describe().namespace_index
                     if needs_repair:
-                        self._repair(transfer)
+                        self._repair(transfer, may_be_torn=may_be_torn)
             self._is_intact = True
         except (OrchError, OSError) as error:
             check()
@@ -106,11 +109,17 @@ class RunDataHook(TaskHook):
             raise SetupFailed(event, recoverable=not isinstance(error, DataLost | BadRequest)) from None
         self._notices.resolve("The task has its run data")
 
-    def _repair(self, transfer: Transfer) -> None:
+    def _repair(self, transfer: Transfer, *, may_be_torn: bool) -> None:
+        """The files stay in doubt until the task saves again: the repair is no save, and a power loss may have erased
+        the record of the task's start, so that no exit was examined.
+        """
         try:
             Restore(self.context, self._notices, transfer).repair()
         except (DataLost, BadRequest) as error:  # the node may have the only copy
             self._notices.tell(f"The task restarts with the files on the node, which cannot be checked: {error}")
+        if may_be_torn:
+            with self._lock, suppress(OSError):  # the polls report files that cannot be listed
+                self._load_storer().interrupted_save("unobserved", (), time.monotonic())
 
     def restore(self) -> None:
         """Name the checkpoint directory."""
