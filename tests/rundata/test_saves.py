@@ -126,3 +126,10 @@ def test_a_save_stays_interrupted_after_a_restart_until_the_next_save():
 
 def test_expensive_scans_are_rare():
     assert [Pacer(Timing()).delay(seconds) for seconds in (0.001, 2)] == [5, 100]
+
+
+@pytest.mark.parametrize(("ranks", "is_torn"), [(1, False), (3, True)])
+def test_a_power_loss_may_undo_one_ranks_part_of_a_save(ranks, is_torn):
+    activity = Program(["c/model"], ranks=ranks).activity
+    assert bool(activity.interrupted_save("unobserved", (), 0)) == is_torn
+    assert bool(activity.interrupted_save("failed", (), 0)) == is_torn, "after a restart without a save"

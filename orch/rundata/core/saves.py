@@ -158,6 +158,8 @@ class Activity:
         if ending == "deliberate":
             return ""
         self._interruption = self._interruption or self._incomplete_file(ending, open_at_stop, seconds_since_exit)
+        if not self._interruption and ending == "unobserved" and self._ranks > 1:
+            self._interruption = "a power loss may have undone this rank's part"
         return self._interruption or self._unfinished_directory()
 
     def _incomplete_file(self, ending: Ending, open_at_stop: Collection[bytes], seconds_since_exit: float) -> str:
