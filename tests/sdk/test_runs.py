@@ -116,7 +116,8 @@ def test_an_edited_package_and_another_index_are_installed_again(running, start,
 
 
 @pytest.mark.extended
-def test_a_command_runs_in_a_locked_project_with_the_src_layout(running, tmp_path):
+def test_a_command_runs_in_a_locked_project_with_the_src_layout(running, tmp_path, monkeypatch):
+    monkeypatch.setenv("UV_PYTHON", sys.executable)  # otherwise uv checks the lock for the host's default Python
     wheel(tmp_path / "wheels", "V = 'locked'")
     write(tmp_path, {"uv.toml": 'no-index = true\nfind-links = ["wheels"]\n', "m.py": "import own; print(own.V)"})
     for version in (1, 2):
