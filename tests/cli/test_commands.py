@@ -158,6 +158,11 @@ def test_exec_on_a_terminal_allocates_a_tty_and_exits_on_escape_or_hangup(run: R
     run("job", "stop", "-purge", "-detach", "shell")
 
 
+def test_the_short_run_streams_the_logs_of_a_job_file(run: Run, tmp_path: Path) -> None:
+    ran = run("run", "-logs", job_file(tmp_path, "short-run", "echo bye", type="batch"))
+    assert "g[0] main | bye" in ran.out
+
+
 def test_run_with_wait_returns_the_exit_code_of_the_task(run: Run, tmp_path: Path) -> None:
     ran = run("job", "run", "-logs", job_file(tmp_path, "ends", "echo bye; exit 5", type="batch"))
     assert ran.code == 5

@@ -56,7 +56,7 @@ def logs(call: Call) -> None:
         print_log(call, kinds)
         return
     job_id, call.client.namespace = find_job(call, call.args[0])
-    streams = _Streams(call, job_id, kinds)
+    streams = _Streams(call, job_id, kinds, group=call.text("group"), task=call.text("task"))
     streams.run(follows=call.on("f"))
     if streams.problem:
         raise Failure(streams.problem)
@@ -122,11 +122,15 @@ def _attempts(allocs: Sequence[objects.AllocationListStub]) -> list[tuple[object
 class _Streams:
     """Prints the lines of all log streams of a job's tasks."""
 
-    def __init__(self, call: Call, job_id: str, kinds: tuple[str, ...], version: int = 0) -> None:
+    def __init__(
+        self, call: Call, job_id: str, kinds: tuple[str, ...], *, version: int = 0, group: str = "", task: str = ""
+    ) -> None:
         self._call = call
         self._job_id = job_id
         self._kinds = kinds
         self._version = version
+        self._group = group
+        self._task = task
         self._streams: dict[Key, tuple[str, bool]] = {}
         """The prefix of each stream's lines, and whether the stream is followed."""
         self._previous: dict[tuple[str, str], str] = {}
@@ -173,9 +177,9 @@ class _Streams:
 
     def _new_streams(self, allocs: Sequence[objects.AllocationListStub], follows: bool) -> Iterator[Key]:
         """Yield each stream when its read may start."""
-        flags, shown = self._call.parsed.flags, ""
+        shown = ""
         for alloc, attempt in _attempts(allocs):
-            if flags.get("group") not in (None, "", alloc["TaskGroup"]):
+            if self._group not in ("", alloc["TaskGroup"]):
                 continue
             if attempt != shown:  # first finish the logs that are not followed
                 for _ in range(PARALLEL_READS):
@@ -183,7 +187,7 @@ class _Streams:
                 self._slots.release(PARALLEL_READS)
             shown = attempt
             for task, state in sorted((alloc["TaskStates"] or {}).items()):
-                if nanoseconds(state["StartedAt"]) and flags.get("task") in (None, "", task):
+                if nanoseconds(state["StartedAt"]) and self._task in ("", task):
                     yield from self._add(alloc, task, attempt, follows and alloc["ClientStatus"] not in TERMINAL)
 
     def _add(self, alloc: objects.AllocationListStub, task: str, attempt: str, follows: bool) -> Iterator[Key]:
