@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import re
 import uuid
 from abc import ABC, abstractmethod
@@ -17,6 +16,7 @@ from orch.interfaces import Driver, LogFiles, TaskConfig, TaskHandle
 from orch.model.errors import DriverError
 from orch.model.resources import CPUShare, MemoryShare, TaskResources
 from orch.runtime.fs.alloc_dir import AllocDir
+from tests.support.marks import needs_root
 from tests.support.wait import wait_until
 
 TIMEOUT = 30
@@ -214,7 +214,7 @@ class OwnDriverContract(DriverContract):
         wait_until(lambda: not any(mark in line for line in _command_lines()), "an early one to end", TIMEOUT)
         assert running.driver.inspect(running.handle).state == "running"
 
-    @pytest.mark.skipif(os.getuid() != 0, reason="cgroups need root")
+    @needs_root
     def test_the_pids_limit_protects_other_tasks_from_a_forking_task(self, start: Start) -> None:
         mark = _mark()
         many = f"i=0; while [ $i -lt {3 * MOST_PROCESSES} ]; do sleep {mark} & i=$((i+1)); done"  # never endless

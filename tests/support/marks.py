@@ -5,5 +5,7 @@ import shutil
 
 import pytest
 
-needs_root = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
-needs_isolation = pytest.mark.skipif(os.getuid() != 0 or not shutil.which("runc"), reason="needs root and runc")
+_IS_ROOT = os.name == "posix" and os.getuid() == 0
+
+needs_root = pytest.mark.skipif(not _IS_ROOT, reason="needs root")
+needs_isolation = pytest.mark.skipif(not _IS_ROOT or not shutil.which("runc"), reason="needs root and runc")
