@@ -72,10 +72,11 @@ class Pods:
             )  # fmt: skip
 
     def start(self, pod: str) -> None:
-        """Run `ray start` with the manifest's parameters, and those that KubeRay derives from the limits."""
+        """Run `ray start` with the manifest's parameters, and those that KubeRay derives from limits and labels."""
         group = self._spec["headGroupSpec"] if pod == "head" else self._spec["workerGroupSpecs"][0]
         given = {"num-cpus": 1, "memory": MEMORY_MB << 20, **group["rayStartParams"]}
         given["resources"] = json.loads(given.get("resources", '"{}"'))
+        given["labels"] = ",".join(f"{name}={value}" for name, value in group["labels"].items())
         role = ("--head", "--include-dashboard=false") if pod == "head" else (f"--address={self._head}",)
         self._running[pod] = self._run(
             pod, "ray", "start", "--block", "--disable-usage-stats", *role, f"--temp-dir={self.root / pod}",
