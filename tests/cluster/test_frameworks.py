@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 import orch
+from orch.client.run_data import open_remote
 from tests.sdk.projects import cli
 from tests.support.one_server import one_server
 from tests.support.wait import wait_until
@@ -20,6 +21,18 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
 TIMEOUT = 600
 HUB = {name: value for name, value in os.environ.items() if name.startswith(("HF_HUB_", "SSL_CERT_"))}
 ENV = [f"-env={name}={value}" for name, value in {**HUB, "HF_HUB_DISABLE_TELEMETRY": "1"}.items()]
+LONG_EPOCH = """
+import builtins, os, threading
+
+def print_and_pause(*words, plain=print, **options):
+    plain(*words, **options)
+    if words == ("finished epoch", 2) and os.environ["ORCH_GANG_ATTEMPT"] == "1":
+        plain("pauses", flush=True)
+        threading.Event().wait()
+
+builtins.print = print_and_pause
+"""
+"""The examples save many times a second, so a kill at any other moment may interrupt the only save."""
 
 
 @pytest.fixture(scope="module")
@@ -34,9 +47,12 @@ def submit(running, tmp_path):
     """Starts an example from a copy of its directory."""
     jobs = []
 
-    def submit(example, *flags, arguments=()):
+    def submit(example, *flags, arguments=(), added_to_task=""):
         source = ROOT / "examples" / example
         shutil.copytree(source.parent, tmp_path, dirs_exist_ok=True)
+        if added_to_task:
+            with (tmp_path / "task.py").open("a") as file:
+                file.write(added_to_task)
         documented = shlex.split(ast.get_docstring(ast.parse(source.read_text())).splitlines()[-1])
         done = cli(running, tmp_path, "run", "-detach", *ENV, *flags, *documented[2:], *arguments)
         assert done.returncode == 0, done.stderr
@@ -78,8 +94,11 @@ def test_a_preempted_fine_tune_resumes_and_returns_its_model(running, submit, tm
 
 @pytest.mark.parametrize("example", ["with_torchrun.py", "with_accelerate.py", "with_lightning.py"])
 def test_ranks_end_with_the_same_weights_after_a_member_is_killed(running, submit, example):
-    job = submit(f"distributed/{example}", arguments=["150"])
-    await_line(job, "[rank 1] finished epoch 2")
+    job = submit(f"distributed/{example}", arguments=["6"], added_to_task=LONG_EPOCH)
+    for rank in (0, 1):
+        await_line(job, f"[rank {rank}] pauses")
+    with open_remote(running.cluster.client, ("default", job.id), lambda request: request()) as remote:
+        wait_until(lambda: remote.describe().generations, "a stored checkpoint", TIMEOUT, interval=0.5)
     member = next(one for one in job.allocations() if one["Name"].endswith("[1]"))
     running.cluster.client.put(f"/v1/client/allocation/{member['ID']}/signal", {"Signal": "SIGKILL"})
     lines = list(job.wait("complete", TIMEOUT).logs())
