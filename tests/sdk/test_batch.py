@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -54,15 +53,7 @@ def test_socket_gang_finishes_from_its_checkpoint_after_a_member_is_killed(runni
 @pytest.mark.extended
 @pytest.mark.timeout(2400)
 def test_torch_gang_finishes_from_its_checkpoint_after_a_member_is_killed(running, tmp_path):
-    from uv import find_uv_bin
-
-    python = tmp_path / "torch/bin/python"
-    try:
-        subprocess.run([find_uv_bin(), "venv", "--python", sys.executable, tmp_path / "torch"], check=True)
-        subprocess.run([find_uv_bin(), "pip", "install", "--python", python, "torch", "numpy"], check=True)
-        _train(running, tmp_path / "checkpoints", f"python={python}", 'env={"GLOO_SOCKET_IFNAME":"lo"}')
-    finally:
-        shutil.rmtree(tmp_path / "torch", ignore_errors=True)
+    _train(running, tmp_path / "checkpoints", f"python={sys.executable}", 'env={"GLOO_SOCKET_IFNAME":"lo"}')
 
 
 def test_preempted_gang_writes_its_checkpoint_before_the_preemptor_starts(running, tmp_path):
