@@ -1,164 +1,22 @@
 """Real tasks whose nodes restore and store their files."""
 
-import io
 import json
-import os
-import sys
-import textwrap
 
-import psutil
 import pytest
 
-from orch.client.run_data import open_remote, resume
+from orch.client.run_data import resume
 from orch.model.run_data import INPUT_KEY
 from orch.model.shares import Pool
-from orch.model.stored import INPUT_NAME
-from orch.platform import disk
 from orch.rundata.core.chunks import digest_of
-from orch.rundata.core.manifest import Entry, Manifest
-from orch.rundata.core.pacing import Timing
-from orch.rundata.packing import Packer, unpack
-from orch.rundata.transfer import Sender, read_generation
+from orch.rundata.transfer import Sender
 from orch.runtime.fs.disk_space import Disk
-from tests.history.conftest import batch, world_of
+from tests.history.conftest import batch
 from tests.history.test_history import cli
 from tests.history.test_notifications import receiver  # noqa: F401
+from tests.rundata.runs import GANG, PINNED
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
-
-SHORT = {
-    "runtime.run_data.storer.TIMING": Timing(poll=0.1, quick_poll=0.05, quiet=0.3, interval=0.3, overdue=2),
-    "runtime.run_data.transfers.TOLERATED_SECONDS": 0,
-    "runtime.run_data.restore.RECYCLED_FROM_BYTES": 1 << 20,
-    "runtime.task_hooks.run_data.STOPPED_SECONDS": 0,
-    "api.notifier.HEALTH_SECONDS": 0.1,
-}
-PRELUDE = """
-import os, pathlib, shutil, signal, sys, time
-os.chdir("local/code")
-rank = int(os.environ["NOMAD_ALLOC_INDEX"])
-def write(name, text="x"):
-    pathlib.Path(name).parent.mkdir(parents=True, exist_ok=True)
-    pathlib.Path(name).write_text(text)
-def read(name):
-    return pathlib.Path(name).read_text()
-def wait(name):
-    while not os.path.exists(os.path.join(sys.argv[1], name)):
-        time.sleep(0.02)
-"""
-
-
-@pytest.fixture(scope="module")
-def world(tmp_path_factory):
-    with pytest.MonkeyPatch.context() as patch:
-        for name, value in SHORT.items():
-            patch.setattr(f"orch.{name}", value)
-        with world_of(tmp_path_factory.mktemp("generations"), {}, nodes=2) as made:
-            yield made
-
-
-class Run:
-    """A job in a namespace of its own, with the checkpoint directory `c`. `release` ends a `wait` of the program."""
-
-    def __init__(self, world, directory):
-        self.world, self.client, self.directory = world, world.client, directory
-        self.namespace, self.name = f"n{os.urandom(4).hex()}", "run"
-        self.limit(0)
-
-    def limit(self, size):
-        self.client.put(f"/v1/namespace/{self.namespace}", {"Name": self.namespace, "Policy": {"MaxStoredBytes": size}})
-
-    def remote(self):
-        return open_remote(self.client, (self.namespace, self.name), lambda step: step())
-
-    def job(self, code, *, outputs=(), checkpoint="c", **fields):
-        arguments = ["-uSc", PRELUDE + textwrap.dedent(code), str(self.directory)]
-        task = {
-            "Config": {"command": sys.executable, "args": arguments},
-            "Resources": {"CPU": 20, "MemoryMB": 100},
-            "KillSignal": "SIGKILL",
-            "Orch": {"Checkpoint": f"local/code/{checkpoint}", "Outputs": [f"local/code/{path}" for path in outputs]},
-        }
-        return batch(self.name, "", task=task, Namespace=self.namespace, **fields)
-
-    def start(self, code, upload=None, **settings):
-        if upload is not None:
-            settings["Meta"] = {INPUT_KEY: "manifest"}
-            with self.remote() as remote, Sender(remote) as sender:
-                packer = Packer(sender)
-                for name, content in upload.items():
-                    entry = Entry(f"local/code/{name}".encode(), mode=0o4750, mtime_ns=7, size=len(content), uid=4321)
-                    packer.add_file(entry, io.BytesIO(content).read)
-                remote.commit(sender.finish(Manifest(entries=packer.entries()), "input", INPUT_NAME))
-        self.world.submit(self.job(code, **settings))
-
-    def get(self, path):
-        return self.client.get(f"/v1/{path.format(self.name)}", namespace=self.namespace).data
-
-    def allocs(self):
-        return sorted(self.get("job/{}/allocations"), key=lambda alloc: (-alloc["CreateIndex"], alloc["Name"]))
-
-    def runner(self, rank=0):
-        alloc = self.allocs()[rank]
-        return self.world.parts.nodes[alloc["NodeName"]].client.runner(alloc["ID"])
-
-    def log(self, kind="stdout"):
-        return (self.runner().folders.logs / f"main.{kind}.0").read_text()
-
-    def release(self, name):
-        (self.directory / name).touch()
-
-    def move(self):
-        old = self.allocs()[0]["ID"]
-        self.client.put(f"/v1/allocation/{old}/stop", namespace=self.namespace, reschedule=False)
-        wait_until(lambda: self.allocs()[0]["ID"] != old)
-
-    def stop(self):
-        self.client.delete(f"/v1/job/{self.name}", namespace=self.namespace)
-        wait_until(lambda: all(alloc["ClientStatus"] not in ("pending", "running") for alloc in self.allocs()))
-
-    def end(self, status="complete"):
-        wait_until(lambda: self.get("job/{}")["Status"] == "dead" and self.runner().is_finished)
-        outcome = self.get("outcome/job/{}")
-        assert outcome["Status"] == status, (outcome, self.log("stderr"))
-        return outcome["Message"]
-
-    def manifest(self):
-        with self.remote() as remote:
-            generations = remote.describe().generations
-            return read_generation(remote, generations[0]) if generations else Manifest()
-
-    def files(self):
-        with self.remote() as remote:
-            contents = unpack(remote, self.manifest().entries)
-            return {entry.path.decode().removeprefix("local/code/"): b"".join(parts) for entry, parts in contents}
-
-    def problem(self):
-        wait_until(lambda: self.get("health/job/{}")["Problems"])
-        return self.get("health/job/{}")["Problems"][0]["Message"]
-
-    def restart_agent(self, meanwhile=lambda: None):
-        parts, name = self.world.parts, self.allocs()[0]["NodeName"]
-        options = dict(self.runner().context.shared.config.options)
-
-        async def restart():
-            await parts.nodes[name].close()
-            meanwhile()
-            parts.start_node(name, options=options)
-
-        self.world.do(restart())
-
-
-@pytest.fixture
-def run(world, tmp_path):
-    made = Run(world, tmp_path)
-    yield made
-    made.stop()
-
-
-GANG = {"group": {"Count": 2}, "Orch": {"Nodes": 2}}
-PINNED = {"Constraints": [{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": "n1"}]}
 
 
 def test_a_generation_has_what_the_run_did_to_its_upload_in_any_attempt(run):
@@ -348,77 +206,6 @@ def test_a_finished_run_waits_for_room_visibly_and_across_an_agent_restart(run, 
     run.end()
     assert (run.log(), run.files()) == ("ran\n", {"model": b"w" * 50_000})
     assert run.log("stderr").endswith("are stored\n")
-
-
-def lose_power(run, newer, cut_short):
-    """`newer` has what is left of the files that the task wrote after the last generation."""
-    directory = run.runner().folders.root / "main/local/code"
-
-    def meanwhile():
-        task = psutil.Process(int((directory / "pid").read_text()))
-        for process in (task.parent(), task):
-            process.kill()
-        for name, text in newer.items():
-            (directory / name).write_text(text)
-        for path in map(directory.joinpath, cut_short):
-            modified = path.stat().st_mtime_ns
-            os.truncate(path, 0)
-            os.utime(path, ns=(modified, modified))
-
-    run.restart_agent(meanwhile)
-
-
-def test_a_restart_after_a_power_loss_gets_the_files_back_that_were_cut_short(run):
-    code = """
-        if os.path.exists('pid'):
-            sys.exit(print(read('lib.py'), read('c/state'), read('edited'), read('c/newer'), os.path.exists('gone')))
-        write('pid', str(os.getpid())); write('edited', 'e'); shutil.rmtree('gone')
-        write('c/newer', 'stored'); write('c/state', 'step-1'); wait('never')
-    """
-    upload = {"lib.py": b"code", "edited": b"original", "gone/file": b"x"}
-    run.start(code, upload, group={"RestartPolicy": {"Attempts": 1, "Delay": 10**8, "Mode": "fail"}})
-    wait_until(lambda: run.files().get("c/state") == b"step-1")
-    lose_power(run, newer={"c/newer": "n"}, cut_short=("lib.py", "c/state"))
-    run.end()
-    assert run.log() == "code step-1 e n False\n"
-
-
-def test_a_save_that_a_power_loss_has_emptied_never_displaces_the_good_generation(run):
-    code = """
-        if os.path.exists('pid'):
-            sys.exit('cannot load the model')
-        write('pid', str(os.getpid())); write('c/model', 'weights'); write('c/state', 'step-1'); wait('never')
-    """
-    run.start(code, group={"RestartPolicy": {"Attempts": 1, "Delay": 10**8, "Mode": "fail"}})
-    wait_until(lambda: run.files().get("c/state") == b"step-1")
-    lose_power(run, newer={"c/model": ""}, cut_short=("c/state",))
-    run.end("failed")
-    run.name = "resumed"
-    resume(run.client, (run.namespace, run.name), "run")
-    run.start("print(read('c/model'), read('c/state'))")
-    run.end()
-    assert run.log() == "weights step-1\n"
-
-
-def test_the_shards_of_other_ranks_are_on_the_disk_before_a_rank_starts(run, monkeypatch):
-    """Otherwise a power loss changes those shards, which then count as this rank's writes and replace newer shards."""
-    synced = []
-    sync = disk.sync
-
-    def recording(descriptor):
-        sync(descriptor)
-        status = os.fstat(descriptor)
-        synced.append((status.st_ino, status.st_mtime_ns))
-
-    run.start("os.listdir('c') and sys.exit(); write(f'c/{rank}'); signal.pause()", **GANG)
-    wait_until(lambda: len(run.files()) == 2)
-    monkeypatch.setattr(disk, "sync", recording)
-    run.move()
-    run.end()
-    root = run.runner(1).folders.root
-    statuses = [(root / path).stat() for path in ("main/local/code/c/0", ".main.baseline")]
-    shard, baseline = (synced.index((status.st_ino, status.st_mtime_ns)) for status in statuses)
-    assert shard < baseline
 
 
 def test_a_stop_ends_the_wait_for_room(run):

@@ -51,7 +51,6 @@ def test_socket_gang_finishes_from_its_checkpoint_after_a_member_is_killed(runni
 
 
 @pytest.mark.extended
-@pytest.mark.timeout(2400)
 def test_torch_gang_finishes_from_its_checkpoint_after_a_member_is_killed(running, tmp_path):
     _train(running, tmp_path / "checkpoints", f"python={sys.executable}", 'env={"GLOO_SOCKET_IFNAME":"lo"}')
 

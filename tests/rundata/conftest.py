@@ -1,0 +1,31 @@
+"""A cluster whose nodes store run data without delay."""
+
+import pytest
+
+from orch.rundata.core.pacing import Timing
+from tests.history.conftest import world_of
+from tests.rundata.runs import Run
+
+SHORT = {
+    "runtime.run_data.storer.TIMING": Timing(poll=0.1, quick_poll=0.05, quiet=0.3, interval=0.3, overdue=2),
+    "runtime.run_data.transfers.TOLERATED_SECONDS": 0,
+    "runtime.run_data.restore.RECYCLED_FROM_BYTES": 1 << 20,
+    "runtime.task_hooks.run_data.STOPPED_SECONDS": 0,
+    "api.notifier.HEALTH_SECONDS": 0.1,
+}
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in SHORT.items():
+            patch.setattr(f"orch.{name}", value)
+        with world_of(tmp_path_factory.mktemp("generations"), {}, nodes=2) as made:
+            yield made
+
+
+@pytest.fixture
+def run(world, tmp_path):
+    made = Run(world, tmp_path)
+    yield made
+    made.stop()
