@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -16,6 +15,7 @@ from orch.rundata.core.tree import Baseline, Status
 from orch.runtime.context import TaskContext
 from orch.runtime.run_data.declared import part_of, paths_of, state_file, works_of
 from orch.runtime.run_data.scanner import GONE, Cursor, walk
+from orch.runtime.run_data.transfers import Transfer
 
 NAME: Final = "baseline"
 
@@ -27,15 +27,15 @@ def has_baseline(context: TaskContext) -> bool:
     return bool(listings) and len(listings) == len(works_of(context))
 
 
-def save_baseline(context: TaskContext, baseline: Baseline, check: Callable[[], None]) -> None:
-    """`check` may raise to cancel.
+def save_baseline(context: TaskContext, baseline: Baseline, transfer: Transfer) -> None:
+    """Raises: OSError, and what cancels the transfer.
 
     A gang's baseline and its files must outlast a power loss. Otherwise the shards of other ranks would count as this
     rank's writes, and replace newer shards. A single rank's files can be repaired from the newest generation.
     """
     must_last = bool(baseline.listing) and part_of(context).ranks > 1
     if must_last:
-        _sync_files(context, baseline, check)
+        _sync_files(context, baseline, transfer)
     draft = state_file(context, f"{NAME}.draft")
     with open(disk.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:
         file.write(msgspec.msgpack.encode(baseline))
@@ -45,14 +45,15 @@ def save_baseline(context: TaskContext, baseline: Baseline, check: Callable[[], 
     draft.replace(state_file(context, NAME))  # if a power loss undoes this, the node restores the task again
 
 
-def _sync_files(context: TaskContext, baseline: Baseline, check: Callable[[], None]) -> None:
+def _sync_files(context: TaskContext, baseline: Baseline, transfer: Transfer) -> None:
     flags = os.O_RDWR if WINDOWS else os.O_RDONLY
+    sizes = {path: status.size for path, status in baseline.listing.items() if status.kind is Kind.FILE}
+    transfer.begin("Writing the run's files to the disk", sum(sizes.values()))
     with Cursor(context.directory) as cursor:
-        for path, status in baseline.listing.items():
-            check()
-            if status.kind is Kind.FILE:
-                with suppress(*GONE, PermissionError), cursor.open(path, flags) as file:
-                    disk.sync(file.fileno())
+        for path, size in sizes.items():
+            with suppress(*GONE, PermissionError), cursor.open(path, flags) as file:
+                disk.sync(file.fileno())
+            transfer.advance(size)
 
 
 def load_baseline(context: TaskContext) -> Baseline:

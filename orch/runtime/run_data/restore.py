@@ -175,7 +175,7 @@ class Restore:
                 if tree.parent_of(path) not in stale:
                     context.files.remove(os.fsdecode(path))
         self._write_entries(entries, restored, is_resume=is_resume)
-        save_baseline(context, self._baseline(upload, restored), lambda: self._transfer.advance(0))
+        save_baseline(context, self._baseline(upload, restored), self._transfer)
         if has_files:
             origin = "the earlier run" if is_resume else "the previous attempt"
             context.note(events.hook_message(f"Restored the checkpoint and outputs of {origin}"))
