@@ -28,5 +28,5 @@ def test_every_case_runs_on_a_small_fleet(tmp_path):
     assert {f"hosts.{case}.seconds" for case in ("join", "dead", "system", "failover", "gang")} <= figures.keys()
     assert figures["hosts.busy.started"] > 0
     assert figures["hosts.failover.elections"] >= 1
-    assert figures["hosts.gang.chunks.all_servers"] >= 20
+    assert figures["hosts.gang.chunks.all_servers"] >= 19  # the case `dead` has killed a host
     assert "<polyline" in (tmp_path / "hosts.svg").read_text()
