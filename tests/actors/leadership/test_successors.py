@@ -54,11 +54,12 @@ async def test_two_moves_and_a_lost_leader_never_give_two_copies(tmp_path: Path)
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "lookup", ["awaited", pytest.param("_namesakes", marks=[pytest.mark.extended, pytest.mark.timeout(600)])]
+    ("lookup", "first_seed"), [("awaited", 0), pytest.param("_namesakes", 21, marks=pytest.mark.extended)]
 )
-def test_the_simulator_finds_a_replacement_that_does_not_wait(lookup: str) -> None:
+def test_the_simulator_finds_a_replacement_that_does_not_wait(lookup: str, first_seed: int) -> None:
     options: dict[str, Any] = {"faults": ("crash_scheduler",), "nodes": 8, "request_every": 1.0}
     aimed = replace(CLUSTER, draw=lambda seed: replace(CLUSTER.draw(seed), **options))
     nothing = always(None if lookup == "awaited" else ())
-    found = hunt(aimed, range(30), mutant=Mutant("replacements do not wait", successors, lookup, nothing))
+    mutant = Mutant("replacements do not wait", successors, lookup, nothing)
+    found = hunt(aimed, range(first_seed, 100), mutant=mutant)
     assert "one copy" in str(found.violation)
