@@ -57,13 +57,11 @@ def test_generations_survive(options: RunDataOptions, event: str) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.timeout(600)
 def test_the_invariants_hold() -> None:
     result = hunt(RUNDATA, range(60))
     assert result.seed is None, f"{result.violation}; see orch sim -world rundata -seed {result.seed}"
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_the_checkers_find_an_injected_bug(mutant: Mutant) -> None:
     assert hunt(RUNDATA, range(200), mutant=mutant).seed is not None
