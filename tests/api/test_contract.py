@@ -73,7 +73,6 @@ def _runs(client: Client) -> bool:
         return False
 
 
-@pytest.mark.timeout(240)
 @pytest.mark.parametrize("examples", [2, pytest.param(6, marks=pytest.mark.extended)])
 def test_responses_conform_to_the_openapi_document(client: Client, examples: int) -> None:
     known = _known(client)

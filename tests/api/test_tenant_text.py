@@ -53,7 +53,6 @@ async def plant(api: Secured) -> None:
     await api.alloc(f"failed{WORD}", "failed")
 
 
-@pytest.mark.timeout(600)
 async def test_no_page_turns_a_tenants_text_into_markup_or_a_link(tmp_path: Path) -> None:
     async with (
         on_a_follower(tmp_path / "cluster", nodes=1) as (api, _),

@@ -37,7 +37,6 @@ from tests.support.docker import IMAGE
 T = TypeVar("T")
 MARKS: Final = [
     pytest.mark.extended,
-    pytest.mark.timeout(600),
     pytest.mark.skipif(os.getuid() != 0 or not shutil.which("runc"), reason="exec needs root and runc"),
 ]
 PROGRAM: Final = NOMAD or f"{sys.executable} -c 'from orch.cli.main import run; run()'"

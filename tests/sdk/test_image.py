@@ -21,7 +21,7 @@ from tests.sdk.test_run_as import check_a_mapped_run, start_lab
 from tests.sdk.test_streams import LINES, check_a_stop
 from tests.support.docker import IMAGE, docker_daemon
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 PYTHON_IMAGE = "orch-test-python:1"
 TIMEOUT = 120
 

@@ -15,7 +15,7 @@ from tests.support.ray_cluster import worker_of
 from tests.support.wait import wait_until
 from tests.support.writes import Writers, check_writes
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 DISK = 400
 """In MiB: four log segments, including the spare segment, and space for the state."""

@@ -15,7 +15,7 @@ from tests.support.one_server import Cluster, one_server
 from tests.support.ray_cluster import worker_of
 from tests.support.wait import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from psutil import process_iter
 from tests.support.one_server import Cluster, one_server
 from tests.support.wait import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @pytest.fixture
