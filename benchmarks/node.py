@@ -49,13 +49,17 @@ def measure_single(node: TestNode, count: int) -> None:
     """One task at a time on an idle node."""
     clock = Clock(node)
     started, completed = [], []
+    sleepers = []
     for _ in range(count):
         begin = time.time()
         alloc = node.submit(job({"script": "exec sleep 2"}, type="batch"))
         started.append(clock.when(alloc, "running") - begin)
+        sleepers.append(alloc)
         begin = time.time()
         alloc = node.submit(batch_job())
         completed.append(clock.when(alloc, "complete") - begin)
+    for alloc in sleepers:  # or the next cases would count these tasks
+        node.wait(alloc, "complete", timeout=120)
     report("node.raw_exec.started.p50", statistics.median(started) * 1e3, "ms", tasks=count)
     report("node.raw_exec.complete.p50", statistics.median(completed) * 1e3, "ms", tasks=count)
 
