@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import secrets
 import shutil
 import signal
 import subprocess
@@ -109,7 +110,7 @@ def test_up_and_down(ray: RayCluster, tmp_path: Path) -> None:
         assert done.returncode == code, done.stdout + done.stderr
         return done.stdout + done.stderr * bool(code)
 
-    (tmp_path / "key").write_text(orch("operator", "gossip", "keyring", "generate"))
+    (tmp_path / "key").write_text(secrets.token_hex(32))
     (tmp_path / "a.hcl").write_text('client { meta { file = "own" } }')
     port, data, peer = free_port(), f"-data-dir={tmp_path}/data", refusing_address()
     first = (
