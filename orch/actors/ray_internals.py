@@ -50,6 +50,7 @@ class Private(Enum):
     RESTARTING = "ray.core.generated.gcs_pb2:ActorTableData.RESTARTING"
     DEAD = "ray.core.generated.gcs_pb2:ActorTableData.DEAD"
     TOKEN_AUTH = "ray._private.authentication.authentication_utils:is_token_auth_enabled"
+    LOAD_CONFIG = "ray._raylet:Config.initialize"
     ACCELERATOR_MASKS = "ray._private.worker:global_worker.original_visible_accelerator_ids"
     LOG_MONITOR = "ray._private.log_monitor:LogMonitor"
     COMMAND_LINE = "ray.scripts.scripts:cli"
@@ -115,6 +116,17 @@ def requires_token() -> bool:
     """Whether Ray uses token authentication. Falls back to the environment."""
     is_enabled = find(Private.TOKEN_AUTH)
     return bool(is_enabled()) if is_enabled else os.environ.get("RAY_AUTH_MODE", "").lower() == "token"
+
+
+def reload_authentication() -> None:
+    """Have this process send its token, although Ray was imported before the environment asked for tokens.
+
+    Ray 2.55 reads the mode only at import. Raises: SystemFailure.
+    """
+    import ray
+
+    if not requires_token() and not ray.is_initialized():
+        require(Private.LOAD_CONFIG)("")
 
 
 def available_by_node() -> dict[str, dict[str, float]]:

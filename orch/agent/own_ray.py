@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from orch.actors.ray_internals import stay_on_loopback
+from orch.actors.ray_internals import reload_authentication, stay_on_loopback
 from orch.actors.rpc.transport import RAY_NAMESPACE
 from orch.actors.supervisor import USER_HOME
 from orch.agent.ray_daemons import LogForwarder, fewer_daemons, without_ctrl_break
@@ -89,6 +89,7 @@ def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[Mappi
     import ray
 
     stay_on_loopback()
+    reload_authentication()
     logs, variables = LogForwarder(), {**variables, **private_home(directory), **QUICK_START}
     ports = ExitStack()
     try:
