@@ -66,7 +66,9 @@ _SHARED_LANES = {
 """The tests that start a Ray cluster, and those that use a container daemon or the host's bridge."""
 _EXTENDED_LANES = {
     "ray": ("tests/deploy/test_pod.py", "tests/windows/"),
-    "second-ray": ("tests/survival/", "tests/procedures/", "tests/ledger/", "tests/test_benchmarks.py"),
+    "second-ray": (
+        "tests/survival/", "tests/procedures/", "tests/ledger/", "tests/test_benchmarks.py", "tests/campaign/",
+    ),
     "guest": ("tests/drivers/test_guest.py",),
     "docker": (
         "tests/devices/", "tests/sdk/test_image.py", "tests/scenarios/test_documented.py",
@@ -109,6 +111,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if not config.getoption("loadgroup", False):
         return
     ranks = {lane: rank for rank, lane in enumerate(_FIRST_LANES)}
+    # The campaign's hosts have heartbeat deadlines, so the campaign comes last, when the simulations have ended.
+    items.sort(key=lambda item: item.nodeid.startswith("tests/campaign/"))
     items.sort(key=lambda item: ranks.get(_lane(item), len(ranks)))
     for item in items:
         item.add_marker(pytest.mark.xdist_group(_lane(item)))
