@@ -6,6 +6,8 @@ import gc
 import logging
 import os
 import signal
+import sys
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -122,3 +124,9 @@ def pytest_collection_finish() -> None:
     """The test modules are never garbage, so the garbage collector need not scan them again and again."""
     gc.collect()
     gc.freeze()
+
+
+def pytest_runtest_setup() -> None:
+    """A scheduler that reloads its view must not scan pytest's whole heap: here the servers share its event loop."""
+    if scheduler := sys.modules.get("orch.actors.scheduler"):
+        scheduler.gc = SimpleNamespace(collect=gc.collect, freeze=gc.freeze, unfreeze=lambda: None)

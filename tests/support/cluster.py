@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import socket
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -148,6 +149,10 @@ async def local_cluster(
     **node: Any,
 ) -> AsyncIterator[LocalCluster]:
     """A cluster with a leader and ready nodes, which is stopped afterwards."""
+    if schedulers:
+        # A scheduler collects garbage as it starts. The objects of earlier tests would stall the servers for seconds.
+        gc.collect()
+        gc.freeze()
     cluster = LocalCluster(directory)
     voters = tuple(range(1, servers + 1))
     try:
