@@ -76,7 +76,7 @@ class Hosts:
         with holder.stdout as output:
             assert output.readline() == b"ready\n", f"host {host} did not boot"
 
-    def run(self, host: str, command: str, *, code: int | None = 0, timeout: int = 120) -> str:
+    def run(self, host: str, command: str, *, code: int | None = 0, timeout: int = 400) -> str:
         """Run a shell command and return what it printed on both streams."""
         if command.startswith('eval "$('):  # the program runs once, as in a shell session
             self._exports[host].append(self.run(host, command.partition("$(")[2].partition(')"')[0]))

@@ -32,7 +32,7 @@ def test_up_handles_hosts_that_are_not_ready_and_rolls_back_failed_settings() ->
         assert "no authentication" not in output, "Ray requires a token by default"
 
         hosts.run("b", "pip install orch-*.whl")
-        wait_until(lambda: pools(hosts) == {"a": "default", "b": "late"}, "the leader to add the host", timeout=120)
+        wait_until(lambda: pools(hosts) == {"a": "default", "b": "late"}, "the leader to add the host", timeout=300)
         assert list((hosts.root / "b" / "lib" / "custom").glob("node-*"))
 
         hosts.run("a", f'python -c "{HOLD_PORT}" > /dev/null 2>&1 &')

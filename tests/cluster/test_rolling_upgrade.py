@@ -166,7 +166,7 @@ def follow_page(hosts, marker, names):
     """One server host at a time, then the other hosts together. Returns the output on the server hosts."""
 
     def follow(name):
-        return hosts.run(name, "set -e\n" + example("upgrades.md", marker), timeout=400)
+        return hosts.run(name, "set -e\n" + example("upgrades.md", marker))
 
     output = "".join(follow(name) for name in names if name in SERVERS)
     with ThreadPoolExecutor() as threads:
