@@ -22,7 +22,7 @@ export CI=1  # property tests use fixed seeds
 unset PYTHONDONTWRITEBYTECODE  # or every pytest worker compiles all test modules again
 if [ "$tier" = --extended ]; then
     status=0
-    "${pytest[@]}" -m extended -p tests.support.cpu_shares -n 4 --dist loadgroup --no-loadscope-reorder --timeout=1800 \
+    "${pytest[@]}" -m extended -n 4 --dist loadgroup --no-loadscope-reorder --timeout=1800 \
         --verbose --verbose --durations=20 --junitxml=.venv/extended-tests.xml || status=1
     scripts/versions.sh oldest || status=1
     scripts/versions.sh newest || status=1

@@ -22,6 +22,8 @@ def pools(hosts: Hosts) -> dict[str, str]:
 def test_up_handles_hosts_that_are_not_ready_and_rolls_back_failed_settings() -> None:
     with fresh_hosts("a", "b") as hosts:
         hosts.run("a", "pip install orch-*.whl; ray get-auth-token --generate; scp -rp ~/.ray b:")
+        for name in "ab":  # at Ray's default niceness, the other lanes starve the workers
+            hosts.run(name, "export RAY_worker_niceness=0")
         hosts.run("a", "ray start --head")
         hosts.run("b", "ray start --address=a:6379 --labels orch/pool=late")
         output = hosts.run("a", "orch up -data-dir /var/lib/custom")
