@@ -39,6 +39,8 @@ log: Final = logging.getLogger("orch.hosts")
 PARALLEL_HOSTS: Final = 16
 RETRY_SECONDS: Final = 15.0
 """How long a host that cannot get an agent waits for the next attempt."""
+SILENT_VISITS: Final = 3
+"""Consecutive visits without a response that are no error, since the agent may still be starting."""
 SWEEP_SECONDS: Final = 60.0
 """How often the leader looks for agents whose host is gone."""
 DRAIN: Final = LeaveHost(deadline=3600 * SECOND)
@@ -136,6 +138,7 @@ class HostWatcher:
         self._due: dict[str, float] = {}
         """When each Ray node is visited next, by node id; infinite while a visit runs and after it succeeded."""
         self._errors: dict[str, str] = {}
+        self._silent_visits: dict[str, int] = {}
 
     async def run(self, leads: Callable[[], bool]) -> None:
         """Runs until it is cancelled."""
@@ -178,7 +181,7 @@ class HostWatcher:
             self._on_error(error)
             return
         runs = {host.run for host in hosts}
-        for known in (self._due, self._errors):
+        for known in (self._due, self._errors, self._silent_visits):
             for run in set(known) - runs:
                 known.pop(run, None)
 
@@ -202,9 +205,14 @@ class HostWatcher:
     def _ensure_agent(self, host: Host, hosts: tuple[Host, ...], servers: tuple[str, ...]) -> None:
         """Ray restarts the agent of a returning host with its old settings, which may be out of date."""
         name, running = f"node-{host.label}", None
+        silent_visits = self._silent_visits.pop(host.run, 0)
         if supervisor.has_actor(name):
             if (description := describe([name]).get(name)) is None:
-                raise Timeout("the node agent does not respond")
+                self._silent_visits[host.run] = silent_visits + 1
+                if silent_visits >= SILENT_VISITS:
+                    raise Timeout("the node agent does not respond")
+                self._due[host.run] = time.monotonic() + RETRY_SECONDS
+                return
             if not description.config:
                 return
             running = unpack(description.config, NodeSettings)
