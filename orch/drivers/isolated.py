@@ -65,7 +65,7 @@ from orch.runtime.supervisor.messages import Launch
 
 OWN_PROGRAMS: Final = ("/usr/local/bin", "/usr/bin", "/bin")
 """The directories of the task's root in which a template or an artifact can provide a command."""
-PROBE_TIMEOUT: Final = 10
+PROBE_TIMEOUT: Final = 30
 PINS: Final = "pins"
 
 
