@@ -22,10 +22,19 @@ export CI=1  # property tests use fixed seeds
 unset PYTHONDONTWRITEBYTECODE  # or every pytest worker compiles all test modules again
 if [ "$tier" = --extended ]; then
     status=0
-    "${pytest[@]}" -m extended -n 4 --dist loadgroup --no-loadscope-reorder --timeout=1800 \
-        --verbose --verbose --durations=20 --junitxml=.venv/extended-tests.xml || status=1
+    pytest+=(-m extended --dist loadgroup --no-loadscope-reorder --verbose --verbose --durations=20)
+
+    # Simulations have no deadlines, so they get the CPU time that the clusters leave.
+    simulated=(tests/sim tests/guarantees)
+    nice -n 19 "${pytest[@]}" -n 2 --timeout=14400 "${simulated[@]}" >.venv/simulations.log 2>&1 &
+    simulations=$!
+    trap 'kill $(jobs -pr) 2>/dev/null || true; cat .venv/simulations.log' EXIT
+
+    "${pytest[@]}" -n 3 "${simulated[@]/#/--ignore=}" --junitxml=.venv/extended-tests.xml || status=1
     scripts/versions.sh oldest || status=1
     scripts/versions.sh newest || status=1
+    echo "Waiting for the simulations, whose progress is in .venv/simulations.log"
+    wait $simulations || status=1
     exit $status
 fi
 

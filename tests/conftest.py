@@ -86,6 +86,9 @@ _FIRST_LANES = (
 
 `metrics` and `sim` patch orch's classes, so they get workers in which no session's cluster runs yet.
 """
+_EXTENDED_TIMEOUT = 3600
+_EXTENDED_PATIENCE = 3
+"""Extended tests share the cores with a second cluster and an emulated guest."""
 
 
 def _lane(item: pytest.Item) -> str:
@@ -110,11 +113,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if lane := config.getoption("lane"):
         config.hook.pytest_deselected(items=[item for item in items if _lane(item) != lane])
         items[:] = [item for item in items if _lane(item) == lane]
+    for item in items:
+        if item.get_closest_marker("extended"):
+            item.add_marker(pytest.mark.timeout(config.getoption("timeout") or _EXTENDED_TIMEOUT), append=False)
     if not config.getoption("loadgroup", False):
         return
     ranks = {lane: rank for rank, lane in enumerate(_FIRST_LANES)}
-    # The campaign's hosts have heartbeat deadlines, so the campaign comes last, when the simulations have ended.
+    # The campaign's hosts have heartbeat deadlines, so the campaign comes last, when the short lanes have ended.
     items.sort(key=lambda item: item.nodeid.startswith("tests/campaign/"))
+    # The largest cluster comes first, before the guest takes a core.
+    items.sort(key=lambda item: not item.nodeid.startswith("tests/cluster/test_rolling_upgrade.py"))
     items.sort(key=lambda item: ranks.get(_lane(item), len(ranks)))
     for item in items:
         item.add_marker(pytest.mark.xdist_group(_lane(item)))
@@ -126,7 +134,8 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
-def pytest_runtest_setup() -> None:
-    """A scheduler that reloads its view must not scan pytest's whole heap: here the servers share its event loop."""
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    wait.patience = _EXTENDED_PATIENCE if item.get_closest_marker("extended") else 1
+    # A scheduler that reloads its view must not scan pytest's whole heap: here the servers share its event loop.
     if scheduler := sys.modules.get("orch.actors.scheduler"):
         scheduler.gc = SimpleNamespace(collect=gc.collect, freeze=gc.freeze, unfreeze=lambda: None)

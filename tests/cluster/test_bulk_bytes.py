@@ -14,7 +14,7 @@ from tests.rundata.store.world import MIB, noise
 from tests.support.one_server import one_server
 from tests.support.ray_cluster import BIN
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 SIZE = 32 * MIB
 PROGRAM = """

@@ -17,7 +17,7 @@ from tests.support.one_server import one_server
 from tests.support.wait import wait_until
 from tests.tidy.test_docs import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 TIMEOUT = 600
 HUB = {name: value for name, value in os.environ.items() if name.startswith(("HF_HUB_", "SSL_CERT_"))}
 ENV = [f"-env={name}={value}" for name, value in {**HUB, "HF_HUB_DISABLE_TELEMETRY": "1"}.items()]

@@ -10,7 +10,7 @@ import orch
 from tests.support.one_server import one_server
 from tests.support.wait import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 READER = (
     "import orch, sys; orch.connect(sys.argv[1]); print(*(orch.job(id).result(timeout=240) for id in sys.argv[2:]))"
 )

@@ -9,7 +9,7 @@ import pytest
 from tests.cluster.hosts import Hosts, fresh_hosts
 from tests.support.wait import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 HOLD_PORT = "import socket, time; s = socket.create_server(('127.0.0.2', 4646)); time.sleep(600)"
 

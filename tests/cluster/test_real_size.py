@@ -21,7 +21,7 @@ from tests.support.one_server import one_server
 from tests.support.seaweedfs import seaweedfs
 from tests.support.wait import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 RANKS = {"with_trainer.py": 1, "with_shards.py": 2}
 ENVIRONMENT = {"OMP_NUM_THREADS": "1", "MKL_NUM_THREADS": "1", "HF_HUB_OFFLINE": "1", "GLOO_SOCKET_IFNAME": "lo"}

@@ -9,7 +9,7 @@ import pytest
 from orch.model.errors import Forbidden, OrchError
 from tests.cluster.two_regions import HOSTS, PORT, TwoRegions, eventually, two_regions
 
-pytestmark = [pytest.mark.extended, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.extended]
 
 CONFIG = "acl { enabled = true }\naudit { enabled = true }\n"
 

@@ -12,7 +12,7 @@ from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 from tests.cluster.two_regions import HOSTS, PORT, Dispatcher, TwoRegions, eventually, two_regions
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 def job(job_id: str, script: str, count: int, **more: Any) -> dict[str, Any]:

@@ -26,7 +26,7 @@ from tests.cluster.hosts import fresh_hosts
 from tests.manual.examples import example
 from tests.support.wait import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 HOSTS = "abcde"
 SERVERS = "abc"

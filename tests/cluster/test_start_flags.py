@@ -22,7 +22,7 @@ from tests.support.ports import free_port, refusing_address
 from tests.support.ray_cluster import BIN, RayCluster
 from tests.support.wait import wait_until
 
-pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.extended]
 
 
 @contextmanager

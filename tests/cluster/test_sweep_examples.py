@@ -17,7 +17,7 @@ from tests.support.group import three_servers
 from tests.support.wait import wait_until
 from tests.tidy.test_docs import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 TIMEOUT = 600
 
 

@@ -134,7 +134,6 @@ def test_wrong_device_settings_are_rejected(settings, error):
 
 @pytest.mark.slow
 @pytest.mark.extended
-@pytest.mark.timeout(1200)
 @needs_torch
 @needs_isolation
 def test_the_readmes_commands_work_for_a_team(hosts, tmp_path):
@@ -161,7 +160,6 @@ def test_the_readmes_commands_work_for_a_team(hosts, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.extended
-@pytest.mark.timeout(1200)
 def test_the_doctor_runs_a_job_on_two_nodes(hosts, tmp_path):
     environment = {"HOME": str(tmp_path), "DOCKER_HOST": f"unix://{tmp_path}/none", "RAY_TMPDIR": str(tmp_path)}
     report = cli(hosts, tmp_path, "doctor", "-gpu", env=environment, timeout=900).stdout

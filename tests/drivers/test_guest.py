@@ -33,7 +33,6 @@ RUNS = {
 
 pytestmark = [
     pytest.mark.extended,
-    pytest.mark.timeout(3600),
     pytest.mark.skipif(not shutil.which("qemu-system-x86_64"), reason="qemu is needed"),
 ]
 

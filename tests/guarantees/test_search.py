@@ -21,7 +21,6 @@ def test_every_single_action(scope: str) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.timeout(3600)
 @pytest.mark.parametrize("scope", SCOPES)
 def test_every_sequence(scope: str) -> None:
     result = explore(SCOPES[scope], 3 if scope == "rolling" else 2)

@@ -223,6 +223,5 @@ def test_random_starts_stops_and_kills(host: SharedHost) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.timeout(1800)
 def test_a_thousand_random_starts_stops_and_kills(host: SharedHost) -> None:
     churn(host, seed=2, steps=1000, kill_every=100)

@@ -9,7 +9,7 @@ import pytest
 from tests.manual.examples import example
 from tests.procedures.site import Site, site, steps
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 START = "systemctl enable --now orch"
 SUBMIT = """python - <<'END'

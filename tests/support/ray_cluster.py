@@ -108,7 +108,7 @@ class RayCluster:
         for host in [host for host in self.hosts if name in (None, host)]:
             self.hosts.pop(host).wait()
 
-    def orch(self, *arguments: str, timeout: float = 120.0) -> subprocess.CompletedProcess[str]:
+    def orch(self, *arguments: str, timeout: float = 400.0) -> subprocess.CompletedProcess[str]:
         """Run the `orch` program as a user of this cluster."""
         return subprocess.run(
             [*self._inside(next(iter(self.hosts), "")), str(BIN / "orch"), *arguments],

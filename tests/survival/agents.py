@@ -99,7 +99,7 @@ class Agents:
         """Run a command on a host."""
         variables = {"ORCH_ADDR": f"http://{self.net.address(name)}:4646", "ORCH_CONFIG": f"{self.home}/{name}.hcl"}
         command = [*self.net.inside(name), ORCH, *words]
-        return subprocess.run(command, env=self.environment | variables, capture_output=True, text=True, timeout=120)
+        return subprocess.run(command, env=self.environment | variables, capture_output=True, text=True, timeout=400)
 
     def api(self, name: str, path: str, body: Any = None) -> Any:
         """The response of a host's API; None if the request failed."""

@@ -9,7 +9,7 @@ import pytest
 from tests.support.wait import wait_until
 from tests.survival.agents import agents
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 def test_the_cluster_survives_the_loss_of_the_heads_host_and_a_reboot_of_all_hosts() -> None:

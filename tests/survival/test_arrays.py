@@ -13,7 +13,7 @@ from tests.sdk.test_arrays import files, worker_in
 from tests.support.group import three_servers
 from tests.support.wait import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 ITEMS = 3000
 TIMEOUT = 300

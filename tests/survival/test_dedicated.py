@@ -14,7 +14,7 @@ import pytest
 from tests.support.wait import wait_until
 from tests.survival.agents import agents
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 RAY_VIEW = """
 import json, os, ray
@@ -45,7 +45,7 @@ def ray_view(cluster):
     """The hosts with the share of their own resource that the head takes for free, and the placement groups."""
     environment = cluster.environment | {"ORCH_CONFIG": f"{cluster.home}/a.hcl"}
     command = [*cluster.net.inside("a"), sys.executable, "-c", RAY_VIEW]
-    return json.loads(subprocess.check_output(command, env=environment, timeout=120).splitlines()[-1])
+    return json.loads(subprocess.check_output(command, env=environment, timeout=400).splitlines()[-1])
 
 
 def check_silent_raylet(cluster):

@@ -24,7 +24,7 @@ from tests.support.ray_cluster import worker_of
 from tests.support.wait import wait_until
 from tests.support.writes import Writers
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 KILLS = int(os.environ.get("ORCH_TEST_KILLS", "3"))
 WRITES = 400 * KILLS

@@ -15,7 +15,7 @@ from tests.support.secured import job_of, shell_task
 from tests.support.wait import wait_until
 from tests.survival.agents import ORCH, Agents, agents
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 BARE_HOST = re.compile(r"no cgroup file system is mounted|cannot read the cloud's metadata")
 """True of a network namespace, which has neither cgroups nor the tests' metadata server."""

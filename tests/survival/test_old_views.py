@@ -15,7 +15,7 @@ from tests.support.faults import ENTRIES, REJECTED
 from tests.support.place import CAPACITY, SCHEDULERS, TIMEOUT, Place, fake_node_cluster
 from tests.support.wait import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 REJECTIONS = 5
 

@@ -16,7 +16,7 @@ from tests.support.ray_cluster import worker_of
 from tests.support.wait import wait_until
 from tests.support.writes import Writers
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 CUTS = {"from both": (True, True), "one way, so that it is not heard": (True, False)}
 """Whether the leader's outgoing messages are dropped, and whether its incoming messages are."""

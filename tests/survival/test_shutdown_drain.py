@@ -10,7 +10,7 @@ import pytest
 from tests.support.wait import wait_until
 from tests.survival.agents import ORCH, agents
 
-pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.extended]
 DRAIN = 'leave_on_terminate = true\nclient { drain_on_shutdown { deadline = "5m" } }\n'
 
 

@@ -26,7 +26,6 @@ LEAVE = "mount -t cgroup2 none /sys/fs/cgroup; find /sys/fs/cgroup/$1 -depth -ty
 
 pytestmark = [
     pytest.mark.extended,
-    pytest.mark.timeout(900),
     pytest.mark.skipif(not SYSTEMD.exists(), reason="systemd is needed"),
 ]
 

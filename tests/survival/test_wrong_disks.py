@@ -12,7 +12,7 @@ from tests.support.group import Group, three_servers
 from tests.support.wait import wait_until
 from tests.support.writes import Writers
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @pytest.fixture(scope="module")
