@@ -30,7 +30,8 @@ if [ "$tier" = --extended ]; then
     simulations=$!
     trap 'kill $(jobs -pr) 2>/dev/null || true; cat .venv/simulations.log' EXIT
 
-    "${pytest[@]}" -n 3 "${simulated[@]/#/--ignore=}" --junitxml=.venv/extended-tests.xml || status=1
+    # A cluster uses CPU time for as long as it exists, so more workers than cores only add work.
+    "${pytest[@]}" -n 2 "${simulated[@]/#/--ignore=}" --junitxml=.venv/extended-tests.xml || status=1
     scripts/versions.sh oldest || status=1
     scripts/versions.sh newest || status=1
     echo "Waiting for the simulations, whose progress is in .venv/simulations.log"

@@ -79,7 +79,7 @@ _EXTENDED_LANES = {
 }  # fmt: skip
 """These take precedence for extended tests, whose clusters would take hours one after another."""
 _FIRST_LANES = (
-    "ray", "second-ray", "docker", "metrics", "sim", "sdk", "vectors", "api", "ui", "actors", "runtime", "cli",
+    "ray", "second-ray", "guest", "docker", "metrics", "sim", "sdk", "vectors", "api", "ui", "actors", "runtime", "cli",
     "manual", "federation", "multiregion", "scenarios", "history",
 )  # fmt: skip
 """The long lanes start first, so that the run does not end with one busy worker.
@@ -88,7 +88,7 @@ _FIRST_LANES = (
 """
 _EXTENDED_TIMEOUT = 3600
 _EXTENDED_PATIENCE = 3
-"""Extended tests share the cores with a second cluster and an emulated guest."""
+"""Extended tests share the cores with a second cluster or an emulated guest."""
 
 
 def _lane(item: pytest.Item) -> str:
@@ -119,10 +119,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if not config.getoption("loadgroup", False):
         return
     ranks = {lane: rank for rank, lane in enumerate(_FIRST_LANES)}
-    # The campaign's hosts have heartbeat deadlines, so the campaign comes last, when the short lanes have ended.
-    items.sort(key=lambda item: item.nodeid.startswith("tests/campaign/"))
-    # The largest cluster comes first, before the guest takes a core.
-    items.sort(key=lambda item: not item.nodeid.startswith("tests/cluster/test_rolling_upgrade.py"))
     items.sort(key=lambda item: ranks.get(_lane(item), len(ranks)))
     for item in items:
         item.add_marker(pytest.mark.xdist_group(_lane(item)))

@@ -69,7 +69,7 @@ class Hosts:
             mount -t tmpfs tmpfs overlay; mkdir overlay/upper overlay/work
             printf '127.0.0.1 localhost\\n{names}' > overlay/upper/hosts; : > overlay/upper/resolv.conf
             mount -t overlay overlay -o lowerdir=/etc,upperdir=overlay/upper,workdir=overlay/work /etc
-            mkdir -p /etc/orch; mount -t tmpfs tmpfs /etc/orch; echo ready; exec sleep 1800"""
+            mkdir -p /etc/orch; mount -t tmpfs tmpfs /etc/orch; echo ready; exec sleep 7200"""
         # `ip netns exec` would hide the cgroups, which isolated tasks need
         command = ["nsenter", f"--net={self.net.path(host)}", "unshare", "--mount", "--uts", "sh", "-ec", setup]
         self._holders[host] = holder = subprocess.Popen(command, cwd=top, stdout=subprocess.PIPE)

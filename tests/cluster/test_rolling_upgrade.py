@@ -134,11 +134,11 @@ class Workload:
     def _map(self):
         @orch.function(cluster=orch.connect(self.addresses[-1]), cpu=20, memory="200MiB")
         def square(number):
-            time.sleep(1)
+            time.sleep(4)
             return number * number
 
         while not self._is_over.is_set():
-            numbers = range(60 if self.maps else 2)
+            numbers = range(16 if self.maps else 2)
             assert square.map(numbers, max_parallel=2).results(300) == [number**2 for number in numbers]
             self.maps += 1
 
