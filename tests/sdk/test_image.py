@@ -36,7 +36,7 @@ def _make_image(address, archive):
     unused = {"site-packages", "test", "__pycache__", "idlelib"}
     with tarfile.open(archive, "w", dereference=True) as tar:
         tar.add(library, filter=lambda one: None if Path(one.name).name in unused else one)
-        for path in {*map(str, programs), *re.findall(r"(/\S+) \(0x", linked)}:
+        for path in set(map(os.path.normpath, [*programs, *re.findall(r"(/\S+) \(0x", linked)])):
             tar.add(path)
         link = tarfile.TarInfo("usr/local/sbin/python3")
         link.type, link.linkname = tarfile.SYMTYPE, str(python)
