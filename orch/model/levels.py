@@ -11,7 +11,7 @@ from typing import Final
 
 from orch.model.record import Record
 
-FORMAT_VERSION: Final = 4
+FORMAT_VERSION: Final = 5
 """The newest level. Each format added only commands and optional fields, so earlier formats are read unchanged."""
 FIRST_LEVEL: Final = 4
 """The level of a state that names no level. Releases with earlier formats run only beside themselves."""
