@@ -122,7 +122,7 @@ class Map:
         self._handlers = {
             method: route.handler for route in routes if route.path == "/v1/calls" for method in route.methods
         }
-        package = shutil.copytree(Path(orch.__file__).parent / "sdk/task", local / "lib/orch_task")
+        package = shutil.copytree(Path(orch.__file__).parent / "runs/task", local / "lib/orch_task")
         sys.path.append(str(local / "lib"))
         node_api = "node_api" if (package / "node_api.py").exists() else "runner"  # the latter in 0.3.0
         importlib.import_module(f"orch_task.{node_api}").exchange = self._exchange
@@ -150,7 +150,7 @@ class Map:
 
     def run(self, job: dict[str, Any], calls: int) -> None:
         """Make the calls, and check their values."""
-        from orch.sdk.bundle import pickle_calls
+        from orch.runs.bundle import pickle_calls
         from orch.sdk.results import OutcomeReader
 
         entries, _ = pickle_calls(lambda number: number * number, [((number,), {}) for number in range(calls)])

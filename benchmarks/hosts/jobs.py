@@ -13,7 +13,7 @@ from orch.model.values import DEFAULT_NAMESPACE
 from orch.rundata.core.manifest import Entry, Manifest
 from orch.rundata.packing import Packer
 from orch.rundata.transfer import Sender
-from orch.sdk.transfers import OUTAGE_SECONDS, open_store
+from orch.runs.transfers import OUTAGE_SECONDS, open_store
 
 SECONDS_KEY: Final = "seconds"
 LOG_KEY: Final = "log_bytes"

@@ -17,12 +17,12 @@ from orch.cli.commands import job_outputs
 from orch.cli.commands.job_items import reason_of
 from orch.cli.failure import Failure
 from orch.model.errors import OrchError
+from orch.runs.outputs import describe
+from orch.runs.task.standard_input import unread_bytes
 from orch.sdk.handle import JobHandle
 from orch.sdk.item_results import Item
-from orch.sdk.outputs import describe
 from orch.sdk.progress import OVER
 from orch.sdk.results import RemoteError
-from orch.sdk.task.standard_input import unread_bytes
 from orch.spec.run_settings import ProgramSettings
 
 MAX_NAMED: Final = 10

@@ -14,10 +14,10 @@ from orch.cli.failure import Failure
 from orch.client.interruptible import join
 from orch.model.errors import OrchError
 from orch.model.run_data import WHOLE_OUTPUT_KEY
+from orch.runs.task.standard_input import FILE
 from orch.sdk.attached_output import AttachedOutput
 from orch.sdk.handle import JobHandle
 from orch.sdk.piped_input import PipedInput
-from orch.sdk.task.standard_input import FILE
 from orch.spec.run_settings import RunSettings
 
 SAME_OUTAGE_SECONDS: Final = 60.0

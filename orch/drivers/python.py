@@ -34,7 +34,7 @@ from orch.runtime.executor import SYSTEM_PATH
 
 log: Final = logging.getLogger("orch.drivers")
 CACHE_INSIDE: Final = "/python-cache"
-LAUNCHER: Final = Path(__file__).parents[1] / "sdk/task"
+LAUNCHER: Final = Path(__file__).parents[1] / "runs/task"
 LAUNCHER_INSIDE: Final = "/python-launcher"
 
 

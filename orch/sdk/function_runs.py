@@ -8,16 +8,16 @@ from typing import Any
 
 from orch.model.calls import MAX_CALLS
 from orch.model.errors import BadRequest
-from orch.sdk import bundle, cluster
-from orch.sdk.arguments import Call
+from orch.runs import bundle
+from orch.runs.arguments import Call
+from orch.runs.module_state import TaskEnvironment
+from orch.runs.run_checks import check_max_parallel, timeout_seconds
+from orch.runs.run_inputs import secret_values
+from orch.runs.task.plan import Plan
+from orch.runs.task.standin import IN_CALL, nested_run_error
+from orch.sdk import cluster
 from orch.sdk.handle import JobHandle
-from orch.sdk.module_state import TaskEnvironment
-from orch.sdk.run_checks import timeout_seconds
-from orch.sdk.run_inputs import secret_values
 from orch.sdk.runs import RunOptions
-from orch.sdk.sweeps import check_max_parallel
-from orch.sdk.task.plan import Plan
-from orch.sdk.task.standin import IN_CALL, nested_run_error
 from orch.spec.run_settings import FunctionSettings
 
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, Unpack, cast, overload
 
 from orch.model.values import DEFAULT_PARALLEL
-from orch.sdk.task.standin import IN_CALL, LocalFunction
+from orch.runs.task.standin import IN_CALL, LocalFunction
 
 if TYPE_CHECKING:
     from orch.sdk.handle import JobHandle

@@ -23,12 +23,13 @@ from orch.model.stored import DIGEST_BYTES, JobKey, split_digests
 from orch.rundata.core import manifest as manifests
 from orch.rundata.core.chunks import CHUNK_BYTES
 from orch.rundata.core.manifest import Entry, Kind, Manifest, file_digest
-from orch.sdk import outputs as stored
-from orch.sdk.checkout import Checkout
+from orch.runs import outputs as stored
+from orch.runs.checkout import Checkout
+from orch.runs.outputs import Download, Stored
+from orch.runs.retries import patiently
+from orch.runs.transfers import listed, parents, shown
 from orch.sdk.item_results import Contents
-from orch.sdk.outputs import Download, Stored
-from orch.sdk.results import OutcomeReader, patiently
-from orch.sdk.transfers import listed, parents, shown
+from orch.sdk.results import OutcomeReader
 
 _CODE: Final = b"local/code"
 _KINDS: Final = {"file": Kind.FILE, "directory": Kind.DIRECTORY, "link": Kind.SYMLINK}

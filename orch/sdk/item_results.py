@@ -73,7 +73,7 @@ class Contents:
         return self._retry(lambda: blob_content(self._client, self._job, name))
 
     def _fetch(self, digest: bytes) -> bytes:
-        from orch.sdk.transfers import OUTAGE_SECONDS, open_store
+        from orch.runs.transfers import OUTAGE_SECONDS, open_store
 
         with open_store(self._client, self._job, OUTAGE_SECONDS) as remote:
             remote.prepare([digest])

@@ -11,7 +11,7 @@ from typing import Any, AnyStr, Final
 from orch.client.logs import LINE_END, follow_all, is_archive_marker, lines_of, log_chunks
 from orch.client.sync_client import Client
 from orch.model.errors import NotFound, OrchError
-from orch.sdk import threads
+from orch.runs import threads
 
 log: Final = logging.getLogger("orch.sdk")
 

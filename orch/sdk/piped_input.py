@@ -26,10 +26,10 @@ from typing import Final, TypeVar, final
 
 from orch.client import api
 from orch.model.errors import NotFound, OrchError, SystemFailure
+from orch.runs.task.standard_input import FILE, RECEIPT, RECEIPT_EVERY, SEGMENT, STREAMED, WAITING, pause, unread_bytes
+from orch.runs.upload import Files
 from orch.sdk.handle import JobHandle
 from orch.sdk.pipe_origin import is_from_launcher
-from orch.sdk.task.standard_input import FILE, RECEIPT, RECEIPT_EVERY, SEGMENT, STREAMED, WAITING, pause, unread_bytes
-from orch.sdk.upload import Files
 
 T = TypeVar("T")
 

@@ -7,26 +7,23 @@ import io
 import logging
 import re
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY as CALLS_KEY
 from orch.model.calls import Outcome, OutcomePage
-from orch.model.errors import DataLost, NotFound, OrchError, SystemFailure
-from orch.sdk import threads
+from orch.model.errors import DataLost, NotFound, OrchError
+from orch.runs.retries import RETRY_SECONDS, patiently
+from orch.runs.task import heads
+from orch.runs.task.pickling import loads
 from orch.sdk.item_results import Contents, Item
-from orch.sdk.task import heads
-from orch.sdk.task.pickling import loads
 
 log: Final = logging.getLogger("orch.sdk")
 
-T = TypeVar("T")
-
-RETRY_SECONDS: Final = 15.0
 OWN_BLOB: Final = re.compile(r"(result|error)-([0-9]+)")
 """In format version 2, each outcome is a blob."""
 
@@ -41,19 +38,6 @@ class RemoteError(OrchError):
         super().__init__(message)
         self.traceback = traceback
         self.call = call
-
-
-def patiently(request: Callable[[], T], deadline: float | None = None) -> T:
-    """Retry through the loss of a server, until a time of `time.monotonic`."""
-    deadline, check = time.monotonic() + RETRY_SECONDS if deadline is None else deadline, threads.checker()
-    while True:
-        try:
-            return request()
-        except SystemFailure:
-            if time.monotonic() > deadline:
-                raise
-            check()
-            time.sleep(0.25)
 
 
 @dataclass
@@ -128,7 +112,7 @@ class OutcomeReader:
     def _whole_blob(self, name: str) -> bytes:
         from orch.client.run_data import blob_content  # a program that only runs jobs need not import the store
         from orch.rundata.transfer import read_content
-        from orch.sdk.transfers import Meter, open_store
+        from orch.runs.transfers import Meter, open_store
 
         job = (self.namespace, self.job_id)
         content = blob_content(self.client, job, name)

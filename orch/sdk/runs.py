@@ -14,20 +14,20 @@ from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY
 from orch.model.errors import BadRequest, Conflict, Forbidden, JobFileError, OrchError, SystemFailure
 from orch.model.run_data import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY, variable_path
-from orch.sdk import arrays, git_state, run_inputs, upload
+from orch.runs import arrays, git_state, run_inputs, upload
+from orch.runs.git_directory import git_directory
+from orch.runs.pins.run_environment import RunEnvironment
+from orch.runs.project_files import Tree, survey
+from orch.runs.retries import patiently
+from orch.runs.run_checks import check_settings
+from orch.runs.run_devices import device_settings
+from orch.runs.run_inputs import SECRET_BLOCK, Volume, inside
+from orch.runs.run_names import command_line, new_job_id
+from orch.runs.task.entry import PACKAGE
+from orch.runs.task.plan import Plan
+from orch.runs.task.stopping import KILL_SIGNAL
 from orch.sdk.cluster import current
-from orch.sdk.git_directory import git_directory
 from orch.sdk.handle import JobHandle, register
-from orch.sdk.pins.run_environment import RunEnvironment
-from orch.sdk.project_files import Tree, survey
-from orch.sdk.results import patiently
-from orch.sdk.run_checks import check_settings
-from orch.sdk.run_devices import device_settings
-from orch.sdk.run_inputs import SECRET_BLOCK, Volume, inside
-from orch.sdk.run_names import command_line, new_job_id
-from orch.sdk.task.entry import PACKAGE
-from orch.sdk.task.plan import Plan
-from orch.sdk.task.stopping import KILL_SIGNAL
 from orch.spec import builders
 from orch.spec.run_settings import JobSettings, ProgramSettings, RunSettings, TaskSettings
 
@@ -186,7 +186,7 @@ class RunOptions:
 
     def _resuming(self, client: Client, namespace: str, kept: Mapping[str, Any]) -> dict[str, Any]:
         """`kept`, with the earlier run's checkpoint directory unless this run names a directory."""
-        from orch.sdk.resuming import checkpoint_of
+        from orch.runs.resuming import checkpoint_of
 
         if self.job.get("regions"):
             raise BadRequest("a checkpoint is stored in one region, so resume cannot be combined with regions")

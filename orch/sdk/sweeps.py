@@ -13,9 +13,11 @@ from orch.client import objects
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY, Outcome
 from orch.model.errors import BadRequest, SystemFailure, Timeout
+from orch.runs.retries import patiently
+from orch.runs.run_checks import check_max_parallel
 from orch.sdk.item_results import Item
 from orch.sdk.progress import Progress, failure_of
-from orch.sdk.results import OutcomeReader, RemoteError, patiently
+from orch.sdk.results import OutcomeReader, RemoteError
 
 T = TypeVar("T")
 
@@ -46,12 +48,6 @@ class CallCounts(NamedTuple):
     failed: int
     running: int
     waiting: int
-
-
-def check_max_parallel(value: object) -> None:
-    """Raises: BadRequest."""
-    if not isinstance(value, int) or value < 1:
-        raise BadRequest(f"max_parallel is a whole number from 1, not {value!r}")
 
 
 def gang_outcome(outcomes: Sequence[Outcome], state: Progress) -> Outcome | None:

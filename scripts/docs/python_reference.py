@@ -10,8 +10,8 @@ from typing import Any, Final, get_overloads
 
 import orch
 from orch.client.base import Caller
+from orch.runs.task.standin import LocalFunction
 from orch.sdk.functions import Function
-from orch.sdk.task.standin import LocalFunction
 from orch.spec import run_settings
 
 WIDTH: Final = 100

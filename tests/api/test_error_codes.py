@@ -13,7 +13,7 @@ from orch.client.base import error_of
 from orch.client.sync_client import Client
 from orch.model.error_codes import CODE_HEADER, TEMPORARY, ErrorCode
 from orch.model.errors import BadRequest, NoLeader, NotFound, OrchError, SystemFailure
-from orch.sdk.task import node_api
+from orch.runs.task import node_api
 from tests.support.cluster import local_cluster, until
 from tests.support.ports import free_port
 

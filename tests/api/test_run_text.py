@@ -7,7 +7,7 @@ import pytest
 from orch.api.runs.failures import MAX_SHOWN, TOO_LARGE, FailureGroups
 from orch.api.runs.text import MAX_LINE_LENGTH, last_raised, lines_of
 from orch.model.calls import Outcome
-from orch.sdk.task import heads
+from orch.runs.task import heads
 
 
 def traceback(exception, line=3):

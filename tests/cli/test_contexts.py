@@ -18,7 +18,7 @@ from orch.client.base import TLS
 from orch.client.contexts import Context, Contexts, context_of
 from orch.client.settings import Settings, resolve
 from orch.model.errors import BadRequest, Forbidden
-from orch.sdk.project_files import survey
+from orch.runs.project_files import survey
 from tests.cli.conftest import Run
 from tests.support.ports import refusing_address
 

@@ -15,8 +15,8 @@ OWN_NAME = re.compile(r"(?:ORCH|NOMAD)_\w+")
 TASK_SOURCES = (
     "spec/task_env.py",
     "spec/gangs.py",
-    "sdk/task/environment.py",
-    "sdk/task/member.py",
+    "runs/task/environment.py",
+    "runs/task/member.py",
     "runtime/gpu/reserve.py",
 )
 """Modules in which every string of the form `UPPER_CASE` is the name of a task's variable."""

@@ -16,9 +16,9 @@ from orch.client.run_data import open_remote
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 from orch.model.run_data import INPUT_KEY
+from orch.runs.retries import patiently
 from orch.sdk.cluster import Cluster
 from orch.sdk.handle import JobHandle, register
-from orch.sdk.results import patiently
 from tests.multiregion.conftest import Federation, Ran, found
 from tests.rundata.store.world import MIB, files_of, noise, send
 from tests.support.loop_bytes import LoopBytes

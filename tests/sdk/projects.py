@@ -8,8 +8,8 @@ import zipfile
 from pathlib import Path
 
 from orch.rundata.transfer import read_manifest
-from orch.sdk.checkout import Checkout
-from orch.sdk.upload import Upload
+from orch.runs.checkout import Checkout
+from orch.runs.upload import Upload
 
 BACKEND = """
 import pathlib, tomllib, zipfile

@@ -14,9 +14,9 @@ from orch.model.calls import MAX_BATCH, MAX_ITEMS, Exchange, Outcome
 from orch.model.errors import BadRequest
 from orch.model.item_records import decode_head, listed_files
 from orch.rundata.core.chunks import CHUNK_BYTES
-from orch.sdk import arrays
-from orch.sdk.array_items import MAX_LINE_BYTES, parse_lines, parse_range
-from orch.sdk.task import item_record
+from orch.runs import arrays
+from orch.runs.array_items import MAX_LINE_BYTES, parse_lines, parse_range
+from orch.runs.task import item_record
 from orch.watch.calls import CallQueue
 
 

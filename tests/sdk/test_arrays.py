@@ -14,8 +14,8 @@ import pytest
 
 import orch
 from orch.rundata.core.chunks import CHUNK_BYTES
+from orch.runs.task.item_outcomes import BLOB_BYTES
 from orch.sdk import item_outputs
-from orch.sdk.task.item_outcomes import BLOB_BYTES
 from orch.watch.calls import CallQueue
 from tests.scale.test_growth import count_calls
 from tests.sdk.conftest import Running

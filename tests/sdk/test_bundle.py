@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orch.sdk import bundle
-from orch.sdk.project_files import Tree, files_of
-from orch.sdk.task import heads, node_api
+from orch.runs import bundle
+from orch.runs.project_files import Tree, files_of
+from orch.runs.task import heads, node_api
 from tests.sdk.projects import write_upload
 
 

@@ -12,7 +12,7 @@ from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
 from orch.rundata.core.manifest import Entry, Kind
 from orch.rundata.packing import Packer
 from orch.rundata.transfer import Sender
-from orch.sdk.checkout import Checkout, why_unwritable
+from orch.runs.checkout import Checkout, why_unwritable
 from tests.sdk.projects import Chunks, write
 
 
@@ -161,7 +161,7 @@ def test_an_interrupted_download_of_a_new_directory_has_exactly_the_run_s_files(
 
 
 def test_a_long_download_shows_its_progress(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr("orch.sdk.transfers.QUIET_SECONDS", 0)
+    monkeypatch.setattr("orch.runs.transfers.QUIET_SECONDS", 0)
     download(tmp_path, {"model": bytes(CHUNK_BYTES + (1 << 20))})
     text = capsys.readouterr().err
     assert "Downloading: 0.0 of 9.0 MiB (0%)" in text

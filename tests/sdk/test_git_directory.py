@@ -4,9 +4,9 @@ import subprocess
 
 import pytest
 
-from orch.sdk.git_directory import git_directory, public_url
-from orch.sdk.git_state import state_of
-from orch.sdk.project_files import survey
+from orch.runs.git_directory import git_directory, public_url
+from orch.runs.git_state import state_of
+from orch.runs.project_files import survey
 from tests.sdk.projects import git, write, write_upload
 
 QUERIES = (

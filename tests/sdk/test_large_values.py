@@ -11,9 +11,9 @@ import pytest
 import orch
 from orch.model.errors import DiskFull, Unavailable
 from orch.rundata.remote import Remote
-from orch.sdk import bundle
+from orch.runs import bundle
+from orch.runs.task import heads, node_api
 from orch.sdk.results import OutcomeReader
-from orch.sdk.task import heads, node_api
 
 TIMEOUT = 90
 

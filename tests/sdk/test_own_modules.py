@@ -9,7 +9,7 @@ import sys
 import pytest
 
 import orch
-from orch.sdk import bundle, modules
+from orch.runs import bundle, modules
 
 pytestmark = pytest.mark.slow
 

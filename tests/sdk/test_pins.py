@@ -8,13 +8,13 @@ import pytest
 from packaging.specifiers import SpecifierSet
 
 from orch.model.errors import BadRequest
-from orch.sdk.pins import conda, poetry, python
-from orch.sdk.pins.packages import packages_of
-from orch.sdk.pins.python import Offer, PythonPin
-from orch.sdk.pins.run_environment import RunEnvironment
-from orch.sdk.task import packages
-from orch.sdk.task.packages import concurrency
-from orch.sdk.task.versions import allows
+from orch.runs.pins import conda, poetry, python
+from orch.runs.pins.packages import packages_of
+from orch.runs.pins.python import Offer, PythonPin
+from orch.runs.pins.run_environment import RunEnvironment
+from orch.runs.task import packages
+from orch.runs.task.packages import concurrency
+from orch.runs.task.versions import allows
 from tests.sdk.projects import write
 
 CONDA = """

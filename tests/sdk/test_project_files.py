@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orch.sdk.project_files import survey
-from orch.sdk.task.requirements import Sources
+from orch.runs.project_files import survey
+from orch.runs.task.requirements import Sources
 from tests.sdk.projects import write, write_upload
 
 

@@ -11,7 +11,7 @@ import pytest
 import orch
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.remote import Remote
-from orch.sdk.outputs import describe
+from orch.runs.outputs import describe
 from tests.sdk.projects import cli, write
 from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until

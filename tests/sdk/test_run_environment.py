@@ -17,7 +17,7 @@ import orch
 from orch.drivers.python_interpreters import find_interpreters
 from orch.model.errors import BadRequest
 from orch.model.run_data import COMMIT_KEY
-from orch.sdk.task.versions import numbers
+from orch.runs.task.versions import numbers
 from tests.sdk.conftest import Running
 from tests.sdk.projects import cli, git, package, release, write
 from tests.tidy.test_docs import ROOT

@@ -10,8 +10,8 @@ import psutil
 import pytest
 from uv import find_uv_bin
 
-from orch.sdk.task import entry
-from orch.sdk.task.stopping import KILL_SIGNAL, kill_tree
+from orch.runs.task import entry
+from orch.runs.task.stopping import KILL_SIGNAL, kill_tree
 from tests.sdk.projects import write
 from tests.support.wait import wait_until
 

@@ -15,7 +15,7 @@ import pytest
 import orch
 from orch.model.errors import Forbidden
 from orch.model.run_data import STDIN_PREFIX
-from orch.sdk.task.standard_input import SEGMENT, is_awaited
+from orch.runs.task.standard_input import SEGMENT, is_awaited
 from tests.sdk.projects import cli, write
 from tests.sdk.test_stopping import TRAINER
 from tests.support.wait import wait_until

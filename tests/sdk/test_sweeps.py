@@ -12,8 +12,8 @@ import pytest
 import orch
 from orch.model.errors import BadRequest, Timeout
 from orch.rundata.server.copies import Copies
+from orch.runs.task import heads
 from orch.sdk import results
-from orch.sdk.task import heads
 from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until
 

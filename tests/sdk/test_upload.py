@@ -8,8 +8,8 @@ import pytest
 
 from orch.model.errors import BadRequest
 from orch.model.values import SECOND
-from orch.sdk import transfers, upload, upload_index
-from orch.sdk.project_files import survey
+from orch.runs import transfers, upload, upload_index
+from orch.runs.project_files import survey
 from tests.sdk.projects import Chunks, uploaded, write
 
 pytestmark = pytest.mark.usefixtures("cache")

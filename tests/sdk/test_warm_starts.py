@@ -9,9 +9,9 @@ import pytest
 
 import orch
 from orch.model.job_history import CUT
-from orch.sdk import bundle, libraries
+from orch.runs import bundle, libraries
+from orch.runs.task.pickling import Unpickler
 from orch.sdk.attached_output import HISTORY_MARK
-from orch.sdk.task.pickling import Unpickler
 from tests.sdk.projects import write
 from tests.support.wait import wait_until
 

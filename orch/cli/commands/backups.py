@@ -17,7 +17,7 @@ from orch.model.errors import NotFound
 from orch.model.stored import CHUNKS, Chunk
 from orch.platform import disk
 from orch.rundata.backup import MARKER, SNAPSHOT, BackupChunks, Remotes, pin
-from orch.sdk.transfers import OUTAGE_SECONDS, Meter, open_store
+from orch.runs.transfers import OUTAGE_SECONDS, Meter, open_store
 
 
 @command("[options] <directory>", takes=(1, 1))

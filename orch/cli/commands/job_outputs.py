@@ -10,7 +10,7 @@ from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
 
 if TYPE_CHECKING:
-    from orch.sdk.outputs import Download
+    from orch.runs.outputs import Download
 
 
 @command(
@@ -45,9 +45,9 @@ def outputs(call: Call) -> None:
 
 
 def _list(call: Call, job_id: str, *, checkpoint: bool) -> bool:
+    from orch.runs.outputs import age_note
+    from orch.runs.transfers import shown
     from orch.sdk.item_outputs import describe
-    from orch.sdk.outputs import age_note
-    from orch.sdk.transfers import shown
 
     job = (call.client.namespace, job_id)
     stored = describe(call.client, job, checkpoint=checkpoint)
@@ -61,8 +61,8 @@ def _list(call: Call, job_id: str, *, checkpoint: bool) -> bool:
 
 def download(call: Call, job_id: str, directory: Path, *, checkpoint: bool = False) -> Download:
     """Write a job's outputs or checkpoint, and name the files on stderr."""
+    from orch.runs.transfers import MAX_NAMED, listed
     from orch.sdk import item_outputs
-    from orch.sdk.transfers import MAX_NAMED, listed
 
     job = (call.client.namespace, job_id)
     done = item_outputs.download(call.client, job, directory, checkpoint=checkpoint, warn=call.warn)

@@ -25,8 +25,8 @@ from orch.client import api, objects
 from orch.model.errors import Forbidden, OrchError
 
 if TYPE_CHECKING:
+    from orch.runs.outputs import Stored
     from orch.sdk.handle import JobHandle
-    from orch.sdk.outputs import Stored
     from orch.sdk.piped_input import PipedInput
 
 FLAGS: Final = (
@@ -189,7 +189,7 @@ def _run_script(call: Call) -> int:
 
 def _collect(call: Call, job: JobHandle) -> Stored:
     """Download the outputs, and return what the run has stored."""
-    from orch.sdk.outputs import Stored, describe
+    from orch.runs.outputs import Stored, describe
 
     if call.texts("output"):
         with call.trying(f"Error: cannot download the outputs; try `{call.program} job outputs {job.id}`"):
@@ -200,7 +200,7 @@ def _collect(call: Call, job: JobHandle) -> Stored:
 
 
 def _suggest_resume(call: Call, job: JobHandle) -> None:
-    from orch.sdk.resuming import checkpoint_of
+    from orch.runs.resuming import checkpoint_of
 
     with suppress(OrchError):
         if checkpoint_of(job.client, (job.namespace, job.id), ()):
@@ -231,7 +231,7 @@ def _follow(call: Call, job: JobHandle, piped: PipedInput) -> tuple[str, str]:
     streams = RunStreams(call, job, piped, over)
     problem = ""
     try:
-        import_module("orch.sdk.outputs")  # while the task starts, instead of after its exit
+        import_module("orch.runs.outputs")  # while the task starts, instead of after its exit
         job.wait("complete", timeout=math.inf)
     except Forbidden as error:
         raise Failure(f"Error: {error}\nJob {job.id} keeps running, but this token cannot follow the job") from error

@@ -8,7 +8,7 @@ import pytest
 from orch.actors.messages import MembershipChange
 from orch.cli.main import main
 from orch.model.errors import CopiesPending, DataLost, DiskFull, SystemFailure
-from orch.sdk.results import patiently
+from orch.runs.retries import patiently
 from tests.rundata.store.world import MIB, files_of, flip, noise
 from tests.support.wait import wait_until
 

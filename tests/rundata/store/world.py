@@ -13,7 +13,7 @@ from orch.rundata.core.manifest import Entry, Manifest
 from orch.rundata.packing import Packer, unpack
 from orch.rundata.remote import Remote
 from orch.rundata.transfer import Sender, read_generation
-from orch.sdk.results import patiently
+from orch.runs.retries import patiently
 from orch.state import stored
 from tests.history.conftest import batch
 from tests.support.threaded_cluster import threaded_cluster

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any, NoReturn
 
-PACKAGES = ("orch.sdk.task.", "orch_task.")
-"""The names of this package in a caller and in a task."""
+PACKAGES = ("orch.runs.task.", "orch_task.", "orch.sdk.task.")
+"""The names of this package in a caller, in a task, and in the releases up to 0.4.0."""
 TRACKER_POSITIONS = {"_make_skeleton_class": 4, "_make_skeleton_enum": 5}
 """cloudpickle's class constructors, and which argument identifies the class across processes."""
 TRAILER_MARK = b"orch"

@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, final
 
 from orch.rundata.core.chunks import digest_of
-from orch.sdk.task.picklers import LimitedBuffer, Pickler
-from orch.sdk.task.program import OFFSET, SPAN
+from orch.runs.task.picklers import LimitedBuffer, Pickler
+from orch.runs.task.program import OFFSET, SPAN
 
 SHARED_BYTES: Final = 2048
 """A smaller object is pickled for each call."""

@@ -24,9 +24,9 @@ from orch.rundata.core.chunks import digest_of
 from orch.rundata.core.manifest import PACKED_BYTES, Entry, Kind
 from orch.rundata.packing import Hash
 from orch.rundata.transfer import Source
-from orch.sdk.project_files import Stamp, stamp_of
-from orch.sdk.staging import Staging, local_digest, make_ignored_directory
-from orch.sdk.transfers import KEPT, MAX_NAMED, PARTIAL, listed, parents, shown
+from orch.runs.project_files import Stamp, stamp_of
+from orch.runs.staging import Staging, local_digest, make_ignored_directory
+from orch.runs.transfers import KEPT, MAX_NAMED, PARTIAL, listed, parents, shown
 
 _RESERVED: Final = re.compile(rf"/(\.git|git~\d|{re.escape(KEPT)}|{re.escape(PARTIAL)}[^/]*)[. ]*/", re.IGNORECASE)
 _INVISIBLE: Final = re.compile("[\u200c-\u200f\u202a-\u202e\u206a-\u206f\ufeff]")

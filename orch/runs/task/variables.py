@@ -1,4 +1,4 @@
-"""Gives the user's modules the caller's values of their globals, as `orch/sdk/module_state.py` has decided."""
+"""Gives the user's modules the caller's values of their globals, as `orch/runs/module_state.py` has decided."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from types import CodeType
 from typing import Final
 
-from orch.sdk.task import entry
+from orch.runs.task import entry
 
 CHECKED: Final = 0b11
 """The flags of bytecode that Python compares with its source."""
@@ -36,7 +36,7 @@ def library(directory: Path, package: str) -> Mapping[str, bytes]:
 
 @functools.cache
 def task_package() -> Mapping[str, bytes]:
-    """`orch.sdk.task` as files of an input. Its modules share an archive, because each file delays the start.
+    """`orch.runs.task` as files of an input. Its modules share an archive, because each file delays the start.
 
     Another version of Python skips the bytecode in the archive, and compiles the source.
     """

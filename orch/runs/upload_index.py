@@ -20,7 +20,7 @@ from orch.model.values import SECOND
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.core.manifest import Entry
 from orch.rundata.packing import MIN_PACK_BYTES
-from orch.sdk.project_files import Stamp
+from orch.runs.project_files import Stamp
 
 FINE_TICK: Final = SECOND // 10
 COARSE_TICK: Final = 2 * SECOND

@@ -17,8 +17,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from orch.sdk.git_state import GitState, git, git_text
-from orch.sdk.project_files import Tree
+from orch.runs.git_state import GitState, git, git_text
+from orch.runs.project_files import Tree
 
 PLACEHOLDER: Final = b"orch does not upload the committed content of this file\n"
 OTHER_CHANGES: Final = b"changes-that-were-not-uploaded"

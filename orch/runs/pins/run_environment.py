@@ -9,13 +9,13 @@ from typing import Final, final
 
 from orch.client.sync_client import Client
 from orch.model.errors import BadRequest
-from orch.sdk.pins import conda, poetry, python
-from orch.sdk.pins.packages import packages_of
-from orch.sdk.pins.python import PythonPin
-from orch.sdk.task.interpreters import downloads_allowed
-from orch.sdk.task.pins import PythonRequest
-from orch.sdk.task.plan import Plan
-from orch.sdk.task.versions import allows, is_specifier, shown
+from orch.runs.pins import conda, poetry, python
+from orch.runs.pins.packages import packages_of
+from orch.runs.pins.python import PythonPin
+from orch.runs.task.interpreters import downloads_allowed
+from orch.runs.task.pins import PythonRequest
+from orch.runs.task.plan import Plan
+from orch.runs.task.versions import allows, is_specifier, shown
 from orch.spec.run_settings import RunSettings
 
 log: Final = logging.getLogger("orch.sdk")

@@ -12,15 +12,15 @@ from pathlib import Path
 from typing import Final
 
 from orch.model.errors import BadRequest
-from orch.sdk.pins import conda, poetry
-from orch.sdk.pins.documents import Table, inline_metadata, load, normalized, table, text, texts
-from orch.sdk.pins.python import PythonPin
-from orch.sdk.pins.workspace import workspace_of
-from orch.sdk.project_files import files_of
-from orch.sdk.run_inputs import inside
-from orch.sdk.task.pins import SURROUNDINGS, Pins
-from orch.sdk.task.requirements import Sources
-from orch.sdk.transfers import listed
+from orch.runs.pins import conda, poetry
+from orch.runs.pins.documents import Table, inline_metadata, load, normalized, table, text, texts
+from orch.runs.pins.python import PythonPin
+from orch.runs.pins.workspace import workspace_of
+from orch.runs.project_files import files_of
+from orch.runs.run_inputs import inside
+from orch.runs.task.pins import SURROUNDINGS, Pins
+from orch.runs.task.requirements import Sources
+from orch.runs.transfers import listed
 from orch.spec.run_settings import RunSettings
 
 LOCK_SECONDS: Final = 60

@@ -10,9 +10,9 @@ from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound
 from orch.model.stored import JobKey, is_restorable
 from orch.rundata.core.manifest import Kind, Manifest
 from orch.rundata.transfer import read_generation
-from orch.sdk.checkout import decoded
-from orch.sdk.results import RETRY_SECONDS
-from orch.sdk.transfers import open_store
+from orch.runs.checkout import decoded
+from orch.runs.retries import RETRY_SECONDS
+from orch.runs.transfers import open_store
 
 
 def checkpoint_of(client: Client, earlier: JobKey, new_outputs: Sequence[str]) -> str:

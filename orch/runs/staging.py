@@ -19,7 +19,7 @@ from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
 from orch.rundata.core.manifest import Entry
 from orch.rundata.packing import Hash, digest_of_file, unpack
 from orch.rundata.transfer import Source
-from orch.sdk.transfers import BINARY, PARTIAL, Meter
+from orch.runs.transfers import BINARY, PARTIAL, Meter
 
 
 def local_digest(path: str, digest_block: Hash) -> bytes:

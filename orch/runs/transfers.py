@@ -15,7 +15,7 @@ from orch.client.sync_client import Client
 from orch.model.errors import DiskFull, SystemFailure
 from orch.model.stored import JobKey
 from orch.rundata.remote import Remote
-from orch.sdk import threads
+from orch.runs import threads
 
 T = TypeVar("T")
 

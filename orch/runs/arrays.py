@@ -12,12 +12,11 @@ from typing import Any, Final, NamedTuple, cast
 from orch.model.calls import ARRAY_KEY, CALLS_KEY, ITEM_OUTPUTS_KEY
 from orch.model.errors import BadRequest
 from orch.model.values import DEFAULT_PARALLEL
-from orch.sdk import array_items
-from orch.sdk.run_checks import check_settings, timeout_seconds
-from orch.sdk.run_inputs import inside
-from orch.sdk.sweeps import check_max_parallel
-from orch.sdk.task import item_plan
-from orch.sdk.task.plan import Plan
+from orch.runs import array_items
+from orch.runs.run_checks import check_max_parallel, check_settings, timeout_seconds
+from orch.runs.run_inputs import inside
+from orch.runs.task import item_plan
+from orch.runs.task.plan import Plan
 from orch.spec.run_settings import ArraySettings, ProgramSettings, RunSettings
 
 WORKER_RESTARTS: Final = {"attempts": 3, "mode": "fail", "delay": "1s", "interval": "8760h"}

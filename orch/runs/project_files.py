@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from orch.client.contexts import INVITATION_BEGIN
 from orch.model.errors import BadRequest
-from orch.sdk.git_state import git_names
-from orch.sdk.run_inputs import inside
-from orch.sdk.transfers import KEPT, PARTIAL, listed, parents
+from orch.runs.git_state import git_names
+from orch.runs.run_inputs import inside
+from orch.runs.transfers import KEPT, PARTIAL, listed, parents
 
 if TYPE_CHECKING:
     from pathspec import GitIgnoreSpec

@@ -19,10 +19,10 @@ from orch.model.values import SECOND
 from orch.rundata.core.manifest import Entry, Kind, Manifest, local_path
 from orch.rundata.remote import Remote
 from orch.rundata.transfer import Source, read_generation
-from orch.sdk.checkout import Checkout, decoded
-from orch.sdk.results import patiently
-from orch.sdk.task import mlflow_stores
-from orch.sdk.transfers import OUTAGE_SECONDS, listed, open_store, shown
+from orch.runs.checkout import Checkout, decoded
+from orch.runs.retries import patiently
+from orch.runs.task import mlflow_stores
+from orch.runs.transfers import OUTAGE_SECONDS, listed, open_store, shown
 
 log: Final = logging.getLogger("orch.sdk")
 

@@ -11,12 +11,12 @@ from typing import Any, Final, NamedTuple
 
 from orch.client.sync_client import Client
 from orch.model.errors import BadRequest, OrchError
-from orch.sdk.pins import poetry
-from orch.sdk.pins.documents import load, text
-from orch.sdk.task import interpreters
-from orch.sdk.task.pins import PythonRequest
-from orch.sdk.task.requirements import lines_of
-from orch.sdk.task.versions import allows, is_specifier, numbers, shown
+from orch.runs.pins import poetry
+from orch.runs.pins.documents import load, text
+from orch.runs.task import interpreters
+from orch.runs.task.pins import PythonRequest
+from orch.runs.task.requirements import lines_of
+from orch.runs.task.versions import allows, is_specifier, numbers, shown
 
 VERSION_FILE: Final = ".python-version"
 SAMPLED_NODES: Final = 50

@@ -10,10 +10,10 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Final
 
+from orch.model.errors import BadRequest
 from orch.model.values import SECOND
-from orch.sdk.handle import JobHandle
-from orch.sdk.run_inputs import Volume
-from orch.sdk.run_names import check_name
+from orch.runs.run_inputs import Volume
+from orch.runs.run_names import check_name
 from orch.spec.durations import parse_duration
 from orch.spec.run_settings import RunSettings
 from orch.spec.schema import SCHEMA
@@ -59,11 +59,17 @@ def check_settings(settings: RunSettings, declared: type) -> None:
     _check_signal(settings.get("kill_signal"))
 
 
+def check_max_parallel(value: object) -> None:
+    """Raises: BadRequest."""
+    if not isinstance(value, int) or value < 1:
+        raise BadRequest(f"max_parallel is a whole number from 1, not {value!r}")
+
+
 def _check_values(settings: RunSettings) -> None:
     if isinstance(pip := settings.get("pip"), str):
         raise TypeError(f"pip is a list of requirements: write pip=[{pip!r}]")
     resume = settings.get("resume")
-    if resume == "" or not isinstance(resume, str | JobHandle | None):
+    if resume == "" or not isinstance(getattr(resume, "id", resume), str | None):
         raise TypeError(f"resume is an earlier run or its job ID, not {resume!r}")
     ports = settings.get("ports", ())
     if isinstance(ports, int | str) or not all(map(_is_port, ports)):

@@ -18,10 +18,10 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Final, NamedTuple
 
 from orch.model.errors import BadRequest
-from orch.sdk.module_graph import FUNCTIONS, Key, Reads, dotted, graph_of, in_scope, is_store
-from orch.sdk.task.pickling import log_once
-from orch.sdk.task.standin import is_named
-from orch.sdk.task.variables import ABSENT, ADVICE, Variable, is_same, look_up
+from orch.runs.module_graph import FUNCTIONS, Key, Reads, dotted, graph_of, in_scope, is_store
+from orch.runs.task.pickling import log_once
+from orch.runs.task.standin import is_named
+from orch.runs.task.variables import ABSENT, ADVICE, Variable, is_same, look_up
 
 ENVIRONMENT: Final = re.compile(r"environb?|getenv|expandvars")
 INPUTS: Final = re.compile(

@@ -23,11 +23,11 @@ from orch.rundata.core.chunks import digest_of
 from orch.rundata.core.manifest import Entry, Kind, Manifest, chunks_of
 from orch.rundata.packing import MIN_PACK_BYTES, FileShrank, Packer
 from orch.rundata.transfer import BATCH_BYTES, Sender, Sink
-from orch.sdk import libraries, upload_index
-from orch.sdk.project_files import Stamp, Tree, stamp_of
-from orch.sdk.results import RETRY_SECONDS
-from orch.sdk.task import entry as task_entry
-from orch.sdk.transfers import BINARY, OUTAGE_SECONDS, Meter, listed, open_store, parents, shown
+from orch.runs import libraries, upload_index
+from orch.runs.project_files import Stamp, Tree, stamp_of
+from orch.runs.retries import RETRY_SECONDS
+from orch.runs.task import entry as task_entry
+from orch.runs.transfers import BINARY, OUTAGE_SECONDS, Meter, listed, open_store, parents, shown
 
 TRIES: Final = 3
 MODE_BITS: Final = 0o755 if WINDOWS else 0o777

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from orch.model.errors import BadRequest
-from orch.sdk.pins.documents import Table, items, load, normalized, table, text, texts
-from orch.sdk.task.versions import numbers
+from orch.runs.pins.documents import Table, items, load, normalized, table, text, texts
+from orch.runs.task.versions import numbers
 
 LOCK: Final = "poetry.lock"
 _CLAUSE: Final = re.compile(r"(\^|~=?|[<>!=]=?)?\s*(\d[\w.*+!-]*)")

@@ -23,13 +23,13 @@ from typing import Any, Final, NamedTuple
 import cloudpickle
 
 from orch.model.errors import BadRequest
-from orch.sdk import libraries, modules, upload
-from orch.sdk.arguments import Arguments, Call
-from orch.sdk.module_state import ModuleState, TaskEnvironment
-from orch.sdk.task import picklers, pickling, program
-from orch.sdk.task.calls import STANDIN
-from orch.sdk.task.entry import PACKAGE
-from orch.sdk.task.standin import by_name, is_named
+from orch.runs import libraries, modules, upload
+from orch.runs.arguments import Arguments, Call
+from orch.runs.module_state import ModuleState, TaskEnvironment
+from orch.runs.task import picklers, pickling, program
+from orch.runs.task.calls import STANDIN
+from orch.runs.task.entry import PACKAGE
+from orch.runs.task.standin import by_name, is_named
 
 log: Final = logging.getLogger("orch.sdk")
 
