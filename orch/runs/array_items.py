@@ -106,3 +106,9 @@ def _check_count(count: int, source: str) -> None:
         raise BadRequest(f"{source} has no items")
     if count > MAX_ITEMS:
         raise BadRequest(f"{source} has more than {MAX_ITEMS} items: split it, or let each item handle a batch")
+
+
+def check_max_parallel(value: object) -> None:
+    """Raises: BadRequest."""
+    if not isinstance(value, int) or value < 1:
+        raise BadRequest(f"max_parallel is a whole number from 1, not {value!r}")

@@ -13,7 +13,8 @@ from orch.model.calls import ARRAY_KEY, CALLS_KEY, ITEM_OUTPUTS_KEY
 from orch.model.errors import BadRequest
 from orch.model.values import DEFAULT_PARALLEL
 from orch.runs import array_items
-from orch.runs.run_checks import check_max_parallel, check_settings, timeout_seconds
+from orch.runs.array_items import check_max_parallel
+from orch.runs.run_checks import check_settings, timeout_seconds
 from orch.runs.run_inputs import inside
 from orch.runs.task import item_plan
 from orch.runs.task.plan import Plan

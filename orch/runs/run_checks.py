@@ -10,7 +10,6 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Final
 
-from orch.model.errors import BadRequest
 from orch.model.values import SECOND
 from orch.runs.run_inputs import Volume
 from orch.runs.run_names import check_name
@@ -57,12 +56,6 @@ def check_settings(settings: RunSettings, declared: type) -> None:
     _check_values(settings)
     check_name(settings.get("name"))
     _check_signal(settings.get("kill_signal"))
-
-
-def check_max_parallel(value: object) -> None:
-    """Raises: BadRequest."""
-    if not isinstance(value, int) or value < 1:
-        raise BadRequest(f"max_parallel is a whole number from 1, not {value!r}")
 
 
 def _check_values(settings: RunSettings) -> None:

@@ -10,8 +10,9 @@ from orch.model.calls import MAX_CALLS
 from orch.model.errors import BadRequest
 from orch.runs import bundle
 from orch.runs.arguments import Call
+from orch.runs.array_items import check_max_parallel
 from orch.runs.module_state import TaskEnvironment
-from orch.runs.run_checks import check_max_parallel, timeout_seconds
+from orch.runs.run_checks import timeout_seconds
 from orch.runs.run_inputs import secret_values
 from orch.runs.task.plan import Plan
 from orch.runs.task.standin import IN_CALL, nested_run_error

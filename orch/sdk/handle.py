@@ -23,7 +23,7 @@ from orch.model.calls import ARRAY_KEY, CALLS_KEY, ROUND_KEY
 from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Timeout, Unavailable
 from orch.model.run_data import INPUT_KEY
 from orch.model.run_summary import ZIP_RUNNER
-from orch.runs import threads
+from orch.runs import retries, threads
 from orch.sdk import regions, results
 from orch.sdk.call_results import CallResults, R
 from orch.sdk.item_results import Item
@@ -194,21 +194,21 @@ class JobHandle(CallResults[R]):
 
     def progress(self) -> CallCounts:
         """The number of a function's calls: `total`, `succeeded`, `failed`, `running` and `waiting`."""
-        return Sweep(self, results.RETRY_SECONDS).counts()
+        return Sweep(self, retries.RETRY_SECONDS).counts()
 
     def items(self) -> list[Item]:
         """The items of an array that have finished so far, by index, each with `exit_code`, `error` and `log()`."""
         return self._item_reader().items()
 
     def _item_reader(self) -> results.OutcomeReader:
-        job = results.patiently(self._get)
+        job = retries.patiently(self._get)
         if ARRAY_KEY not in (job["Meta"] or {}):
             raise BadRequest(f"job {self.id!r} is no array, so it has no items")
         return results.OutcomeReader(self.client, job["Namespace"], self.id, math.inf)
 
     def set_max_parallel(self, max_parallel: int) -> None:
         """Change the number of a map's workers. Another worker repeats the call of a worker that is stopped."""
-        count = Sweep(self, results.RETRY_SECONDS).workers_for(max_parallel)
+        count = Sweep(self, retries.RETRY_SECONDS).workers_for(max_parallel)
         scaling = {"Target": {"Group": "main"}, "Count": count}
         api.put_job_scale(self.id, scaling, namespace=self.namespace or None).send(self.client)
 
@@ -313,7 +313,7 @@ class JobHandle(CallResults[R]):
         return register(self.home or self.client, {**job, "Stop": False, "Meta": meta})[0]
 
     def _check_has_code(self) -> None:
-        if not results.patiently(self._is_stored):
+        if not retries.patiently(self._is_stored):
             raise BadRequest(f"job {self.id!r} was garbage-collected together with its upload: submit it again")
 
     def _is_stored(self) -> bool:

@@ -13,8 +13,8 @@ from orch.client import objects
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY, Outcome
 from orch.model.errors import BadRequest, SystemFailure, Timeout
+from orch.runs.array_items import check_max_parallel
 from orch.runs.retries import patiently
-from orch.runs.run_checks import check_max_parallel
 from orch.sdk.item_results import Item
 from orch.sdk.progress import Progress, failure_of
 from orch.sdk.results import OutcomeReader, RemoteError
