@@ -48,7 +48,8 @@ class ItemFiles:
         self.remove(self.written())
 
     def _present(self) -> dict[str, os.stat_result]:
-        return {path: status for output in self._outputs for path, status in _walk(output)}
+        own = (output for output in self._outputs if not any(map(Path.is_symlink, Path(output).parents)))
+        return {path: status for output in own for path, status in _walk(output)}
 
     def written(self) -> list[Written]:
         """The files, links and directories that are new or changed."""
