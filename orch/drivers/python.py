@@ -22,6 +22,7 @@ from orch.drivers.policy import DEFAULT_USER, RUNTIMES
 from orch.drivers.process_schema import PYTHON
 from orch.drivers.python_cache import PythonCaches
 from orch.drivers.python_interpreters import find_interpreters, prefix_of
+from orch.drivers.python_overlay import CacheOverlay
 from orch.drivers.schema import Written, check_config, is_true
 from orch.drivers.supervised import user_identity
 from orch.interfaces import Driver, Mount, TaskConfig, TaskHandle
@@ -154,11 +155,32 @@ class PythonDriver:
             mounts += (Mount(host_path=str(LAUNCHER), task_path=LAUNCHER_INSIDE, read_only=True),) * is_isolated
             arguments = [str(launcher / "entry.py"), json.dumps({**plan, "script": arguments})]
         config = {"command": "/usr/bin/env", "args": [sys.executable, *arguments]}
-        handle = self._runner.start_task(replace(task, config=config, env=env, mounts=(*mounts, *task.mounts)))
-        return replace(handle, driver=self.name)
+        translated = replace(task, config=config, env=env, mounts=(*mounts, *task.mounts))
+        if (plan.keys() - {"ray"} or task.env.get("ORCH_PYTHON_PACKAGES")) and LINUX and users.is_root():
+            return replace(self._start_on_overlay(translated, cache), driver=self.name)
+        return replace(self._runner.start_task(translated), driver=self.name)
+
+    def _start_on_overlay(self, task: TaskConfig, cache: Path) -> TaskHandle:
+        overlay = CacheOverlay.of(task)
+        try:
+            overlay.mount(cache)
+        except OSError as error:
+            log.warning("task %s copies its Python environment, because the node has no overlay: %s", task.id, error)
+            overlay.remove()
+            return self._runner.start_task(task)
+        try:
+            handle = self._runner.start_task(overlay.shown_to(task, is_isolated=self._runner.has_own_root))
+        except BaseException:
+            overlay.remove()
+            raise
+        if self._runner.has_own_root:
+            overlay.unmount()  # the running task has its own mounts
+        return replace(handle, state={**handle.state, "overlay": str(overlay.directory)})
 
     def destroy_task(self, handle: TaskHandle) -> None:
         self._runner.destroy_task(handle)
+        if directory := handle.state.get("overlay"):
+            CacheOverlay(Path(directory)).remove()
         self.caches.release(handle.id)
         self.caches.trim_soon()
 

@@ -24,6 +24,7 @@ from orch.runs.run_devices import device_settings
 from orch.runs.run_inputs import SECRET_BLOCK, Volume, inside
 from orch.runs.run_names import command_line, new_job_id
 from orch.runs.task.entry import PACKAGE
+from orch.runs.task.environment import HAS_PACKAGES, has_packages
 from orch.runs.task.plan import Plan
 from orch.runs.task.stopping import KILL_SIGNAL
 from orch.sdk.cluster import current
@@ -230,6 +231,8 @@ class RunOptions:
             meta[COMMIT_KEY] = git.label
         job = self._job(job_id, plan.get("workers", 1), {**meta, INPUT_KEY: "manifest"}, volumes, kept)
         document = {**job.to_json()["Job"], "Namespace": namespace, "Name": self.settings.get("name") or job_id}
+        if has_packages(plan):
+            document["TaskGroups"][0]["Tasks"][0]["Env"][HAS_PACKAGES] = "1"
         if environment.constraints:
             document["Constraints"] = [*(document.get("Constraints") or ()), *environment.constraints]
         with _validating(job, is_early=files_to_send.is_large):

@@ -12,8 +12,8 @@ from orch.runs.pins import conda, poetry, python
 from orch.runs.pins.packages import packages_of
 from orch.runs.pins.python import Offer, PythonPin
 from orch.runs.pins.run_environment import RunEnvironment
-from orch.runs.task import packages
-from orch.runs.task.packages import concurrency
+from orch.runs.task import installer
+from orch.runs.task.installer import concurrency
 from orch.runs.task.versions import allows
 from tests.sdk.projects import write
 
@@ -193,8 +193,8 @@ def test_a_long_installation_reports_its_progress(tmp_path, monkeypatch):
     target = tmp_path / "cache/environment"
     write(target, {"lib/a.py": "", "lib/b.py": "", "lib/__pycache__/a.pyc": ""})
     log = tmp_path / "log"
-    installer = f"import time\nwhile 'still' not in open({str(log)!r}).read(): time.sleep(0.01)"
-    monkeypatch.setattr(packages, "PROGRESS_SECONDS", 0.01)
+    program = f"import time\nwhile 'still' not in open({str(log)!r}).read(): time.sleep(0.01)"
+    monkeypatch.setattr(installer, "PROGRESS_SECONDS", 0.01)
     with log.open("w") as file, contextlib.redirect_stderr(file):
-        packages._install("torch", [sys.executable, "-c", installer], target)
+        installer.install("torch", [sys.executable, "-c", program], target)
     assert log.read_text().splitlines()[1].endswith(" s: compiled 1 of 2 Python files")

@@ -11,6 +11,10 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from .plan import Plan
+
+HAS_PACKAGES = "ORCH_PYTHON_PACKAGES"
+"""The variable with which a run asks its node for an overlay of the cache."""
 MHZ_PER_CPU = 2000
 PORT_LABEL = "gang"
 HF_TOKEN_FILE = "huggingface/token"
@@ -34,6 +38,11 @@ def cpus() -> int:
 def gpus() -> int:
     """The GPUs of a gang's member."""
     return int(os.environ.get("ORCH_GANG_GPUS") or 0)
+
+
+def has_packages(plan: Plan) -> bool:
+    pins = plan.get("pins", {})
+    return any([plan.get("project"), plan.get("pip"), plan.get("requirements"), pins.get("inline"), "poetry" in pins])
 
 
 def cache(local: Path) -> Path:

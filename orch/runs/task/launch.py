@@ -83,8 +83,7 @@ def _interpreter(plan: Plan, local: str) -> str:
         python = choose(pins["python"], local)
     if python == sys.executable or plan.get("project"):  # or the node's launchers would start another version
         environment.prefer(sys.executable)
-    has_packages = plan.get("project") or plan.get("pip") or plan.get("requirements") or pins.get("inline")
-    if has_packages or "poetry" in pins or python != sys.executable:
+    if environment.has_packages(plan) or python != sys.executable:
         from pathlib import Path
 
         from .packages import prepare

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import importlib.util
 import json
 import os
 import re
@@ -22,6 +23,19 @@ _DISTRIBUTION = re.compile(
 )
 _STAND_IN = "orch-stand-in"
 _HEAD_BYTES = 1024
+_PIP = """\
+import os, subprocess, sys
+
+if __name__ != "__main__":
+    raise ModuleNotFoundError("No module named 'pip'", name="pip")
+python = {python!r}
+if python:
+    os.execv(python, [python, "-m", "pip", "--python", sys.executable, *sys.argv[1:]])
+if subprocess.call([sys.executable, "-m", "ensurepip"], stdout=sys.stderr):
+    sys.exit("this environment has no pip: add pip to the run's packages")
+os.execv(sys.executable, [sys.executable, "-m", "pip", *sys.argv[1:]])
+"""
+"""The module `pip` of an environment that lacks the package: it runs the node's pip, or else installs Python's own."""
 
 
 class Base(NamedTuple):
@@ -115,19 +129,20 @@ def inherit_launchers(base: Base, target: Path) -> None:
             # An installer starts an interpreter with a long path through the shell, on the second line.
             line = second if second.startswith(b"'''exec'") else first
             if first.startswith(b"#!") and names_base.search(line):
-                launcher.write_text(f'#!/bin/sh\nexec {shlex.join([str(target / "bin/python"), str(script)])} "$@"\n')
-                launcher.chmod(0o755)
+                _write_launcher(target, script.name, [str(script)])
 
 
-def copy_scripts(source: Path, target: Path) -> None:
-    """Give `target` all programs of the environment `source`, with the interpreter of `target`."""
-    for path in (source / "bin").iterdir():
-        copy = target / "bin" / path.name
-        if path.is_file() and not copy.exists():
-            with path.open("rb") as file:
-                is_script = file.read(2) == b"#!"
-            if is_script:
-                copy.write_bytes(path.read_bytes().replace(bytes(source / "bin/python"), bytes(target / "bin/python")))
-                copy.chmod(0o755)
-            else:
-                copy.symlink_to(path)
+def provide_pip(target: Path, parents: Sequence[str]) -> None:
+    """Make `pip` and `python -m pip` act on this environment. The next `pip` on `PATH` would change another."""
+    site = site_packages(target)
+    if not any(Path(directory, "pip").is_dir() for directory in (site, *parents)):
+        (site / "pip.py").write_text(_PIP.format(python=sys.executable if importlib.util.find_spec("pip") else ""))
+    for name in ("pip", "pip3", site.parent.name.replace("python", "pip")):
+        if not os.path.lexists(target / "bin" / name):
+            _write_launcher(target, name, ["-m", "pip"])
+
+
+def _write_launcher(target: Path, name: str, arguments: Sequence[str]) -> None:
+    launcher = target / "bin" / name
+    launcher.write_text(f'#!/bin/sh\nexec {shlex.join([str(target / "bin/python"), *arguments])} "$@"\n')
+    launcher.chmod(0o755)

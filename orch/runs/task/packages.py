@@ -2,58 +2,73 @@
 
 from __future__ import annotations
 
-import contextlib
-import hashlib
-import json
 import os
-import platform
 import shutil
 import subprocess
 import sys
-import sysconfig
-import time
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
-from . import certificates, environment, layers
+from . import environment, layers
+from .environment_cache import cached, digest
+from .installer import InstallFailed, install, warn
 from .layers import Base
 from .pins import SURROUNDINGS, Pins
 from .plan import Plan
+from .private_environment import private_environment
 from .requirements import Sources, installer_arguments
 
-UNUSED_SECONDS = 7 * 86400
-COMPLETE = ".complete"
 LOCAL_PACKAGES = "local-packages.txt"
 """In the environment of a project's dependencies: the project's own packages, which each task installs."""
 PROJECT_FILES = ("pyproject.toml", "uv.lock", "uv.toml", "setup.py", "setup.cfg", "requirements*.txt")
 """The files that determine a project's dependencies."""
-MIB_PER_INSTALLER = 256
-"""Each of uv's installers starts an interpreter to compile bytecode."""
-PROGRESS_SECONDS = 10.0
 
 
-class InstallFailed(Exception):
-    """The installer has printed the reason."""
+class OwnPackages(NamedTuple):
+    """Packages of the upload, which each task installs on top of the cached dependencies."""
+
+    arguments: list[str]
+    warning: str = ""
+    """What the user is told if the installation fails. Without a warning, the run fails."""
 
 
 def prepare(plan: Plan, python: str, local: Path) -> Path:
-    """The environment that the plan describes, made from this interpreter. Exits if the installation fails."""
-    base, pins = Base.of(python), plan.get("pins", {})
-    packages, files = plan.get("pip") or (), plan.get("requirements") or ()
+    """This task's own environment, as the plan describes it, from this interpreter. Exits if the installation fails."""
+    has_items = "array" in plan or (plan.get("calls", 1) > 1 and not plan.get("reuse"))
     try:
-        if plan.get("project"):
-            return _with_project(base, plan["project"], pins, local)
-        if "poetry" in pins:
-            return _with_poetry(base, packages, pins, local)
-        if pins.get("inline"):
-            try:
-                return _with_requirements(base, [*packages, *pins["inline"]], files, local)
-            except InstallFailed as failure:
-                _warn(f"{failure}. The run starts without the dependencies in the script's inline metadata")
-        return _with_requirements(base, packages, files, local)
+        path, own = _dependencies(plan, Base.of(python), local)
+        private = None
+        if has_items or not path.is_relative_to(local):
+            private = private_environment(path, local)
+            path = private.path
+        for packages in own:
+            _install_own(packages, path, local)
+        if private and has_items:
+            private.allow_reset(local)
     except InstallFailed as failure:
         sys.exit(str(failure))
+    except OSError as error:
+        sys.exit(f"could not prepare the run's packages: {error}")
+    # With links, an edit of what the program installs with uv would reach other runs through `~/.cache`.
+    os.environ.setdefault("UV_LINK_MODE", "copy")
+    return path
+
+
+def _dependencies(plan: Plan, base: Base, local: Path) -> tuple[Path, list[OwnPackages]]:
+    """The environment that tasks may share, and what each task adds."""
+    pins = plan.get("pins", {})
+    packages, files = plan.get("pip") or (), plan.get("requirements") or ()
+    if plan.get("project"):
+        return _with_project(base, plan["project"], pins, local)
+    if "poetry" in pins:
+        return _with_poetry(base, packages, pins, local)
+    if pins.get("inline"):
+        try:
+            return _with_requirements(base, [*packages, *pins["inline"]], files, local), []
+        except InstallFailed as failure:
+            warn(f"{failure}. The run starts without the dependencies in the script's inline metadata")
+    return _with_requirements(base, packages, files, local), []
 
 
 def _with_requirements(
@@ -78,37 +93,33 @@ def _with_requirements(
                 # As with pip, a version that the extra index lacks comes from the default index.
                 arguments = ["--index-strategy", "unsafe-first-match", *arguments]
             with layers.showing(parents, target):
-                _install(what, [uv, "pip", "install", "--python", python, "--compile-bytecode", *arguments], target)
+                install(what, [uv, "pip", "install", "--python", python, "--compile-bytecode", *arguments], target)
         elif what:
-            _install(what, [python, "-m", "pip", "install", *arguments], target)
+            install(what, [python, "-m", "pip", "install", *arguments], target)
         if parents:
             layers.inherit_launchers(base, target)
+        layers.provide_pip(target, parents)
 
     inherited = [str(path) for path in layers.distributions(parents).values()]
-    content = _digest([*sources.paths, *configuration], root)
+    content = digest([*sources.paths, *configuration], root)
     key = [sorted(packages), list(files), list(constraints), sources.settings, parents, inherited, content]
-    made = _cached(base, key, local / "packages" if sources.can_change else environment.cache(local), build)
+    made = cached(base, key, local / "packages" if sources.can_change else environment.cache(local), build)
     if replaced := layers.replaced(parents, made):
-        _warn(f"the run's requirements replace the preinstalled {', '.join(replaced)}")
+        warn(f"the run's requirements replace the preinstalled {', '.join(replaced)}")
     return made
 
 
-def _with_poetry(base: Base, packages: Sequence[str], pins: Pins, local: Path) -> Path:
+def _with_poetry(base: Base, packages: Sequence[str], pins: Pins, local: Path) -> tuple[Path, list[OwnPackages]]:
     """The environment of a Poetry project, which the submitter has turned into requirements and constraints."""
-    uv = environment.uv() or _installed_uv(local)
     dependencies = _with_requirements(base._replace(site_packages=[]), packages, (), local, pins["constraints"])
-    if not pins["is_package"]:
-        return dependencies
-    try:
-        return _with_own(base, dependencies, [uv, "pip", "install", "-e", str(Path(pins["poetry"]).resolve())], local)
-    except InstallFailed as failure:  # many applications are no package, and do not say so
-        _warn(f"{failure}. The run starts with only the dependencies, as after `poetry install --no-root`")
-        return dependencies
+    # Many applications are no package, and do not say so.
+    warning = "The run starts with only the dependencies, as after `poetry install --no-root`"
+    return dependencies, [OwnPackages(["-e", str(Path(pins["poetry"]).resolve())], warning)] * pins["is_package"]
 
 
-def _with_project(base: Base, name: str, pins: Pins, local: Path) -> Path:
+def _with_project(base: Base, name: str, pins: Pins, local: Path) -> tuple[Path, list[OwnPackages]]:
     """The environment of a uv project: its dependencies are cached, and its own packages are this task's."""
-    uv = environment.uv() or _installed_uv(local)
+    uv = _uv(local)
     project, top, root = _locate(name, pins, local)
     selection = [f"--extra={extra}" for extra in pins.get("extras", ())]
     selection += [f"--group={group}" for group in pins.get("groups", ())]
@@ -119,7 +130,7 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path) -> Path:
         locked = ["--frozen" if "place" in pins else "--locked"] * (top / "uv.lock").exists()
         command = [uv, "sync", *common, *locked, "--no-install-local", "--compile-bytecode"]
         try:
-            _install("the project's dependencies", command, target)
+            install("the project's dependencies", command, target)
         except InstallFailed as failure:
             if locked:
                 raise
@@ -131,15 +142,15 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path) -> Path:
         listed = subprocess.check_output([uv, "export", *common, "--frozen", "--no-hashes", "--no-annotate"], text=True)
         own = [line for line in listed.splitlines() if line.startswith(("-e ", ".", "/"))]
         (target / LOCAL_PACKAGES).write_text("\n".join(own))
+        layers.provide_pip(target, [])
 
     roots = dict.fromkeys([root, local / "code"] if "place" in pins else [root])
     described = [path for pattern in PROJECT_FILES for tree in roots for path in sorted(tree.rglob(pattern))]
     sources = Sources(Path.cwd(), (), os.environ)
-    key = [os.path.relpath(project, root), selection, sources.settings, _digest([*described, *sources.paths], root)]
-    dependencies = _cached(base, key, environment.cache(local), build_dependencies)
+    key = [os.path.relpath(project, root), selection, sources.settings, digest([*described, *sources.paths], root)]
+    dependencies = cached(base, key, environment.cache(local), build_dependencies)
     own = dependencies / LOCAL_PACKAGES
-    command = [uv, "pip", "install", "--directory", str(top), "-r", str(own)]
-    return _with_own(base, dependencies, command if own.read_text() else [], local)
+    return dependencies, [OwnPackages(["--directory", str(top), "-r", str(own)])] if own.read_text() else []
 
 
 def _locate(name: str, pins: Pins, local: Path) -> tuple[Path, Path, Path]:
@@ -161,142 +172,20 @@ def _locate(name: str, pins: Pins, local: Path) -> tuple[Path, Path, Path]:
     return project, top, local / "code" if project.is_relative_to(local / "code") else top
 
 
-def _with_own(base: Base, dependencies: Path, command: Sequence[str], local: Path) -> Path:
-    """This task's environment in front of `dependencies`. The command, if any, installs the project's packages."""
-
-    def build(target: Path) -> None:
-        layers.create(target, base, [str(layers.site_packages(dependencies))])
-        layers.copy_scripts(dependencies, target)
-        if command:
-            _install("the project", [*command, "--no-deps", "--python", str(target / "bin/python")], target)
-
-    return _cached(base, [str(dependencies)], local / "packages", build)
+def _install_own(packages: OwnPackages, target: Path, local: Path) -> None:
+    command = [_uv(local), "pip", "install", *packages.arguments, "--no-deps", "--python", str(target / "bin/python")]
+    try:
+        install("the project", command, target)
+    except InstallFailed as failure:
+        if not packages.warning:
+            raise
+        warn(f"{failure}. {packages.warning}")
 
 
-def _installed_uv(local: Path) -> str:
-    """For an image without uv."""
-    return str(_with_requirements(Base.of(sys.executable), ["uv"], (), local) / "bin/uv")
+def _uv(local: Path) -> str:
+    """In an image without uv, pip installs uv."""
+    return environment.uv() or str(_with_requirements(Base.of(sys.executable), ["uv"], (), local) / "bin/uv")
 
 
 def _configures_uv(pyproject: Path) -> bool:
     return pyproject.is_file() and b"tool.uv" in pyproject.read_bytes()
-
-
-def _warn(text: str) -> None:
-    print(f"warning: {text}", file=sys.stderr, flush=True)
-
-
-def concurrency() -> dict[str, str]:
-    """uv's defaults follow the CPUs of the host, whose interpreters may not fit in the run's memory."""
-    affordable = int(os.environ.get("NOMAD_MEMORY_LIMIT") or 0) // MIB_PER_INSTALLER
-    installs = max(min(affordable, os.cpu_count() or 1), 1)
-    return {"UV_CONCURRENT_INSTALLS": str(installs), "UV_CONCURRENT_BUILDS": str(min(installs, environment.cpus()))}
-
-
-def _install(what: str, command: Sequence[str], target: Path) -> None:
-    print(f"installing {what}", file=sys.stderr, flush=True)
-    cache = environment.cache(target.parents[1])
-    defaults = {**certificates.uv_variables(), "UV_CACHE_DIR": str(cache / "uv"), "UV_PYTHON_DOWNLOADS": "never"}
-    if target.parent != cache:
-        defaults["UV_LINK_MODE"] = "copy"  # hard links do not cross mounts
-    variables = {**defaults, **concurrency(), **os.environ, "UV_PROJECT_ENVIRONMENT": str(target)}
-    variables.pop("VIRTUAL_ENV", None)  # uv warns if this names another environment
-    begun = time.monotonic()
-    with subprocess.Popen(command, stdout=sys.stderr, env=variables) as installer:
-        while installer.returncode is None:
-            try:
-                installer.wait(PROGRESS_SECONDS)
-            except subprocess.TimeoutExpired:
-                progress = f"still installing after {time.monotonic() - begun:.0f} s{_compiled(target)}"
-                print(progress, file=sys.stderr, flush=True)
-    if installer.returncode:
-        raise InstallFailed(f"could not install {what}: see the installer's output above")
-
-
-def _compiled(target: Path) -> str:
-    """The progress of compiling bytecode, which uv does not show; empty before its start."""
-    suffixes = Counter(name.rpartition(".")[2] for _, _, names in os.walk(target / "lib") for name in names)
-    if not suffixes["pyc"]:
-        return ""
-    return f": compiled {min(suffixes['pyc'], suffixes['py'])} of {suffixes['py']} Python files"
-
-
-# --- the cache ---------------------------------------------------------------------------------------------------
-
-
-def _cached(base: Base, key: Sequence[object], cache: Path, build: Callable[[Path], None]) -> Path:
-    """The environment with this key, built by one task while the others wait."""
-    interpreter = [base.python, base.version, sysconfig.get_platform(), platform.machine(), platform.libc_ver()]
-    target = cache / hashlib.sha256(json.dumps([interpreter, key], sort_keys=True).encode()).hexdigest()[:24]
-    cache.mkdir(parents=True, exist_ok=True)
-    os.set_inheritable(_lock(target.with_suffix(".used"), shared=True), True)
-    target.with_suffix(".used").touch()
-    try:
-        building = _lock(target.with_suffix(".lock"), wait=False)
-    except BlockingIOError:
-        if not (target / COMPLETE).exists():
-            print("waiting for another task on this node, which installs these packages", file=sys.stderr, flush=True)
-        building = _lock(target.with_suffix(".lock"))
-    try:
-        if not (target / COMPLETE).exists():
-            _evict(cache)
-            shutil.rmtree(target, ignore_errors=True)
-            build(target)
-            _sync_file_system(building)
-            (target / COMPLETE).touch()
-    finally:
-        os.close(building)
-    return target
-
-
-def _sync_file_system(descriptor: int) -> None:
-    """After a power loss, an environment that is marked complete could otherwise have empty files for good."""
-    try:
-        import ctypes
-
-        ctypes.CDLL(None).syncfs(descriptor)
-    except (ImportError, AttributeError, OSError):  # not Linux, or an image's Python without ctypes
-        if sys.platform != "win32":
-            os.sync()
-
-
-def _digest(paths: Iterable[Path], root: Path) -> str:
-    """A hash of the names and contents of files and directories."""
-    digest = hashlib.sha256()
-    for path in (file for one in paths for file in _files(one)):
-        digest.update(os.fsencode(f"\0{os.path.relpath(path, root)}\0{path.stat().st_size}\0"))
-        with path.open("rb") as file:
-            while block := file.read(1 << 20):
-                digest.update(block)
-    return digest.hexdigest()
-
-
-def _files(path: Path) -> Iterator[Path]:
-    found = sorted(path.rglob("*")) if path.is_dir() else [path]
-    return (one for one in found if one.is_file() and "__pycache__" not in one.parts)
-
-
-def _lock(path: Path, *, shared: bool = False, wait: bool = True) -> int:
-    """Lock a file until the descriptor is closed. Raises: BlockingIOError."""
-    if sys.platform == "win32":
-        raise NotImplementedError
-    import fcntl
-
-    descriptor = os.open(path, os.O_CREAT | os.O_RDWR, 0o600)
-    try:
-        fcntl.flock(descriptor, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | (0 if wait else fcntl.LOCK_NB))
-    except OSError:
-        os.close(descriptor)
-        raise
-    return descriptor
-
-
-def _evict(cache: Path) -> None:
-    """Remove the environments that no task uses, and that none has started with for a week."""
-    for used in cache.glob("*.used"):
-        with contextlib.suppress(OSError):
-            if time.time() - used.stat().st_mtime > UNUSED_SECONDS:
-                descriptor = _lock(used, wait=False)
-                (used.with_suffix("") / COMPLETE).unlink(missing_ok=True)
-                shutil.rmtree(used.with_suffix(""), ignore_errors=True)
-                os.close(descriptor)

@@ -88,6 +88,20 @@ def mount_memory(target: Path) -> None:
     _mount(b"orch", bytes(target), MS_NOSUID | MS_NODEV, b"tmpfs", b"mode=700")
 
 
+def mount_overlay(lower: Path, upper: Path, work: Path, target: Path) -> None:
+    """Show `lower` at `target`, with every changed file whole and under its own name in `upper`. Raises: OSError."""
+    with contextlib.ExitStack() as stack:
+        options = ["index=off", "metacopy=off", "redirect_dir=off"]
+        for name, path in (("lowerdir", lower), ("upperdir", upper), ("workdir", work)):
+            directory = stack.enter_context(handles.Handle.directory(str(path), follow=False))
+            options.append(f"{name}=/proc/self/fd/{directory.fd}")  # a path may have commas and colons
+        data = ",".join(options).encode()
+        try:  # without `volatile` of Linux 5.10, the unmount waits until the whole disk is synced
+            _mount(b"orch", bytes(target), MS_NOSUID | MS_NODEV, b"overlay", data + b",volatile")
+        except OSError:
+            _mount(b"orch", bytes(target), MS_NOSUID | MS_NODEV, b"overlay", data)
+
+
 def cover_with_memory(path: str, size_mb: int, device: int) -> None:
     """Mount a tmpfs with the directory's owner and mode on a directory, if that is on `device`. Raises: OSError."""
     if sys.platform == "linux" and LINUX:

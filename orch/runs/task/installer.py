@@ -1,0 +1,62 @@
+"""Runs uv or pip within the limits of a run, and shows the progress."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import time
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+from . import certificates, environment
+
+UV_CACHE = "uv-2"
+"""Not `uv`: the runs of release 0.4.0 can edit the files there through their environments' hard links."""
+MIB_PER_INSTALLER = 256
+"""Each of uv's installers starts an interpreter to compile bytecode."""
+PROGRESS_SECONDS = 10.0
+
+
+class InstallFailed(Exception):
+    """The installer has printed the reason."""
+
+
+def warn(text: str) -> None:
+    print(f"warning: {text}", file=sys.stderr, flush=True)
+
+
+def concurrency() -> dict[str, str]:
+    """uv's defaults follow the CPUs of the host, whose interpreters may not fit in the run's memory."""
+    affordable = int(os.environ.get("NOMAD_MEMORY_LIMIT") or 0) // MIB_PER_INSTALLER
+    installs = max(min(affordable, os.cpu_count() or 1), 1)
+    return {"UV_CONCURRENT_INSTALLS": str(installs), "UV_CONCURRENT_BUILDS": str(min(installs, environment.cpus()))}
+
+
+def install(what: str, command: Sequence[str], target: Path) -> None:
+    print(f"installing {what}", file=sys.stderr, flush=True)
+    cache = environment.cache(target.parents[1])
+    defaults = {**certificates.uv_variables(), "UV_CACHE_DIR": str(cache / UV_CACHE), "UV_PYTHON_DOWNLOADS": "never"}
+    variables = {**defaults, **concurrency(), **os.environ, "UV_PROJECT_ENVIRONMENT": str(target)}
+    if target.parent != cache or "UV_CACHE_DIR" in os.environ or variables.get("UV_LINK_MODE") == "symlink":
+        variables["UV_LINK_MODE"] = "copy"  # a file that a run can edit has no link into a cached environment
+    variables.pop("VIRTUAL_ENV", None)  # uv warns if this names another environment
+    begun = time.monotonic()
+    with subprocess.Popen(command, stdout=sys.stderr, env=variables) as installer:
+        while installer.returncode is None:
+            try:
+                installer.wait(PROGRESS_SECONDS)
+            except subprocess.TimeoutExpired:
+                progress = f"still installing after {time.monotonic() - begun:.0f} s{_compiled(target)}"
+                print(progress, file=sys.stderr, flush=True)
+    if installer.returncode:
+        raise InstallFailed(f"could not install {what}: see the installer's output above")
+
+
+def _compiled(target: Path) -> str:
+    """The progress of compiling bytecode, which uv does not show; empty before its start."""
+    suffixes = Counter(name.rpartition(".")[2] for _, _, names in os.walk(target / "lib") for name in names)
+    if not suffixes["pyc"]:
+        return ""
+    return f": compiled {min(suffixes['pyc'], suffixes['py'])} of {suffixes['py']} Python files"
