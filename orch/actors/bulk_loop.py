@@ -9,13 +9,15 @@ from concurrent.futures import Future
 from functools import cache
 from typing import Any, TypeVar
 
+from orch.platform.event_loop import new_loop
+
 T = TypeVar("T")
 
 
 @cache
 def bulk_loop() -> asyncio.AbstractEventLoop:
     """The loop starts at its first use, and runs as long as the process."""
-    loop = asyncio.new_event_loop()
+    loop = new_loop()
     threading.Thread(target=loop.run_forever, name="orch-bulk", daemon=True).start()
     return loop
 

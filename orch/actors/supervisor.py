@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache, partial
-from typing import Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from orch.actors.installation import exit_if_replaced, own_release
 from orch.actors.protocols.to_any import DESCRIBE, PING, Description
@@ -27,6 +27,7 @@ from orch.actors.rpc.dispatch import Dispatcher
 from orch.actors.rpc.transport import LIVENESS_METHOD, RAY_NAMESPACE, Receiver, liveness_response, respond_in_envelope
 from orch.model.errors import OrchError, SystemFailure
 from orch.platform import WINDOWS
+from orch.platform.event_loop import use_standard_loops
 
 log: Final = logging.getLogger("orch.actors")
 
@@ -100,6 +101,17 @@ class Waiting:
         raise SystemFailure(self._error)
 
 
+def _new_actor(role: type[Shell], *arguments: object) -> Shell:
+    """Ray creates an actor's event loops between `__new__` and `__init__`, with uvloop if that is installed.
+
+    The variable could also come from a runtime environment, but the actor would then need Ray's agent to restart.
+    """
+    if not arguments:  # only Ray calls `__new__` by itself
+        os.environ["RAY_USE_UVLOOP"] = "0"
+        use_standard_loops()
+    return object.__new__(role)
+
+
 class Shell:
     """What runs in a Ray worker: one receiver, made by the function that `entry` names (`module:function`).
 
@@ -113,6 +125,9 @@ class Shell:
 
     retry_seconds: ClassVar[float] = 0.5
     """How long an actor that cannot start waits before it retries."""
+
+    if not TYPE_CHECKING:
+        __new__ = staticmethod(partial(_new_actor))  # Ray would count a plain function among the methods
 
     def __init__(self, entry: str, config: bytes) -> None:
         exit_if_replaced()

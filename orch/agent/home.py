@@ -20,6 +20,7 @@ from typing import Final
 from orch.actors.rpc.transport import LocalPeers
 from orch.agent.settings import NodeSettings
 from orch.model.errors import OrchError, StorageError
+from orch.platform.event_loop import new_loop
 from orch.storage.data_dir import LOCK_FILE, lock_directory
 
 log: Final = logging.getLogger("orch.home")
@@ -56,7 +57,8 @@ def clear_homes(node_options: Mapping[str, str]) -> None:
             continue
         try:
             for directory in file.parent.glob(f"{DATA}/node-*"):
-                asyncio.run(_end_tasks(directory, node_options))
+                with asyncio.Runner(loop_factory=new_loop) as runner:
+                    runner.run(_end_tasks(directory, node_options))
             shutil.rmtree(file.parent, ignore_errors=True)
         except OrchError as error:  # its agent may need seconds to notice that Ray has stopped
             log.info("cannot remove %s yet: %s", file.parent, error)

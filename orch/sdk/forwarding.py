@@ -16,6 +16,7 @@ from orch.client.async_client import connector_of
 from orch.client.sync_client import Client, error_of
 from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, OrchError, SystemFailure
 from orch.model.values import host_port
+from orch.platform.event_loop import new_loop
 from orch.platform.reset import reset
 
 CHUNK: Final = 256 << 10
@@ -86,7 +87,7 @@ def forward(
     with _listen(ports[label], local_port) as listener:
         address = f"{LOOPBACK}:{listener.getsockname()[1]}"
         relay = _Relay(client, label, target or (lambda: alloc["ID"]), report)
-        loop, stop = asyncio.new_event_loop(), asyncio.Event()
+        loop, stop = new_loop(), asyncio.Event()
         thread = threading.Thread(target=loop.run_until_complete, args=(relay.serve(listener, stop),), daemon=True)
         thread.start()
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 import socket
 from contextlib import suppress
@@ -57,3 +58,8 @@ def test_clusters_in_one_process_share_the_first_ray_auth_token() -> None:
                 pass
             tokens.add(os.environ["RAY_AUTH_TOKEN"])
     assert len(tokens) == 1
+
+
+def test_actors_have_the_methods_that_earlier_releases_know() -> None:
+    names = {name for name, _ in inspect.getmembers(Shell, inspect.isfunction)}
+    assert names == {"__init__", "_start", "exchange", "handle", "pulse"}

@@ -33,7 +33,7 @@ async def is_responsive(peers: Peers, actor: str, within: float, method: Method[
     try:
         await send(peers, actor, method, None, timeout=within)
     except Timeout:
-        return clock() < asked + 0.99 * within  # under uvloop, which Ray uses if it is installed, timers fire early
+        return clock() < asked + 0.99 * within  # a timer can fire early by the clock's resolution
     except Exception:
         log.debug("%s responded to the liveness check with an error", actor)
     return True

@@ -15,6 +15,7 @@ from orch.cli import agent_flags
 from orch.cli.command import Call, command, option, switch
 from orch.cli.flags import parse
 from orch.model.errors import UserError
+from orch.platform.event_loop import use_standard_loops
 
 
 @command(
@@ -55,6 +56,7 @@ def agent(call: Call) -> None:
     settings = agent_settings(config.host, paths, flags_file(flags))
     if problems := host_problems(config.values):
         raise UserError("\n".join(problems))
+    use_standard_loops()
     asyncio.run(run_agent(settings))
 
 

@@ -11,6 +11,8 @@ from contextlib import closing, suppress
 from functools import cache
 from typing import Final
 
+from orch.platform.event_loop import new_loop
+
 log: Final = logging.getLogger("orch.runtime")
 
 Connect = Callable[[], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
@@ -32,7 +34,7 @@ def forward(listener: socket.socket, connect: Connect) -> Callable[[], None]:
 @cache
 def _loop() -> asyncio.AbstractEventLoop:
     """One thread forwards all of the node's sockets."""
-    loop = asyncio.new_event_loop()
+    loop = new_loop()
     threading.Thread(target=loop.run_forever, name="consul sockets", daemon=True).start()
     return loop
 

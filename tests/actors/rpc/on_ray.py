@@ -8,7 +8,7 @@ import os
 import random
 import sys
 import threading
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +22,16 @@ from orch.model.method import Method
 
 ACTORS = ("server-1", "broker-1", "scheduler-1-1", "node-a")
 THREAD = Method("thread", None, int)
+LOOPS = Method("loops", None, list[str])
+
+
+def package_of(loop):
+    return type(loop).__module__.partition(".")[0]
+
+
+def package_of_new_loops():
+    with closing(asyncio.new_event_loop()) as loop:
+        return package_of(loop)
 
 
 class Echo:
@@ -31,6 +41,8 @@ class Echo:
     async def handle(self, method: str, payload: bytes) -> bytes:
         if method == THREAD.name:
             return THREAD.encode_response(threading.get_ident())
+        if method == LOOPS.name:
+            return LOOPS.encode_response([package_of(asyncio.get_running_loop()), package_of_new_loops()])
         if method == "poll":
             await self._released.wait()
         elif method == "release":
@@ -56,6 +68,7 @@ async def error_of(call: Any) -> str:
 
 
 async def observe() -> dict[str, Any]:
+    import ray
     from ray._private.state import actors
 
     peers = RayPeers()
@@ -85,6 +98,9 @@ async def observe() -> dict[str, Any]:
     seen["killed"] = await error_of(poll)
     seen["restarted"] = await pid_of(peers, "node-a") != processes[-1].pid
     seen["replaced"] = await first_error_after_replacement(peers, "scheduler-1-1")
+    calls = [send(peers, actor, method, None, timeout=60) for actor in ACTORS for method in (LOOPS, LOOPS.as_bulk)]
+    seen["loops"] = sorted(set().union(*await asyncio.gather(*calls)))
+    seen["loop of a user's task"] = await ray.remote(num_cpus=0)(package_of_new_loops).remote()
     return seen
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 import tempfile
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -13,11 +15,33 @@ import pytest
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(420)]
 
+UVLOOP = """
+import asyncio
+
+class Loop(asyncio.SelectorEventLoop):
+    pass
+
+new_event_loop = Loop
+
+def install():
+    policy = asyncio.DefaultEventLoopPolicy()
+    policy.new_event_loop = Loop
+    asyncio.set_event_loop_policy(policy)
+"""
+"""What Ray uses of uvloop, for an environment that lacks the package."""
+
 
 def observe() -> dict[str, Any]:
     with tempfile.TemporaryDirectory(prefix="r", dir="/tmp", ignore_cleanup_errors=True) as directory:
+        environment = dict(os.environ)
+        if find_spec("uvloop") is None:
+            Path(directory, "packages").mkdir()
+            Path(directory, "packages/uvloop.py").write_text(UVLOOP)
+            environment["PYTHONPATH"] = f"{directory}/packages"
         command = [sys.executable, "-m", "tests.actors.rpc.on_ray", directory]
-        done = subprocess.run(command, cwd=Path(__file__).parents[3], capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            command, cwd=Path(__file__).parents[3], env=environment, capture_output=True, text=True, check=False
+        )
     assert done.returncode == 0, done.stderr
     return dict(json.loads(done.stdout.splitlines()[-1]))
 
@@ -44,5 +68,7 @@ def test_actors_show_their_role_and_are_called_through_ray_alone() -> None:
         "killed": "Timeout: node-a disconnected during poll; the outcome is unknown",
         "restarted": True,
         "replaced": "",  # the first call to an actor that an upgrade has replaced
+        "loops": ["asyncio"],
+        "loop of a user's task": "uvloop",
         "new_exports": 0,
     }
