@@ -14,6 +14,7 @@ from orch.runtime.alloc_state import AllocState
 from orch.runtime.context import AllocContext
 from orch.runtime.task_counters import group_key
 from orch.runtime.task_runner import TaskRunner
+from orch.runtime.workers import failure_message
 
 
 @final
@@ -42,8 +43,7 @@ class TaskCoordinator:
         for effect in effects:
             match effect:
                 case Start(task=name):
-                    self._services.task_starting()
-                    self._runners[name].begin(is_starter=is_starter and len(effects) == 1)
+                    self._start_task(name, is_starter=is_starter and len(effects) == 1)
                 case Abort(task=name):
                     self._runners[name].call_off()
                 case Stop():
@@ -54,19 +54,43 @@ class TaskCoordinator:
                     is_quick = not self._hooks.may_block and all(task.starts_quickly for task in self._runners.values())
                     (self._shared.starters if is_quick else self._shared.workers).submit(self._finish)
 
+    def _start_task(self, name: str, *, is_starter: bool) -> None:
+        try:
+            self._services.task_starting()
+            self._runners[name].begin(is_starter=is_starter)
+        except Exception as error:
+            if self._shared.closing.is_set():  # the pools take no more work, and the next agent starts the task
+                raise
+            message = self._message(name, error)
+            if name in self.state.running_tasks():
+                self.state.fail(name, events.killing_failed_task(message))
+            else:
+                self.task_start_failed(name, events.setup_failure(message), recoverable=False)
+
+    def _message(self, name: str, error: Exception) -> str:
+        what = f"the start of task {name} of allocation {self._context.alloc.id}"
+        return failure_message(error, what)
+
     def _stop_task(self, stop: Stop) -> None:
         self._services.wait_until_left()
         self._runners[stop.task].stop(stop.signal, stop.timeout)
 
     def task_started(self, name: str) -> None:
-        """A task is running. The task is failed if its handle cannot be stored."""
+        """A task is running. The task is failed if its handle cannot be stored, or its services cannot be set up."""
 
         def fail(problem: BaseException) -> None:
             self._shared.workers.submit(self.state.fail, name, events.killing_failed_task(str(problem)))
 
-        self._services.task_launched(name)
-        self.state.step(lambda machine, now: machine.task_started(name, now), if_not_stored=fail)
-        self._services.task_started(name)
+        try:
+            try:
+                self._services.task_launched(name)
+            finally:  # the machine stops only a task that it knows to be running
+                self.state.step(lambda machine, now: machine.task_started(name, now), if_not_stored=fail)
+            self._services.task_started(name)
+        except Exception as error:
+            if self._shared.closing.is_set():
+                raise
+            self.state.fail(name, events.killing_failed_task(self._message(name, error)))
 
     def task_changed(self, name: str) -> None:
         """The environment of a running task was restored or has changed."""

@@ -10,6 +10,7 @@ from concurrent.futures import Future
 from contextlib import contextmanager
 from typing import Any, Final, final
 
+from orch.model.errors import OrchError
 from orch.pools.threads import SharedThreads
 
 log: Final = logging.getLogger("orch.runtime")
@@ -37,6 +38,14 @@ def fault(loop: str, what: str = "", *, is_logged: bool = False) -> None:
         log.exception("internal error in %s", what or f"the node's {loop}")
     with _lock:
         _faults[loop] += 1
+
+
+def failure_message(error: Exception, what: str) -> str:
+    """The text of a task event for the exception that is being handled. An unexpected exception is also a fault."""
+    if isinstance(error, OSError | OrchError):
+        return str(error)
+    fault("worker", what)
+    return f"internal error: {error!r}"
 
 
 def faults() -> dict[str, int]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from orch.model.errors import DriverError
 from orch.runtime.alloc_control import AllocControl
 from orch.runtime.alloc_hooks.consul_sockets import ConsulSocketsHook
 from orch.runtime.alloc_hooks.csi_volumes import CsiVolumeHook
@@ -13,6 +12,7 @@ from orch.runtime.alloc_hooks.health import HealthHook
 from orch.runtime.alloc_hooks.network import NetworkHook
 from orch.runtime.alloc_hooks.services import ServicesHook
 from orch.runtime.setup import TaskSetup
+from orch.runtime.workers import failure_message, guarded
 
 SETUP_HOOKS: Final = (DiskHook, NetworkHook, ConsulSocketsHook, CsiVolumeHook)
 """These run in order before the services and health hooks. All hooks are torn down in reverse order."""
@@ -24,6 +24,7 @@ class HookChain:
 
     def __init__(self, setup: TaskSetup, control: AllocControl) -> None:
         context = setup.context
+        self._alloc_id = context.alloc.id
         self._state = control.state
         self.services = ServicesHook(context, setup.tasks, control, lambda: self.health.check())
         self.health: HealthHook = HealthHook(context, control, self.services.statuses)
@@ -43,8 +44,8 @@ class HookChain:
         try:
             for hook in self._hooks:
                 hook.prerun()
-        except (OSError, DriverError) as error:
-            message = str(error)
+        except Exception as error:
+            message = failure_message(error, f"the set-up of allocation {self._alloc_id}")
             if not state.is_terminal:
                 state.step(lambda machine, now: machine.setup_failed(message, now))
                 return False
@@ -55,6 +56,6 @@ class HookChain:
         return self.is_set_up
 
     def postrun(self) -> None:
-        """Tear the allocation down. Idempotent."""
+        """Tear the allocation down, also past a hook that fails. Idempotent."""
         for hook in reversed(self._hooks):
-            hook.postrun()
+            guarded(hook.postrun)
