@@ -8,18 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import logging
 import time
 from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
 from orch.actors.server import Server
+from orch.api.server.error_log import log_bug
 from orch.api.server.query import Query
 from orch.api.server.routes import Found
 from orch.model.errors import OrchError
 from orch.state.snapshot import Snapshot
-
-log: Final = logging.getLogger("orch.api")
 
 PAUSE_SECONDS: Final = 0.02
 LONGEST_SECONDS: Final = 30.0
@@ -81,6 +79,6 @@ def _has_changed(reader: _Reader, state: Snapshot) -> bool:
         return reader.lookup(state, reader.query).index > reader.min_index
     except OrchError:
         return True
-    except Exception:
-        log.exception("a blocking query failed")
+    except Exception as error:
+        log_bug("a blocking query", error)
         return True

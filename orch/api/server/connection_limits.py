@@ -13,13 +13,14 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, final
 
-from aiohttp import web
+from aiohttp import StreamReader, web
 from aiohttp.http import HttpProcessingError
 from aiohttp.http_exceptions import LineTooLong
 from aiohttp.web_protocol import _ErrInfo
 
 from orch.actors.regions.credentials import is_loopback
 from orch.api.server.callers import TooManyRequests, Visit
+from orch.api.server.error_log import log_connection_error
 from orch.api.server.grpc_relay import PREFACE
 from orch.model.codec import unpack
 from orch.model.shares import (
@@ -78,11 +79,45 @@ class ConnectionLimiter:
 class Passing(web.RequestHandler):
     """A connection that accepts raw bytes, so that one buffer can be sent to many clients."""
 
-    __slots__ = ()
+    __slots__ = ("_address", "_body")
 
     def __init__(self, server: web.Server, **options: Any) -> None:
         # `request_body.py` decompresses, within limits
         super().__init__(server, auto_decompress=False, read_bufsize=READ_AHEAD // 2, **options)
+        self._address = "a task or region"
+        self._body: StreamReader | None = None
+        """The body that is still arriving."""
+
+    def data_received(self, data: bytes) -> None:
+        """aiohttp queues an error in a body's framing as the next request, so the body's reader would wait forever."""
+        super().data_received(data)
+        if self._messages:
+            newest, body = self._messages[-1]
+            if not isinstance(newest, _ErrInfo):
+                self._body = body
+            elif self._body is not None and not self._body.is_eof():
+                error = web.RequestPayloadError()
+                self._body.set_exception(error)
+                # A reader that this data has already woken waits again without checking for an error.
+                self._loop.call_soon_threadsafe(self._body.set_exception, error)
+                self._body = None
+        if self._body is not None and self._body.is_eof():
+            self._body = None
+
+    def handle_error(
+        self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
+    ) -> web.StreamResponse:
+        """Respond to a request that has failed."""
+        if isinstance(exc, HttpProcessingError):  # aiohttp logs some of these errors past `log_exception`
+            exc.message = ""
+        return super().handle_error(request, status, exc, message)
+
+    def log_exception(self, *args: Any, **options: Any) -> None:
+        """Log an error without the request's bytes."""
+        if isinstance(error := options.get("exc_info"), BaseException):
+            log_connection_error(self._address, error)
+        else:
+            super().log_exception(*args, **options)
 
     def pass_on(self, data: bytes) -> bool:
         """Write without copying; returns whether the buffer can take more. Raises: ConnectionError."""
@@ -99,12 +134,11 @@ class Passing(web.RequestHandler):
 class HTTPConnection(Passing):
     """One connection."""
 
-    __slots__ = ("_address", "_is_claimed", "_limiter", "_timeout", "has_asked", "is_refused")
+    __slots__ = ("_is_claimed", "_limiter", "_timeout", "has_asked", "is_refused")
 
     def __init__(self, door: ConnectionLimiter, server: web.Server, **options: Any) -> None:
         super().__init__(server, **options)
         self._limiter = door
-        self._address = ""
         self._timeout: asyncio.TimerHandle | None = None
         self._is_claimed = False
         self.has_asked = False
@@ -204,16 +238,6 @@ class HTTPConnection(Passing):
         if transport is not None:
             transport.pause_reading()
             asyncio.get_running_loop().call_later(REJECTED_PAUSE * self._limiter.refused, transport.resume_reading)
-
-    def log_exception(self, *args: Any, **options: Any) -> None:
-        """Log an error. Invalid HTTP gets one line, or any client could fill the disk; a disconnect is not logged."""
-        error = options.get("exc_info")
-        if isinstance(error, ConnectionError):
-            return
-        if isinstance(error, HttpProcessingError):
-            log.info("%s sent an invalid HTTP request: %s", self._address, " ".join(error.message.split())[:200])
-        else:
-            super().log_exception(*args, **options)
 
     def handle_error(
         self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import sys
 from collections.abc import Callable, Coroutine, Generator, Mapping
 from contextlib import suppress
@@ -38,6 +37,7 @@ from orch.api.server.connection_limits import (
     origin_of,
 )
 from orch.api.server.cors import allow, check_site, is_preflight, is_shared, share
+from orch.api.server.error_log import log_bug
 from orch.api.server.freshness import Freshness
 from orch.api.server.gateway import Gateway
 from orch.api.server.grpc_relay import Relays
@@ -57,8 +57,6 @@ from orch.model.errors import NoLeader, OrchError
 from orch.options.server import MAX_MAP_ENTRIES
 from orch.platform.jitter import JITTER
 from orch.requests.weight import is_heavy
-
-log: Final = logging.getLogger("orch.api")
 
 ROUTE_MODULES: Final = (
     "jobs", "job_writes", "job_checks", "queue", "allocs", "evals", "deployments", "search", "scaling",
@@ -141,8 +139,8 @@ def make_app(server: Server) -> web.Application:
             return reply
         except (web.HTTPException, ConnectionError):
             raise
-        except Exception:
-            log.exception("%s %s failed", request.method, request.path)
+        except Exception as error:
+            log_bug(f"{request.method} {callers.current.get().route}", error)
             return text_response(request, "Internal error: the server's log has the details", {}, 500)
 
     app = web.Application()

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
 from aiohttp import web
+from aiohttp.http import HttpProcessingError
 
 from orch.api.encoding.json_text import read_json, read_large_json
 from orch.api.server import callers, lent_socket
@@ -54,9 +55,11 @@ async def chunks(request: web.Request, size: int) -> AsyncIterator[bytes]:
             yield data
     except zlib.error:
         raise HalfRead(f"the body of the request cannot be read: Can not decode content-encoding: {encoding}") from None
-    except web.RequestPayloadError as error:
-        reason = " ".join(str(error).partition("message:")[2].split())
-        raise HalfRead(f"the body of the request cannot be read: {reason or 'it is damaged'}") from None
+    except (web.RequestPayloadError, HttpProcessingError):
+        reason = "it is damaged"
+        if "Transfer-Encoding" in request.headers:
+            reason = "its chunked encoding is invalid. Each chunk must start with its size in hexadecimal"
+        raise HalfRead(f"the body of the request cannot be read: {reason}") from None
 
 
 async def _inflated(request: web.Request, encoding: str, size: int) -> AsyncIterator[bytes]:
