@@ -51,19 +51,25 @@ class PluginDevice:
         request = schema.make("DeviceStatsRequest", collection_interval={"seconds": 1})
         found = self._plugin.first(schema.DEVICE, "Stats", request, "DeviceStatsAnswer")
         return {
-            device: {name: _measured(value) for name, value in stats.stats.attributes.items()}
+            device: {
+                name: value for name, stat in stats.stats.attributes.items() if (value := _measured(stat)) is not None
+            }
             for group in found.groups
             for device, stats in group.instance_stats.items()
         }
 
 
-def _measured(value: Any) -> Any:
-    """A statistic: a string, a bool, a number, or a fraction with its unit."""
-    part = value.int_numerator_val or value.float_numerator_val
-    whole = value.int_denominator_val or value.float_denominator_val
-    if whole:
-        return f"{part} / {whole} {value.unit}".rstrip()
-    return value.string_val or value.bool_val or part
+def _measured(stat: Any) -> Any:
+    """A string, a bool, a number, or a fraction with its unit. None if the plugin has set no value."""
+
+    def first(*fields: str) -> Any:
+        return next((getattr(stat, field).value for field in fields if stat.HasField(field)), None)
+
+    part = first("int_numerator_val", "float_numerator_val")
+    if part is None:
+        return first("string_val", "bool_val")
+    whole = first("int_denominator_val", "float_denominator_val")
+    return f"{part} / {whole} {stat.unit}".rstrip() if whole else part
 
 
 def _group(group: Any) -> DeviceGroup:

@@ -98,8 +98,12 @@ DeviceStatsAnswer: *DeviceGroupStats groups=1
 DeviceGroupStats: string vendor=1, string type=2, string name=3, %DeviceStats instance_stats=4
 DeviceStats: Stat summary=1, StatObject stats=2
 StatObject: %StatObject nested=1, %Stat attributes=2
-Stat: double float_numerator_val=1, double float_denominator_val=2, int64 int_numerator_val=3, \
-int64 int_denominator_val=4, string string_val=5, bool bool_val=6, string unit=7, string desc=8
+Stat: Double float_numerator_val=1, Double float_denominator_val=2, Int64 int_numerator_val=3, \
+Int64 int_denominator_val=4, String string_val=5, Bool bool_val=6, string unit=7, string desc=8
+Double: double value=1
+Int64: int64 value=1
+String: string value=1
+Bool: bool value=1
 """
 _find: Final = read_table("orch/plugins.proto", PACKAGE, _TABLE)
 
