@@ -9,7 +9,7 @@ from orch.model.job import Job, TaskGroup
 from orch.model.security import NamespaceCapabilities
 from orch.spec.faults import Faults
 from orch.spec.implied import ISOLATED_PYTHON, with_constraint
-from orch.spec.networks import HOST, effective_modes
+from orch.spec.networks import BRIDGE, HOST, effective_modes, with_own_networks
 
 
 def with_isolated_python(group: TaskGroup, rules: NamespaceCapabilities | None) -> TaskGroup:
@@ -19,6 +19,15 @@ def with_isolated_python(group: TaskGroup, rules: NamespaceCapabilities | None) 
     if not _denied(["raw_exec"], rules.enabled_task_drivers, rules.disabled_task_drivers):
         return group
     return group.changed(constraints=with_constraint(group.constraints, ISOLATED_PYTHON, same_attribute=False))
+
+
+def with_allowed_network(job: Job, rules: NamespaceCapabilities | None) -> Job:
+    """In a namespace that allows a bridge but not the host's network, a run that names no mode gets a bridge."""
+    if rules is not None and _denied([HOST, BRIDGE], rules.enabled_network_modes, rules.disabled_network_modes) == [
+        HOST
+    ]:
+        return with_own_networks(job)
+    return job
 
 
 def check_capabilities(job: Job, rules: NamespaceCapabilities, *, into: Faults) -> None:

@@ -30,7 +30,7 @@ def prepared(job: Document, **fields: Any) -> PreparedJob:
 
 @pytest.mark.parametrize("rules", [NO_HOST, NamespaceCapabilities(enabled_network_modes=("bridge",))])
 def test_every_way_into_the_hosts_network_counts(rules: NamespaceCapabilities) -> None:
-    jobs = [run_of(), run_of(ports=["web"]), run_of(nodes=2), run_of(ray=True)]
+    jobs = [run_of(network="host"), run_of(nodes=2), run_of(ray=True)]
     for mode in ("host", "${meta.mode}", "container:other", "3fa9"):
         jobs.append(training(task={"Config": {"image": "i", "network_mode": mode}}))
         jobs[-1]["TaskGroups"][0]["Networks"] = [{"Mode": "bridge"}]
@@ -38,6 +38,9 @@ def test_every_way_into_the_hosts_network_counts(rules: NamespaceCapabilities) -
         assert 'does not allow the network mode "host"' in prepared(job, capabilities=rules).error
     for job in (run_of(network="bridge"), run_of(image="i")):
         assert prepared(job, capabilities=rules).error == ""
+    for job in (run_of(), run_of(ports=["web"])):
+        result = prepared(job, capabilities=rules)
+        assert (result.error, result.job.task_groups[0].networks[0].mode) == ("", "bridge")
 
 
 @pytest.mark.parametrize(

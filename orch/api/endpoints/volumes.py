@@ -36,6 +36,7 @@ from orch.requests.volumes import (
     place_volume,
     volume_users,
 )
+from orch.runtime.fs.host_volumes import parameter_warning
 from orch.state.snapshot import Snapshot
 
 BY_ID: Final = Order(lambda one: one.id, str, str)
@@ -129,7 +130,9 @@ def _wanted(server: Server, query: Query, capability: str) -> HostVolume:
 
 
 def _registered(reply: RegisteredVolume) -> Any:
-    return {"Volume": volume_json(kept(reply.volume)), "Warnings": "", "Index": reply.index}
+    volume = kept(reply.volume)
+    warning = parameter_warning(volume.plugin_id, volume.parameters or ())
+    return {"Volume": volume_json(volume), "Warnings": warning, "Index": reply.index}
 
 
 @call(

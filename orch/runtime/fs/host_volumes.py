@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
@@ -13,6 +13,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from orch.interfaces import NodeStore, Write
+from orch.lang.quoting import quoted
 from orch.model.errors import Conflict, OrchError, UserError
 from orch.model.volume import ClientHostVolume
 from orch.options.node import VOLUME_PLUGIN_DIR
@@ -24,6 +25,14 @@ PARAMETERS: Final = ("mode", "uid", "gid")
 MAX_MODE: Final = 0o177777
 """A mode as `stat` reports it may include the file's type, which chmod ignores."""
 MAX_ID: Final = 2**32 - 1
+
+
+def parameter_warning(plugin: str, parameters: Iterable[str]) -> str:
+    """Names the parameters that have no effect; empty if there are none, or if only the plugin can tell."""
+    unknown = ", ".join(quoted(name) for name in parameters if name not in PARAMETERS)
+    if plugin != PLUGIN or not unknown:
+        return ""
+    return f"The plugin {PLUGIN} ignores {unknown}: its parameters are {', '.join(PARAMETERS)}"
 
 
 @final
@@ -82,10 +91,6 @@ class HostVolumes:
             raise
 
     def _make_directory(self, request: HostVolumeRequest) -> str:
-        earlier = self._made[request.id].parameters if request.id in self._made else {}
-        for name in request.parameters:
-            if name not in PARAMETERS and name not in earlier:  # a stored volume can still be updated
-                raise UserError(f'the plugin {PLUGIN} has no parameter "{name}"; it has {", ".join(PARAMETERS)}')
         try:
             mode = int(request.parameters.get("mode", "0700"), 8)
             owner = int(request.parameters.get("uid", "-1")), int(request.parameters.get("gid", "-1"))

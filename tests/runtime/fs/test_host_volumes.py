@@ -50,7 +50,7 @@ def test_names_are_unique_and_invalid_requests_are_explained(tmp_path: Path) -> 
         volumes.create(HostVolumeRequest(id="v3", name="other", plugin="nfs", parameters={}))
     with pytest.raises(UserError, match="mode must be octal"):
         volumes.create(HostVolumeRequest(id="v3", name="other", plugin="mkdir", parameters={"mode": "rwx"}))
-    for parameters in ({"user": "1000"}, {"mode": "-1"}, {"mode": "7" * 12}, {"uid": "9" * 12}):
+    for parameters in ({"mode": "-1"}, {"mode": "7" * 12}, {"uid": "9" * 12}):
         with pytest.raises(UserError, match=next(iter(parameters))):
             volumes.create(HostVolumeRequest(id="v3", name="other", plugin="mkdir", parameters=parameters))
     with pytest.raises(UserError, match="it is not a directory"):
