@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from orch.acl.principals import is_on, principal_of_secret
+from orch.model.isolation import is_isolated
 from orch.model.record import Record
 from orch.model.security import Namespace
 from orch.options.server import AUDIT_ENABLED, ENABLE_DEBUG, KEYRING_FILE, TLS_HTTP
@@ -109,14 +110,16 @@ def _nodes(state: Snapshot) -> Iterator[HardeningCheck]:
     nodes = sorted(state.nodes(), key=lambda node: node.name)
     names, drivers = [], set[str]()
     for node in nodes:
-        found = {"raw_exec"} if (info := node.drivers.get("raw_exec")) is not None and info.detected else set()
-        found |= {"python"} if node.attributes.get("driver.python.isolated") == "0" else set()
+        found = {
+            name for name, info in node.drivers.items() if info.detected and not is_isolated(name, node.attributes)
+        }
         names += [node.name] if found else []
         drivers |= found
     spaces = sorted(space.name for space in state.namespaces() if any(_allows(space, one) for one in drivers))
     is_confined = not spaces or len(spaces) == 1 < sum(1 for _ in state.namespaces())
     problem = f"Jobs can run without isolation on {_some(names)}, from these namespaces: {_some(spaces)}."
-    fix = f"Remove -raw-exec, or list {_some(sorted(drivers))} in disabled_task_drivers of all tenants' namespaces."
+    fix = f"List {', '.join(sorted(drivers))} in disabled_task_drivers of all tenants' namespaces"
+    fix += ", or in the node option driver.denylist."
     yield _check("raw-exec", "Unisolated tasks", "" if is_confined else problem, fix)
     for name, (title, suffix, fix) in RISKY_ATTRIBUTES.items():
         keys = [f"driver.{driver}.{suffix}" for driver in ("docker", "podman")]

@@ -91,6 +91,7 @@ class ContainerDriver(WatchedDriver):
     """Containers of one daemon. `address`: `unix:///run/docker.sock`, `npipe:////./pipe/NAME` or `tcp://host:port`."""
 
     has_own_root = True
+    is_isolated = True
     starts_quickly = False
     default_signal = "SIGTERM"
     fields: Mapping[str, Field] = DOCKER

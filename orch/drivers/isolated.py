@@ -103,6 +103,7 @@ class IsolatedDriver(SupervisedDriver):
 
     name = "exec"
     has_own_root = True
+    is_isolated = True
     fields: Mapping[str, Field] = EXEC
 
     def __init__(

@@ -64,6 +64,7 @@ class MockDriver:
 
     name = "mock_driver"
     has_own_root = False
+    is_isolated = True  # no process runs
     starts_quickly = False
 
     def __init__(self) -> None:

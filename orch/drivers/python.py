@@ -123,7 +123,6 @@ class PythonDriver:
             "driver.python.version": version,
             "driver.python.versions": ",".join(dict.fromkeys([version, *self._interpreters])),
             "driver.python.downloads": self._downloads,
-            "driver.python.isolated": str(int(self._runner.has_own_root)),
         }
         if not self._runner.has_own_root:
             info = replace(info, health_description=f"Healthy, but tasks are not isolated: {self._reason}")

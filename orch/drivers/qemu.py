@@ -46,6 +46,7 @@ class QemuDriver(SupervisedDriver):
 
     name = "qemu"
     fields = QEMU
+    is_isolated = True
 
     def __init__(
         self,

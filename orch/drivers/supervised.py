@@ -75,6 +75,7 @@ class SupervisedDriver(WatchedDriver, ABC):
 
     name: str
     has_own_root = False
+    is_isolated = False
     starts_quickly = True
     default_signal: Final = "SIGINT"
 

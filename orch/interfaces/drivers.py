@@ -202,6 +202,8 @@ class Driver(Protocol):
     name: str
     has_own_root: bool
     """Whether tasks see their directories as /alloc, /local and /secrets instead of by the host's paths."""
+    is_isolated: bool
+    """Whether tasks are kept from the host's files. Whoever runs a command in an unisolated task controls the host."""
     starts_quickly: bool
     """Whether `start_task` has nothing to download, such as an image."""
 

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from orch.interfaces import Device, Driver, Host
 from orch.lang.durations import format_duration
 from orch.model.errors import OrchError
+from orch.model.isolation import isolation_attribute
 from orch.model.node import (
     ELIGIBLE,
     INELIGIBLE,
@@ -162,6 +163,9 @@ def _probe_driver(driver: Driver) -> DriverInfo:
         info = driver.fingerprint()
     except (OrchError, OSError) as error:
         info = DriverInfo(detected=False, healthy=False, health_description=str(error))
+    if info.detected:
+        declared = {isolation_attribute(driver.name): str(int(driver.is_isolated))}
+        info = replace(info, attributes={**info.attributes, **declared})
     return replace(info, update_time=time.time_ns())
 
 

@@ -51,7 +51,6 @@ CASES: tuple[tuple[str, dict[str, str], dict[str, Any], tuple[Command, ...]], ..
     ("ray-tls", {}, {}, (NodeRegister(node=make_node("n2")),)),
     ("keyring", {"keyring_file": ""}, {}, ()),
     ("keyring", {}, {}, (RootKeyUpsert(root_key=RootKey(key_id="k", wrapped_keys=({"KeyEncryptionKey": "old"},))),)),
-    ("raw-exec", {}, {}, (NodeRegister(node=make_node("n1", attributes={"driver.python.isolated": "0"})),)),
     ("file-modes", {}, {"exposed_paths": ("/k",)}, ()),
     ("audit", {"audit.enabled": "0"}, {}, ()),
     ("audit", {}, {"audit_error": "No space left on device"}, ()),

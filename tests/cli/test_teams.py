@@ -12,6 +12,7 @@ from orch.client.contexts import Context
 from orch.client.sync_client import Client
 from orch.model.errors import Forbidden
 from orch.model.run_data import OWN_VARIABLE_KEY
+from orch.options.drivers import MOCK_DRIVER
 from orch.rundata.core.pacing import Timing
 from tests.cli.conftest import Run
 from tests.cli.test_advice import use_terminal
@@ -200,3 +201,18 @@ def test_a_denial_names_what_is_missing(team: Run, run: Run, root: Client, monke
         "var get -namespace denied nomad/jobs/j": 'read on the variable "nomad/jobs/j"',
     }.items():
         assert hint in run(*line.split()).err
+
+
+def test_a_team_gets_no_driver_that_declares_no_isolation(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("orch.drivers.mock.MockDriver.is_isolated", False)
+    with cluster_shell(tmp_path, options={MOCK_DRIVER.name: "1"}, server_options={"acl_enabled": "1"}) as shell:
+        operator = Client(shell.cluster.address, shell.client.put("/v1/acl/bootstrap", {}).data["SecretID"])
+        create = ("team", "create", "speech", "-address", operator.address, "-token", operator.token)
+        assert "as isolated: mock_driver" in run(*create).err
+        namespace = operator.get("/v1/namespace/speech").data
+        assert namespace["Capabilities"]["DisabledTaskDrivers"] == ["mock_driver", "raw_exec"]
+        assert not run(*create).err
+        operator.put("/v1/namespace", {**namespace, "Capabilities": {"DisabledTaskDrivers": ["raw_exec"]}})
+        assert "list mock_driver in disabled_task_drivers" in run(*create).err

@@ -124,7 +124,11 @@ from orch.drivers.plugin.schema import BASE, DEVICE, kind, make
 attribute = {"memory": {"int_val": 8, "unit": "GiB"}}
 group = {"vendor": "acme", "device_type": "fpga", "device_name": "F1", "attributes": attribute}
 found = make("Devices", device_group=[{**group, "devices": [{"id": "f-0", "healthy": True}]}])
-used = {"Memory state": {"int_numerator_val": 2, "int_denominator_val": 8, "unit": "GiB"}}
+encoded = {  # independent of orch's table: the fields 1 to 6 are protobuf's wrapper messages
+    "Memory state": "1a020802 22020808 3a03476942", "GPU utilization": "1a020861", "Errors": "1a00",
+    "Load": "0a0909000000000000e03f", "State": "2a040a026f6b", "Throttled": "3200", "Unmeasured": "3a0125",
+}
+used = {name: kind("Stat").FromString(bytes.fromhex(text)) for name, text in encoded.items()}
 stats = make("DeviceStatsAnswer", groups=[{"instance_stats": {"f-0": {"stats": {"attributes": used}}}}])
 file = {"host_path": "/dev/f0", "task_path": "/dev/f0"}
 reserved = make("Reserved", container_res={"envs": {"FPGA": "f-0"}, "devices": [file]})
@@ -169,11 +173,13 @@ def test_a_plugin_directory_provides_drivers_and_devices(
     (directory / "settings.hcl").write_text('plugin "shell" {\n  config {\n    greeting = "hello"\n  }\n}\n')
     drivers, devices = load_plugins(directory, supervisors, tmp_path / "output")
     assert [driver.name for driver in drivers] == ["shell"]
+    assert not drivers[0].is_isolated
     [group] = devices[0].fingerprint()
     assert (group.vendor, group.type, group.attributes["memory"].int_) == ("acme", "fpga", 8)
     assert devices[0].provides("acme", "fpga")
     assert devices[0].reserve(["f-0"]).env == {"FPGA": "f-0"}
-    assert devices[0].stats() == {"f-0": {"Memory state": "2 / 8 GiB"}}
+    figures = {"Memory state": "2 / 8 GiB", "GPU utilization": 97, "Errors": 0, "Load": 0.5}
+    assert devices[0].stats() == {"f-0": {**figures, "State": "ok", "Throttled": False}}
     assert "broken is skipped" in caplog.text
     for name in ("shell", "fpga"):
         supervisors.destroy(f"plugin.{name}")

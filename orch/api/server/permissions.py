@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from orch.acl.acl import ACL
 from orch.api.server.query import Query
+from orch.model.isolation import is_isolated
 from orch.model.run_data import PRIVATE_PREFIX, STDIN_PREFIX
 from orch.state.snapshot import Snapshot
 
@@ -101,11 +102,9 @@ def _may_run_commands(acl: ACL, state: Snapshot, query: Query) -> bool:
     if alloc is None or not acl.allows(alloc.namespace, "alloc-exec"):
         return alloc is None
     node = state.node(alloc.node_id)
-    unisolated = (
-        ("raw_exec",) if node and node.attributes.get("driver.python.isolated") == "1" else ("raw_exec", "python")
-    )
+    attributes = node.attributes if node else {}
     is_open = group is None or any(
-        task.driver in unisolated or (task.orch is not None and task.orch.ray_driver)
+        not is_isolated(task.driver, attributes) or (task.orch is not None and task.orch.ray_driver)
         for task in group.tasks
         if query.text("task") in ("", task.name)
     )

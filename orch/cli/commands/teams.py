@@ -25,6 +25,7 @@ from orch.client.base import Caller
 from orch.client.contexts import Context, Contexts
 from orch.client.request import Request
 from orch.model.errors import BadRequest, NotFound
+from orch.model.isolation import is_isolated
 from orch.model.sizes import parse_mib
 from orch.model.values import HOUR
 from orch.platform import certificates
@@ -53,8 +54,8 @@ DONE: Final = {"create": "Created", "update": "Updated", "delete": "Deleted", "k
 def create(call: Call) -> None:
     """Create a team's namespace, quota and ACL policy, or change them.
 
-    A new team cannot use raw_exec or a priority above the default, and its single-node runs get networks of their own.
-    A repeated command changes only what its flags name.
+    A new team cannot use unisolated drivers or a priority above the default, and its single-node runs get networks of
+    their own. A repeated command changes only what its flags name.
 
     Example:
       $ orch team create vision -gpus 16 -volume vision-data
@@ -73,8 +74,10 @@ def create(call: Call) -> None:
             tokens=tokens,
             dynamic_volumes=call.send(api.get_volumes(type="host", namespace="*")) or (),
             node_volumes=frozenset(name for node in nodes for name in node.get("HostVolumes") or ()),
+            unisolated_drivers=_unisolated_drivers(call, nodes),
         )
     _apply(call, plan.plan_team(team, present), call.say)
+    _warn_of_drivers(call, team, present)
     if namespace is None and nodes:
         _warn_of_nodes(call, team, nodes[:SAMPLED_NODES])
     if call.is_terminal and not call.on("dry-run"):
@@ -177,11 +180,38 @@ def _agent_config(call: Call) -> Document:
     return config
 
 
+def _unisolated_drivers(call: Call, nodes: Sequence[Document]) -> frozenset[str]:
+    """Without `python`: in a namespace that disables raw_exec, the servers place its tasks on nodes that isolate."""
+    found = {"python"}
+    for node in nodes:
+        for name, info in (node.get("Drivers") or {}).items():
+            if name in found or not info["Detected"] or is_isolated(name, info["Attributes"] or {}):
+                continue
+            details = _find(call, api.get_node(node["ID"]))  # an older node is judged by its other attributes
+            if details is not None and not is_isolated(name, details["Attributes"] or {}):
+                found.add(name)
+    return frozenset(found - {"python"})
+
+
+def _warn_of_drivers(call: Call, team: plan.Team, present: plan.Present) -> None:
+    """An existing team keeps its drivers, which the operator may have chosen."""
+    if present.namespace is not None and plan.exists(team.name, present.namespace, present.policy):
+        rules = present.namespace.get("Capabilities") or {}
+        allowed = present.unisolated_drivers.difference(rules.get("DisabledTaskDrivers") or ())
+        if names := ", ".join(sorted(allowed.intersection(rules.get("EnabledTaskDrivers") or allowed))):
+            call.warn(
+                f"Warning: the team can run tasks without isolation. To prevent that, list {names} in "
+                f'disabled_task_drivers of namespace "{team.name}".'
+            )
+    elif names := ", ".join(sorted(present.unisolated_drivers - {"raw_exec"})):
+        call.warn(f"Warning: the team cannot use these drivers, which not every node reports as isolated: {names}.")
+
+
 def _warn_of_nodes(call: Call, team: plan.Team, nodes: Sequence[Document]) -> None:
     """The safe defaults stay even if no node supports them: only the operator may choose less isolation."""
     details = filter(None, (call.optional(api.get_node(node["ID"])) for node in nodes))
     attributes = [node["Attributes"] or {} for node in details]
-    if not any(node.get("driver.python.isolated") == "1" for node in attributes):
+    if not any(is_isolated("python", node) for node in attributes):
         call.warn(
             "Warning: the nodes cannot isolate scripts, which needs root, cgroups, and runc or crun, so the team's "
             f"runs without an image would wait. `{call.program} node status -verbose NODE` says what is missing."

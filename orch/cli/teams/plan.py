@@ -57,6 +57,8 @@ class Present:
     """Of all namespaces."""
     node_volumes: frozenset[str] = frozenset()
     """The names of all volumes that nodes offer, static or dynamic."""
+    unisolated_drivers: frozenset[str] = frozenset()
+    """The drivers that a team must not use, because some node does not isolate their tasks."""
 
 
 class Step(NamedTuple):
@@ -155,7 +157,7 @@ def _namespace(team: Team, present: Present) -> Document:
     policy = dict(namespace.get("Policy") or {})
     if not exists(team.name, present.namespace, present.policy):
         capabilities = namespace.get("Capabilities") or {}
-        disabled = sorted({"raw_exec", *(capabilities.get("DisabledTaskDrivers") or ())})
+        disabled = sorted({"raw_exec", *present.unisolated_drivers, *(capabilities.get("DisabledTaskDrivers") or ())})
         namespace["Capabilities"] = {**capabilities, "DisabledTaskDrivers": disabled}
         policy["MaxPriority"] = policy.get("MaxPriority") or DEFAULT_PRIORITY
         policy["DefaultNetwork"] = policy.get("DefaultNetwork") or "bridge"

@@ -42,6 +42,7 @@ assert sys.platform == "linux"
 HEALTHY, UNDETECTED = 2, 0
 SUCCESS, RETRY = 0, 1
 EXITED: Final = 2
+NO_ISOLATION: Final = 0
 OWN_ROOTS: Final = (1, 2)
 """The file system isolation modes in which tasks see /alloc, /local and /secrets: chroot and image."""
 LAST_OUTPUT: Final = 5.0
@@ -69,6 +70,7 @@ class PluginDriver:
         self._spec = self._ask("TaskConfigSchema", schema.make("Nothing"), "ConfigSchema").spec
         able = self._ask("Capabilities", schema.make("Nothing"), "Capabilities").capabilities
         self.has_own_root = able.fs_isolation in OWN_ROOTS
+        self.is_isolated = able.fs_isolation != NO_ISOLATION
 
     def shut_down(self) -> None:
         """End the plugin's process, on a node that has stopped all tasks."""
