@@ -1,0 +1,1 @@
+"""Generators of features. Each takes a random generator and the form of the run, and yields features."""
