@@ -171,7 +171,7 @@ def _pickled_calls(calls: Sequence[Call], uses: _Uses) -> dict[str, bytes]:
 
 
 def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnvironment) -> bytes:
-    """The arguments of the task's `Restorer`. Also notes the generators that own modules create at import."""
+    """The file `variables` of the input. Also notes the generators that own modules create at import."""
 
     def pickled(value: object, limit: int) -> bytes:
         buffer = picklers.LimitedBuffer(limit)
@@ -186,7 +186,7 @@ def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnviron
     for name, module in loaded.items():
         uses.generators.update(f"{name}.{key}" for key, value in vars(module).copy().items() if type(value) in kinds)
     state = ModuleState(loaded, environment, pickled)
-    return picklers.dumps((state.variables(uses.names), state.inputs()))
+    return picklers.dumps(state.for_task(uses.names))
 
 
 def _main_names(base: Path) -> tuple[dict[str, object], str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import functools
 import importlib.util
+import sys
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -29,8 +30,7 @@ class Reads:
     words: set[str] = field(default_factory=set)
     """The names of attributes, built-in functions and imported objects."""
     libraries: set[str] = field(default_factory=set)
-    keys: set[str] = field(default_factory=set)
-    """Strings that may name environment variables."""
+    strings: set[str] = field(default_factory=set)
 
 
 def dotted(node: ast.AST) -> list[str]:
@@ -71,18 +71,6 @@ def _locals(function: ast.FunctionDef | ast.AsyncFunctionDef) -> set[str]:
     return names.difference(*(node.names for node in nodes if isinstance(node, ast.Global)))
 
 
-def _environment_key(node: ast.AST) -> str:
-    """The string in `environ["x"]`, `getenv("x")` or `"x" in environ`; for any other lookup, only in upper case."""
-    match node:
-        case (
-            ast.Call(func=source, args=[ast.Constant(value=str(key)), *_])
-            | ast.Subscript(value=source, slice=ast.Constant(value=str(key)))
-            | ast.Compare(left=ast.Constant(value=str(key)), comparators=[source])
-        ) if key.isupper() or {"environ", "getenv"} & {*dotted(source)}:
-            return key
-    return ""
-
-
 def graph_of(modules: Mapping[str, ModuleType]) -> ModuleGraph:
     """The graph is kept until a module changes, because a program may submit many runs."""
     versions = set()
@@ -103,7 +91,7 @@ class ModuleGraph:
     def __init__(self, modules: Mapping[str, ModuleType]) -> None:
         self.modules = modules
         self._cached_reads = functools.cache(self._reads)
-        self._name = functools.cache(ast.Name)
+        self.name = functools.cache(ast.Name)
         self.writers: defaultdict[Key, list[ast.stmt]] = defaultdict(list)
         """The top-level statements that set or fill a global, also through the module's functions."""
         self.imports: dict[Key, Key] = {}
@@ -111,6 +99,9 @@ class ModuleGraph:
         """Top-level statements that set no global, such as `set_seed(SEED)`."""
         self.changeable: set[Key] = set()
         """The globals that a function sets or fills."""
+        self.stateful: set[Key] = set()
+        """The functions that set or fill a global."""
+        self._attributes: set[str] = set()
         for name, module in modules.items():
             path = Path(module.__file__ or "")
             with suppress(OSError, SyntaxError, ValueError, RecursionError):  # no source to judge by
@@ -124,7 +115,9 @@ class ModuleGraph:
                 if isinstance(node, ast.Import | ast.ImportFrom):
                     self._add_import(module, node)
                 elif isinstance(node, FUNCTIONS):
-                    self.changeable.update((module, name) for name in _written_by(node, {}))
+                    for name in _written_by(node, {}):
+                        self.changeable.add((module, name))
+                        self.stateful.add((module, node.name))
             values = vars(self.modules[module])
             names = [name for name in _written(statement, dict(functions)) if name]
             names = [name for name in names if not isinstance(values.get(name), ModuleType)]
@@ -134,6 +127,27 @@ class ModuleGraph:
                 self.effects.append((module, statement))
         for key in self.changeable - self.writers.keys() - self.imports.keys():
             self.writers[key] = []
+        self._add_attributes(module, [node for statement in statements for node in ast.walk(statement)])
+
+    def _add_attributes(self, module: str, nodes: list[ast.AST]) -> None:
+        imported = {node.name for node in nodes if isinstance(node, ast.alias)}
+        for root, *path in (dotted(node) for node in nodes if isinstance(node, ast.Attribute)):
+            source, member = self.imports.get((module, root), ("", ""))
+            name = ".".join(filter(None, (source, member, *path)))
+            if source.partition(".")[0] in sys.stdlib_module_names and name not in imported:
+                self._attributes.add(name)
+
+    def implicit_submodules(self) -> list[str]:
+        """Standard modules that the code uses but other code has imported, as `urllib.parse` after `import urllib`."""
+        return sorted(name for name in self._attributes if name in sys.modules)
+
+    def origin(self, key: Key) -> Key:
+        """The global behind a chain of `from ... import` statements."""
+        visited = set()
+        while key in self.imports and key not in visited:
+            visited.add(key)
+            key = self.imports[key]
+        return key
 
     def _add_import(self, module: str, node: ast.Import | ast.ImportFrom) -> None:
         if isinstance(node, ast.Import):
@@ -179,7 +193,7 @@ class ModuleGraph:
 
     def reachable(self, keys: Iterable[Key]) -> Reads:
         """What the imports and any use of these globals may read."""
-        names = ((module, self._name(name)) for module, name in keys)
+        names = ((module, self.name(name)) for module, name in keys)
         return self._cached_reads((*self.effects, *names), all_methods=True)
 
     def _reads(self, code: tuple[tuple[str, ast.AST], ...], all_methods: bool) -> Reads:
@@ -190,8 +204,8 @@ class ModuleGraph:
             module, node, local = pending.pop()
             if isinstance(node, ast.Constant) and str(node.value).startswith(("/proc/", "/sys/", "/dev/")):
                 reads.words.add("platform")
-            if environment_key := _environment_key(node):
-                reads.keys.add(environment_key)
+            if isinstance(node, ast.Constant) and isinstance(node.value, str):
+                reads.strings.add(node.value)
             if isinstance(node, ast.Name | ast.Attribute) and _is_plain_name(node):
                 path = dotted(node)
                 reads.words.update(path[1:])

@@ -1,6 +1,7 @@
-"""Decides, for each global variable of the user's modules, whether calls get the caller's value or the node's.
+"""Collects the caller's values of the globals that a function uses, and proposes a side for each.
 
-A task imports the modules again. `task/variables.py` then compares the values, and acts on these decisions.
+A task imports the modules again. `task/variables.py` then compares the values, and names those that differ. So the word
+lists here, which stand for the rows of the manual's table, never decide in silence.
 """
 
 from __future__ import annotations
@@ -15,20 +16,25 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import PurePath
 from types import CodeType, FunctionType, ModuleType
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from orch.model.errors import BadRequest
+from orch.runs.global_sides import Sides, chosen_side
 from orch.runs.module_graph import FUNCTIONS, Key, Reads, dotted, graph_of, in_scope, is_store
+from orch.runs.task.picklers import CACHED
 from orch.runs.task.pickling import log_once
 from orch.runs.task.standin import is_named
-from orch.runs.task.variables import ABSENT, ADVICE, Variable, is_same, look_up
+from orch.runs.task.values import ABSENT, is_same, look_up
+from orch.runs.task.variables import CALLER, NODE, Variable, advice, location_of
 
-ENVIRONMENT: Final = re.compile(r"environb?|getenv|expandvars")
+if TYPE_CHECKING:
+    from orch.runs.task.import_reads import Source
+
 INPUTS: Final = re.compile(
     r"argv|parse_(\w+_)?args|stdin|input|open|read(_\w+)?|load(txt)?|genfromtxt|fromfile|listdir|iterdir|[ir]?glob"
-    r"|dotenv_values|BaseSettings"
+    r"|dotenv_values|BaseSettings|environb?|getenv|expandvars"
 )
-"""Names through which a program reads its arguments and files."""
+"""Names through which a program reads its environment, arguments and files."""
 PLACE: Final = re.compile(
     r"__file__|__path__|__spec__|cuda|mps|xpu|accelerator|is_available|(local_|list_physical_)?devices|(local_)?device_count"
     r"|get_rank|get_world_size|COMM_WORLD|cpu_count|sched_getaffinity|psutil|gethostname|getfqdn|uname|platform|getpid"
@@ -36,16 +42,9 @@ PLACE: Final = re.compile(
     r"|find_spec|__version__|ImportError|ModuleNotFoundError|isatty"
 )
 """Names through which a program learns where it runs."""
-NODE_VARIABLES: Final = re.compile(
-    r"(\w+_)?(RANK|WORLD_SIZE|VISIBLE_DEVICES|NUM_THREADS)|MASTER_(ADDR|PORT)|(NOMAD|ORCH|OMPI|PET|NCCL)_\w+"
-    r"|HOME|HOSTNAME|PATH|PWD|TMPDIR|USER"
-)
 REFLECTION: Final = frozenset({"globals", "eval", "exec", "import_module", "__import__"})
 FILE_TESTS: Final = frozenset({"exists", "isdir", "is_dir", "isfile", "is_file", "ismount"})
 """Without a read, these usually ask which machine this is."""
-VOLATILE: Final = frozenset({"time", "datetime", "random", "secrets", "uuid", "subprocess"})
-UNREPEATABLE: Final = VOLATILE | {"socket", "os", "sys", "shutil", "urllib", "http"}
-"""Modules of the standard library whose results may differ between two imports."""
 PER_PROCESS: Final = ("_thread", "threading", "logging", "concurrent", "multiprocessing", "asyncio", "_contextvars")
 SCALARS: Final = (str, bytes, int, float, type(None), PurePath, tuple, frozenset, CodeType)
 MAX_UNSURE_BYTES: Final = 32 << 20
@@ -53,10 +52,12 @@ MAX_UNSURE_BYTES: Final = 32 << 20
 
 
 class TaskEnvironment(NamedTuple):
-    """The names in a run's `env`, and the run's secrets."""
+    """The names in a run's `env`, its secrets, the paths of its volumes, and its setting `globals`."""
 
     names: Collection[str] = ()
     secrets: Mapping[str, str] = {}
+    volumes: Sequence[str] = ()
+    sides: Sides = None
 
 
 class _Slot(NamedTuple):
@@ -65,6 +66,10 @@ class _Slot(NamedTuple):
     module: str
     path: tuple[str, ...]
     code: Sequence[ast.AST]
+
+    @property
+    def name(self) -> str:
+        return ".".join((self.module, *self.path))
 
 
 class ModuleState:
@@ -76,10 +81,19 @@ class ModuleState:
         self._graph = graph_of(modules)
         self._environment = environment
         self._pickled = pickled
-        self._assigned = set(_assigned_by_program(modules))
+        self._assignments = set(_assigned_by_program(modules))
+        self._assigned = {(module, path[0]) for module, path in self._assignments}
+        self._importers: dict[Key, list[Key]] = {}
+        for key in self._graph.imports:
+            self._importers.setdefault(self._graph.origin(key), []).append(key)
 
-    def variables(self, names: set[str]) -> list[Variable]:
-        """`names` are those that the run's pickles mention. Pickling a value adds to them."""
+    def for_task(self, names: set[str]) -> tuple[object, ...]:
+        """`names` are those that the run's pickles mention; pickling a value adds to them. Raises: BadRequest."""
+        run = self._environment
+        watched = (set(self._graph.modules), [*run.names, *run.secrets], run.volumes)
+        return self._graph.implicit_submodules(), self._variables(names), self._inputs(), watched
+
+    def _variables(self, names: set[str]) -> list[Variable]:
         variables: list[Variable] = []
         done: set[Key] = set()
         incomplete = set()
@@ -87,27 +101,32 @@ class ModuleState:
             done |= keys
             for slot in [slot for key in sorted(keys) for slot in self._slots(key)]:
                 value = look_up(slot.module, slot.path)
-                if _is_stateless(value) or is_same(_literal(slot.code), value):
+                side = chosen_side(self._environment.sides, slot.name)
+                if _is_stateless(value) or side == NODE:
                     continue
                 try:
-                    if variable := self._variable(slot, value):
-                        variables.append(variable)
+                    variables.append(self._chosen(slot, value) if side else self._proposed(slot, value))
                 except BadRequest as error:
-                    _warn_unsent(slot.module, slot.path, str(error))
+                    if side:
+                        raise BadRequest(
+                            f'the caller\'s value of {slot.name} {error}: set globals={{"{slot.name}": "node"}}'
+                        ) from error
+                    _warn_unsent(slot.name, str(error))
                     if self._is_lazy((slot.module, slot.path[0])):
                         incomplete.add(slot.module)
         for variable in tuple(variables):  # `IS_CONNECTED = True` must not arrive without its connection
-            if variable.module in incomplete and self._is_lazy((variable.module, variable.path[0])):
-                _warn_unsent(variable.module, variable.path, "may belong to another variable that cannot be sent")
+            is_doubtful = variable.module in incomplete and not (variable.is_chosen or variable.is_literal)
+            if is_doubtful and self._is_lazy((variable.module, variable.path[0])):
+                _warn_unsent(variable.name, "may belong to another variable that cannot be sent")
                 variables.remove(variable)
         return variables
 
-    def inputs(self) -> dict[str, dict[int, list[str]]]:
+    def _inputs(self) -> dict[str, dict[int, list[str]]]:
         """The statements that may fail without the caller's inputs: the globals that they set, by module and line."""
         lines: dict[str, dict[int, list[str]]] = {}
         for (module, name), statements in self._graph.writers.items():
             code = [node for node in statements if not isinstance(node, (*FUNCTIONS, ast.ClassDef))]
-            if self._is_input(self._graph.reads((module, node) for node in code)):
+            if _is_input(self._graph.reads((module, node) for node in code)):
                 for node in code:
                     lines.setdefault(module, {}).setdefault(node.lineno, []).append(name)
         return lines
@@ -122,9 +141,10 @@ class ModuleState:
         reads = graph.reachable(named)
         if REFLECTION & (reads.words | names) or {"getattr", "vars", "__dict__"} & names:
             return {*graph.writers, *self._assigned}
-        literals = {key for key, code in graph.writers.items() if _literal(code) is not ABSENT}
+        literals = {key: value for key, code in graph.writers.items() if (value := _literal(code)) is not ABSENT}
+        changed = {key for key, value in literals.items() if not is_same(value, look_up(key[0], key[1:]))}
         attributes = {key for key in graph.writers if key[1] in reads.words}  # of a module that is an argument
-        return reads.globals | literals | attributes | self._assigned
+        return reads.globals | changed | attributes | self._assigned
 
     def _slots(self, key: Key) -> Iterator[_Slot]:
         module, name = key
@@ -139,55 +159,85 @@ class ModuleState:
                 yield _Slot(module, (name, "__code__"), conditions)
         elif not name.startswith("__") and not self._is_imported(key):
             yield _Slot(module, (name,), code)
+            for importer in self._importers.get(key, ()):
+                is_outdated = look_up(importer[0], importer[1:]) is not value
+                if is_outdated and not definitions and importer not in self._graph.writers.keys() | self._assigned:
+                    yield _Slot(importer[0], importer[1:], [self._graph.name(importer[1])])
 
     def _is_imported(self, key: Key) -> bool:
         """An object that `from ... import` has bound is the state of the module that it comes from."""
         source, name = self._graph.imports.get(key, ("", ""))
         return look_up(source, (name,)) is look_up(key[0], key[1:])
 
-    def _node_keys(self, reads: Reads) -> set[str]:
-        given = {*self._environment.names, *self._environment.secrets}
-        return {key for key in _environment_keys(reads) if key in given or NODE_VARIABLES.fullmatch(key)}
+    def _chosen(self, slot: _Slot, value: object) -> Variable:
+        """Raises: BadRequest."""
+        variable = self._variable(slot, value, CALLER, sys.maxsize)
+        variable.is_chosen = True
+        return variable
 
-    def _is_input(self, reads: Reads) -> bool:
-        return any(map(INPUTS.fullmatch, reads.words)) or bool(_environment_keys(reads) - self._node_keys(reads))
-
-    def _variable(self, slot: _Slot, value: object) -> Variable | None:
-        """None if the value is the node's for certain. Raises: BadRequest."""
-        key = (slot.module, slot.path[0])
+    def _proposed(self, slot: _Slot, value: object) -> Variable:
+        """Raises: BadRequest."""
+        is_replaced = (slot.module, slot.path) in self._assignments
+        if is_same(_literal(slot.code), value):
+            variable = self._variable(slot, value, NODE, sys.maxsize)
+            variable.is_literal = True
+            return variable
+        if is_replaced and (isinstance(value, SCALARS) or type(value).__name__ in ("device", "dtype")):
+            return self._variable(slot, value, CALLER, sys.maxsize)
         reads = self._graph.reads((slot.module, node) for node in slot.code)
-        is_input = self._is_input(reads)
-        is_assigned = key in self._assigned
-        is_scalar = isinstance(value, SCALARS) or type(value).__name__ in ("device", "dtype")
-        is_of_node = any(map(PLACE.fullmatch, reads.words)) or bool(self._node_keys(reads))
-        is_generator = type(value).__name__ in ("Random", "RandomState", "Generator")
-        has_other_source = is_input or is_assigned or key in self._graph.changeable or reads.libraries & VOLATILE
-        if is_of_node and is_scalar and not has_other_source:
-            return None
-        if reads.words & FILE_TESTS and not is_input:
-            is_of_node = True
-        if is_assigned and is_scalar and len(slot.path) == 1:
-            is_of_node = False
-        is_repeatable = reads.libraries <= sys.stdlib_module_names - UNREPEATABLE
-        is_callers = not is_of_node and not is_generator
-        is_certain = is_callers and (is_input or is_assigned or is_repeatable)
-        data = self._pickled(value, sys.maxsize if is_certain else MAX_UNSURE_BYTES)
-        if any(secret and secret.encode() in data for secret in self._environment.secrets.values()) and is_of_node:
-            raise BadRequest("contains a secret of the run")
-        keys = () if is_assigned else tuple(sorted(_environment_keys(reads)))
-        return Variable(slot.module, slot.path, data, is_callers, is_certain, keys)
+        secrets = self._environment.secrets
+        is_secret = type(value) is str and value in secrets.values()
+        if _is_input(reads) and not reads.strings.isdisjoint(secrets) and not is_secret:
+            return Variable(slot.module, slot.path, NODE)  # an encoded secret cannot be cut out of the pickle
+        if _describes_node(reads) or type(value).__name__ in ("Random", "RandomState", "Generator"):
+            variable = self._variable(slot, value, NODE, MAX_UNSURE_BYTES)
+            variable.location = location_of(value, slot.module)
+            return variable
+        is_callers = _is_input(reads) or (slot.module, slot.path[0]) in self._assigned
+        is_from_library = not is_callers and not reads.libraries <= sys.stdlib_module_names
+        variable = self._variable(slot, value, CALLER, MAX_UNSURE_BYTES if is_from_library else sys.maxsize)
+        if not is_replaced:
+            variable.sources = list(self._sources(slot, reads))
+        return variable
+
+    def _variable(self, slot: _Slot, value: object, side: str, limit: int) -> Variable:
+        variable = Variable(slot.module, slot.path, side)
+        variable.pieces = _without_secrets(self._pickled(value, limit), self._environment.secrets)
+        importers = self._importers.get((slot.module, slot.path[0]), ())
+        variable.aliases = [key for key in importers if look_up(key[0], key[1:]) is value]
+        return variable
+
+    def _sources(self, slot: _Slot, reads: Reads) -> Iterator[Source]:
+        """The statements behind a value, and the functions that may remember what they read for another statement."""
+        code = [(slot.module, node) for node in slot.code]
+        for key in sorted(reads.globals):
+            code += [(key[0], node) for node in self._graph.writers[key]]
+            if key in self._graph.stateful or isinstance(look_up(key[0], key[1:]), CACHED):
+                yield key
+        for module, node in code:
+            if isinstance(node, ast.stmt | ast.expr) and node.end_lineno:
+                yield module, range(node.lineno, node.end_lineno + 1)
 
 
-def _warn_unsent(module: str, path: tuple[str, ...], reason: str) -> None:
-    name = ".".join((module, *path))
-    log_once(f"calls use the node's value of {name}, because the caller's value {reason}. {ADVICE}")
+def _is_input(reads: Reads) -> bool:
+    return any(map(INPUTS.fullmatch, reads.words))
 
 
-def _environment_keys(reads: Reads) -> set[str]:
-    """`*` stands for computed names."""
-    if not any(map(ENVIRONMENT.fullmatch, reads.words)):
-        return set()
-    return reads.keys or {"*"}
+def _describes_node(reads: Reads) -> bool:
+    return any(map(PLACE.fullmatch, reads.words)) or (bool(reads.words & FILE_TESTS) and not _is_input(reads))
+
+
+def _without_secrets(data: bytes, secrets: Mapping[str, str]) -> list[bytes | str]:
+    """The pieces of a pickle, with the name of each secret in place of its value."""
+    names = {value.encode(): name for name, value in secrets.items() if value}
+    if not any(value in data for value in names):
+        return [data]
+    pattern = b"|".join(re.escape(value) for value in sorted(names, key=len, reverse=True))
+    return [names.get(piece, piece) for piece in re.split(b"(%b)" % pattern, data)]
+
+
+def _warn_unsent(name: str, reason: str) -> None:
+    log_once(f"calls use the node's value of {name}, because the caller's value {reason}. {advice(name, NODE)}")
 
 
 def _is_stateless(value: object) -> bool:
@@ -235,20 +285,20 @@ def _inner_slots(module: str, path: tuple[str, ...], definition: ast.AST) -> Ite
                 yield _Slot(module, (*path, method, "__kwdefaults__"), computed_fields)
 
 
-def _assigned_by_program(modules: Mapping[str, ModuleType]) -> Iterator[Key]:
-    """The globals that the script, the notebook or another module assigns to, as in `config.RATE = 1`."""
+def _assigned_by_program(modules: Mapping[str, ModuleType]) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """What the script, the notebook or another module assigns to, as in `config.RATE = 1`: a module and a path."""
     for namespace in (vars(sys.modules["__main__"]), *map(vars, modules.values())):
-        for root, *path in map(dotted, _targets(namespace)):
-            value = namespace.get(root, modules.get(root))
-            key = None
-            while isinstance(value, ModuleType) and path:
-                key = (value.__name__, path[0])
-                value = vars(value).get(path.pop(0))
-            if key is not None and key[0] in modules:
-                yield key
+        for root, *path in _targets(namespace):
+            owner = namespace.get(root, modules.get(root))
+            while isinstance(owner, ModuleType) and path[1:] and isinstance(vars(owner).get(path[0]), ModuleType):
+                owner = vars(owner)[path.pop(0)]
+            if isinstance(owner, ModuleType) and owner.__name__ in modules:
+                yield owner.__name__, tuple(path)
+            elif isinstance(owner, type) and owner.__module__ in modules.keys() - {namespace.get("__name__")}:
+                yield owner.__module__, (*owner.__qualname__.split("."), *path)
 
 
-def _targets(namespace: Mapping[str, object]) -> Iterator[ast.AST]:
+def _targets(namespace: Mapping[str, object]) -> Iterator[list[str]]:
     """The attributes and items that a module's source assigns to. IPython keeps its cells in `In`."""
     cells = namespace.get("In")
     script = "".join(linecache.getlines(str(namespace.get("__file__", ""))))
@@ -257,8 +307,15 @@ def _targets(namespace: Mapping[str, object]) -> Iterator[ast.AST]:
 
 
 @functools.lru_cache(maxsize=10_000)
-def _targets_in(source: str) -> list[ast.AST]:
-    try:
-        return list(filter(is_store, ast.walk(ast.parse(source))))
-    except (SyntaxError, ValueError):
-        return []
+def _targets_in(source: str) -> list[list[str]]:
+    targets = []
+    with suppress(SyntaxError, ValueError):
+        for node in ast.walk(ast.parse(source)):
+            match node:
+                case ast.Attribute(ctx=ast.Store()):
+                    targets.append(dotted(node))
+                case ast.Subscript(ctx=ast.Store()):
+                    targets.append([*dotted(node), "[]"])
+                case ast.Call(func=ast.Name(id="setattr"), args=[owner, ast.Constant(value=str(name)), _]):
+                    targets.append([*dotted(owner), name])
+    return targets

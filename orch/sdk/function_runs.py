@@ -8,12 +8,12 @@ from typing import Any
 
 from orch.model.calls import MAX_CALLS
 from orch.model.errors import BadRequest
-from orch.runs import bundle
+from orch.runs import bundle, global_sides
 from orch.runs.arguments import Call
 from orch.runs.array_items import check_max_parallel
 from orch.runs.module_state import TaskEnvironment
 from orch.runs.run_checks import timeout_seconds
-from orch.runs.run_inputs import secret_values
+from orch.runs.run_inputs import Volume, secret_values
 from orch.runs.task.plan import Plan
 from orch.runs.task.standin import IN_CALL, nested_run_error
 from orch.sdk import cluster
@@ -33,6 +33,7 @@ def options_of(settings: FunctionSettings) -> RunOptions:
     if setup is not None and reuse is False:
         raise TypeError("setup keeps a worker's process between calls, so it cannot be combined with reuse=False")
     timeout_seconds(settings.get("timeout"))
+    global_sides.check_form(settings.get("globals"))
     return RunOptions(settings, declared=FunctionSettings)
 
 
@@ -62,7 +63,13 @@ def _start(
     run = options_of(settings)
     setup = settings.get("setup")
     uploaded = run.root if run.uploads_directory else None
-    environment = TaskEnvironment(run.task.get("env") or (), secret_values(settings.get("secrets", ())))
+    global_sides.check_names(settings.get("globals"))
+    environment = TaskEnvironment(
+        names=run.task.get("env") or (),
+        secrets=secret_values(settings.get("secrets", ())),
+        volumes=[Volume.parse(text).destination for text in settings.get("volumes", ())],
+        sides=settings.get("globals"),
+    )
     entries, paths = bundle.pickle_calls(function, calls, setup=setup, working_dir=uploaded, environment=environment)
     plan: Plan = {
         "calls": len(calls),

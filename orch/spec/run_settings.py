@@ -239,6 +239,10 @@ class ProgramSettings(RunSettings, ArraySettings, total=False):
 class CallSettings(RunSettings, total=False):
     """The settings of a function that leave its parameters as they are."""
 
+    globals: Annotated[
+        str | Mapping[str, str] | None,
+        About("Whose values calls see in your modules' globals: `caller`, `node`, or a side for each name."),
+    ]
     reuse: Annotated[bool | None, About("Keep a worker's process between calls, as `setup` does.")]
     timeout: Annotated[
         float | Duration | None, About("Longest time for one attempt of a call; a number is in seconds.")

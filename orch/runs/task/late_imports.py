@@ -12,7 +12,11 @@ import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 
-MODULES = ("threading", "traceback", *(f"{__package__}.{name}" for name in ("picklers", "program", "variables")))
+MODULES = (
+    "threading",
+    "traceback",
+    *(f"{__package__}.{name}" for name in ("picklers", "program", "variables", "guarded_import")),
+)
 
 _own_path: list[str] = []
 _spare_descriptors: list[int] = []

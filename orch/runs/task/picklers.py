@@ -7,7 +7,6 @@ import functools
 import io
 import marshal
 import os
-import pickle
 import random
 import sys
 import types
@@ -17,7 +16,7 @@ from typing import Any
 
 import cloudpickle
 
-from .pickling import PACKAGES, TRAILER_END, TRAILER_MARK, WARNINGS, cached, global_generator, undecorated
+from .pickling import PACKAGES, WARNINGS, cached, global_generator, trailer, undecorated
 from .standin import LocalFunction, by_name, is_named
 
 CACHED = type(functools.cache(abs))
@@ -79,8 +78,7 @@ def dumps_result(value: object) -> bytes:
     pickler = _ResultPickler(buffer)
     pickler.dump(value)
     if WARNINGS or pickler.uploaded:
-        trailer = pickle.dumps((WARNINGS, _definitions(frozenset(pickler.uploaded))))
-        buffer.write(trailer + TRAILER_END.pack(len(trailer), TRAILER_MARK))
+        buffer.write(trailer(_definitions(frozenset(pickler.uploaded))))
     return buffer.getvalue()
 
 

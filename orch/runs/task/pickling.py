@@ -113,14 +113,20 @@ class _PlainPickler(pickle.Pickler):
 
 def dumps_plain(value: object) -> bytes | None:
     """What `picklers.dumps_result` returns for plain data; None if the result needs that function."""
-    if WARNINGS:
-        return None
     buffer = io.BytesIO()
     try:
         _PlainPickler(buffer, pickle.HIGHEST_PROTOCOL).dump(value)
     except (pickle.PicklingError, RecursionError):
         return None
+    if WARNINGS:
+        buffer.write(trailer(b""))
     return buffer.getvalue()
+
+
+def trailer(definitions: bytes) -> bytes:
+    """What follows the pickle of a result."""
+    data = pickle.dumps((WARNINGS, definitions))
+    return data + TRAILER_END.pack(len(data), TRAILER_MARK)
 
 
 def loads(data: bytes) -> Any:

@@ -5,6 +5,8 @@ The function's part of the caller's `__main__` becomes this process's `__main__`
 
 from __future__ import annotations
 
+import contextlib
+import importlib
 import json
 import linecache
 import os
@@ -16,15 +18,13 @@ from collections.abc import Callable, Iterator
 from importlib.machinery import ModuleSpec
 
 from . import late_imports
-from .pickling import Unpickler, dumps_plain, loads
+from .pickling import WARNINGS, Unpickler, dumps_plain, loads
 from .standin import leading_arguments
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import asyncio
     from typing import Any
-
-    from .variables import Restorer
 
 DIRECTORY = "orch_calls"
 """Below `lib`: the files `function`, `variables`, `sources`, `arguments`, `offsets` and `pieces`."""
@@ -46,28 +46,28 @@ def load(main: types.ModuleType) -> tuple[Callable[..., Any], Callable[[], Any] 
     sys.modules["__main__"] = sys.modules["__mp_main__"] = main
     for name, lines in json.loads(_read("sources")).items():
         linecache.cache[name] = (0, None, lines, name)
-    restorer = _restorer()
-    stream = Unpickler(_read("function"))
-    function, setup, _ = stream.load()
-    definitions, script = stream.load()
-    vars(main).update(definitions)
-    if script:
-        main.__file__ = f"{LOCAL}/{script}"
-    if restorer is not None:
-        restorer.finish()
+    with _restoring_globals():
+        stream = Unpickler(_read("function"))
+        function, setup, _ = stream.load()
+        definitions, script = stream.load()
+        vars(main).update(definitions)
+        if script:
+            main.__file__ = f"{LOCAL}/{script}"
     return function, setup
 
 
-def _restorer() -> Restorer | None:
-    """The installed import hook that restores the globals of the caller's modules; None if there are none."""
-    variables, inputs = loads(_read("variables"))
+def _restoring_globals() -> contextlib.AbstractContextManager[None]:
+    """Surrounds the import of the caller's modules."""
+    submodules, variables, inputs, watched = loads(_read("variables"))
+    for name in submodules:
+        with contextlib.suppress(ImportError):  # a module of the caller's system
+            importlib.import_module(name)
     if not variables and not inputs:
-        return None
+        return contextlib.nullcontext()
+    from .import_reads import ImportReads
     from .variables import Restorer
 
-    restorer = Restorer(variables, inputs)
-    sys.meta_path.insert(0, restorer)
-    return restorer
+    return Restorer(variables, inputs, ImportReads(*watched)).importing()
 
 
 def _pieces(spans: bytes) -> Iterator[bytes]:
@@ -103,12 +103,14 @@ class Program:
         return stream.load()
 
     def pickled(self, value: object) -> bytes:
-        """The result of a call."""
-        if (data := dumps_plain(value)) is not None:
-            return data
-        with late_imports.importing():
-            from .picklers import dumps_result
-        return dumps_result(value)
+        """The result of a call. Only the first result of a process has the warnings."""
+        data = dumps_plain(value)
+        if data is None:
+            with late_imports.importing():
+                from .picklers import dumps_result
+            data = dumps_result(value)
+        WARNINGS.clear()
+        return data
 
     def awaited(self, value: Any) -> Any:
         """One event loop serves the set-up and all calls, so that they can share connections."""

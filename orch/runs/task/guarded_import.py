@@ -1,0 +1,46 @@
+"""Imports a module with a context manager around some of its top-level statements."""
+
+from __future__ import annotations
+
+import ast
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import types
+    from collections.abc import Callable, Collection, Mapping, Sequence
+    from typing import Any
+
+
+class GuardingFinder:
+    """`lines` has the first lines of the statements, by module. `guard` gets a module and a statement's lines."""
+
+    def __init__(self, lines: Mapping[str, Collection[int]], guard: Callable[[str, int, int], object]) -> None:
+        self.lines = lines
+        self.guard = guard
+
+    def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
+        spec = PathFinder.find_spec(name, path) if name in self.lines else None
+        if spec is None or not isinstance(spec.loader, SourceFileLoader):
+            return None
+        spec.loader = _Loader(name, spec.loader.path, self)
+        return spec
+
+
+class _Loader(SourceFileLoader):
+    def __init__(self, name: str, path: str, finder: GuardingFinder) -> None:
+        super().__init__(name, path)
+        self.guard = finder.guard
+        self._lines = finder.lines[name]
+
+    def exec_module(self, module: types.ModuleType) -> None:
+        tree = ast.parse(self.get_data(self.path), self.path)
+        for position, statement in enumerate(tree.body):
+            if statement.lineno in self._lines:
+                arguments = (self.name, statement.lineno, statement.end_lineno)
+                guarded: Any = ast.parse(f"with __loader__.guard{arguments!r}: pass").body[0]
+                for node in ast.walk(guarded):
+                    ast.copy_location(node, statement)
+                guarded.body = [statement]
+                tree.body[position] = guarded
+        exec(compile(tree, self.path, "exec", dont_inherit=True), vars(module))

@@ -1,0 +1,159 @@
+"""Records the environment variables and the volumes that the user's modules read while a task imports them."""
+
+from __future__ import annotations
+
+import functools
+import os
+import sys
+from collections import defaultdict
+from contextlib import ExitStack, suppress
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterable, Iterator
+    from types import FrameType
+    from typing import Any
+
+    Source = tuple[str, "range | str"]
+    """A module, with the lines of a statement or the name of a function."""
+
+PROVIDED = "a volume, or a variable of `env` or `secrets`"
+OF_NODE = "another variable of the task"
+UNSET = "a variable that the task lacks"
+LISTED = "the whole environment"
+
+NODE_NAMES = ("MASTER_ADDR", "MASTER_PORT", "HOME", "HOSTNAME", "PATH", "PWD", "TMPDIR", "USER")
+NODE_PREFIXES = ("NOMAD_", "ORCH_", "OMPI_", "PET_", "NCCL_")
+NODE_SUFFIXES = ("_RANK", "_WORLD_SIZE", "_VISIBLE_DEVICES", "_NUM_THREADS")
+"""These variables describe a process even if they are unset: a task without `RANK` is in no gang."""
+PATH_EVENTS = frozenset({"open", "os.listdir", "os.scandir", "sqlite3.connect"})
+UNAUDITED = ("stat", "lstat", "access", "readlink", "statvfs")
+"""The functions of `os` that read a path without an audit event."""
+ACCESSORS = (__name__, "os", "posixpath", "collections.abc", "_collections_abc")
+"""The modules between `os.environ` and the code that asks for a variable."""
+CO_OPTIMIZED = 1
+"""The flag of a function's code. The bodies of modules and classes lack the flag."""
+
+
+class ImportReads:
+    """`given` has the names in the run's `env` and `secrets`; `volumes` has the paths of the mounts."""
+
+    def __init__(self, modules: Collection[str], given: Collection[str], volumes: Iterable[str]) -> None:
+        self.environment = dict(os.environ)
+        self.given = {name: self.environment[name] for name in given if name in self.environment}
+        self._modules = modules
+        self._volumes = tuple(os.path.realpath(path) + os.sep for path in volumes)
+        self._reads: defaultdict[str, set[tuple[int | str, str]]] = defaultdict(set)
+        self._watches_paths = False
+
+    def start(self, *, into: ExitStack) -> None:
+        """Record until the stack closes."""
+        self._watch_environment(into)
+        if not self._volumes:  # an audit hook stays for the life of the process
+            return
+        self._watches_paths = True
+        into.callback(setattr, self, "_watches_paths", False)
+        sys.addaudithook(self._audit)
+        for name in UNAUDITED:
+            original = getattr(os, name)
+            watched = functools.wraps(original)(functools.partial(self._call_with_path, original))
+            for supported in (os.supports_fd, os.supports_dir_fd, os.supports_follow_symlinks):
+                if original in supported:
+                    supported.add(watched)
+            setattr(os, name, watched)
+            into.callback(setattr, os, name, original)
+
+    def kinds(self, sources: Iterable[Source]) -> set[str]:
+        """What this code has read."""
+        return {kind for _, _, kind in self._within(sources)}
+
+    def confirm_listing(self, sources: Iterable[Source]) -> None:
+        """Note that this code has kept a variable of the run, out of the whole environment."""
+        for module, position, kind in self._within(sources):
+            if kind == LISTED:
+                self._reads[module].add((position, PROVIDED))
+
+    def _within(self, sources: Iterable[Source]) -> Iterator[tuple[str, int | str, str]]:
+        for module, part in sources:
+            for position, kind in tuple(self._reads[module]):
+                if position == part or (isinstance(part, range) and position in part):
+                    yield module, position, kind
+
+    def _watch_environment(self, into: ExitStack) -> None:
+        """The object stays the same, because modules keep references to `os.environ`."""
+        original: Any = type(os.environ)
+        listed: dict[int, object] = {}
+
+        def get_item(environment: object, name: Any) -> Any:
+            if id(name) not in listed and isinstance(name, (str, bytes)):
+                self._note_variable(os.fsdecode(name))
+            return original.__getitem__(environment, name)
+
+        def iterate(environment: object) -> Iterator[object]:
+            self._note(LISTED)
+            for name in original.__iter__(environment):
+                listed[id(name)] = name  # a copy looks up each of these objects, which shows no interest in the name
+                yield name
+
+        watched = type(original.__name__, (original,), {"__getitem__": get_item, "__iter__": iterate})
+        for environment in (os.environ, getattr(os, "environb", os.environ)):
+            environment.__class__ = watched
+            into.callback(setattr, environment, "__class__", original)
+
+    def _note_variable(self, name: str) -> None:
+        """A library's own settings do not count, such as the `LANG` that argparse reads."""
+        reader = next((module for module, _ in _stack() if module not in ACCESSORS), "")
+        is_own = reader in self._modules
+        if name in self.given and (is_own or reader.partition(".")[0] not in sys.stdlib_module_names):
+            self._note(PROVIDED)
+        elif is_own:
+            describes_node = name in NODE_NAMES or name.startswith(NODE_PREFIXES) or f"_{name}".endswith(NODE_SUFFIXES)
+            self._note(OF_NODE if describes_node or name in self.environment else UNSET)
+
+    def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if not self._watches_paths:
+            return
+        if event in PATH_EVENTS:
+            self._note_path(arguments[0] or ".")
+        elif event == "subprocess.Popen":
+            for word in arguments[1]:
+                self._note_path(word)
+
+    def _call_with_path(self, function: Callable[..., Any], path: Any, *arguments: Any, **keywords: Any) -> Any:
+        if self._watches_paths:
+            self._note_path(path)
+        return function(path, *arguments, **keywords)
+
+    def _note_path(self, path: Any) -> None:
+        if self._positions():
+            with suppress(TypeError, ValueError, OSError):  # a descriptor, or no valid path
+                if self._is_on_volume(path):
+                    self._note(PROVIDED)
+
+    def _is_on_volume(self, path: Any) -> bool:
+        return (os.path.realpath(os.fsdecode(path)) + os.sep).startswith(self._volumes)
+
+    def _note(self, kind: str) -> None:
+        for module, position in self._positions():
+            self._reads[module].add((position, kind))
+
+    def _positions(self) -> list[tuple[str, int | str]]:
+        """The user's statement that is running, and the user's functions that the statement has called."""
+        positions: list[tuple[str, int | str]] = []
+        for module, frame in _stack():
+            code = frame.f_code
+            if module in self._modules and not code.co_flags & CO_OPTIMIZED:
+                return [*positions, (module, frame.f_lineno)]
+            if module in self._modules:
+                positions.append((module, code.co_name))
+            elif code.co_name == "<module>" or code is ImportReads._is_on_volume.__code__:
+                break  # the read belongs to the import of a library, or to this class
+        return []
+
+
+def _stack() -> Iterator[tuple[str, FrameType]]:
+    """The frames of this thread with their modules, innermost first."""
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None:
+        yield str(frame.f_globals.get("__name__")), frame
+        frame = frame.f_back

@@ -1,0 +1,114 @@
+"""Compares and merges arbitrary Python values."""
+
+from __future__ import annotations
+
+import copyreg
+import sys
+import types
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+ABSENT: Any = object()
+
+
+def look_up(module: str, path: Sequence[str]) -> Any:
+    """The value at a path of attributes, or ABSENT."""
+    value: Any = sys.modules.get(module, ABSENT)
+    for name in path:
+        value = getattr(value, name, ABSENT)
+    return value
+
+
+def is_same(left: object, right: object) -> bool:
+    """Whether two values have equal content. `==` does not do for arrays, or for classes that do not define it."""
+    compared: dict[tuple[int, int], object] = {}
+    pending: list[tuple[Any, Any]] = [(left, right)]
+    try:
+        while pending:
+            first, second = pair = pending.pop()
+            if first is second or (id(first), id(second)) in compared:
+                continue
+            if type(first) is not type(second) or first is ABSENT or isinstance(first, (type, types.ModuleType)):
+                return False
+            if type(first) in (str, bytes, bytearray, int, bool, float, complex, set, frozenset, types.CodeType):
+                if first != second and repr(first) != repr(second):  # NaN differs from itself
+                    return False
+                continue
+            compared[id(first), id(second)] = pair  # keeps the IDs in use
+            pending.extend(zip(_parts(first), _parts(second), strict=True))
+    except Exception:  # any class may raise anything while it is taken apart
+        return False
+    return True
+
+
+def _parts(value: Any) -> Sequence[Any]:
+    if type(value) in (list, tuple):
+        return list(value)
+    if type(value) in (dict, types.MappingProxyType):
+        return [*value, *value.values()]
+    if isinstance(value, types.FunctionType):
+        return [value.__code__, value.__defaults__, *(cell.cell_contents for cell in value.__closure__ or ())]
+    if type(value).__module__ == "torch.storage":  # its pickle contains its address
+        storage = getattr(value, "_untyped_storage", value)  # `untyped()` prints a deprecation warning
+        torch = sys.modules["torch"]
+        return [torch.empty(0, dtype=torch.uint8).set_(storage.cpu()).numpy()]
+    reduce = copyreg.dispatch_table.get(type(value))
+    reduced = reduce(value) if reduce else value.__reduce_ex__(4)
+    return [list(part) if isinstance(part, Iterator) else part for part in reduced]
+
+
+def merged(present: Any, value: Any) -> Any:
+    """`value`, in the object `present` where possible, because other modules may have imported that object.
+
+    Equal items stay the node's objects, since code may compare them by identity.
+    """
+    kind = type(value)
+    if type(present) is not kind:
+        return value
+    if isinstance(value, dict):
+        kept = {key: present[key] for key in value if key in present and is_same(present[key], value[key])}
+        present.clear()
+        present.update({**value, **kept})
+    elif kind is list:
+        present[:] = value
+    elif kind is set:
+        present.clear()
+        present.update(value)
+    elif kind is tuple and len(present) == len(value):
+        return tuple(old if is_same(old, new) else new for old, new in zip(present, value, strict=True))
+    elif _has_only_attributes(value):
+        merged(vars(present), vars(value))
+    else:
+        return value
+    return present
+
+
+def _has_only_attributes(value: Any) -> bool:
+    kind: Any = type(value)
+    has_slots = any(vars(base).get("__slots__") for base in kind.__mro__)
+    is_plain = kind.__new__ is object.__new__ and kind.__reduce_ex__ is object.__reduce_ex__ and not has_slots
+    return kind is types.SimpleNamespace or (is_plain and hasattr(value, "__dict__"))
+
+
+def scalars(value: object) -> list[object]:
+    """The texts and numbers in a value, each in a form that is equal for `"1"`, `"true"`, `1` and `True`."""
+    found: list[object] = []
+    visited: dict[int, object] = {}
+    pending = [value]
+    while pending:
+        part = pending.pop()
+        if isinstance(part, (str, int, float)) or hasattr(type(part), "__fspath__"):
+            text = str(part).lower()
+            try:
+                found.append(float(text))
+            except ValueError:
+                found.append({"true": 1, "false": 0}.get(text, text))
+        elif id(part) not in visited and not callable(part) and not isinstance(part, bytes):
+            visited[id(part)] = part
+            with suppress(Exception):  # any class may raise anything while it is taken apart
+                pending.extend(_parts(part))
+    return found

@@ -1,0 +1,155 @@
+"""The side of a module's globals, from a real caller to the task's program, without a cluster."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+import orch
+from orch.runs.global_sides import check_names
+
+PACK = """
+import json, pathlib, sys
+from orch.runs import bundle, libraries
+made = bundle.pickle_calls(read, [((), {})], environment=bundle.TaskEnvironment(*json.loads(sys.argv[1])))
+for name, content in {**made.entries, **libraries.task_package()}.items():
+    path = pathlib.Path("../local", name)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(content if isinstance(content, bytes) else content.read_bytes())
+"""
+CALL = "import json; from orch_task.program import Program; print(json.dumps(Program().function()))"
+SETTING = "def setting(name): return os.environ.get('APP_' + name.upper(), 'unset')\n"
+PREFIXED = "{k: v for k, v in os.environ.items() if k.startswith(%r)}"
+CASES = {
+    # name: (the module, what the program does after the import, the value of X in a call, the named side)
+    "glob": ("X = len(glob.glob(VOLUME + '/*.csv'))", "", 1, "node"),
+    "derived": ("F = list(pathlib.Path(VOLUME).glob('*'))\nX = len(F)", "", 1, "node"),
+    "exists": ("X = open('no').read() if not VOLUME else pathlib.Path(VOLUME, 'a.csv').exists()", "", True, "node"),
+    "size": ("try: X = os.path.getsize(VOLUME + '/a.csv')\nexcept OSError: X = 0", "", 3, "node"),
+    "walk": ("X = []\nfor _, _, names in os.walk(VOLUME): X += names", "", ["a.csv"], "node"),
+    "child": ("import subprocess as s\nX = s.run(['ls', VOLUME], capture_output=True).returncode", "", 0, "node"),
+    "cached": ("@functools.cache\ndef f(): return glob.glob(VOLUME)\nA = f()\nX = len(f())", "", 1, "node"),
+    "replaced": ("X = glob.glob(VOLUME + '/*')", "M.X = ['mine']", ["mine"], "caller"),
+    "beside": ("X = len(glob.glob(VOLUME + '-other'))", "", 0, "caller"),
+    "computed": (SETTING + "X = setting('mode')", "", "full", "node"),
+    "same_helper": (SETTING + "A = setting('mode')\nX = setting('rate')", "", "0.5", "caller"),
+    "listed": ("X = " + PREFIXED % "APP_M", "", {"APP_MODE": "full"}, "node"),
+    "listed_others": ("X = " + PREFIXED % "APP_R", "", {"APP_RATE": "0.5"}, "caller"),
+    "copied": ("E = " + PREFIXED % "APP_" + "\nX = len(E.get('APP_MODE', ''))", "", 4, "node"),
+    "language": ("import argparse\nX = len(argparse.ArgumentParser().parse_known_args()[1])", "", 1, "caller"),
+    "setattr": ("X = os.path.abspath('/small')", "setattr(M, 'X', '/full')", "/full", "caller"),
+    "helper": ("X = os.path.abspath('/small')", "def tune(c): c.X = '/full'\ntune(M)", "/small", "node"),
+    "literal": ("X = 1\nglobals().update({'X': 2} if os.getenv('APP_MODE') else {})", "", 2, "node"),
+    "secret": ("X = os.environ['APP_TOKEN']", "", "sesame", None),
+    "computed_secret": (SETTING + "X = ['Bearer ' + setting('token')]", "", ["Bearer sesame"], None),
+    "encoded_secret": ("X = os.environ['APP_TOKEN'].upper()", "", "SESAME", "node"),
+}
+
+
+def call(directory, modules, main, sides=None):
+    """The volume exists only for the task."""
+    volume = directory / "volume"
+    project = directory / "project"
+    project.mkdir()
+    for name, source in modules.items():
+        (project / f"{name}.py").write_text(f"import functools, glob, os, pathlib\nVOLUME = {str(volume)!r}\n{source}")
+    (project / "main.py").write_text(main + PACK)
+    given = {"APP_MODE": "full", "LANG": "C.UTF-8"}
+    secrets = {"APP_TOKEN": "sesame"}
+
+    def python(*words, cwd, **variables):
+        env = {**os.environ, **secrets, **variables}
+        return subprocess.run([sys.executable, *words], cwd=cwd, env=env, capture_output=True, text=True)
+
+    caller = python("main.py", json.dumps([given, secrets, [str(volume)], sides]), cwd=project, APP_RATE="0.5")
+    if caller.returncode:
+        return SimpleNamespace(value=None, stderr=caller.stderr)
+    volume.mkdir()
+    (volume / "a.csv").write_text("1,2")
+    (directory / "volume-other").touch()
+    local = directory / "local"
+    task = python("-c", CALL, cwd=local, PYTHONPATH=f"{local}/lib:{local}/code", **given)
+    stored = (local / "lib/orch_calls/variables").read_bytes()
+    return SimpleNamespace(value=json.loads(task.stdout or "null"), stderr=caller.stderr + task.stderr, stored=stored)
+
+
+@pytest.fixture(scope="module")
+def cases(tmp_path_factory):
+    modules = {f"case_{name}": f"{case[0]}\ndef read(): return X" for name, case in CASES.items()}
+    lines = [f"import case_{name}\n" + case[1].replace("M", f"case_{name}") for name, case in CASES.items()]
+    readers = ", ".join(f"{name!r}: case_{name}.read()" for name in CASES)
+    done = call(tmp_path_factory.mktemp("globals"), modules, "\n".join([*lines, f"def read(): return {{{readers}}}"]))
+    assert done.value, done.stderr
+    return done
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_a_value_and_its_named_side(cases, name):
+    named = re.search(rf"the (\w+)'s value of [^;]*case_{name}\.X", cases.stderr.partition("To choose")[0])
+    assert (cases.value[name], named and named[1]) == CASES[name][2:]
+
+
+def test_a_secret_is_neither_stored_nor_printed_in_the_single_line(cases):
+    assert b"sesame" not in cases.stored.lower() + cases.stderr.lower().encode()
+    assert cases.stderr.count("\n") == 1
+
+
+def test_a_plain_project_gives_no_warning_and_calls_are_not_watched(tmp_path):
+    source = (
+        "import logging, re, urllib, xml\nHERE = pathlib.Path(__file__).parent\nLOG = logging.getLogger()\n"
+        "WORD = re.compile('a')\nSIZES = [2**n for n in range(3)]\nNAME = xml.dom.__name__\n"
+        "def read(): return [bool(HERE and LOG and WORD and SIZES), urllib.parse.quote(' '), repr(os.stat), "
+        "type(os.environ).__module__]"
+    )
+    done = call(tmp_path, {"m": source}, "import xml.dom\nfrom m import read")
+    assert (done.value, done.stderr) == ([True, "%20", repr(os.stat), "os"], "")
+
+
+def test_class_attributes_have_their_own_sides(tmp_path):
+    source = (
+        "class C:\n  workers = os.cpu_count()\n  files = len(glob.glob(VOLUME))\n  rate = os.getenv('APP_RATE')\n"
+        "def read(): return C.workers, C.files, C.rate"
+    )
+    assert call(tmp_path, {"m": source}, "from m import C, read\nC.workers = 777").value == [777, 1, "0.5"]
+
+
+def test_an_imported_name_has_the_value_that_the_caller_has_imported(tmp_path):
+    modules = {"c": "A = 1\nB = os.getenv('APP_RATE')", "m": "from c import A, B\ndef read(): return A, B"}
+    assert call(tmp_path, modules, "import c\nc.A = 2\nfrom m import read\nc.B = 'later'").value == [2, "0.5"]
+
+
+def test_a_bad_value_of_the_run_is_an_error(tmp_path):
+    done = call(tmp_path, {"m": "X = int(os.getenv('APP_MODE', 1))\ndef read(): return X"}, "from m import read")
+    assert done.value is None and "ValueError: invalid literal" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("sides", "expected"),
+    [("caller", [None, "0.5"]), ("node", ["full", None]), ({"m": "node", "m.A": "caller"}, [None, None])],
+)
+def test_the_setting_chooses_the_side_in_silence(tmp_path, sides, expected):
+    source = "A = os.getenv('APP_MODE')\nB = os.getenv('APP_RATE')\ndef read(): return A, B"
+    done = call(tmp_path, {"m": source}, "from m import read", sides)
+    assert (done.value, done.stderr) == (expected, "")
+
+
+def test_a_chosen_value_that_cannot_travel_is_an_error(tmp_path):
+    done = call(tmp_path, {"m": "X = (n for n in [])\ndef read(): return X"}, "from m import read", "caller")
+    assert "BadRequest: the caller's value of m.X cannot be sent" in done.stderr
+
+
+@pytest.mark.parametrize("sides", ["local", "", True, ["m.X"], {"m.X": "mine"}, {1: "node"}])
+def test_a_wrong_setting_is_rejected(sides):
+    with pytest.raises(TypeError, match="globals is"):
+        orch.function(globals=sides)
+
+
+@pytest.mark.parametrize("name", ["", "CASES", f"{__name__}.CASE", "json.loads", "__main__"])
+def test_an_unknown_name_is_rejected(name):
+    check_names({f"{__name__}.CASES": "node", __name__: "caller"})
+    with pytest.raises(orch.BadRequest, match="globals names"):
+        check_names({name: "node"})
