@@ -21,13 +21,10 @@ from orch.sdk.piped_input import PipedInput
 from orch.spec.run_settings import RunSettings
 
 SAME_OUTAGE_SECONDS: Final = 60.0
-SILENT_SECONDS: Final = 60.0
+SILENT_SECONDS: Final = 10.0
 MAY_WAIT: Final = (
     "The run is silent, and its standard input is an open pipe without new data. If the program waits for input that "
     "will not come, run it with </dev/null"
-)
-TOO_LATE: Final = (
-    "Error: the standard input arrived after the program had got its end. Add -stdin to wait for all input"
 )
 DEBUGGER_PROMPT: Final = b"(Pdb) "
 DEBUGGER_ADVICE: Final = (
@@ -84,8 +81,6 @@ class RunStreams:
             self._call.warn(DEBUGGER_ADVICE.format(self._call.program))
         if self._input_error:
             return self._input_error
-        if self._piped.came_too_late:
-            return TOO_LATE
         if self._missing and not self._call.stdout.isatty():
             return f"Error: the run's stdout is incomplete: {'; '.join(dict.fromkeys(self._missing))}"
         return ""
@@ -119,7 +114,7 @@ class RunStreams:
             self._warn_once("No more output", error)
 
     def _explain_silence(self) -> None:
-        """A task cannot see every wait for input: not a `poll`, and not a read after the first."""
+        """A task cannot tell whether its program waits for input, and a slow writer looks like an absent writer."""
         was_running = False
         while not self._over.wait(SILENT_SECONDS):
             idle_since = self._piped.idle_since

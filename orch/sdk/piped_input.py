@@ -3,13 +3,14 @@
 Input that the program does not read stays where it is, because it may belong to the caller, as in
 `while read x; do orch run ...; done`. So a file keeps its offset, and a pipe is first only peeked at.
 
-A CI runner, sshd or `subprocess` often leaves its child a pipe that never gets data and never ends. A program that
-waits for such a pipe gets the end of its input, whereas a program behind a shell's `|` waits for the writer.
+The rest of such an input may be the rest of a script, with its tokens. So only one byte, which the task needs to notice
+a read, leaves the machine before the program reads.
 """
 
 from __future__ import annotations
 
 import ctypes
+import io
 import os
 import select
 import shutil
@@ -19,17 +20,16 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from pathlib import Path
 from threading import Event
-from typing import Final, TypeVar, final
+from typing import IO, Final, TypeVar, final
 
 from orch.client import api
-from orch.model.errors import NotFound, OrchError, SystemFailure
-from orch.runs.task.standard_input import FILE, RECEIPT, RECEIPT_EVERY, SEGMENT, STREAMED, WAITING, pause, unread_bytes
+from orch.model.errors import NotFound, SystemFailure
+from orch.runs.task.standard_input import FILE, RECEIPT, RECEIPT_EVERY, SEGMENT, STREAMED, pause, unread_bytes
 from orch.runs.upload import Files
 from orch.sdk.handle import JobHandle
-from orch.sdk.pipe_origin import is_from_launcher
 
 T = TypeVar("T")
 
@@ -38,14 +38,10 @@ GATHER_SECONDS: Final = 0.25
 """A segment collects what arrives in this time, since each segment is a write to the servers."""
 SEGMENTS_AHEAD: Final = 2 * RECEIPT_EVERY
 NOT_PASSED: Final = "Warning: the run does not get the piped input. Add -stdin to send it, or </dev/null if it has none"
-IDLE_SECONDS: Final = 10.0
-"""How long a program waits for its first byte before `orch run` acts."""
-POLL_SECONDS: Final = 2.0
-ENDED: Final = (
-    "Warning: the program reads its standard input, but the pipe that this command has inherited stays empty, so the "
-    "program gets no input. Add -stdin to wait for input, or </dev/null if there is none"
+INHERITED: Final = (
+    "The program gets the standard input that this command has inherited, which may be the rest of a loop's list or "
+    "of a script. If the input is not for the program, add </dev/null"
 )
-WAITS: Final = "The program waits for its standard input, which has had no data so far. Without input, add </dev/null"
 
 
 class _RunOver(Exception):
@@ -63,15 +59,17 @@ class PipedInput:
         self.is_wanted = False
         """Whether the program has begun to read a streamed input."""
         self.idle_since: float | None = None
-        """Since when `send` has been waiting for data, unless the user knows of that wait."""
-        self._is_given_up = False
+        """Since when `send` has been waiting for data."""
+        self._rest: IO[bytes] | None = None
+        """A copy of a complete input, which is sent only if the program reads."""
         try:
             self._descriptor = sys.stdin.fileno()
             self._mode = os.fstat(self._descriptor).st_mode
         except (AttributeError, OSError, ValueError):  # closed
             return
+        self._is_inherited = not reads_all and _is_input_of_parent(self._descriptor)
         if stat.S_ISREG(self._mode):
-            self._take_file(into)
+            self._take_file(into, reads_all=reads_all, is_attached=is_attached)
         elif reads_all:
             self.files = {FILE: self._copy(into)}
         elif stat.S_ISFIFO(self._mode) or stat.S_ISSOCK(self._mode):
@@ -82,23 +80,35 @@ class PipedInput:
         return STREAMED in self.files
 
     @property
-    def came_too_late(self) -> bool:
-        """Whether data has arrived after the program was told that there is none."""
-        return self._is_given_up and unread_bytes(self._descriptor) > 0
-
-    @property
     def _can_peek(self) -> bool:
         return sys.platform == "linux" or stat.S_ISSOCK(self._mode)
 
-    def _take_file(self, into: ExitStack) -> None:
+    def _take_file(self, into: ExitStack, *, reads_all: bool, is_attached: bool) -> None:
         offset = os.lseek(self._descriptor, 0, os.SEEK_CUR)
         size = os.fstat(self._descriptor).st_size
-        path = Path(f"/proc/self/fd/{self._descriptor}")
-        if size and not offset and os.access(path, os.R_OK):
-            self.files = {FILE: path}
-            return
-        self.files = {FILE: self._copy(into)}
+        if offset and not reads_all:
+            self._is_inherited = True
+            if offset != size:
+                self._hold_back(self._copy_rest, is_attached=is_attached)
+        else:
+            path = Path(f"/proc/self/fd/{self._descriptor}")
+            self.files = {FILE: path if size and not offset and os.access(path, os.R_OK) else self._copy(into)}
+            self.warning = INHERITED if size and self._is_inherited else ""
         os.lseek(self._descriptor, offset, os.SEEK_SET)
+
+    def _hold_back(self, rest: Callable[[], IO[bytes]], *, is_attached: bool) -> None:
+        if is_attached:
+            self._rest = rest()
+            self.files = {STREAMED: b""}
+        else:
+            self.warning = NOT_PASSED
+
+    def _copy_rest(self) -> IO[bytes]:
+        copy = tempfile.TemporaryFile()  # noqa: SIM115 - `send` closes the file
+        with open(self._descriptor, "rb", closefd=False) as source:
+            shutil.copyfileobj(source, copy)
+        copy.seek(0)
+        return copy
 
     def _copy(self, into: ExitStack) -> Path:
         path = Path(into.enter_context(tempfile.TemporaryDirectory(prefix="orch-")), FILE)
@@ -107,7 +117,10 @@ class PipedInput:
         return path
 
     def _take_pipe(self, *, is_attached: bool) -> None:
-        if (whole := self._ended_content()) is not None:
+        whole = self._ended_content()
+        if whole and self._is_inherited:
+            self._hold_back(lambda: io.BytesIO(whole), is_attached=is_attached)
+        elif whole is not None:
             self.files = {FILE: whole} if whole else {}
         elif is_attached and (self._can_peek or _is_typed_command()):
             self.files = {STREAMED: b""}
@@ -144,19 +157,16 @@ class PipedInput:
 
     def send(self, job: JobHandle, over: Event, warn: Callable[[str], None]) -> None:
         """Send the input as the program reads it, until its end or until `over` is set. Raises: OrchError, OSError."""
-        with suppress(_RunOver):
-            if not self._await_first_byte(job, over, warn):
-                self._is_given_up = True
-                warn(ENDED)
-                _put(job, 0, b"", over)
-                return
-            data = self._peek(1) if self._can_peek else os.read(self._descriptor, 1)
+        with suppress(_RunOver), self._rest or nullcontext():
+            data = self._first_byte()
             _put(job, 0, data, over)
             if not data:
                 return
             _await_receipt(job, 0, over)
             self.is_wanted = True
-            if self._can_peek:
+            if self._is_inherited:
+                warn(INHERITED)
+            if self._can_peek and not self._rest:
                 os.read(self._descriptor, 1)
             number = 0
             while data:
@@ -166,30 +176,25 @@ class PipedInput:
                 data = self._next_segment()
                 _put(job, number, data, over)
 
-    def _await_first_byte(self, job: JobHandle, over: Event, warn: Callable[[str], None]) -> bool:
-        """Wait until the input is readable. False if the program needs an input that nobody seems to write."""
+    def _first_byte(self) -> bytes:
+        if self._rest:
+            return self._rest.read(1)
+        self._await_data()
+        return self._peek(1) if self._can_peek else os.read(self._descriptor, 1)
+
+    def _await_data(self) -> None:
         self.idle_since = time.monotonic()
-        while not self._is_readable(POLL_SECONDS) and not _is_waiting(job):
-            if over.is_set():
-                raise _RunOver
+        self._is_readable(None)
         self.idle_since = None
-        if self._is_readable(IDLE_SECONDS):
-            return True
-        if over.is_set():
-            raise _RunOver
-        if is_from_launcher(self._descriptor):
-            return False
-        warn(WAITS)
-        return self._is_readable(None)
 
     def _is_readable(self, timeout: float | None) -> bool:
         return bool(select.select([self._descriptor], [], [], timeout)[0])
 
     def _next_segment(self) -> bytes:
         """Empty at the end of the input."""
-        self.idle_since = time.monotonic()
-        self._is_readable(None)
-        self.idle_since = None
+        if self._rest:
+            return self._rest.read(SEGMENT_BYTES)
+        self._await_data()
         deadline = time.monotonic() + GATHER_SECONDS
         data = bytearray()
         while part := os.read(self._descriptor, min(SEGMENT_BYTES - len(data), 1 << 16)):
@@ -200,6 +205,13 @@ class PipedInput:
         return bytes(data)
 
 
+def _is_input_of_parent(descriptor: int) -> bool:
+    """False where the system does not tell."""
+    with suppress(OSError):
+        return os.path.samestat(os.fstat(descriptor), Path(f"/proc/{os.getppid()}/fd/0").stat())
+    return False
+
+
 def _is_typed_command() -> bool:
     """Whether an interactive shell started this process, so that no script or loop shares its input."""
     return sys.platform != "win32" and os.isatty(2) and os.getpgid(os.getppid()) != os.getpgrp()
@@ -208,14 +220,6 @@ def _is_typed_command() -> bool:
 def _put(job: JobHandle, number: int, data: bytes, over: Event) -> None:
     request = api.put_blob(f"{SEGMENT}{number}", data, job=job.id, namespace=job.namespace)
     _retry(lambda: request.send(job.client), (SystemFailure,), over)
-
-
-def _is_waiting(job: JobHandle) -> bool:
-    from orch.client.run_data import blob_content
-
-    with suppress(OrchError):  # the wait for the job reports errors
-        return bool(blob_content(job.client, (job.namespace, job.id), WAITING))
-    return False
 
 
 def _await_receipt(job: JobHandle, number: int, over: Event) -> None:

@@ -15,7 +15,7 @@ import pytest
 import orch
 from orch.model.errors import Forbidden
 from orch.model.run_data import STDIN_PREFIX
-from orch.runs.task.standard_input import SEGMENT, is_awaited
+from orch.runs.task.standard_input import SEGMENT
 from tests.sdk.projects import cli, write
 from tests.sdk.test_stopping import TRAINER
 from tests.support.wait import wait_until
@@ -74,7 +74,24 @@ def test_input_arrives_in_each_attempt(shell, tmp_path, line, size):
 )
 def test_the_list_of_a_loop_stays_with_the_loop(shell, tmp_path, loop):
     (tmp_path / "list").write_text("a\nb\nc\n")
-    assert shell(loop).stdout == digest(b"b\nc\n") + "b\nc\n"
+    done = shell(loop)
+    assert done.stdout == digest(b"b\nc\n") + "b\nc\n"
+    assert "has inherited" in done.stderr and "</dev/null" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("line", "flag"), [("bash <../s", ""), ("cat ../s | bash", ""), ("bash <../s", "-detach"), ("bash <../s", "-stdin")]
+)
+def test_the_rest_of_a_script_is_sent_only_on_request(running, shell, tmp_path, line, flag):
+    token = digest(f"{line}{flag}".encode())
+    (tmp_path / "s").write_text(f"{PROGRAM} run -memory 200MiB {flag} deaf.py\necho {token}")
+    done = shell(line)
+    assert done.stdout.endswith(token) and "has inherited" not in done.stderr
+    assert ("Add -stdin" in done.stderr) == (flag == "-detach")
+    if flag == "-detach":
+        running.cluster.job(done.stdout.split()[0]).wait("complete", TIMEOUT)
+    search = subprocess.run(["grep", "-rlsF", "-D", "skip", token.strip(), running.directory], capture_output=True)
+    assert bool(search.stdout) == (flag == "-stdin")
 
 
 @pytest.mark.parametrize("content", [b"", b"the caller's"])
@@ -91,8 +108,7 @@ def test_an_open_pipe_that_the_program_does_not_read_is_left_alone(shell, conten
 def impatient(running, tmp_path):
     """Starts `orch run` with short waits, and with a pipe from this process or, after `cat |`, from a shell."""
     code = (
-        "import sys; from orch.cli import run_streams; from orch.sdk import piped_input; from orch.cli.main import run;"
-        "piped_input.IDLE_SECONDS = piped_input.POLL_SECONDS = 0.1;"
+        "import sys; from orch.cli import run_streams; from orch.cli.main import run;"
         "run_streams.SILENT_SECONDS = float(sys.argv.pop(1)); run()"
     )
     with ExitStack() as stack:
@@ -117,52 +133,12 @@ def has_said(process, text):
     return any(text in line for line in process.stderr)
 
 
-@pytest.mark.parametrize("hides_calls", [False, True])
-def test_only_a_read_of_the_input_counts_as_a_wait_for_it(monkeypatch, hides_calls):
-    read_text = Path.read_text
-
-    def read_as_under_yama(path, *arguments, **keywords):
-        if hides_calls and path.name == "syscall":
-            raise PermissionError
-        return read_text(path, *arguments, **keywords)
-
-    monkeypatch.setattr(Path, "read_text", read_as_under_yama)
-    reader, writer = os.pipe()
-    code = f"import os; os.read({reader}, 1); os.close({reader}); os.read(0, 1)"
-    with subprocess.Popen([sys.executable, "-Sc", code], stdin=subprocess.PIPE, pass_fds=[reader]) as process:
-        with open(reader), open(writer, "w"):
-            wait_until(lambda: "pipe" in Path(f"/proc/{process.pid}/wchan").read_text(), "the other read", 60)
-            assert not is_awaited(process.stdin.fileno())
-        wait_until(lambda: is_awaited(process.stdin.fileno()), "the read of the input", 60)
-
-
-def test_a_program_that_reads_an_idle_inherited_pipe_gets_no_input(impatient):
-    process = impatient(DIGEST)
-    assert has_said(process, "Add -stdin to wait for input")
-    assert (process.stdout.read(), process.wait(TIMEOUT)) == (digest(b""), 0)
-
-
-def test_a_program_waits_for_a_slow_pipeline(impatient):
-    process = impatient(DIGEST, before="cat |")
-    assert has_said(process, "The program waits for its standard input")
-    assert (process.communicate("late", TIMEOUT)[0], process.returncode) == (digest(b"late"), 0)
-
-
-@pytest.mark.extended
-def test_input_after_its_announced_end_is_an_error(running, impatient):
-    process = impatient(f"{DIGEST}; import time; sys.stdout.flush(); time.sleep({TIMEOUT})")
-    job = running.cluster.job(process.stderr.readline().split()[3])
-    assert process.stdout.readline() == digest(b"")
-    print("late", file=process.stdin, flush=True)
-    job.stop()
-    assert has_said(process, "arrived after the program had got its end") and process.wait(TIMEOUT)
-
-
-@pytest.mark.extended
-def test_a_wait_that_the_node_cannot_see_gets_a_hint(impatient):
-    process = impatient(f"import select; select.select([0], [], []); {DIGEST}", silent_seconds=0.2)
+@pytest.mark.parametrize("before", ["", "cat |"])
+def test_a_program_waits_for_slow_input_with_a_hint(impatient, before):
+    process = impatient(DIGEST, before=before, silent_seconds=0.2)
     assert has_said(process, "run it with </dev/null")
-    assert (process.communicate("late", TIMEOUT)[0], process.returncode) == (digest(b"late"), 0)
+    stdout, stderr = process.communicate("late", TIMEOUT)
+    assert (stdout, process.returncode, "has inherited" in stderr) == (digest(b"late"), 0, not before)
 
 
 @pytest.mark.extended
