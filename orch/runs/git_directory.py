@@ -1,185 +1,267 @@
-"""The `.git` directory of a run: the commit, its tags and the changed state, without the history.
+"""The repository of a run: a part of the user's own objects, which git packs and indexes.
 
-Version tools and experiment trackers ask git, so the run gets a repository that gives the same responses. Only the
-commit object is real. A replacement (git-replace(1)) gives the commit a tree of placeholders, and a line of empty
-ancestors on which each tag has its true distance. Unchanged files are marked skip-worktree, so git reads none of them.
+The repository has commits, tags, the trees of the commit and its parents, and the committed and staged content of
+uploaded files. A git command that needs any other object fails.
 """
 
 from __future__ import annotations
 
-import hashlib
-import itertools
+import logging
 import os
 import re
-import struct
-import zlib
-from collections.abc import Iterable, Mapping
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from orch.runs.git_state import GitState, git, git_text
+from orch.runs.git_history import history_of
+from orch.runs.git_state import GitState, git_names, git_text, state_of
 from orch.runs.project_files import Tree
+from orch.runs.task.repository import DIRECTORY
+from orch.runs.transfers import listed
 
-PLACEHOLDER: Final = b"orch does not upload the committed content of this file\n"
-OTHER_CHANGES: Final = b"changes-that-were-not-uploaded"
-"""A file that seems deleted, in place of the changed files that the run lacks."""
-_DESCRIPTIONS: Final = ((), ("--tags",), ("--tags", "--match", "*[0-9]*"), ("--tags", "--match", "v[0-9]*"))
-"""The usual ways to ask `git describe` for the nearest tag."""
-_KINDS: Final = {"commit": 1, "tree": 2, "blob": 3, "tag": 4}
-_NOBODY: Final = b"orch <> "
-_EXTENDED: Final = 0x4000
-_SKIP_WORKTREE: Final = 0x4000
-_FILE_MODE: Final = 0o100644
+log: Final = logging.getLogger("orch.sdk")
+
+CHANGED_BYTES: Final = 32 << 20
+UNCHANGED_BYTES: Final = 8 << 20
+"""The limits for the committed content of all changed and all unchanged files. The smallest files come first."""
+OTHER_CHANGES: Final = "changes-that-were-not-uploaded"
+"""An entry of the index that keeps a subdirectory's repository dirty, if files outside the subdirectory differ."""
+_SUBMODULE: Final = "160000"
+_LINK: Final = "120000"
+_TREE: Final = "040000"
+_SETTINGS: Final = r"^core\.(autocrlf|eol|filemode|symlinks)$"
+"""The settings that decide whether a file counts as changed."""
+_PLAIN: Final = (f"core.hooksPath={os.devnull}", "core.fsmonitor=", "core.splitIndex=false", "index.sparse=false")
 
 
-class _Tag(NamedTuple):
+class _Entry(NamedTuple):
+    """Of a tree or of the index."""
+
     name: str
-    distance: int
-    date: str
-    """Empty for a lightweight tag."""
-
-
-class _Objects:
-    """Git objects, written as one pack (gitformat-pack(5))."""
-
-    def __init__(self, algorithm: str) -> None:
-        self._algorithm = algorithm
-        self._packed: dict[bytes, bytes] = {}
-
-    def digest(self, data: bytes) -> bytes:
-        return hashlib.new(self._algorithm, data, usedforsecurity=False).digest()
-
-    def add(self, kind: str, content: bytes) -> bytes:
-        """Returns the object's ID."""
-        header = bytearray([_KINDS[kind] << 4 | len(content) & 0xF])
-        rest = len(content) >> 4
-        while rest:
-            header[-1] |= 0x80
-            header.append(rest & 0x7F)
-            rest >>= 7
-        object_id = self.digest(f"{kind} {len(content)}\0".encode() + content)
-        self._packed[object_id] = bytes(header) + zlib.compress(content, 1)
-        return object_id
-
-    def add_tree(self, paths: Iterable[bytes], blob: bytes) -> bytes:
-        """`paths` are sorted."""
-        entries = []
-        for (name, slash), group in itertools.groupby(paths, lambda path: path.partition(b"/")[:2]):
-            if slash:
-                subtree = self.add_tree((path[len(name) + 1 :] for path in group), blob)
-                entries.append(b"40000 %s\0%s" % (name, subtree))
-            else:
-                entries.append(b"%o %s\0%s" % (_FILE_MODE, name, blob))
-        return self.add("tree", b"".join(entries))
-
-    def files(self) -> dict[str, bytes]:
-        pack = bytearray(struct.pack(">4sII", b"PACK", 2, len(self._packed)))
-        offsets = {}
-        for object_id, packed in self._packed.items():
-            offsets[object_id] = len(pack)
-            pack += packed
-        checksum = self.digest(bytes(pack))
-        ids = sorted(self._packed)
-        counts = [0] * 256
-        for object_id in ids:
-            counts[object_id[0]] += 1
-        index = struct.pack(">4sI256I", b"\xfftOc", 2, *itertools.accumulate(counts)) + b"".join(ids)
-        index += b"".join(struct.pack(">I", zlib.crc32(self._packed[object_id])) for object_id in ids)
-        index += b"".join(struct.pack(">I", offsets[object_id]) for object_id in ids) + checksum
-        name = f"objects/pack/pack-{checksum.hex()}"
-        return {f"{name}.pack": bytes(pack) + checksum, f"{name}.idx": index + self.digest(index)}
+    mode: str
+    id: str
+    stage: str = "0"
 
 
 def git_directory(root: Path, state: GitState, uploaded: Tree) -> dict[str, bytes]:
-    """The files of `.git`, by their paths below the task's `local`."""
-    commit = git(root, "--no-replace-objects", "cat-file", "commit", state.commit)
-    if not commit:
+    """The files of the repository and of its submodules, by their paths below the task's `local`."""
+    if uploaded.excludes(".git") or ".git" in uploaded.unused_excludes:
         return {}
-    algorithm = "sha1" if len(state.commit) == 40 else "sha256"
-    objects = _Objects(algorithm)
-    objects.add("commit", commit)
-    is_changed = {os.fsencode(name): name in state.changed for name in state.tracked if name in uploaded}
-    if sum(is_changed.values()) < len(state.changed):
-        is_changed[OTHER_CHANGES] = True
-    blob = objects.add("blob", PLACEHOLDER)
-    tags = _tags(root)
-    # Without a tag, version tools count all commits.
-    depth = max(tag.distance for tag in tags) if tags else int(git_text(root, "rev-list", "--count", "HEAD") or 1) - 1
-    line = _ancestors(objects, depth)
-    replacement = objects.add("commit", _rewritten(commit, objects.add_tree(sorted(is_changed), blob), line[:1]))
-    line.insert(0, bytes.fromhex(state.commit))
-    refs = {f"refs/tags/{tag.name}": _tag_target(objects, tag, line[tag.distance]).hex() for tag in tags}
-    if branch := git_text(root, "symbolic-ref", "--quiet", "HEAD"):
-        refs[branch] = state.commit
-    index = _index(is_changed, blob)
-    files = {
-        "HEAD": os.fsencode(f"ref: {branch}\n" if branch else f"{state.commit}\n"),
-        "config": os.fsencode(_configuration(root, algorithm)),
-        "index": index + objects.digest(index),
-        "packed-refs": os.fsencode("".join(f"{refs[name]} {name}\n" for name in sorted(refs))),
-        f"refs/replace/{state.commit}": f"{replacement.hex()}\n".encode(),
-        **objects.files(),
-    }
-    return {f"code/.git/{name}": content for name, content in files.items()}
+    states = {"": state}
+    for name in uploaded.directories:
+        is_repository = os.path.lexists(f"{root}/{name}/.git") and not uploaded.excludes(f"{name}/.git")
+        if is_repository and (inner := state_of(root / name)):
+            states[f"{name}/"] = inner
+    files = {}
+    try:
+        for prefix, inner in states.items():
+            target = f"code/{prefix}.git" if prefix else DIRECTORY
+            with tempfile.TemporaryDirectory(prefix="orch-") as directory:
+                built = _Repository(Path(directory), inner, uploaded, prefix).build()
+            files.update({f"{target}/{name}": content for name, content in built.items()})
+    except OSError as error:
+        log.warning("Warning: the run gets no git repository: %s. -exclude .git omits the repository", error)
+        return {}
+    return files
 
 
-def _tags(root: Path) -> list[_Tag]:
-    """The tags of the commit, and the nearest tags before the commit."""
-    lines = git_text(root, "for-each-ref", "--format=%(refname:strip=2) %(taggerdate:raw)", "refs/tags").split("\n")
-    dates = {name: date for name, _, date in (line.partition(" ") for line in lines if line)}
-    if not dates:
-        return []
-    distances = dict.fromkeys(git_text(root, "tag", "--no-column", "--points-at", "HEAD").split("\n"), 0)
-    for options in _DESCRIPTIONS:
-        if described := re.fullmatch(r"(.+)-(\d+)-g[0-9a-f]+", git_text(root, "describe", "--long", *options)):
-            distances[described[1]] = int(described[2])
-    return [_Tag(name, distance, dates[name]) for name, distance in distances.items() if name in dates]
+class _Repository:
+    """Builds a repository in an empty directory. `prefix` is the place of its files in the upload."""
 
+    def __init__(self, directory: Path, state: GitState, uploaded: Tree, prefix: str) -> None:
+        self._directory = directory
+        self._state = state
+        self._uploaded = uploaded
+        self._prefix = prefix
+        self._root = uploaded.root / prefix
 
-def _ancestors(objects: _Objects, count: int) -> list[bytes]:
-    """Empty commits, newest first."""
-    tree = objects.add("tree", b"")
-    body = b"\nauthor %s1 +0000\ncommitter %s1 +0000\n\nNot uploaded\n" % (_NOBODY, _NOBODY)
-    line: list[bytes] = []
-    for _ in range(count):
-        line.append(objects.add("commit", _rewritten(body, tree, line[-1:])))
-    return line[::-1]
+    def build(self) -> dict[str, bytes]:
+        """Raises: OSError."""
+        state = self._state
+        paths = ("--git-path", "objects", "--git-path", "index", "--git-path", "shallow")
+        facts = self._git("rev-parse", *paths, "--short", state.commit, in_original=True)
+        objects, index, shallow, short_id = facts.removesuffix("\n").rsplit("\n", 3)
+        branch = git_text(self._root, "symbolic-ref", "--quiet", "HEAD")
+        self._write("HEAD", f"ref: {branch}\n" if branch else f"{state.commit}\n")
+        self._write("config", _configuration(self._root, state.commit, len(short_id)))
+        self._write("refs/.keep", "")
+        self._write("objects/info/alternates", f"{(self._root / objects).resolve().as_posix()}\n")
+        if (self._root / shallow).exists():
+            shutil.copy(self._root / shallow, self._directory)
 
+        history = history_of(self._root, state.commit)
+        if history.is_partial:
+            log.warning("Not uploaded (long git history): commits and tags before the newest %d", len(history.commits))
+        trees = dict(self._trees())
+        committed, *earlier = [self._entries(tree) for tree in trees.values()]
+        staged = list(self._staged())
+        blobs = self._blobs([*committed, *staged])
+        self._write_index(self._root / index, staged, blobs)
+        removed = _removed(committed, staged) + [entry for parent in earlier for entry in _removed(parent, committed)]
+        if any(entry.id not in blobs for entry in removed):  # the search for renamed files would read that content
+            self._write("config", "[diff]\nrenames = false\n")
 
-def _rewritten(commit: bytes, tree: bytes, parents: Iterable[bytes]) -> bytes:
-    links = f"tree {tree.hex()}" + "".join(f"\nparent {parent.hex()}" for parent in parents)
-    return links.encode() + commit[commit.index(b"\nauthor ") :]
+        subtrees = [entry.id for entries in (committed, *earlier) for entry in entries if entry.mode == _TREE]
+        wanted = [*history.commits, *history.tags.values(), *trees.values(), *subtrees, *sorted(blobs)]
+        self._git("pack-objects", "--quiet", "--window=0", f"{self._directory}/objects/pack/pack", given=_lines(wanted))
+        references = {f"refs/replace/{top}": tree for top, tree in trees.items() if top != tree} | history.tags
+        if branch:
+            references[branch] = state.commit
+        self._write("packed-refs", _lines(f"{references[name]} {name}" for name in sorted(references)))
+        (self._directory / "objects/info/alternates").unlink()
+        files = filter(Path.is_file, self._directory.rglob("*"))
+        return {path.relative_to(self._directory).as_posix(): path.read_bytes() for path in files}
 
+    def _trees(self) -> Iterator[tuple[str, str]]:
+        """The top tree and the uploaded directory's tree, of the commit and then of its parents, for `git show`."""
+        commits = self._git("rev-parse", self._state.commit, f"{self._state.commit}^@").split()
+        names = _lines(f"{commit}:{path}" for commit in commits for path in ("", self._state.prefix))
+        lines = self._git("cat-file", "--batch-check=%(objectname)", given=names).removesuffix("\n").split("\n")
+        for top, tree in zip(lines[::2], lines[1::2], strict=True):
+            if not top.endswith(" missing"):  # as in a partial clone
+                yield top, self._git("mktree").strip() if tree.endswith(" missing") else tree
 
-def _tag_target(objects: _Objects, tag: _Tag, commit: bytes) -> bytes:
-    if not tag.date:
-        return commit
-    text = f"object {commit.hex()}\ntype commit\ntag {tag.name}\ntagger {_NOBODY.decode()}{tag.date}\n\n{tag.name}\n"
-    return objects.add("tag", os.fsencode(text))
+    def _entries(self, tree: str) -> list[_Entry]:
+        rows = _rows(self._git("ls-tree", "-r", "-t", "-z", tree))
+        return [_Entry(name, mode, object_id) for (mode, _, object_id), name in rows]
 
+    def _staged(self) -> Iterator[_Entry]:
+        for fields, name in _rows(self._git("ls-files", "--stage", "-z", in_original=True)):
+            yield _Entry(name, *fields)
 
-def _index(is_changed: Mapping[bytes, bool], blob: bytes) -> bytes:
-    """Version 3 of gitformat-index(5), without the checksum."""
-    parts = [struct.pack(">4sII", b"DIRC", 3, len(is_changed))]
-    status = struct.pack(">24xI12x", _FILE_MODE)
-    for path in sorted(is_changed):
-        length = min(len(path), 0xFFF)
-        flags = (
-            struct.pack(">H", length) if is_changed[path] else struct.pack(">HH", length | _EXTENDED, _SKIP_WORKTREE)
+    def _is_uploaded(self, name: str) -> bool:
+        return self._prefix + name in self._uploaded.files or self._prefix + name in self._uploaded.links
+
+    def _blobs(self, entries: list[_Entry]) -> set[str]:
+        """The content to send."""
+        renamed = set(self._renamed())
+        files = [entry for entry in entries if entry.mode not in (_TREE, _SUBMODULE)]
+        files = [entry for entry in files if self._is_uploaded(entry.name) or entry.name in renamed]
+        changed = {entry.id for entry in files if entry.name in self._state.changed}
+        ids = _lines({entry.id for entry in files})
+        lines = self._git("cat-file", "--buffer", "--batch-check=%(objectname) %(objectsize)", given=ids).splitlines()
+        room = {True: CHANGED_BYTES, False: UNCHANGED_BYTES}
+        blobs = set()
+        for size, blob in sorted((int(size), blob) for blob, size in map(str.split, lines) if size != "missing"):
+            room[blob in changed] -= size
+            if room[blob in changed] >= 0:
+                blobs.add(blob)
+        return blobs
+
+    def _renamed(self) -> Iterator[str]:
+        """The committed names of uploaded files whose renaming is staged."""
+        if all(map(self._is_uploaded, self._state.changed)):
+            return
+        options = ("--cached", "--relative", "-M", "--diff-filter=R", "--name-status", "-z")
+        names = [os.fsdecode(name) for name in git_names(self._root, "diff-index", *options, "HEAD", "--") or ()]
+        for old, new in zip(names[1::3], names[2::3], strict=True):
+            is_withheld = os.path.lexists(self._root / old) or self._uploaded.excludes(self._prefix + old)
+            if self._is_uploaded(new) and not is_withheld:
+                yield old
+
+    def _write_index(self, original: Path, staged: list[_Entry], blobs: set[str]) -> None:
+        """An upload keeps sizes and modification times, so the index stays valid, and git in the run sees new edits."""
+        changed = self._state.changed
+        skipped = {entry.name for entry in staged if not self._arrives_as_is(entry)}
+        if self._state.prefix:
+            skipped.update(entry.name for entry in staged if entry.id not in blobs)  # too large to hash for each run
+            added = [*staged, *self._rest_of_repository()]
+            skipped.update(entry.name for entry in added[len(staged) :])
+            self._git("read-tree", "--empty")
+        else:
+            shutil.copy2(original, self._directory / "index")
+            options = ("--no-split-index", "--no-untracked-cache", "--force-write-index")
+            self._git("update-index", *options, in_original=True, GIT_INDEX_FILE=f"{self._directory}/index")
+            added = self._edited(staged) if changed else []
+        if added:
+            rows = (f"{entry.mode} {entry.id} {entry.stage}\t{entry.name}\0" for entry in added)
+            self._git("update-index", "-z", "--index-info", given="".join(rows))
+        if names := "".join(f"{name}\0" for name in skipped - changed):
+            self._git("update-index", "-z", "--skip-worktree", "--stdin", given=names)
+        refresh = ("update-index", "-q", "--unmerged", "--ignore-submodules", "--refresh")
+        self._git(*refresh, in_original=not self._state.prefix, GIT_INDEX_FILE=f"{self._directory}/index")
+        absent = [name for name in skipped & changed if self._prefix + name not in self._uploaded]
+        if withheld := sorted(self._prefix + name for name in absent if os.path.lexists(self._root / name)):
+            log.warning("Warning: changed but not uploaded, so git in the run reports as deleted: %s", listed(withheld))
+
+    def _edited(self, staged: list[_Entry]) -> list[_Entry]:
+        """Adding these entries again clears their times: the run compares only whole seconds."""
+        options = ("--name-only", "--diff-filter=M", "-z")
+        names = set(self._git("diff-files", *options, in_original=True).split("\0")) & self._state.changed
+        return [entry for entry in staged if entry.name in names]
+
+    def _arrives_as_is(self, entry: _Entry) -> bool:
+        name = self._prefix + entry.name
+        if entry.mode == _SUBMODULE:
+            return name in self._uploaded.directories
+        if entry.mode != _LINK:
+            return name in self._uploaded.files
+        link = self._root / entry.name
+        target = self._uploaded.links.get(name)
+        return target is not None and os.readlink(link) == os.path.relpath(target, link.parent)  # noqa: PTH115
+
+    def _rest_of_repository(self) -> list[_Entry]:
+        """Tell the user what a subdirectory's repository lacks, and return the entry for changes in that part."""
+        note = f"Not uploaded (the rest of the repository): git in the run has {self._state.prefix} as its top"
+        if not any(name.startswith("../") for name in self._state.changed):
+            log.warning("%s", note)
+            return []
+        log.warning("%s, and shows the changes elsewhere as the file %s", note, OTHER_CHANGES)
+        return [_Entry(OTHER_CHANGES, "100644", self._git("hash-object", "-w", "--stdin").strip())]
+
+    def _write(self, name: str, text: str) -> None:
+        """Appends to a file."""
+        path = self._directory / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with path.open("ab") as file:
+            file.write(os.fsencode(text))
+
+    def _git(self, *words: str, given: str = "", in_original: bool = False, **variables: str) -> str:
+        """Run a command in the new repository, or in the user's. Raises: OSError."""
+        environment = dict(os.environ)
+        if not in_original:  # in a hook, git's variables name the user's repository and index
+            environment = {name: value for name, value in environment.items() if not name.startswith("GIT_")}
+            environment.update(GIT_DIR=str(self._directory), GIT_WORK_TREE=str(self._root))
+        command = ["git", *(word for setting in _PLAIN for word in ("-c", setting)), *words]
+        done = subprocess.run(
+            command, cwd=self._root, env=environment | variables, input=os.fsencode(given), capture_output=True
         )
-        entry = status + blob + flags + path
-        parts.append(entry + bytes(8 - len(entry) % 8))
-    return b"".join(parts)
+        if done.returncode:
+            raise OSError(f"git {words[0]} failed in {self._root}: {done.stderr.decode(errors='replace').strip()}")
+        return os.fsdecode(done.stdout)
 
 
-def _configuration(root: Path, algorithm: str) -> str:
-    digits = len(git_text(root, "rev-parse", "--short", "HEAD"))
-    text = f"[core]\nrepositoryformatversion = {int(algorithm != 'sha1')}\nfilemode = false\nabbrev = {digits}\n"
-    if algorithm != "sha1":
-        text += f"[extensions]\nobjectformat = {algorithm}\n"
+def _lines(texts: Iterable[str]) -> str:
+    return "".join(f"{text}\n" for text in texts)
+
+
+def _rows(listing: str) -> Iterator[tuple[list[str], str]]:
+    """The fields and the name of each entry."""
+    for row in listing.split("\0")[:-1]:
+        fields, _, name = row.partition("\t")
+        yield fields.split(), name
+
+
+def _removed(before: list[_Entry], after: list[_Entry]) -> list[_Entry]:
+    names = {entry.name for entry in after if entry.mode != _TREE}
+    return [entry for entry in before if entry.mode != _TREE and entry.name not in names]
+
+
+def _configuration(root: Path, commit: str, digits: int) -> str:
+    is_sha256 = len(commit) == 64
+    lines = ["[core]", f"repositoryformatversion = {int(is_sha256)}", f"abbrev = {digits}"]
+    lines += ["checkstat = minimal", "trustctime = false"]
+    for line in git_text(root, "config", "--get-regexp", _SETTINGS).splitlines():
+        lines.append(line.removeprefix("core.").replace(" ", " = ", 1))
+    lines += ["[gc]", "auto = 0", "[submodule]", "active = ."]
+    if is_sha256:
+        lines += ["[extensions]", "objectformat = sha256"]
     if url := public_url(git_text(root, "config", "--local", "--get", "remote.origin.url")):
-        text += f'[remote "origin"]\nurl = {url}\n'
-    return text
+        lines += ['[remote "origin"]', f"url = {url}"]
+    return _lines(lines)
 
 
 def public_url(url: str) -> str:

@@ -1,4 +1,4 @@
-"""What git says about a working directory: its commit, changed files, tags and remote."""
+"""What git says about a working directory: its commit and its changed files."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ class GitState(NamedTuple):
     """Names are relative to the working directory."""
 
     commit: str
-    tracked: list[str]
+    prefix: str
+    """The working directory's path in the repository: empty, or with a final slash."""
     changed: set[str]
     """Tracked files of the whole repository that differ from the commit. Untracked files do not count."""
 
@@ -54,7 +55,7 @@ def state_of(root: Path) -> GitState | None:
     status = git_names(root, "status", "--porcelain", "-z", "--untracked-files=no", "--no-renames")
     if status is None:
         return None
-    prefix = git_text(root, "rev-parse", "--show-prefix")
+    prefix = os.fsdecode(git(root, "rev-parse", "--show-prefix") or b"").removesuffix("\n")
     paths = [os.fsdecode(line[3:]) for line in status]
     changed = {path.removeprefix(prefix) if path.startswith(prefix) else f"../{path}" for path in paths}
-    return GitState(commit, list(dict.fromkeys(map(os.fsdecode, tracked))), changed)
+    return GitState(commit, prefix, changed)

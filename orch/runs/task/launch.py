@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
-from . import environment
+from . import environment, repository
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 def start_upload(plan: Plan, local: str) -> int:
     """As `start`, in the uploaded working directory."""
     os.chdir(f"{local}/code")
+    repository.attach(local, is_array="array" in plan)
     if os.path.exists(environment.MLFLOW_DATABASE) or os.path.exists(environment.MLFLOW_FILE_STORE):
         from .mlflow_stores import check_upload
 

@@ -1,0 +1,18 @@
+"""Connects the uploaded git repository to the working directory."""
+
+import os
+
+DIRECTORY = "repository"
+"""Below `local`."""
+
+
+def attach(local: str, *, is_array: bool) -> None:
+    """`.git` is a link, so a program that walks through its directory meets none of git's files.
+
+    An array has the repository inside the directory that is reset between items.
+    """
+    source = f"{local}/{DIRECTORY}"
+    target = f"{local}/code/.git"
+    if os.path.lexists(source) and not os.path.lexists(target):
+        connect = os.rename if is_array else os.symlink
+        connect(source, target)

@@ -1,0 +1,213 @@
+"""A run's `.git` gives the responses of the submitter's repository, or an error."""
+
+import os
+import subprocess
+
+import pytest
+
+from orch.runs import git_history
+from orch.runs.git_directory import git_directory, public_url
+from orch.runs.git_state import state_of
+from orch.runs.project_files import survey
+from orch.runs.task.repository import attach
+from tests.sdk.projects import git, write, write_upload
+
+QUERIES = (
+    "rev-parse HEAD",
+    "rev-parse --short HEAD",
+    "rev-parse --abbrev-ref HEAD",
+    "describe --always --dirty",
+    "describe --always --tags --dirty",
+    "describe --always --dirty --tags --long --match *[0-9]*",
+    "tag --points-at HEAD",
+    "status --porcelain",
+    "diff --name-only HEAD",
+    "ls-files",
+    "log --format=%H%T%P%an%cI%s",
+    "rev-list --count HEAD",
+    "show -s --format=%ci HEAD",
+    "ls-tree -r HEAD",
+    "diff",
+    "diff --cached",
+)
+
+
+def commit(root, message, files):
+    write(root, files)
+    git(root, "add", "-A")
+    git(root, "commit", "-qm", message)
+
+
+def as_in_a_run(root, target, exclude=()):
+    tree = survey(root, exclude=exclude)
+    files = git_directory(root, state_of(root), tree)
+    write_upload(tree, target)
+    for name, content in files.items():  # a download, which `write_upload` uses, writes nothing into .git
+        (target / name).parent.mkdir(parents=True, exist_ok=True)
+        (target / name).write_bytes(content)
+    attach(str(target), is_array=False)
+    return target / "code"
+
+
+@pytest.fixture
+def repository(tmp_path, request):
+    root = tmp_path / "repository"
+    root.mkdir()
+    git(root, "init", "-q", f"--object-format={getattr(request, 'param', 'sha1')}")
+    commit(root, "old message", {"a.py": "old content", "a/b c.py": "", "a-b/ü.py": "", "a0": ""})
+    return root
+
+
+@pytest.mark.parametrize("repository", ["sha1", "sha256"], indirect=True)
+def test_git_responds_as_in_the_repository(repository, tmp_path):
+    def compare(name, *more):
+        run = as_in_a_run(repository, tmp_path / name)
+        for query in (*QUERIES, *more):
+            assert git(run, *query.split()) == git(repository, *query.split()), (name, query)
+        return run
+
+    commit(repository, "second", {"a.py": "2"})
+    compare("untagged", "rev-list --count HEAD")
+    git(repository, "tag", "-am", "release", "v1.2.0")
+    compare("tagged")
+    commit(repository, "third", {"a.py": "3"})
+    git(repository, "tag", "best")
+    commit(repository, "fourth", {"a.py": "4"})
+    git(repository, "checkout", "-q", "--detach")
+    write(repository, {"a.py": "edited", "new.py": ""})
+    run = compare("changed")
+    assert git(run, "describe", "--dirty").startswith("v1.2.0-2-g")
+    assert state_of(repository).label == git(repository, "rev-parse", "HEAD") + "-dirty"
+    assert b"old content" not in stored(run)
+    for query in ("show HEAD:a.py", "archive HEAD", "cat-file tag v1.2.0"):
+        assert response(run, query) == response(repository, query) is not None
+    for query in ("log -p", "show HEAD~1:a.py", "log -- a0", "blame a0", "diff HEAD~2"):
+        assert response(run, query) is None, query
+
+
+def response(directory, query):
+    done = subprocess.run(["git", *query.split()], cwd=directory, capture_output=True)
+    return None if done.returncode else done.stdout
+
+
+def stored(directory):
+    return response(directory, "cat-file --batch-all-objects --batch")
+
+
+def assert_same(local, run, queries=QUERIES):
+    for query in queries:
+        assert git(run, *query.split()) == git(local, *query.split()), query
+
+
+SITUATIONS = {
+    "staged": "echo 1 >a.py; echo 1 >new; git add -A; echo 2 >a.py; echo 3 >later; git add -N later; chmod +x a0",
+    "renamed": "seq 99 >n; git add n; git commit -m n; git mv n m; echo 1 >>m; git add m",
+    "renamed_before": "seq 99 >n; git add n; git commit -m n; git mv n m; echo 1 >>m; git commit -am m",
+    "merged": "git switch -c b; echo 1 >a0; git commit -am b; git switch -; echo >a.py; git commit -am a; git merge b",
+    "conflict": "git switch -c b; echo 1 >a0; git commit -am b; git switch -; echo>a0; git commit -am a; ! git merge b",
+    "worktree": "git worktree add ../other; echo 1 >../other/a.py",
+    "shallow": "echo 1 >a0; git commit -am a; git clone --depth 1 file://$PWD ../other",
+    "split_index": "git config core.splitIndex true; git config core.untrackedCache true; git status; echo 1 >a0",
+    "sparse": "git sparse-checkout set --sparse-index a",
+    "links": "ln -s a.py b; ln -s b c; ln -s /outside d; git add -A; git commit -m links",
+    "line_ends": "git config core.autocrlf true; printf 'a\\r\\n' >a0; git commit -am crlf",
+    "filter": "git config filter.f.clean rev; echo 'a0 filter=f' >.gitattributes; echo ab >a0; git add -A; "
+    "git commit -m f; touch -t 202001010000 a0",
+}
+
+
+def shell(directory, line):
+    identity = {f"GIT_{role}_{part}": "test" for role in ("AUTHOR", "COMMITTER") for part in ("NAME", "EMAIL")}
+    subprocess.run(["sh", "-ec", line], cwd=directory, env={**os.environ, **identity}, check=True)
+
+
+@pytest.mark.parametrize("situation", SITUATIONS)
+def test_git_responds_as_locally_and_the_original_stays_as_it_is(repository, tmp_path, caplog, situation):
+    def snapshot():
+        return {path: path.read_bytes() for path in repository.rglob("*") if path.is_file()}
+
+    shell(repository, SITUATIONS[situation])
+    local = tmp_path / "other" if (tmp_path / "other").exists() else repository
+    before = snapshot()
+    run = as_in_a_run(local, tmp_path / "run")
+    assert (caplog.text, snapshot()) == ("", before)
+    assert_same(local, run)
+
+
+def test_git_sees_the_edits_of_the_run_and_a_walk_meets_none_of_its_files(repository, tmp_path):
+    run = as_in_a_run(repository, tmp_path / "run")
+    assert response(run, "diff-index --quiet HEAD") == b""
+    assert sum(path.is_file() for path in run.rglob("*")) == 4
+    for directory in (repository, run):
+        write(directory, {"a.py": "edited"})
+    assert_same(repository, run)
+
+
+def test_no_version_of_an_excluded_or_deleted_file_is_sent(repository, tmp_path, caplog):
+    commit(repository, "first", {"key": "private 1", "gone": "private 2"})
+    commit(repository, "second", {"key": "private 3"})
+    shell(repository, "echo private 4 >key; rm gone; echo something >new; git add -A")
+    run = as_in_a_run(repository, tmp_path / "run", ["key"])
+    assert b"private" not in stored(run)
+    assert response(run, "show HEAD:key") is response(run, "archive HEAD") is None
+    assert git(run, "status", "--porcelain") == "D  gone\nMD key\nA  new"
+    assert "reports as deleted: key" in caplog.text
+    assert git_directory(repository, state_of(repository), survey(repository, exclude=[".git"])) == {}
+
+
+def test_a_subdirectory_is_the_top_and_has_nothing_of_the_rest(repository, tmp_path, caplog):
+    commit(repository, "second", {"new/x.py": "1", "new/y/z.py": "2"})
+    write(repository, {"new/x.py": "edited"})
+    run = as_in_a_run(repository / "new", tmp_path / "run")
+    assert "has new/ as its top" in caplog.text
+    queries = ("status -s", "diff --relative HEAD", "show HEAD:./x.py", "ls-files", "ls-tree -r HEAD", "show -s")
+    assert_same(repository / "new", run, (*queries, "log --format=%H%T", "describe --always --dirty"))
+    assert b"old content" not in stored(run)
+
+
+def test_a_submodule_has_its_own_commit(repository, tmp_path):
+    shell(repository, "git clone . ../lib; git -c protocol.file.allow=always submodule add ../lib; git commit -m lib")
+    write(repository, {"lib/a.py": "edited"})
+    run = as_in_a_run(repository, tmp_path / "run")
+    assert_same(repository, run, (*QUERIES, "submodule status"))
+    assert_same(repository / "lib", run / "lib")
+
+
+def test_a_long_history_reaches_the_nearest_tag_and_is_never_miscounted(repository, tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(git_history, "RECENT_COMMITS", 2)
+    dated = 'GIT_COMMITTER_DATE="@40000000$n +0000" git commit --allow-empty -m $n'
+    shell(repository, f"for n in $(seq 10 29); do {dated}; done")
+    assert_same(repository, as_in_a_run(repository, tmp_path / "untagged"))
+    git(repository, "tag", "v1", "HEAD~6")
+    run = as_in_a_run(repository, tmp_path / "tagged")
+    assert_same(repository, run, ("describe --tags --dirty", "rev-list --count v1..HEAD", "log -1"))
+    assert response(run, "rev-list --count HEAD") is None
+    assert "long git history" in caplog.text
+
+
+def test_only_a_real_change_makes_a_partial_upload_dirty(repository, tmp_path):
+    assert git(as_in_a_run(repository, tmp_path / "excluded", ["a.py"]), "status", "--porcelain") == ""
+    assert git(as_in_a_run(repository / "a", tmp_path / "clean"), "status", "--porcelain") == ""
+    (repository / "a0").unlink()
+    assert git(as_in_a_run(repository / "a", tmp_path / "dirty"), "describe", "--always", "--dirty").endswith("-dirty")
+
+
+def test_an_untracked_directory_has_no_commit(repository):
+    write(repository, {"scratch/x.py": ""})
+    assert state_of(repository / "scratch") is None
+
+
+@pytest.mark.parametrize(
+    ("url", "expected"),
+    [
+        ("https://me:se@cret@example.com/a/b.git", "https://example.com/a/b.git"),
+        ("https://token@example.com:8443/a?private_token=x", "https://example.com:8443/a"),
+        ("https://me:12/cret@example.com/a", ""),
+        ("ssh://git@example.com/a", "ssh://git@example.com/a"),
+        ("git@example.com:a/b.git", "git@example.com:a/b.git"),
+        ("ext::helper --token x", ""),
+        ("/home/me/repository", ""),
+    ],
+)
+def test_a_remote_loses_its_credentials(url, expected):
+    assert public_url(url) == expected
