@@ -27,7 +27,16 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 
-class Function(LocalFunction, Generic[P, R]):
+class _Recognizable(LocalFunction):
+    """The task program in an upload of 0.4.0 knows a decorated function by the name and the module of a base class."""
+
+    __module__ = "orch.sdk.task.standin"
+
+
+_Recognizable.__name__ = LocalFunction.__name__
+
+
+class Function(_Recognizable, Generic[P, R]):
     """A function that can run on the cluster. Calling it directly runs it here."""
 
     def __init__(self, function: Callable[P, R], settings: FunctionSettings) -> None:

@@ -81,7 +81,7 @@ def test_git_responds_as_in_the_repository(repository, tmp_path):
     assert b"old content" not in stored(run)
     for query in ("show HEAD:a.py", "archive HEAD", "cat-file tag v1.2.0"):
         assert response(run, query) == response(repository, query) is not None
-    for query in ("log -p", "show HEAD~1:a.py", "log -- a0", "blame a0", "diff HEAD~2"):
+    for query in ("log -p", "show HEAD~1:a.py", "log -- a0", "blame HEAD a.py", "diff HEAD~2"):
         assert response(run, query) is None, query
 
 
