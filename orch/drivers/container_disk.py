@@ -15,7 +15,7 @@ import requests
 from orch.drivers.images import Images
 from orch.model.errors import DriverError
 from orch.model.shares import NO_NAMESPACE, Pool, eviction_order, furthest_over, why
-from orch.runtime.fs.disk_space import Space, Use, free_bytes
+from orch.runtime.fs.disk_space import Access, Space, Use, free_bytes
 from orch.runtime.fs.gc import measure_disk
 
 log: Final = logging.getLogger("orch.drivers")
@@ -41,6 +41,10 @@ class ContainerDisk:
             for container in self._client.containers(all=True, size=True, filters={"label": [TASK_LABEL]}):
                 sizes[container["Labels"][TASK_LABEL].partition(".")[0]] += container.get("SizeRw") or 0
         return {alloc_id: Use(bytes=size) for alloc_id, size in sizes.items()}
+
+    def shared(self) -> dict[Access, Use]:
+        """Containers share no writable layer."""
+        return {}
 
     def free_space(self, is_low: Callable[[], bool]) -> None:
         """Remove unused images before their time while the disk `is_low`, those of the largest namespace first."""

@@ -22,7 +22,7 @@ from orch.model.run_data import NodeCache
 from orch.model.shares import NO_NAMESPACE, Pool, eviction_order, why
 from orch.platform import users
 from orch.runtime.fs.confined import Confined
-from orch.runtime.fs.disk_space import Use, measure
+from orch.runtime.fs.disk_space import Access, Use, measure
 
 log: Final = logging.getLogger("orch.runtime")
 
@@ -53,6 +53,8 @@ class PythonCaches:
         self._measured: dict[Path, Use] = {}
         self._at_start: dict[Path, Use] = {}
         """By task directory: the last known size of the cache when the task started."""
+        self._exclusive: dict[Path, tuple[str, Use]] = {}
+        """The only allocation that has had each cache since that cache had the given size."""
 
     def acquire(self, name: str, index: int, owner: tuple[int, int] | None, task_id: str, task_dir: str) -> Path:
         """The cache of a namespace and user, named `NAMESPACE/USER`; `index` tells a namespace from its namesakes.
@@ -67,9 +69,13 @@ class PythonCaches:
                     self._retire(found)
                 elif not _is_retired(found):
                     cache = found
+            alloc_id = Path(task_dir).parent.name
             if cache is None:
                 cache = self.root / f"{prefix}{secrets.token_hex(4)}"
                 self._measured[cache] = Use()
+                self._exclusive[cache] = (alloc_id, Use())
+            elif cache in self._exclusive and self._exclusive[cache][0] != alloc_id:
+                del self._exclusive[cache]
             if cache in self._measured:
                 self._at_start[Path(task_dir)] = self._measured[cache]
             _tasks(cache).mkdir(mode=0o700, exist_ok=True)
@@ -142,19 +148,34 @@ class PythonCaches:
 
     def _remove(self, cache: Path) -> None:
         self._measured.pop(cache, None)
+        self._exclusive.pop(cache, None)
         for path in (cache, _tasks(cache)):
             Confined(self.root).remove(path.name)
 
     def written(self) -> dict[str, Use]:
-        """By allocation ID: how much a task's cache has grown since the task started."""
+        """By allocation ID: how much a cache has grown while no other allocation had that cache."""
         growth = {}
         for cache in filter(_is_used, self._caches("*")):
+            used_at = _tasks(cache).stat().st_mtime_ns
             now = self._measure(cache)
+            with self._lock:
+                directories = [path for path in _task_directories(cache) if path.exists()]
+                for directory in directories:
+                    self._at_start.setdefault(directory, now)
+                alloc_ids = {directory.parent.name for directory in directories}
+                if len(alloc_ids) == 1 and _tasks(cache).stat().st_mtime_ns == used_at:
+                    alloc_id, before = self._exclusive.setdefault(cache, (alloc_ids.pop(), now))
+                    growth[alloc_id] = now.growth_since(before)
+        return growth
+
+    def shared(self) -> dict[Access, Use]:
+        """Each cache's growth in an allocation's time, by any writer, less what the last `written` has counted."""
+        growth = {}
+        for cache in self._caches("*"):
+            _, until = self._exclusive.get(cache, ("", self._measured.get(cache, Use())))
             for directory in _task_directories(cache):
-                before = self._at_start.setdefault(directory, now)
-                growth[directory.parent.name] = Use(
-                    max(now.bytes - before.bytes, 0), max(now.inodes - before.inodes, 0)
-                )
+                access = Access(cache.resolve(), directory.parent.name)
+                growth[access] = until.growth_since(self._at_start.get(directory, until))
         return growth
 
     def free_space(self, is_low: Callable[[], bool]) -> None:

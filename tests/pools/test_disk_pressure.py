@@ -14,7 +14,7 @@ from orch.model.sizes import MIB
 from orch.rundata.core.chunks import digest_of
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.fs import volume_growth
-from tests.pools.site import SLEEP, Site, events, until
+from tests.pools.site import SLEEP, Site, events, python, until
 from tests.pools.workloads import container, fill, keep_writing, leave, with_cache, write
 
 pytestmark = pytest.mark.slow
@@ -148,3 +148,58 @@ def test_outputs_that_cannot_be_stored_survive_the_eviction_and_garbage_collecti
     site.patch.setattr(collector, "_limits", collector._limits._replace(max_allocs=0, disk_percent=0))
     collector.collect()
     assert (hog.folders.task("t") / "local/out").stat().st_size == MIB
+
+
+NEW_FILES = "for i in $(seq 200); do fallocate -l 1M junk$i; sleep 0.05; done"
+BYSTANDER = "echo ready; while :; do head -c 2M /dev/zero | cat > /dev/null; date >> log; sleep 0.1; done"
+
+
+@pytest.mark.parametrize("script", [keep_writing(">> junk", 1), NEW_FILES], ids=["appends", "allocates"])
+@pytest.mark.parametrize("directory", [".", "/data"], ids=["cache", "volume"])
+def test_of_those_who_share_a_directory_only_the_writer_is_stopped(site: Site, directory: str, script: str) -> None:
+    volume(site)
+    site.held.callback(site.node.drivers["python"].caches.free_space, lambda: True)
+    site.held.callback(site.purge)
+    bystander = site.a.start(**with_volume(f"cd {directory}; {BYSTANDER}"))
+    leave(site, site.disk, 60)
+    writer = site.a.submit(disk_mb=20, **with_volume(f"cd {directory}; {script}"))
+    assert site.a.outcome(writer).reason == "disk pressure"
+    assert is_spared(site, bystander)
+
+
+def test_a_volume_that_another_program_fills_stops_nothing(site: Site) -> None:
+    directory = volume(site)
+    bystander = site.a.start(**with_volume(f"cd /data; {BYSTANDER}"))
+    leave(site, site.disk, 45)
+    for number in range(3):
+        (directory / str(number)).write_bytes(bytes(10 * MIB))
+        assert is_spared(site, bystander)
+
+
+def test_files_below_the_longest_path_count(site: Site) -> None:
+    leave(site, site.disk, 50)
+    descend = 'import os\nfor _ in range(25): os.mkdir("d" * 200); os.chdir("d" * 200)\n'
+    writer = site.a.submit(python(f'{descend}os.system("{keep_writing(">> junk")}")'))
+    assert site.a.outcome(writer).reason == "disk pressure"
+
+
+def test_the_files_of_finished_allocations_go_before_a_running_allocation(site: Site) -> None:
+    small = site.a.finish("echo 1 > local/result")
+    large = site.a.finish(f"{write('local/junk', 50)}; echo finished")
+    leave(site, site.disk, 45)
+    assert is_spared(site, site.b.start(write("local/data", 30)))
+    assert not (large.folders.task("t") / "local/junk").exists() and "finished" in site.a.log(large)
+    assert (small.folders.task("t") / "local/result").exists()
+
+
+@pytest.mark.parametrize("way", ["container", "memory map"])
+def test_other_ways_to_fill_a_volume_are_seen(site: Site, way: str) -> None:
+    volume(site)
+    bystander = site.a.start(**with_volume(f"cd /data; {BYSTANDER}"))
+    mapping = 'f = open("/data/junk", "w+b"); f.truncate(1 << 30); m = mmap.mmap(f.fileno(), 0)'
+    task = with_volume(python(f"import mmap, time; {mapping}\nwhile m.write(bytes(1 << 20)): time.sleep(0.08)"))
+    if way == "container":
+        task |= container(site, keep_writing(">> /data/junk", 1))
+    leave(site, site.disk, 60)
+    assert site.a.outcome(site.a.submit(disk_mb=20, **task)).reason == "disk pressure"
+    assert is_spared(site, bystander)

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import os
 import shutil
+import stat
 import sys
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from orch.model.shares import Pool
 from orch.platform import disk
 from orch.rundata import disk as store
+from orch.runtime.fs.tree_walk import statuses
 
 MAX_FILES: Final = 200_000
 """Maximum files in a routine scan, which must not keep the disk busy."""
@@ -38,6 +39,18 @@ class Use(NamedTuple):
     inodes: int = 0
     apparent_bytes: int = 0
     """The sum of the files' lengths, which is what a namespace's limit counts."""
+    is_partial: bool = False
+    """Some files were not measured, so the figures are lower bounds."""
+
+    def growth_since(self, before: Use) -> Use:
+        return Use(max(self.bytes - before.bytes, 0), max(self.inodes - before.inodes, 0))
+
+
+class Access(NamedTuple):
+    """A shared directory, by its real path, and an allocation that can write there."""
+
+    directory: Path
+    alloc_id: str
 
 
 class Disk(NamedTuple):
@@ -82,47 +95,29 @@ def used_bytes(directory: str) -> int:
 
 def measure(directory: str, max_files: int = MAX_FILES) -> Use:
     """Disk usage below a directory, on its own file system. Sparse files count as allocated, and hard links once."""
-    try:
-        device = os.stat(directory).st_dev  # noqa: PTH116
-    except OSError:
-        return Use()
     total = 0
     apparent = 0
     count = 0
+    is_partial = False
     linked: set[int] = set()
-    waiting = [directory]
-    while waiting and count < max_files:
-        with suppress(OSError), os.scandir(waiting.pop()) as entries:
-            for entry in entries:
-                try:
-                    status = entry.stat(follow_symlinks=False)
-                except OSError:  # removed during the scan
-                    continue
-                count += 1
-                if sys.platform == "win32":  # its listings have no devices or blocks; a junction has a tag
-                    size = status.st_size
-                    is_inside = not status.st_reparse_tag
-                else:
-                    size = status.st_blocks * 512
-                    is_inside = status.st_dev == device
-                if status.st_ino not in linked:
-                    total += size
-                    apparent += status.st_size
-                if is_inside and entry.is_dir(follow_symlinks=False):
-                    waiting.append(entry.path)
-                elif is_inside and status.st_nlink > 1:
-                    linked.add(status.st_ino)
-    return Use(total, count, apparent)
-
-
-def written_bytes(pids: Iterable[str]) -> int:
-    """What these Linux processes, and the children that they have waited for, have passed to `write`."""
-    total = 0
-    for pid in pids:
-        with suppress(OSError):
-            lines = Path("/proc", pid, "io").read_text().splitlines()
-            total += sum(int(line.split()[1]) for line in lines if line.startswith("wchar:"))
-    return total
+    with closing(statuses(directory)) as files:
+        for status in files:
+            if count >= max_files:
+                return Use(total, count, apparent, is_partial=True)
+            if status is None:
+                is_partial = True
+                continue
+            count += 1
+            if status.st_ino in linked:
+                continue
+            if sys.platform == "win32":
+                total += status.st_size
+            else:
+                total += status.st_blocks * 512
+            apparent += status.st_size
+            if status.st_nlink > 1 and not stat.S_ISDIR(status.st_mode):
+                linked.add(status.st_ino)
+    return Use(total, count, apparent, is_partial)
 
 
 def deleted_bytes(pids: Iterable[str], directory: Path) -> int:

@@ -1,7 +1,8 @@
 """Compares the disk usage of allocations with their requests, the size of `ephemeral_disk`.
 
-While a disk has space, an allocation over its request only gets an event. Before the disk is full, caches make way, and
-then the allocation that is furthest over its request, as far as the disk can honour that request.
+While a disk has space, an allocation over its request only gets an event. Before the disk is full, caches and finished
+allocations make way, and then the allocation that is furthest over its request, as far as the disk can honour that
+request. An allocation's use has only what that allocation is known to have written to.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
 from orch.runtime.fs.disk_space import (
     MAX_FILES,
+    Access,
     Disk,
     Space,
     Use,
@@ -33,6 +35,7 @@ from orch.runtime.fs.disk_space import (
     is_same_disk,
     measure,
 )
+from orch.runtime.fs.leftovers import Leftovers
 from orch.runtime.fs.scratch import clear_scratch, has_unstored_files
 from orch.runtime.fs.volume_growth import Growth, VolumeGrowth
 from orch.runtime.repeat import repeat
@@ -58,6 +61,9 @@ class DriverFiles(Protocol):
     def written(self) -> Mapping[str, Use]:
         """What tasks have written there, by allocation ID."""
 
+    def shared(self) -> Mapping[Access, Use]:
+        """The growth of directories whose writers the driver cannot tell. It counts only for an observed writer."""
+
     def free_space(self, is_low: Callable[[], bool]) -> None:
         """Remove what no task uses, while the disk `is_low`."""
 
@@ -79,6 +85,7 @@ class DiskWatch:
         self._data_dir = shared.config.data_dir
         self._runners = runners
         self._remove = remove
+        self._leftovers = Leftovers(runners, remove)
         self._reported: set[str] = set()
         self._samples = {disk: _Sample(time.time_ns(), self._space(disk).free, {}) for disk in self._disks()}
         """The last measurement of each disk, which tells who has filled the disk since."""
@@ -102,7 +109,7 @@ class DiskWatch:
                 if 0 < _requested_mb(runner) < (used := use[runner.alloc.id].bytes // MIB):
                     too_large.add(runner.alloc.id)
                     self._warn(runner, used)
-                if use[runner.alloc.id].inodes >= MAX_FILES:  # the files that were left out must not pass for growth
+                if use[runner.alloc.id].is_partial:  # the files that were left out must not pass for growth
                     use[runner.alloc.id] = Use(UNLIMITED, UNLIMITED)
             for disk, space in spaces.items():
                 if not space.is_low:
@@ -130,15 +137,25 @@ class DiskWatch:
                 self._samples[disk] = before._replace(free=space.free)
             if space.free >= NEARLY_LOW * space.margin:
                 self._volumes.pop(disk, None)
-            elif space.is_low and is_filling:
-                self._drop_caches(disk)
-                if self._space(disk).is_low:
-                    self._relieve(disk, before)
-            elif space.is_low or is_filling:
+                continue
+            if space.is_low or is_filling or disk in self._volumes:
                 self._volumes_on(disk).follow(self._active())
+            if space.is_low and is_filling:
+                self._make_space(disk, space, before)
+
+    def _make_space(self, disk: Disk, space: Space, before: _Sample) -> None:
+        self._drop_caches(disk)
+        self._leftovers.free_space(disk, lambda: self._space(disk).is_low, space.margin // STEPS)
+        if (after := self._space(disk)).is_low:
+            freed = max(after.free - space.free, 0)
+            self._relieve(disk, before._replace(free=before.free + freed))
 
     def _volumes_on(self, disk: Disk) -> VolumeGrowth:
-        return self._volumes.setdefault(disk, VolumeGrowth(self._shared, disk))
+        def caches() -> dict[Access, Use]:
+            drivers = self._drivers_on(disk.directory).values()
+            return {access: growth for driver in drivers for access, growth in driver.shared().items()}
+
+        return self._volumes.get(disk) or self._volumes.setdefault(disk, VolumeGrowth(self._shared, disk, caches))
 
     def _active(self) -> list[AllocRunner]:
         return [runner for runner in self._runners() if runner not in self._evicted and giving_way.active_tasks(runner)]
@@ -167,10 +184,10 @@ class DiskWatch:
         use = {runner: disk.amount(sample.use[runner.alloc.id]) for runner in runners}
         lost = before.free - space.free
         unexplained = max(lost - _growth(disk, before, sample), 0)
-        volumes = self._volumes_on(disk).growing(self._active(), min(lost, space.margin), unexplained)
+        volumes = self._volumes_on(disk).growing(min(lost, space.margin), unexplained)
         for volume in volumes:
-            for runner in volume.writers:
-                use[runner] = use.get(runner, 0) + volume.size
+            for runner, amount in volume.writers.items():
+                use[runner] = use.get(runner, 0) + amount
         added = sum(volume.added for volume in volumes)
 
         def is_cause(since: _Sample) -> bool:
@@ -180,17 +197,21 @@ class DiskWatch:
 
         # Requests are cut late, which lets an overrun show first. What a volume takes meanwhile would never come back.
         is_short = space.free < space.margin // 2 and is_cause(self._with_space.get(disk, before))
-        lacking = space.margin - space.free if is_short or volumes else 0
+        lacking = space.margin - space.free if is_short or any(volume.volume for volume in volumes) else 0
         total_bytes = free_bytes(disk.directory, self._data_dir).total
         requests = {runner: _requested_mb(runner) * MIB * space.total // total_bytes for runner in use}
         shares: Mapping[AllocRunner, int] = {}
+        if unmeasured := [alloc_id for alloc_id, measured in sample.use.items() if measured.is_partial]:
+            log.warning("cannot measure all files of these allocations on a low disk: %s", ", ".join(unmeasured))
         if is_cause(before):
-            shares = overdrawn(use, requests, lacking, space.margin) or self._over_together(disk, use, requests)
+            shares = overdrawn(use, requests, lacking, space.margin)
+            if not shares and not unmeasured:  # an unmeasured allocation may be further over
+                shares = self._over_together(disk, use, requests)
         if not shares:
             log.warning("%s is low on %s, and no allocation over its request is the cause", disk.directory, disk.pool)
             return
         victim = furthest_over({runner: use[runner] for runner in shares}, shares)
-        filled = [volume for volume in volumes if victim in volume.writers]
+        filled = [volume for volume in volumes if volume.volume and victim in volume.writers]
         last_may_suffice = disk in self._evicted.values() and space.free > space.margin // 2 and not filled
         if STOP_UNDER_PRESSURE.of(self._shared.config.options) and not last_may_suffice:
             self._evict(victim, disk, _reason(disk.pool, use[victim], requests[victim], shares[victim], filled))
@@ -233,7 +254,11 @@ class DiskWatch:
             parts += [by_alloc.get(runner.alloc.id, Use()) for by_alloc in written]
             if is_same_disk(runner.folders.root, directory):
                 parts.append(measure(str(runner.folders.root), max_files))
-            use[runner.alloc.id] = Use(sum(part.bytes for part in parts), sum(part.inodes for part in parts))
+            use[runner.alloc.id] = Use(
+                sum(part.bytes for part in parts),
+                sum(part.inodes for part in parts),
+                is_partial=any(part.is_partial for part in parts),
+            )
         return use
 
     def _directories(self) -> list[Path]:

@@ -22,13 +22,19 @@ def has_unstored_files(runner: AllocRunner) -> bool:
     )
 
 
+def has_sticky_disk(runner: AllocRunner) -> bool:
+    """Whether a replacement takes over the allocation's files."""
+    disk = runner.context.group.ephemeral_disk
+    return disk is not None and (disk.sticky or disk.migrate)
+
+
 def clear_scratch(runner: AllocRunner) -> None:
     """Remove what exited tasks have left, except for logs, checkpoints, outputs and a sticky disk."""
     group = runner.context.group
     kept = {LOGS}
     for task in group.tasks:
         kept |= {f"{task.name}/{os.fsdecode(path)}" for path in paths_of(task).roots}
-    if group.ephemeral_disk is not None and (group.ephemeral_disk.sticky or group.ephemeral_disk.migrate):
+    if has_sticky_disk(runner):
         kept.update(migrated_directories(runner.tasks))
     files = Confined(runner.folders.root, follow=False)
     waiting = ["alloc", *runner.tasks]

@@ -1,99 +1,125 @@
-"""Finds the dynamic host volumes that are filling a disk, and the allocations that write to them."""
+"""Finds the dynamic host volumes and caches that fill a disk, and the allocations that are seen to write there."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from orch.model.volume import ClientHostVolume
+from orch.model.errors import OrchError
+from orch.platform import LINUX
 from orch.runtime import giving_way
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
-from orch.runtime.fs.disk_space import MAX_FILES, Disk, is_same_disk, measure, written_bytes
+from orch.runtime.fs.disk_space import MAX_FILES, Access, Disk, Use, is_same_disk, measure
 from orch.runtime.task_hooks.volume_mounts import source_of
+from orch.runtime.task_processes import TaskProcesses
 
 MINOR_PART: Final = 16
 """Less than one in this many parts of a change is not its cause: a log line does not make a volume grow."""
 
 
 class Growth(NamedTuple):
-    """`size` and `added` are bytes or inodes."""
+    """In bytes or inodes. `volume` is empty for a cache. `writers` has what counts as each writer's use."""
 
     volume: str
     size: int
     added: int
-    writers: list[AllocRunner]
+    writers: Mapping[AllocRunner, int]
 
 
 class _Scan(NamedTuple):
     size: int
     is_partial: bool
     written: Mapping[AllocRunner, int]
-    """The bytes that each allocation with a writable mount has written so far, to any file."""
+    """What each allocation has been seen to add so far."""
 
 
 @final
 class VolumeGrowth:
-    """The volumes of one disk, from the time when that disk is nearly low."""
+    """The shared directories of one disk, from the time when that disk is nearly low."""
 
-    def __init__(self, shared: Shared, disk: Disk) -> None:
+    def __init__(self, shared: Shared, disk: Disk, caches: Callable[[], Mapping[Access, Use]]) -> None:
         self._shared = shared
         self._disk = disk
-        self._scans: dict[ClientHostVolume, _Scan] = {}
+        self._caches = caches
+        self._scans: dict[Path, _Scan] = {}
+        self._written: dict[Path, dict[AllocRunner, int]] = {}
+        self._tasks: dict[tuple[str, int], TaskProcesses] = {}
+        self._poll: Callable[[Mapping[Access, Sequence[int]]], Mapping[Access, Use]] = lambda _: {}
+        if sys.platform == "linux" and LINUX:
+            from orch.runtime.fs.observed_writes import ObservedWrites
+
+            self._poll = ObservedWrites().poll
 
     def follow(self, runners: Iterable[AllocRunner]) -> None:
-        """Take the first measurement of each volume that these allocations can write to."""
-        self._scans = {
-            volume: self._scans.get(volume) or self._scan(volume, mounters)
-            for volume, mounters in self._mounted(runners).items()
-        }
+        """Observe these allocations' writes, and take the first measurement of each directory that they share."""
+        by_id = {runner.alloc.id: runner for runner in runners}
+        accesses = [access for access in self._caches() if access.alloc_id in by_id]
+        mounts = [(name, alloc_id) for alloc_id, runner in by_id.items() for name in _writable_volumes(runner)]
+        paths = {name: path for path, name in self._volumes().items()} if mounts else {}
+        accesses += [Access(paths[name], alloc_id) for name, alloc_id in mounts if name in paths]
+        pids = self._processes({by_id[access.alloc_id] for access in accesses})
+        added = self._poll({access: pids[access.alloc_id] for access in accesses})
+        self._written = {access.directory: {} for access in accesses}
+        for access, use in added.items():
+            self._written[access.directory][by_id[access.alloc_id]] = self._disk.amount(use)
+        self._scans = {directory: self._scans.get(directory) or self._scan(directory) for directory in self._written}
 
-    def growing(self, runners: Iterable[AllocRunner], lost: int, unexplained: int) -> list[Growth]:
+    def growing(self, lost: int, unexplained: int) -> list[Growth]:
         """Measure again. The disk has `lost` so much, of which `unexplained` is not in the allocations' own files."""
         growing = []
-        for volume, mounters in self._mounted(runners).items():
-            before = self._scans.get(volume)
-            if before is None:
-                self._scans[volume] = self._scan(volume, mounters)
-                continue
-            scan = before._replace(written=_written(mounters)) if before.is_partial else self._scan(volume, mounters)
-            written = {runner: max(scan.written[runner] - before.written.get(runner, 0), 0) for runner in mounters}
+        volumes = self._volumes()
+        caches = self._caches()
+        for directory, totals in self._written.items():
+            before = self._scans[directory]
+            scan = before._replace(written=totals) if before.is_partial else self._scan(directory)
+            written = {runner: max(total - before.written.get(runner, 0), 0) for runner, total in totals.items()}
             if scan.is_partial:  # the disk would be full before a complete scan ends
                 scan = scan._replace(size=before.size + min(sum(written.values()), unexplained))
-            self._scans[volume] = scan
+            self._scans[directory] = scan
             added = scan.size - before.size
-            writers = [runner for runner in mounters if written[runner] > added // MINOR_PART // len(mounters)]
-            if not writers and before.written.keys() <= written.keys():  # no counter has containers or `fallocate`
-                writers = mounters
-            if writers and added > lost // MINOR_PART:
-                growing.append(Growth(volume.name, scan.size, added, writers))
+            writers = {runner: scan.size for runner in written if written[runner] > added // MINOR_PART // len(written)}
+            if directory not in volumes:
+                for runner in writers:
+                    writers[runner] = self._disk.amount(caches.get(Access(directory, runner.alloc.id), Use()))
+            if any(writers.values()) and added > lost // MINOR_PART:
+                growing.append(Growth(volumes.get(directory, ""), scan.size, added, writers))
         return growing
 
     def has_larger(self, size: int) -> bool:
-        """Whether a volume, mounted or not, takes more than `size`."""
-        return any((self._scans.get(volume) or self._scan(volume, [])).size > size for volume in self._volumes())
+        """Whether a volume, mounted or not, or the growth of a shared cache, takes more than `size`."""
+        if any(self._disk.amount(growth) > size for growth in self._caches().values()):
+            return True
+        return any((self._scans.get(path) or self._scan(path)).size > size for path in self._volumes())
 
-    def _volumes(self) -> list[ClientHostVolume]:
-        volumes = self._shared.node().host_volumes.values()
-        return [volume for volume in volumes if volume.id and is_same_disk(Path(volume.path), self._disk.directory)]
+    def _volumes(self) -> dict[Path, str]:
+        return {
+            Path(volume.path).resolve(): volume.name
+            for volume in self._shared.node().host_volumes.values()
+            if volume.id and is_same_disk(Path(volume.path), self._disk.directory)
+        }
 
-    def _mounted(self, runners: Iterable[AllocRunner]) -> dict[ClientHostVolume, list[AllocRunner]]:
-        mounters: dict[str, list[AllocRunner]] = {}
+    def _scan(self, directory: Path) -> _Scan:
+        use = measure(str(directory), MAX_FILES)
+        return _Scan(self._disk.amount(use), use.is_partial, self._written.get(directory, {}))
+
+    def _processes(self, runners: Iterable[AllocRunner]) -> dict[str, list[int]]:
+        """By allocation ID. A driver is asked once for each start of a task."""
+        known, self._tasks = self._tasks, {}
+        pids = {}
         for runner in runners:
-            for name in _writable_volumes(runner):
-                mounters.setdefault(name, []).append(runner)
-        if not mounters:
-            return {}
-        return {volume: mounters[volume.name] for volume in self._volumes() if volume.name in mounters}
-
-    def _scan(self, volume: ClientHostVolume, mounters: list[AllocRunner]) -> _Scan:
-        use = measure(volume.path, MAX_FILES)
-        return _Scan(self._disk.amount(use), use.inodes >= MAX_FILES, _written(mounters))
-
-
-def _written(runners: list[AllocRunner]) -> dict[AllocRunner, int]:
-    return {runner: written_bytes(giving_way.processes(runner)) for runner in runners}
+            found = set(map(int, giving_way.processes(runner)))
+            for task in runner.running_tasks():
+                with suppress(OrchError, OSError):  # the task has just exited
+                    driver, handle = runner.running(task)
+                    start = (handle.id, runner.state.tasks[task].started_at)
+                    self._tasks[start] = known.get(start) or TaskProcesses.of(driver, handle)
+                    found.update(self._tasks[start].tree())
+            pids[runner.alloc.id] = sorted(found)
+        return pids
 
 
 def _writable_volumes(runner: AllocRunner) -> set[str]:

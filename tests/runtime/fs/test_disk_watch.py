@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import os
+import stat
 from pathlib import Path
 
-from orch.runtime.fs.disk_space import used_bytes
+import pytest
+
+from orch.runtime.fs.disk_space import measure, used_bytes
+from orch.runtime.fs.tree_walk import statuses
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 
@@ -36,3 +41,29 @@ def test_an_allocation_over_its_ephemeral_disk_size_gets_one_event(tmp_path: Pat
         assert not any("disk, but requested" in event.display_message for event in states[modest.id])
     finally:
         node.close()
+
+
+def test_an_unreadable_directory_is_not_taken_for_empty(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def deny(name, *arguments, real=os.open, **options):
+        if name == "private":
+            raise PermissionError
+        return real(name, *arguments, **options)
+
+    for name in ("private", "public"):
+        (tmp_path / name / "inner").mkdir(parents=True)
+    assert not measure(str(tmp_path)).is_partial and not measure(str(tmp_path / "absent")).is_partial
+    monkeypatch.setattr(os, "open", deny)  # no file mode stops root
+    use = measure(str(tmp_path))
+    assert use.is_partial and use.inodes == 3
+
+
+def test_a_scan_continues_in_its_tree_when_a_directory_is_moved_away(tmp_path: Path) -> None:
+    for size in (1, 2, 3):
+        (tmp_path / f"tree/parent/{size}").mkdir(parents=True)
+        (tmp_path / f"tree/parent/{size}/file").write_bytes(bytes(size))
+    sizes = []
+    for status in statuses(str(tmp_path / "tree")):
+        if stat.S_ISREG(status.st_mode):
+            sizes.append(status.st_size)
+            (tmp_path / f"tree/parent/{status.st_size}").rename(tmp_path / str(status.st_size))
+    assert sorted(sizes) == [1, 2, 3]
