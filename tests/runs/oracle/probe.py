@@ -1,4 +1,7 @@
-"""What generated programs observe and do. Each project has a copy, so this module keeps no state and imports little."""
+"""What generated programs observe and do.
+
+Each project has a copy, so this module keeps no state and imports little. A function calls only the functions above.
+"""
 
 import json
 import os

@@ -35,10 +35,12 @@ REGRESSIONS = {
     110: "a run patches",
     771: "cuda120",
     925: "poetry.lock: path",
+    1134: "poetry.lock: explicit source",
     630: "poetry.lock: source by extra",
     435: 'poetry.lock: platform = "!=win32"',
     921: 'poetry.lock: python = ">',
     1381: 'poetry: python = "~3.6 || ~3.7"',
+    3224: "poetry: version ~1.0 || ~2.0",
 }
 """Seeds on which release 0.4.0 fails, each with the feature that shows the fault."""
 SAMPLE = range(33)

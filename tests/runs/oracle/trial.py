@@ -54,6 +54,17 @@ def try_case(bed, case):
         shutil.rmtree(trial.root)
 
 
+def _probe_source(program):
+    """Only the functions that the program needs, since orch takes time to analyse each function."""
+    imports, *functions = Path(probe.__file__).read_text().split("\n\n\n")
+    needed = ""
+    for function in reversed(functions):
+        name = re.match(r"def (\w+)", function)[1]
+        if f"{name}(" in program + needed:
+            needed = f"\n{function}\n{needed}"
+    return imports + needed
+
+
 class Trial:
     def __init__(self, bed, case):
         self.bed, self.case = bed, case
@@ -83,7 +94,7 @@ class Trial:
     def build(self):
         (self.home / "tmp").mkdir(parents=True)
         files, commands = install(self.case, self.case.files)
-        files["probe.py"] = Path(probe.__file__).read_bytes()
+        files["probe.py"] = _probe_source(files["main.py"] + files.get("tasks.py", ""))
         for name, content in files.items():
             path = self.project / name
             path.parent.mkdir(parents=True, exist_ok=True)

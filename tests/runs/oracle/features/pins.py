@@ -180,9 +180,11 @@ def _uv_project(lines):
 
 
 def _poetry_project(lines):
-    text = _project(lines) + _table("tool.poetry", ["package-mode = false"])
+    text = _project(lines) if lines("dependencies") else ""
+    text += _table("tool.poetry", ["package-mode = false"])
     text += _table("build-system", ['requires = ["poetry-core"]', 'build-backend = "poetry.core.masonry.api"'])
-    text += _table("tool.poetry.dependencies", lines("poetry")) + _table("tool.poetry.group", lines("poetry groups"))
+    text += _table("tool.poetry.dependencies", ['python = ">=3.6"', *lines("poetry")])
+    text += _table("tool.poetry.group", lines("poetry groups"))
     for name in RELEASES:
         priority = "primary" if name == "main" else "explicit"
         text += _table(
