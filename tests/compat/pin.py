@@ -283,6 +283,7 @@ async def record(out):
         runs = await asyncio.to_thread(run_python, cluster.address, token)
         await until(lambda: cluster.server.state().rows("job_history"))
         await until(lambda: all(cluster.server.state().job("default", one).status == "dead" for one in runs.values()))
+        await until(lambda: cluster.server.state().rows("data_clock"), timeout=600)
         await purge_a_running_job(cluster, client)
         request = urllib.request.Request(f"{cluster.address}/v1/operator/snapshot", headers={"X-Nomad-Token": token})
         index = None

@@ -13,6 +13,7 @@ import orch
 from orch.model.command_history import HistoryUpdate
 from tests.sdk.projects import write
 from tests.support.cluster import until
+from tests.support.wait import wait_until
 
 TIMEOUT = 120
 PROJECT = {
@@ -32,6 +33,16 @@ PROJECT = {
         for number in range(int(lines)):
             print(name, number, "." * 100)
         print(name, "warns", file=sys.stderr)
+    """,
+    "item.sh": """
+        index=$ORCH_ARRAY_INDEX
+        [ $index -lt 3 ] || [ $STAGE = after ] || exec sleep 1000
+        echo item $index $STAGE
+        [ $index$STAGE != 1before ] || exit 3
+        mkdir -p out
+        echo $STAGE > out/stage.txt
+        yes $index | head -c 3000000 > out/$index.bin
+        ln -s $index.bin out/$index.link
     """,
     "resume.py": """
         import os, pathlib, time
@@ -120,12 +131,16 @@ class RunRecorder:
         large.result(TIMEOUT)
         training = self._script("interrupted", "resume.py", checkpoint="checkpoints")
         sweep = remote(square).map(range(6), max_parallel=1)
-        self.jobs |= {"large result": large.id, "map": sweep.id}
+        files = {"working_dir": self._project, "outputs": ["out"]}
+        array = orch.run_command("sh", "item.sh", array=range(6), max_parallel=1, **files, **self._settings)
+        self.jobs |= {"large result": large.id, "map": sweep.id, "array": array.id}
+        wait_until(lambda: len(array.items()) == 3, "half of the array", timeout=TIMEOUT)
         next(line for line in training.logs(follow=True) if "halfway" in line)
         next(position for position, _ in sweep.as_completed() if position == 2)
         self._set_stage(None)
         self._script("queued", "produce.py", "queued", "3")
-        stopped = [self._client.get(f"/v1/job/{run.id}/allocations").data[0]["ID"] for run in (training, sweep)]
+        running = (training, sweep, array)
+        stopped = [self._client.get(f"/v1/job/{run.id}/allocations").data[0]["ID"] for run in running]
         for alloc_id in stopped:
             self._client.put(f"/v1/allocation/{alloc_id}/stop")
         return stopped

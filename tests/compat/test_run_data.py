@@ -19,12 +19,14 @@ from tests.sdk.projects import cli
 from tests.support.cluster import LocalCluster, _listens, until
 from tests.support.marks import needs_isolation
 from tests.support.ports import free_port
+from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
 
 TIMEOUT = 90
 FOREVER = "876000h"
 WITH_RUN_DATA = [path for path in PINNED if "run_data" in read_expected(path)]
+WITH_ARRAY = [path for path in WITH_RUN_DATA if "array" in read_expected(path)["run_data"]["jobs"]]
 
 
 async def start_server(cluster, options):
@@ -169,3 +171,38 @@ def test_an_interrupted_map_makes_only_the_remaining_calls(fixtures, resumed):
         pytest.skip("the fixture's function was pickled by another minor version of Python")
     values = resumed.job("map").results(TIMEOUT)
     assert values == [(0, "before"), (1, "before"), (4, "before"), (9, "after"), (16, "after"), (25, "after")]
+
+
+def check_items(upgraded, directory, stages):
+    """The items that have succeeded, and the stage in which each ran."""
+    array = upgraded.job("array")
+    logs = {item.index: item.log() for item in array.items() if item.exit_code == 0}
+    assert logs == {index: f"item {index} {stage}\n" for index, stage in stages.items()}
+    stdout_of(upgraded, directory.parent, "job", "outputs", "-o", directory.name, array.id)
+    out = directory / "out"
+    assert len(list(out.iterdir())) == 3 * len(stages)
+    for index, stage in stages.items():
+        assert (out / f"stage.item-{index}.txt").read_text() == f"{stage}\n"
+        assert (out / f"{index}.bin").read_bytes() == b"%d\n" % index * 1_500_000
+        assert str((out / f"{index}.link").readlink()) == f"{index}.bin"
+
+
+@needs_isolation
+@pytest.mark.parametrize("pinned", WITH_ARRAY, ids=lambda path: path.name)
+def test_a_half_finished_array_is_read_finished_and_retried(pinned, tmp_path):
+    with opened(pinned, tmp_path, {}) as upgraded:
+        array = upgraded.job("array")
+        assert [item.exit_code for item in array.items()] == [0, 3, 0]
+        stages = {0: "before", 2: "before"}
+        check_items(upgraded, tmp_path / "half", stages)
+
+        upgraded.add_node()
+        array.results(TIMEOUT, return_errors=True)
+        stages |= {3: "after", 4: "after", 5: "after"}
+        check_items(upgraded, tmp_path / "finished", stages)
+
+        client = upgraded.cluster.client
+        wait_until(lambda: client.get(f"/v1/job/{array.id}").data["Status"] == "dead", "the array's end")
+        array.retry_failed()
+        array.results(TIMEOUT)
+        check_items(upgraded, tmp_path / "retried", stages | {1: "after"})
