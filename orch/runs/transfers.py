@@ -12,15 +12,15 @@ from typing import Final, Self, TypeVar, final
 
 from orch.client.run_data import open_remote
 from orch.client.sync_client import Client
-from orch.model.errors import DiskFull, SystemFailure
+from orch.model.errors import Unavailable
 from orch.model.stored import JobKey
 from orch.rundata.remote import Remote
 from orch.runs import threads
+from orch.runs.retries import patiently
 
 T = TypeVar("T")
 
 OUTAGE_SECONDS: Final = 120.0
-RETRY_PAUSE_SECONDS: Final = 0.25
 QUIET_SECONDS = 2.0
 """A shorter transfer shows no progress."""
 REDRAW_SECONDS: Final = 0.2
@@ -40,14 +40,13 @@ def open_store(client: Client, job: JobKey, outage_seconds: float, *, space: str
     check_cancelled = threads.checker()
 
     def retry(step: Callable[[], T]) -> T:
-        deadline = time.monotonic() + outage_seconds
-        while True:
-            check_cancelled()
-            try:
-                return step()
-            except SystemFailure as error:
-                if isinstance(error, DiskFull) or time.monotonic() >= deadline or closed.wait(RETRY_PAUSE_SECONDS):
-                    raise
+        def attempt() -> T:
+            check_cancelled()  # of the thread that opened the store
+            if closed.is_set():
+                raise Unavailable("the transfer has ended")
+            return step()
+
+        return patiently(attempt, time.monotonic() + outage_seconds, over=closed)
 
     try:
         with open_remote(client, job, retry, space=space) as remote:

@@ -16,12 +16,12 @@ from orch.client.logs import ARCHIVE_UNREADABLE, Rotation, log_frames
 from orch.model.errors import NotFound, OrchError, SystemFailure, Unavailable
 from orch.model.run_data import LOST_OUTPUT_KEY
 from orch.model.shares import INTERRUPTED_EVENT
+from orch.runs.retries import NO_DEADLINE, PAUSE_SECONDS, patiently
 from orch.sdk.handle import JobHandle
 from orch.sdk.logs import Source, follow_logs
 
 T = TypeVar("T")
 
-RETRY_SECONDS: Final = 1.0
 START_WAIT: Final = "200ms"
 HEAD_BYTES: Final = 64
 HISTORY_MARK: Final = ARCHIVE_UNREADABLE[: ARCHIVE_UNREADABLE.index(b" output")]
@@ -129,13 +129,8 @@ class AttachedOutput:
                 self.on_gap(f"the node could not write {size} bytes of the task's output to its disk")
 
     def _retry(self, request: Callable[[], T]) -> T:
-        while not self.over.is_set():
-            try:
-                return request()
-            except SystemFailure as error:
-                self._pause(error)
-        return request()
+        return patiently(request, NO_DEADLINE, over=self.over, on_pause=self.on_pause)
 
     def _pause(self, error: OrchError) -> None:
         self.on_pause(error)
-        self.over.wait(RETRY_SECONDS)
+        self.over.wait(PAUSE_SECONDS)

@@ -222,17 +222,19 @@ class JobHandle(CallResults[R]):
     def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[Progress]:
         """The job's progress at each change, or at once without `blocks`. Raises: Timeout, with the job's state."""
         index, has_warned, is_confirming = 0, False, False
+
+        def read() -> tuple[Progress, int]:
+            progress, next_index = self._progress(index, min(begun + timeout - time.monotonic(), POLL_SECONDS))
+            self._check_not_replaced(progress.job, goal)
+            return progress, next_index
+
         while True:
             threads.checker()()
             left = timeout - (time.monotonic() - begun)
             try:
-                progress, index = self._progress(index, min(left, POLL_SECONDS))
-                self._check_not_replaced(progress.job, goal)
+                progress, index = retries.patiently(read, begun + timeout)
             except SystemFailure as error:
-                if left <= 0:
-                    raise Timeout(f"job {self.id!r} was not seen {goal} after {timeout:g} s: {error}") from error
-                time.sleep(min(left, POLL_SECONDS / 4))
-                continue
+                raise Timeout(f"job {self.id!r} was not seen {goal} after {timeout:g} s: {error}") from error
             yield progress
             if left <= 0:
                 raise Timeout(f"job {self.id!r} was not {goal} after {timeout:g} s: {self._state(progress)}")

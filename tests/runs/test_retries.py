@@ -1,0 +1,55 @@
+"""Which failures the client of a run waits out, and for how long."""
+
+import threading
+import time
+
+import pytest
+
+from orch.model.errors import DiskFull, Forbidden, NoLeader, NotFound, Timeout, Unavailable
+from orch.runs import retries
+from orch.runs.retries import NO_DEADLINE, patiently
+
+
+@pytest.fixture(autouse=True)
+def no_pauses(monkeypatch):
+    monkeypatch.setattr(retries, "PAUSE_SECONDS", 0)
+
+
+def failing(*kinds):
+    errors = [kind(f"try {number}") for number, kind in enumerate(kinds, 1)]
+
+    def request():
+        if errors:
+            raise errors.pop(0)
+        return "response"
+
+    return request
+
+
+def test_an_outage_is_waited_out_and_reported():
+    seen = []
+    assert patiently(failing(NoLeader, Unavailable, Timeout), on_pause=seen.append) == "response"
+    assert list(map(type, seen)) == [NoLeader, Unavailable, Timeout]
+
+
+@pytest.mark.parametrize("kind", [Forbidden, NotFound])
+def test_a_rejection_is_final(kind):
+    with pytest.raises(kind):
+        patiently(failing(kind), NO_DEADLINE)
+
+
+def test_only_a_caller_without_a_deadline_waits_for_space():
+    assert patiently(failing(DiskFull), NO_DEADLINE) == "response"
+    with pytest.raises(DiskFull):
+        patiently(failing(DiskFull))
+
+
+def test_each_limit_gives_the_last_error():
+    outage = [Timeout] * 5
+    with pytest.raises(Timeout, match="try 1"):
+        patiently(failing(*outage), time.monotonic())
+    with pytest.raises(Timeout, match="try 3"):
+        patiently(failing(*outage), tries=3)
+    over = threading.Event()
+    with pytest.raises(Timeout, match="try 2"):
+        patiently(failing(*outage), NO_DEADLINE, over=over, on_pause=lambda _: over.set())
