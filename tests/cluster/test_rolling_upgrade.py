@@ -2,21 +2,13 @@
 
 from __future__ import annotations
 
-import json
-import secrets
 import shutil
 import subprocess
 import sys
-import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from itertools import count, pairwise
 
-import psutil
 import pytest
 
-import orch
 from orch.actors.installation import own_release
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
@@ -24,34 +16,24 @@ from orch.model.levels import FINALIZE, FORMAT_VERSION
 from tests.cluster import next_release
 from tests.cluster.hosts import fresh_hosts
 from tests.manual.examples import example
+from tests.support.upgrades import (
+    SERVERS,
+    Workload,
+    check_undisturbed,
+    follow_page,
+    install_old,
+    lasting_processes,
+    print_logs,
+    start_agents,
+    start_service,
+    versions,
+)
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 HOSTS = "abcde"
-SERVERS = "abc"
 OLD, NEW = own_release().version, next_release.VERSION
-CONFIG = """
-name      = "{name}"
-bind_addr = "{address}"
-server {{
-  enabled          = {is_server}
-  bootstrap_expect = 3
-}}
-client {{
-  enabled = true
-  servers = ["a", "b", "c"]
-}}
-plugin "raw_exec" {{
-  config {{ enabled = true }}
-}}
-"""
-SLEEP = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sleep", "args": ["3000"]}}
-SERVICE = {
-    "ID": "steady",
-    "Constraints": [{"Operand": "distinct_hosts"}],
-    "TaskGroups": [{"Name": "g", "Count": len(HOSTS), "Tasks": [SLEEP | {"Resources": {"CPU": 20, "MemoryMB": 32}}]}],
-}
 
 
 def use_another_patch_release(hosts, *names):
@@ -67,19 +49,7 @@ def use_another_patch_release(hosts, *names):
 def install(hosts):
     next_release.build_wheels(next((hosts.root / "dist").glob("*.whl")), hosts.root)
     use_another_patch_release(hosts, "b", "e")
-    for name in HOSTS:
-        address = hosts.net.address(name)
-        hosts.run(name, f"export ORCH_ADDR=http://{address}:4646 ORCH_CLOUD_METADATA_URL=off")
-        hosts.run(name, f"ln -s {hosts.root}/old {hosts.root}/new .; pip install old/*.whl; python -V")
-        config = CONFIG.format(name=name, address=address, is_server=json.dumps(name in SERVERS))
-        hosts.write(name, "/etc/orch/agent.hcl", config)
-
-
-def start_agents(hosts):
-    token = secrets.token_hex(32)
-    for name in HOSTS:
-        hosts.run(name, f"umask 077; echo {token} > /etc/orch/ray-token")
-        hosts.run(name, "setsid orch agent -config /etc/orch > agent.log 2>&1 &")
+    install_old(hosts)
 
 
 def start_own_ray(hosts):
@@ -91,91 +61,6 @@ def start_own_ray(hosts):
             hosts.run("a", f"scp -rp ~/.ray {name}:")
         hosts.run(name, f"ray start {role} --object-store-memory=80000000")
     hosts.run("a", "orch up")
-
-
-class Workload:
-    """Writes variables through every host, and runs one map after another."""
-
-    def __init__(self, hosts):
-        self.addresses = [f"http://{hosts.net.address(name)}:4646" for name in HOSTS]
-        self.client = Client(self.addresses[0])
-        self.written = {}
-        """When the write of each variable was acknowledged."""
-        self.maps = 0
-        self._is_over = threading.Event()
-
-    def get(self, path):
-        with suppress(OrchError):
-            return self.client.get(path).data
-        return []
-
-    @contextmanager
-    def running(self):
-        with ThreadPoolExecutor(len(HOSTS) + 1) as threads:
-            work = [threads.submit(self._write, name, one) for name, one in zip(HOSTS, self.addresses, strict=True)]
-            work.append(threads.submit(self._map))
-            try:
-                wait_until(lambda: self.maps or work[-1].done(), "the first map", timeout=180)
-                yield
-            finally:
-                self._is_over.set()
-            for future in work:
-                future.result()
-
-    def _write(self, name, address):
-        client = Client(address)
-        for number in count():
-            if self._is_over.wait(0.5):
-                return
-            with suppress(OrchError):
-                client.put(f"/v1/var/{name}/{number}", {"Items": {"k": "v"}})
-                self.written[f"{name}/{number}"] = time.monotonic()
-
-    def _map(self):
-        @orch.function(cluster=orch.connect(self.addresses[-1]), cpu=20, memory="200MiB")
-        def square(number):
-            time.sleep(4)
-            return number * number
-
-        while not self._is_over.is_set():
-            numbers = range(16 if self.maps else 2)
-            assert square.map(numbers, max_parallel=2).results(300) == [number**2 for number in numbers]
-            self.maps += 1
-
-    def pause(self, since):
-        """The longest time without an acknowledged write."""
-        times = sorted(at for at in self.written.values() if at > since)
-        return max(later - earlier for earlier, later in pairwise([since, *times]))
-
-
-def lasting_processes(hosts):
-    """Ray's daemons, the agents and the service's tasks."""
-    processes = set()
-    for name in HOSTS:
-        for pid in hosts.net.pids(name):
-            with suppress(psutil.Error):
-                process = psutil.Process(pid)
-                words = process.cmdline()
-                is_agent = words[-3:] == ["agent", "-config", "/etc/orch"]
-                if process.name() in ("raylet", "gcs_server") or is_agent or words[-1:] == ["3000"]:
-                    processes.add((name, process.name(), pid))
-    return {(name, "orch" if program.startswith("python") else program, pid) for name, program, pid in processes}
-
-
-def follow_page(hosts, marker, names):
-    """One server host at a time, then the other hosts together. Returns the output on the server hosts."""
-
-    def follow(name):
-        return hosts.run(name, "set -e\n" + example("upgrades.md", marker))
-
-    output = "".join(follow(name) for name in names if name in SERVERS)
-    with ThreadPoolExecutor() as threads:
-        list(threads.map(follow, [name for name in names if name not in SERVERS]))
-    return output
-
-
-def versions(load):
-    return [member["Version"] for member in load.client.get("/v1/operator/upgrade/status").data["Members"]]
 
 
 def check_next_level_is_closed(client):
@@ -232,9 +117,7 @@ def test_five_hosts_upgrade_roll_back_and_finalize(start):
             install(hosts)
             start(hosts)
             load = Workload(hosts)
-            wait_until(lambda: [one["Status"] for one in load.get("/v1/nodes")] == ["ready"] * 5, "nodes", timeout=300)
-            load.client.register_job(SERVICE)
-            wait_until(lambda: sum(one[1] == "sleep" for one in lasting_processes(hosts)) == 5, "the service's tasks")
+            start_service(hosts, load)
             before = lasting_processes(hosts)
             with load.running():
                 began = time.monotonic()
@@ -246,16 +129,4 @@ def test_five_hosts_upgrade_roll_back_and_finalize(start):
             pause = load.pause(began)
             print(f"{len(load.written)} writes, {load.maps} maps, longest pause {pause:.2f} s")
         finally:
-            for log in sorted(hosts.root.glob("*/home/agent.log")):
-                print(f"--- {log}\n{log.read_text()[-6000:]}")
-
-
-def check_undisturbed(load):
-    assert load.written.keys() <= {variable["Path"] for variable in load.client.get("/v1/vars").data}
-    for alloc in load.client.get("/v1/allocations").data:
-        assert alloc["ClientStatus"] not in ("lost", "failed", "unknown"), alloc
-        assert not any(state["Restarts"] for state in (alloc["TaskStates"] or {}).values()), alloc
-    for node in load.client.get("/v1/nodes").data:
-        events = load.client.get(f"/v1/node/{node['ID']}").data["Events"]
-        assert not [event for event in events if "heartbeat missed" in event["Message"]], node["Name"]
-    assert len(load.client.get("/v1/job/steady/allocations").data) == len(HOSTS)
+            print_logs(hosts)

@@ -8,6 +8,8 @@ import pytest
 EXPECTED = (
     # recordings that are not in the repository
     "no vectors at",
+    # a shallow clone, or an archive of the source
+    "this checkout lacks the history",
     # the kernel and the hardware
     "a kernel with Landlock 6 is needed",
     "crun cannot isolate tasks on this host",

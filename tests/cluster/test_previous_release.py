@@ -1,0 +1,105 @@
+"""Three hosts of the real previous release follow docs/upgrades.md to this checkout, with a step back."""
+
+import pytest
+
+from orch.actors.installation import own_release
+from orch.model.levels import FORMAT_VERSION
+from tests.cluster.hosts import fresh_hosts
+from tests.manual.examples import example
+from tests.support import upgrades
+from tests.support.releases import build_previous_wheel
+from tests.support.wait import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+
+MODULE = """
+import orch
+
+@orch.function(cpu=20, memory="200MiB")
+def square(number):
+    return number * number
+"""
+PROGRAM = """
+import pathlib, sys
+import orch, squares
+
+place = [orch.Constraint("${node.unique.name}", "=", sys.argv[1])]
+settings = {"cpu": 20, "memory": "200MiB", "constraint": place, "outputs": ["out"]}
+pathlib.Path("notes").write_text("uploaded")
+script = orch.run_command("sh", "-c", "echo edited > notes; mkdir -p out; seq 200000 > out/model", **settings)
+item = "mkdir -p out; seq 200000 > out/$ORCH_ARRAY_INDEX"
+array = orch.run_command("sh", "-c", item, array=range(2), max_parallel=1, **settings)
+assert squares.square.options(constraint=place).map(range(3), max_parallel=1).results(120) == [0, 1, 4]
+array.results(120)
+script.wait("complete", timeout=120)
+print(script.id, array.id)
+"""
+
+
+def run_program(hosts, client, node):
+    """The SDK of one host runs a command, an array and a map on a node. Returns the jobs with outputs."""
+    hosts.run(client, "mkdir -p project")
+    hosts.write(client, "project/squares.py", MODULE)
+    hosts.write(client, "project/program.py", PROGRAM)
+    jobs = hosts.run(client, f"cd project && python program.py {node}").split()[-2:]
+    check_outputs(hosts, client, jobs)
+    return jobs
+
+
+def check_outputs(hosts, client, jobs):
+    downloads = "; ".join(f"orch job outputs {job}" for job in jobs)
+    hosts.run(client, f"set -e; cd $(mktemp -d); {downloads}; for f in model 0 1; do seq 200000 | cmp - out/$f; done")
+
+
+def make_leader(hosts, load, name):
+    def server():
+        servers = load.client.get("/v1/operator/raft/configuration").data["Servers"]
+        return next(one for one in servers if one["Address"].startswith(f"{hosts.net.address(name)}:"))
+
+    if not server()["Leader"]:
+        load.client.put("/v1/operator/raft/transfer-leadership", id=server()["ID"])
+    wait_until(lambda: server()["Leader"], f"{name} to lead")
+
+
+def test_the_previous_release_upgrades_host_by_host():
+    with fresh_hosts(*"abc") as hosts:
+        build_previous_wheel(hosts.root / "old")
+        (hosts.root / "new").symlink_to("dist")
+        try:
+            upgrades.install_old(hosts)
+            upgrades.start_agents(hosts)
+            load = upgrades.Workload(hosts)
+            upgrades.start_service(hosts, load)
+            before = upgrades.lasting_processes(hosts)
+            with load.running(maps=False):
+                upgrade(hosts, load)
+            upgrades.check_undisturbed(load)
+            assert upgrades.lasting_processes(hosts) == before
+        finally:
+            upgrades.print_logs(hosts)
+
+
+def upgrade(hosts, load):
+    (old,) = set(upgrades.versions(load))
+    new = own_release().version
+    assert old != new
+
+    upgrades.follow_page(hosts, "install new/", "a")
+    assert set(upgrades.versions(load)) == {old, new}
+    make_leader(hosts, load, "b")
+    runs = [run_program(hosts, client="b", node="a")]
+    make_leader(hosts, load, "a")  # the old servers must read what the new leader writes
+    runs.append(run_program(hosts, client="a", node="b"))
+    runs.append(run_program(hosts, client="a", node="a"))
+    assert "stays at" in hosts.run("a", example("upgrades.md", "upgrade finalize"), code=1)
+
+    upgrades.follow_page(hosts, "install old/", "a")
+    assert set(upgrades.versions(load)) == {old}
+    check_outputs(hosts, "a", runs[-1])
+
+    upgrades.follow_page(hosts, "install new/", "abc")
+    assert set(upgrades.versions(load)) == {new}
+    assert f"level {FORMAT_VERSION}" in hosts.run("a", example("upgrades.md", "upgrade finalize"))
+    run_program(hosts, client="c", node="c")
+    for jobs in runs:
+        check_outputs(hosts, "c", jobs)
