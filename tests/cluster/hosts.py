@@ -119,6 +119,13 @@ class Hosts:
         assert code in (None, done.returncode), f"{command} on {host} exited with {done.returncode}:\n{text}"
         return text
 
+    def add_all_packages(self, host: str) -> None:
+        """Put this checkout's packages into the host's own environment, where isolated tasks see them too."""
+        site = sysconfig.get_path("purelib", "venv", {"base": str(self.root / host / "venv")})
+        for link in (self.root / "packages").iterdir():
+            copy = ["cp", "--archive", "--remove-destination", str(link.resolve()), site]
+            run(*copy, *["--link"] * (link.stat().st_dev == self.root.stat().st_dev))
+
     def write(self, host: str, path: str, text: str) -> None:
         self.run(host, f"printf %s {shlex.quote(text)} > {path}")
 
