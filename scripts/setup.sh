@@ -4,9 +4,10 @@
 #   scripts/setup.sh              a virtual environment in .venv with orch, which is all that the demo needs
 #   scripts/setup.sh --fast       that, and the linters, also in .venv
 #   scripts/setup.sh --test       that, and the system packages and programs of the slow tests
-#   scripts/setup.sh --extended   that, and what the extended tests need
+#   scripts/setup.sh --lane NAME  that, and what one lane of the extended tests needs
+#   scripts/setup.sh --extended   that, for all lanes
 #
-# Needs bash and Python 3.11 to 3.14. The last two also need apt, and root or sudo if a system package is missing.
+# Needs bash and Python 3.11 to 3.14. The last three also need apt, and root or sudo if a system package is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -104,6 +105,14 @@ install_locked_packages() {
     fi
 }
 
+install_beside_lock() {
+    sed -n 's/ *\\$//; /^[a-z].*==/p' requirements.lock >.venv/constraints.txt
+    UV_SYSTEM_CERTS=1 .venv/bin/uv pip install --quiet --python .venv/bin/python --compile-bytecode \
+        --constraint .venv/constraints.txt "$@"
+}
+
+is_needed() { [[ " $needs " == *" $1 "* ]]; }
+
 make_environment() {
     # Debian's Python lacks pip without the package python3-venv. Unpacking the package with pip's wheel needs no root.
     local download apt
@@ -148,20 +157,26 @@ fish fish
 ip iproute2
 /usr/lib/cni/bridge containernetworking-plugins
 ps procps"
-EXTENDED_PACKAGES="debootstrap debootstrap
-/usr/lib/wine/wine64 wine64
+GUEST_PACKAGES="debootstrap debootstrap"
+WINE_PACKAGES="/usr/lib/wine/wine64 wine64
 /usr/lib/wine/wineapploader wine
 ld binutils"
 
+python=$(find_python)
 tier=${1:-}
+packages=$TEST_PACKAGES
+needs=""
 case $tier in
     "" | --fast) packages="" ;;
-    --test) packages=$TEST_PACKAGES ;;
-    --extended) packages=$TEST_PACKAGES$'\n'$EXTENDED_PACKAGES ;;
-    *) fail "usage: scripts/setup.sh [--fast | --test | --extended]" ;;
+    --test) ;;
+    --lane) needs=$("$python" -m scripts.lanes --needs "${2:-}") ;;
+    --extended) needs=$("$python" -m scripts.lanes | xargs "$python" -m scripts.lanes --needs) ;;
+    *) fail "usage: scripts/setup.sh [--fast | --test | --lane NAME | --extended]" ;;
 esac
+! is_needed guest || packages+=$'\n'$GUEST_PACKAGES
+! is_needed wine || packages+=$'\n'$WINE_PACKAGES
+! is_needed valgrind || packages+=$'\n'"valgrind valgrind"
 
-python=$(find_python)
 version=$("$python" -c 'import sys; print(f"{sys.version_info[0]}.{sys.version_info[1]}")')
 
 if [ -n "$packages" ]; then
@@ -193,15 +208,15 @@ fi
 if [ -n "$packages" ]; then
     install_program vault
     install_program consul
-    if [ "$tier" = --extended ]; then
+    if is_needed frameworks; then
         say "installing the frameworks of the examples (several GiB)"
-        sed -n 's/ *\\$//; /^[a-z].*==/p' requirements.lock >.venv/constraints.txt
-        UV_SYSTEM_CERTS=1 .venv/bin/uv pip install --quiet --python .venv/bin/python --compile-bytecode \
-            --constraint .venv/constraints.txt --requirement examples/requirements.txt
-        install_program nomad
-        install_program rclone
-        install_program weed seaweedfs
-        install_program tofu opentofu
+        install_beside_lock --requirement examples/requirements.txt
+    fi
+    ! is_needed serve || install_beside_lock "ray[serve]" uvloop
+    ! is_needed nomad || install_program nomad
+    ! is_needed stores || { install_program rclone; install_program weed seaweedfs; }
+    ! is_needed tofu || install_program tofu opentofu
+    if is_needed wine; then
         say "installing Windows Python"
         tests/windows/setup.sh || say "Windows Python could not be installed: its tests are skipped"
     fi

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test the ends of the ranges in pyproject.toml. `scripts/test.sh --extended` runs both.
+# Test the ends of the ranges in pyproject.toml. Each end is a lane of `scripts/test.sh`.
 #
 #   scripts/versions.sh oldest   the tests that start Ray, on the oldest Python with the oldest Ray
 #   scripts/versions.sh newest   those and the fast tests, on the newest Python with the newest Ray
@@ -34,4 +34,4 @@ python -m compileall -q orch
 echo "Testing $(python --version) with $ray"
 [ $# = 0 ] || exec pytest -rfEs "$@"
 [ "$end" = oldest ] || pytest -rfEs -m "not slow and not extended" -n 2
-pytest -rfEs -m "not extended" --lane ray --verbose
+pytest -rfEs -m "not extended" --group ray --verbose

@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from orch.storage.wal import WriteAheadLog
+from scripts.lanes import LANES, lane_of
 from tests.support import wait
 from tests.support.metadata import serve_no_cloud
 from tests.support.ports import refusing_address
@@ -55,7 +56,7 @@ class _Loggers(dict):
 
 logging.root.manager.loggerDict = _Loggers(logging.root.manager.loggerDict)
 
-_SHARED_LANES = {
+_SHARED_GROUPS = {
     "ray": (
         "tests/actors/rpc/test_on_ray.py", "tests/campaign/", "tests/cluster/", "tests/ledger/", "tests/survival/",
         "tests/procedures/", "tests/test_ray_tls.py", "tests/test_tls.py",
@@ -66,62 +67,51 @@ _SHARED_LANES = {
     ),
 }  # fmt: skip
 """The tests that start a Ray cluster, and those that use a container daemon or the host's bridge."""
-_EXTENDED_LANES = {
-    "ray": ("tests/deploy/test_pod.py", "tests/windows/"),
-    "second-ray": (
-        "tests/survival/", "tests/procedures/", "tests/ledger/", "tests/test_benchmarks.py", "tests/campaign/",
-    ),
-    "guest": ("tests/drivers/test_guest.py",),
-    "docker": (
-        "tests/devices/", "tests/sdk/test_image.py", "tests/scenarios/test_documented.py",
-        "tests/scenarios/test_documented_containers.py",
-    ),
-}  # fmt: skip
-"""These take precedence for extended tests, whose clusters would take hours one after another."""
-_FIRST_LANES = (
-    "ray", "second-ray", "guest", "docker", "metrics", "sim", "sdk", "vectors", "api", "ui", "actors", "runtime", "cli",
+_FIRST_GROUPS = (
+    "ray", "docker", "metrics", "sim", "sdk", "vectors", "api", "ui", "actors", "runtime", "cli",
     "manual", "federation", "multiregion", "scenarios", "history",
 )  # fmt: skip
-"""The long lanes start first, so that the run does not end with one busy worker.
+"""The long groups start first, so that the run does not end with one busy worker.
 
 `metrics` and `sim` patch orch's classes, so they get workers in which no session's cluster runs yet.
 """
-_EXTENDED_TIMEOUT = 3600
-_EXTENDED_PATIENCE = 3
-"""Extended tests share the cores with a second cluster or an emulated guest."""
+_EXTENDED_TIMEOUT = 1200
+"""The budget of a whole lane."""
 
 
-def _lane(item: pytest.Item) -> str:
-    lanes = list(_SHARED_LANES.items())
-    if item.get_closest_marker("extended"):
-        lanes = [*_EXTENDED_LANES.items(), *lanes]
-    shared = (lane for lane, paths in lanes if item.nodeid.startswith(paths))
+def _group(item: pytest.Item) -> str:
+    shared = (group for group, paths in _SHARED_GROUPS.items() if item.nodeid.startswith(paths))
     return next(shared, item.nodeid.removeprefix("tests/").partition("/")[0].partition(".")[0])
 
 
+def _is_selected(config: pytest.Config, item: pytest.Item) -> bool:
+    lane = lane_of(item.nodeid) if item.get_closest_marker("extended") else ""
+    return config.getoption("lane") in (None, lane) and config.getoption("group") in (None, _group(item))
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--lane", help="run only the tests of this lane, such as ray or docker")
+    parser.addoption("--lane", choices=list(LANES), help="run only the extended tests of this lane")
+    parser.addoption("--group", help="run only the tests of this group, such as ray or docker")
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """With `--dist loadgroup`, one worker runs the tests of a lane in order, and then takes the next lane.
+    """With `--dist loadgroup`, one worker runs the tests of a group in order, and then takes the next group.
 
-    So one docker daemon exists at a time, and one Ray cluster for each Ray lane. Every other package is a lane of its
-    own, which keeps its tests on the cluster that they share.
+    So one docker daemon and one Ray cluster exist at a time. Every other package is a group of its own, which keeps
+    its tests on the cluster that they share.
     """
-    if lane := config.getoption("lane"):
-        config.hook.pytest_deselected(items=[item for item in items if _lane(item) != lane])
-        items[:] = [item for item in items if _lane(item) == lane]
+    config.hook.pytest_deselected(items=[item for item in items if not _is_selected(config, item)])
+    items[:] = [item for item in items if _is_selected(config, item)]
     for item in items:
         if item.get_closest_marker("extended"):
             item.add_marker(pytest.mark.timeout(config.getoption("timeout") or _EXTENDED_TIMEOUT), append=False)
     if not config.getoption("loadgroup", False):
         return
-    ranks = {lane: rank for rank, lane in enumerate(_FIRST_LANES)}
-    items.sort(key=lambda item: ranks.get(_lane(item), len(ranks)))
+    ranks = {group: rank for rank, group in enumerate(_FIRST_GROUPS)}
+    items.sort(key=lambda item: ranks.get(_group(item), len(ranks)))
     for item in items:
-        item.add_marker(pytest.mark.xdist_group(_lane(item)))
+        item.add_marker(pytest.mark.xdist_group(_group(item)))
 
 
 def pytest_collection_finish() -> None:
@@ -131,7 +121,6 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    wait.patience = _EXTENDED_PATIENCE if item.get_closest_marker("extended") else 1
     # A scheduler that reloads its view must not scan pytest's whole heap: here the servers share its event loop.
     if scheduler := sys.modules.get("orch.actors.scheduler"):
         scheduler.gc = SimpleNamespace(collect=gc.collect, freeze=gc.freeze, unfreeze=lambda: None)

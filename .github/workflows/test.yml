@@ -3,35 +3,56 @@ name: Test
 on:
   push:
     branches: [main]
-    tags: ["v*"]
   pull_request:
-  workflow_dispatch:
-    inputs:
-      extended:
-        description: Run the extended tests instead
-        type: boolean
+  workflow_call:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.event_name }}-${{ github.ref }}
+  group: test-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  test:
+  linux:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ inputs.extended && 360 || 60 }}
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.12", "3.13", "3.14"]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - uses: mamba-org/setup-micromamba@v3
+      # The tests of isolation and networks need root.
+      - run: sudo env "PATH=$PATH" CI=true scripts/test.sh
+
+  portable:
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - os: macos-15
+            tests: >-
+              tests/platform/posix_contract.py tests/runtime/fs/test_confined.py tests/runtime/fs/test_files.py
+              tests/storage -k "not Docker"
+          - os: windows-2025
+            tests: --noconftest tests/windows/inside --ignore tests/windows/inside/test_docker.py
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
-      - uses: mamba-org/setup-micromamba@v2
-      # The tests of isolation and networks need root.
-      - run: sudo env "PATH=$PATH" CI=true scripts/test.sh "$TIER"
-        env:
-          TIER: ${{ inputs.extended && '--extended' || '' }}
+      - run: python -m pip install --editable ".[test]"
+      - run: python -m pytest -rfEs ${{ matrix.tests }}

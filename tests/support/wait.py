@@ -12,8 +12,6 @@ TIMEOUT = 120.0
 """Timeout in seconds for steps that should take about one second; generous, so that a busy machine fails no test."""
 max_backoff = 0.0
 """Seconds up to which a long wait extends its polling interval. Only tests set this, since benchmarks time waits."""
-patience = 1
-"""Multiplies every timeout. A timeout detects a hang; the benchmarks measure speed."""
 _LONGEST_PAUSE = 2.0
 
 
@@ -21,7 +19,6 @@ def wait_until(
     condition: Callable[[], T], what: str = "the condition", timeout: float = TIMEOUT, interval: float = 0.005
 ) -> T:
     """Poll until `condition` returns a truthy value, and return that value; fail after `timeout` seconds."""
-    timeout *= patience
     started = time.monotonic()
     while True:
         asked = time.monotonic()

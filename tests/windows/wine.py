@@ -33,7 +33,7 @@ ORCH: Final = ("-c", "from orch.cli.main import run; run()")
 def missing() -> str:
     """Why wine cannot run here; empty if it can."""
     if not Path(LOADER).exists() or not (PYTHON.parent / "installed").exists():
-        return "wine or Windows Python is not installed: run scripts/setup.sh --extended"
+        return "wine or Windows Python is not installed: run scripts/setup.sh --lane windows"
     return "" if os.getuid() == 0 else "only root can create the namespaces"
 
 

@@ -1,0 +1,59 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "23 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      lanes: ${{ steps.list.outputs.lanes }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - id: list
+        run: echo "lanes=$(python3 -m scripts.lanes --json)" >>"$GITHUB_OUTPUT"
+
+  lane:
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40 # with the set-up
+    strategy:
+      fail-fast: false
+      matrix:
+        lane: ${{ fromJSON(needs.list.outputs.lanes) }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: mamba-org/setup-micromamba@v3
+      - run: sudo env "PATH=$PATH" CI=true scripts/test.sh --lane "$LANE"
+        env:
+          LANE: ${{ matrix.lane }}
+
+  hunt:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: mamba-org/setup-micromamba@v3
+      - run: sudo env "PATH=$PATH" CI=true scripts/setup.sh --test
+      - run: sudo env "PATH=$PWD/.venv/bin:$PATH" python -m scripts.hunt --minutes 60

@@ -1,0 +1,77 @@
+"""The lanes of the extended tests: `scripts/test.sh --lane NAME` sets up and runs a lane.
+
+    python -m scripts.lanes                 the names
+    python -m scripts.lanes --json          the names, for a workflow's matrix
+    python -m scripts.lanes --needs NAME    what `scripts/setup.sh` installs for the lane
+
+A lane has a budget of 20 minutes on two cores. This module runs before the set-up, so it imports only the standard
+library.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from typing import Final, NamedTuple
+
+
+class Lane(NamedTuple):
+    """`tests` are starts of test IDs below `tests/`. `needs` come on top of what the slow tests need."""
+
+    tests: tuple[str, ...] = ()
+    needs: tuple[str, ...] = ()
+
+
+LANES: Final = {
+    "core": Lane(("",)),
+    "runs": Lane(("sdk/", "runs/", "compat/", "manual/", "ui/"), ("frameworks",)),
+    "programs": Lane(("cluster/test_team_programs.py",), ("frameworks", "serve")),
+    "frameworks": Lane(
+        ("cluster/test_frameworks.py", "cluster/test_sweep_examples.py", "devices/", "hosts/"), ("frameworks",)
+    ),
+    "real-size": Lane(("cluster/test_real_size.py",), ("frameworks", "stores")),
+    "peers": Lane(("cli/test_migrate.py", "deploy/", "history/", "rundata/"), ("nomad", "stores", "tofu")),
+    "job-fields": Lane(("scenarios/test_documented.py",)),
+    "scenarios": Lane(("scenarios/",)),
+    "containers": Lane(("drivers/", "platform/", "runtime/", "scenarios/test_documented_containers.py")),
+    "guest": Lane(("drivers/test_guest.py",), ("guest",)),
+    "windows": Lane(("windows/",), ("wine",)),
+    "clusters": Lane(("cluster/",)),
+    "regions": Lane(("cluster/test_region",)),
+    "ledger": Lane(("ledger/",)),
+    "upgrades": Lane(("cluster/test_rolling_upgrade.py", "survival/test_upgrade.py")),
+    "procedures": Lane(("procedures/",)),
+    "agents": Lane(("survival/test_agent.py", "survival/test_dedicated.py", "survival/test_group.py")),
+    "survival": Lane(("survival/",)),
+    "campaign": Lane(("campaign/",)),
+    "benchmarks": Lane(("test_benchmarks.py", "test_instructions.py"), ("stores", "valgrind")),
+    "guarantees": Lane(("guarantees/", "sim/test_guarantees.py")),
+    "simulations": Lane(("sim/",)),
+    # scripts/versions.sh runs these.
+    "oldest": Lane(),
+    "newest": Lane(),
+}
+
+
+def lane_of(test_id: str) -> str:
+    """The lane with the longest match, so that each extended test is in exactly one lane."""
+    names = {start: name for name, lane in LANES.items() for start in lane.tests}
+    matches = [start for start in names if test_id.removeprefix("tests/").startswith(start)]
+    return names[max(matches, key=len)]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--json", action="store_true")
+    parser.add_argument("--needs", nargs="+", choices=LANES, metavar="NAME")
+    arguments = parser.parse_args()
+    if arguments.needs:
+        print(*sorted({need for name in arguments.needs for need in LANES[name].needs}))
+    elif arguments.json:
+        print(json.dumps(list(LANES)))
+    else:
+        print(*LANES, sep="\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,33 @@
+"""The lanes of the extended tests name tests that exist, and needs that the set-up knows."""
+
+import re
+import subprocess
+from pathlib import Path
+
+from scripts.lanes import LANES, lane_of
+
+ROOT = Path(__file__).parents[2]
+
+
+def test_each_start_names_a_test_file_once():
+    files = [path.relative_to(ROOT / "tests").as_posix() for path in ROOT.glob("tests/**/test_*.py")]
+    starts = [start for lane in LANES.values() for start in lane.tests]
+    assert len(starts) == len(set(starts))
+    assert [start for start in starts if not any(file.startswith(start) for file in files)] == []
+
+
+def test_the_longest_match_decides_and_no_test_is_left_out():
+    assert lane_of("tests/drivers/test_guest.py::test_boot") == "guest"
+    assert lane_of("tests/drivers/test_exec.py::test_start") == "containers"
+    assert lane_of("tests/new_subject/test_new.py::test_new") == "core"
+
+
+def test_the_setup_installs_each_need():
+    known = set(re.findall(r"\bis_needed (\w+)", (ROOT / "scripts/setup.sh").read_text()))
+    assert known == {need for lane in LANES.values() for need in lane.needs}
+
+
+def test_an_unknown_lane_is_rejected_with_the_names():
+    done = subprocess.run([ROOT / "scripts/test.sh", "--lane", "gest"], capture_output=True, text=True)
+    assert done.returncode == 2
+    assert "gest" in done.stderr and "guest" in done.stderr
