@@ -6,14 +6,13 @@ terraform {
 }
 
 locals {
-  common = {
+  common = merge(var.dedicated == null ? {} : { ray = { dedicated = var.dedicated } }, {
     data_dir   = "/var/lib/orch"
     region     = var.region
     datacenter = var.datacenter
     addresses  = { http = var.http_address }
     acl        = { enabled = var.acl_enabled }
-    ray        = { dedicated = var.dedicated }
-  }
+  })
 
   server = {
     server = {
@@ -36,6 +35,15 @@ locals {
   # These packages would replace a host's Docker CE, so they are installed only if their program is missing.
   engines = { for name, program in { "runc" = "runc", "docker.io" = "dockerd" } : name => program if contains(var.packages, name) }
 
+  # The wheel may be of an earlier release, which lacks the value "auto" or the whole setting.
+  choose_mode = <<-EOT
+    for mode in '"auto"' true; do
+      echo "ray { dedicated = $mode }" > /etc/orch/auto.hcl
+      if /opt/orch/bin/orch config validate /etc/orch > /dev/null 2>&1; then break; fi
+      rm /etc/orch/auto.hcl
+    done
+  EOT
+
   install = <<-EOT
     #!/bin/sh
     set -eu
@@ -46,6 +54,7 @@ locals {
     ln -sf /opt/orch/bin/orch /usr/local/bin/orch
     (umask 077 && /usr/local/sbin/orch-token > /etc/orch/ray-token)
     [ -s /etc/orch/ray-token ] || { echo "token_command printed no token" >&2; exit 1; }
+    ${var.dedicated == null ? local.choose_mode : ""}
     /opt/orch/bin/orch config validate /etc/orch
     systemctl daemon-reload
     systemctl enable --now --no-block orch

@@ -65,9 +65,9 @@ variable "acl_enabled" {
 }
 
 variable "dedicated" {
-  description = "The agents' ray.dedicated. Set it to false to add hosts to a cluster whose hosts do not have that setting."
+  description = "The agents' ray.dedicated. If unset, hosts follow the existing cluster, and a new cluster is dedicated."
   type        = bool
-  default     = true
+  default     = null
 }
 
 variable "http_address" {

@@ -147,8 +147,11 @@ def unusable_options(layer: Layer) -> Iterator[tuple[str, str]]:
 
 def host_problems(layer: Layer) -> list[str]:
     """What a dedicated host's own files must not set, a sentence each. Empty for any other host."""
-    if not flag(layer, "ray.dedicated"):
-        return []
+    return conflicts(layer) if flag(layer, "ray.dedicated") else []
+
+
+def conflicts(layer: Layer) -> list[str]:
+    """The settings of a host that need the shared mode, a sentence each."""
     problems = list(unusable_options(layer))
     if (key := "ray.labels.ray.io/node-group") in layer:
         problems.append((key, "Ray's autoscaler does not work with dedicated hosts, so they have no node group"))

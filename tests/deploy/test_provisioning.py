@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ import yaml
 from orch.agent.config import load
 from orch.agent.ray_settings import ray_variables
 from orch.cli.main import main
+from orch.options.kinds import is_true
 from tests.support.programs import program
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
@@ -126,6 +128,9 @@ def write_files(document: str, root: Path) -> Path:
     assert subprocess.check_output([root / "usr/local/sbin/orch-token"], text=True) == "made-up\n"
     assert (root / "etc/systemd/system/orch.service").read_text() == (DEPLOY / "orch.service").read_text()
     assert (root / "opt/orch-constraints.txt").read_text() == (DEPLOY / "constraints.txt").read_text()
+    for loop in re.findall(r"(?ms)^for mode .*?^done", script):
+        local = loop.replace("/opt/orch/bin", str(Path(sys.executable).parent)).replace("/etc/", f"{root}/etc/")
+        subprocess.run(["sh", "-euc", local], check=True)
     return root / "etc/orch"
 
 
@@ -146,9 +151,15 @@ def test_the_terraform_module_renders_valid_configurations(tmp_path: Path, capfd
     assert {name: bool(one.host.is_server) for name, one in configs.items()} == {
         "servers": True, "server": False, "gpu": False,
     }  # fmt: skip
-    assert {one.host.ray["dedicated"] for one in configs.values()} == {"1"}
+    assert {one.host.ray["dedicated"] for one in configs.values()} == {"auto"}
     values = {key: one.value for key, one in configs["gpu"].values.items()}
     assert {"datacenter": "east", "node_pool": "gpu", "meta.rack": 'r "1": #'}.items() <= values.items(), values
+
+    for is_dedicated in (False, True):
+        assert apply(module, dedicated=is_dedicated).returncode == 0
+        document = tofu(module, "output", "-raw", "server_cloud_init").stdout
+        directory = str(write_files(document, tmp_path / str(is_dedicated)))
+        assert is_true(load((directory,)).host.ray["dedicated"]) == is_dedicated
 
     wrong = apply(module, server_addresses=SERVERS[:2])
     assert wrong.returncode == 1 and "List 1, 3, 5 or 7 servers" in wrong.stderr

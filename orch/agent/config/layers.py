@@ -33,6 +33,7 @@ class Setting(Record):
 Layer = Mapping[str, Setting]
 
 MAX_SCHEDULERS: Final = 64
+AUTO: Final = "auto"
 META: Final = "meta."
 OPTION: Final = "option."
 SERVER_OPTION: Final = "server_option."
@@ -82,7 +83,7 @@ AGENT_ONLY: Final[Mapping[str, Read]] = {
     "ray.object_store_memory_mb": number(76, 10**9),  # Ray needs more than 75 MiB
     "ray.head_timeout": DURATION,
     "ray.health_checks": health_checks,
-    "ray.dedicated": SWITCH,
+    "ray.dedicated": Kind(f'true, false or "{AUTO}"', lambda text: text if text == AUTO else SWITCH(text)),
 }
 """Settings that only `orch agent` uses, like `ray.labels.*`."""
 

@@ -12,10 +12,12 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import AsyncExitStack, closing, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, final
 
 from orch.actors.installation import own_release
+from orch.agent.host.auto_mode import must_follow, store_mode, with_last_mode
 from orch.agent.host.bring_up import BringUp
 from orch.agent.host.discovery import Discovery, Status, runtime, versions
 from orch.agent.host.election import Election, Head
@@ -66,10 +68,17 @@ async def run_agent(settings: AgentSettings) -> None:
         raise UserError("`orch agent` does not run on Windows: use `orch dev`, or `ray start` and then `orch up`")
     check_data_dir(settings)
     signals = asyncio.Queue[int]()
-    agent = Agent(settings, on_change=lambda: signals.put_nowait(0))
     loop = asyncio.get_running_loop()
     for number in SIGNALS:
         loop.add_signal_handler(number, signals.put_nowait, number)
+    settings = with_last_mode(settings)
+    if await _run_in_mode(settings, signals):
+        await _run_in_mode(replace(settings, is_dedicated=not settings.is_dedicated, follows_cluster=False), signals)
+
+
+async def _run_in_mode(settings: AgentSettings, signals: asyncio.Queue[int]) -> bool:
+    """Returns whether the agent has to start again in the other mode."""
+    agent = Agent(settings, on_change=lambda: signals.put_nowait(0))
     async with AsyncExitStack() as stack:
         stack.callback(os.close, _claim_directories(settings))
         _store_flags(settings)
@@ -83,9 +92,13 @@ async def run_agent(settings: AgentSettings) -> None:
             stack.callback((await agent.discovery.listen()).close)
         stack.push_async_callback(agent.close)
         record_data_dir(settings)
+        store_mode(settings)
         log.info("agent of host %s on %s (%s)", settings.name, settings.ip, versions())
         restart = accept_requests(settings)
         while not (received := await _step(agent, signals)):
+            if agent.must_change_mode:
+                log.info("following the cluster: ray.dedicated = %s", str(not settings.is_dedicated).lower())
+                return True
             if restart.is_set() and (handover := agent.handover()) is not None:
                 restart.clear()
                 agent.node.close()
@@ -99,6 +112,7 @@ async def run_agent(settings: AgentSettings) -> None:
                 while not drain.is_over and not await _step(agent, signals):
                     continue
             log.info("stopping Ray")
+    return False
 
 
 async def _keep_ray(agent: Agent, settings: AgentSettings) -> bool:
@@ -204,6 +218,11 @@ class Agent:
         """The head of the Ray on which this host's actors run; None while no Ray runs here."""
         return next((ray.head for ray in self._rays() if ray.run), None)
 
+    @property
+    def must_change_mode(self) -> bool:
+        """Whether this host follows a cluster that has the other value of `ray.dedicated`."""
+        return must_follow(self._status(), self.discovery.in_other_mode)
+
     def handover(self) -> Handover | None:
         """What the agent's next program needs; None while Ray starts, its head moves, or `orch up` runs."""
         ray, election = self._ray, self._election
@@ -246,6 +265,7 @@ class Agent:
             waves=self._joining.arrivals.waves,
             has_new_server=self._election.head in self._server_heads,
             is_dedicated=settings.is_dedicated,
+            is_mode_open=settings.follows_cluster and self.head is None,
             node_order=self._order if ray is not None and ray.head == self._election.head else "",
         )
 
@@ -257,7 +277,10 @@ class Agent:
     async def step(self) -> None:
         """One round of polling, and whatever follows from it."""
         settings = self._settings
+        self.discovery.in_other_mode = None
         statuses, rejections = await self.discovery.poll()
+        if self.must_change_mode:
+            return
         self._reconnect()
         if failure := await self._ray_failure():
             await self._ray_failed(failure)

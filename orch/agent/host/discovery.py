@@ -74,6 +74,8 @@ class Status(Record):
     runtime: str = ""
     release: Release = Release()
     is_dedicated: bool = False
+    is_mode_open: bool = False
+    """The host would still take `is_dedicated` from the cluster."""
     node_order: str = ""
     """On the host of a dedicated cluster's head: the name of the order from which the hosts start their nodes."""
     waves: int = 0
@@ -175,6 +177,8 @@ class Discovery:
         self._failing: set[Address] = set()
         self._heard: dict[str, float] = {}
         self._returned: set[str] = set()
+        self.in_other_mode: Status | None = None
+        """The last response that was rejected for its `is_dedicated`."""
         # on a server host
         self._clients: dict[asyncio.StreamWriter, _Client] = {}
         self._arrived = Counter[Head | None]()
@@ -382,6 +386,9 @@ class Discovery:
                 f"{ip} runs {status.versions}, but this host runs {own.versions}: install the same versions"
             )
         if status.is_dedicated != own.is_dedicated:
+            self.in_other_mode = status
+            if own.is_mode_open:
+                return RejectedError(f"{ip} has another ray.dedicated, and the hosts have yet to agree")
             return RejectedError(
                 f"{ip} has ray.dedicated = {str(status.is_dedicated).lower()}, but this host has "
                 f"{str(own.is_dedicated).lower()}: set one value on all hosts, and restart their agents"

@@ -18,6 +18,7 @@ from orch.agent.host.settings import AgentSettings
 from orch.model.backoff import Backoff
 from orch.platform.jitter import JITTER
 
+LOG_FILE: Final = "node-start.log"
 log: Final = logging.getLogger("orch.agent")
 
 COMMAND: Final = (sys.executable, "-u", "-c", "from orch.cluster.own_node import main; main()")
@@ -45,7 +46,7 @@ class NodeStarter:
 
     def __init__(self, settings: AgentSettings) -> None:
         self._settings = settings
-        self._log = settings.ray_dir / "node-start.log"
+        self._log = settings.ray_dir / LOG_FILE
         self._wanted = ("", "")
         """The run of Ray on this host, and the order."""
         self._due: float | None = None

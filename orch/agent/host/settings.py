@@ -12,6 +12,7 @@ from typing import Final
 
 from orch.agent.address_templates import resolve_address
 from orch.agent.config import HostConfig
+from orch.agent.config.layers import AUTO
 from orch.model.errors import UserError
 from orch.model.values import SECOND
 from orch.options.kinds import DURATION, is_true
@@ -51,6 +52,8 @@ class AgentSettings:
     token: bytes = field(repr=False)
     health_checks: str = "long"
     is_dedicated: bool = False
+    follows_cluster: bool = False
+    """`ray.dedicated` is `auto`, and `is_dedicated` may still change."""
     leave: Mapping[str, str] = field(default_factory=dict)
     flags: bytes = field(default=b"", repr=False)
     """The content of `FLAGS_FILE`, the last of `config_paths`; empty if no flag sets a key."""
@@ -91,6 +94,7 @@ def agent_settings(host: HostConfig, config_paths: tuple[str, ...], flags: bytes
         token=_read_token(token_file),
         health_checks=host.ray.get("health_checks", "long"),
         is_dedicated=is_true(host.ray.get("dedicated")),
+        follows_cluster=host.ray.get("dedicated") == AUTO,
         leave=host.leave,
         flags=flags,
     )

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 
 from orch.agent.config import load
 from orch.agent.config.loader import flags_file
-from orch.agent.dedicated import host_problems
+from orch.agent.dedicated import conflicts, host_problems
 from orch.agent.host.daemon import run_agent
 from orch.agent.host.settings import FLAGS_FILE, agent_settings
 from orch.cli import agent_flags
@@ -56,6 +57,8 @@ def agent(call: Call) -> None:
     settings = agent_settings(config.host, paths, flags_file(flags))
     if problems := host_problems(config.values):
         raise UserError("\n".join(problems))
+    if settings.follows_cluster and conflicts(config.values):
+        settings = replace(settings, follows_cluster=False)
     use_standard_loops()
     asyncio.run(run_agent(settings))
 
