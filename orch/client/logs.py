@@ -90,6 +90,34 @@ def lines_of(chunks: Iterable[bytes], ends: re.Pattern[bytes] = LINE_END) -> Ite
     yield from filter(None, (bytes(rest),))
 
 
+def live_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """As `lines_of`, but each line ends with a newline. A line that a carriage return redraws, such as a progress bar,
+    comes in pieces as they arrive.
+    """
+    rest = bytearray()
+    is_redrawn = False
+    error = None
+    try:
+        for chunk in chunks:
+            *lines, unfinished = chunk.split(b"\n")
+            for line in lines:
+                yield bytes(rest) + line + b"\n"
+                rest.clear()
+                is_redrawn = False
+            # A final carriage return may be the first half of a Windows line end.
+            is_redrawn = is_redrawn or b"\r" in (rest[-1:] + unfinished)[:-1]
+            rest += unfinished
+            if is_redrawn and rest:
+                yield bytes(rest)
+                rest.clear()
+    except OrchError as caught:
+        error = caught
+    if rest or is_redrawn:
+        yield bytes(rest) + b"\n"
+    if error is not None:
+        raise error
+
+
 def is_archive_marker(line: bytes) -> bool:
     """Whether the servers put this line in place of the start of a log."""
     return line == ARCHIVE_UNREADABLE[:-1]

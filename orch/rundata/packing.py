@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import zlib
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from itertools import groupby
 from operator import attrgetter
@@ -12,7 +12,7 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from orch.model.errors import BadRequest
+from orch.model.errors import BadRequest, DataLost
 from orch.model.stored import DIGEST_BYTES, split_digests
 from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
 from orch.rundata.core.manifest import PACKED_BYTES, Entry, Kind, file_digest
@@ -100,9 +100,33 @@ def _read_exactly(read: Read, size: int) -> bytes:
     return data
 
 
+@final
+class Salvage:
+    """A `Source` that gives an empty chunk for a lost chunk, so that `unpack` reaches the intact files."""
+
+    def __init__(self, source: Source) -> None:
+        self._source = source
+        self.losses: dict[bytes, DataLost] = {}
+
+    def prepare(self, digests: Sequence[bytes]) -> None:
+        self._source.prepare(digests)
+
+    def get(self, digest: bytes) -> bytes:
+        try:
+            return self._source.get(digest)
+        except DataLost as error:
+            self.losses[digest] = error
+            return b""
+
+    def has_lost(self, entry: Entry) -> bool:
+        """Whether an unpacked file is incomplete."""
+        return bool(self.losses) and any(digest in self.losses for digest in split_digests(entry.chunks))
+
+
 def unpack(source: Source, entries: Iterable[Entry]) -> Generator[tuple[Entry, Iterable[memoryview]], None, None]:
     """Each file among the entries with its content in parts, in an order that fetches each pack once.
 
+    Where the source gives an empty chunk, as `Salvage` does, the content of that chunk's files ends early.
     Raises: what `Source.get` raises; BadRequest if an entry does not match its chunks.
     """
     files = sorted((entry for entry in entries if entry.kind is Kind.FILE), key=attrgetter("chunks"))
@@ -121,14 +145,18 @@ def unpack(source: Source, entries: Iterable[Entry]) -> Generator[tuple[Entry, I
                 continue
             pack = memoryview(next(contents) if group[0].chunks else b"")
             for entry in group:
-                if entry.offset + entry.size > len(pack):
+                if pack and entry.offset + entry.size > len(pack):
                     raise _mismatch(entry)
                 yield entry, (pack[entry.offset : entry.offset + entry.size],)
 
 
 def _large_file(entry: Entry, contents: Iterator[bytes]) -> Iterator[memoryview]:
+    has_gap = False
     for start in range(0, entry.size, CHUNK_BYTES):
         content = next(contents)
+        has_gap = has_gap or not content
+        if has_gap:
+            continue
         if entry.offset or len(content) != min(CHUNK_BYTES, entry.size - start):
             raise _mismatch(entry)
         yield memoryview(content)

@@ -93,7 +93,7 @@ class Sender:
         """Send the manifest and all that is queued. Returns the record to commit."""
         content = self.add_content(manifests.encode(manifest))
         self.flush()
-        needs = b"".join(manifests.chunks_of(manifest.entries))
+        needs = b"".join(manifests.chunks_of(manifest.stored_entries))
         return DataRecord(name=name, kind=kind, content=content, needs=needs, file_bytes=manifest.file_bytes, part=part)
 
     def flush(self) -> None:

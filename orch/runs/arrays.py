@@ -15,7 +15,7 @@ from orch.model.values import DEFAULT_PARALLEL
 from orch.runs import array_items
 from orch.runs.array_items import check_max_parallel
 from orch.runs.run_checks import check_settings, timeout_seconds
-from orch.runs.run_inputs import inside
+from orch.runs.run_inputs import output_name
 from orch.runs.task import item_plan
 from orch.runs.task.plan import Plan
 from orch.spec.run_settings import ArraySettings, ProgramSettings, RunSettings
@@ -129,7 +129,7 @@ def _files(lines: list[bytes]) -> dict[str, bytes]:
 
 def _outputs(root: Path, outputs: Iterable[str | Path]) -> list[str]:
     """Inner paths come first, so that a worker removes a directory after its content."""
-    names = {inside(root, output, "the output") for output in outputs}
+    names = {output_name(root, output) for output in outputs}
     if "." in names:
         raise BadRequest("an output is a path inside the working directory, such as out/")
     return sorted(names, reverse=True)

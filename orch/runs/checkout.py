@@ -1,7 +1,7 @@
 """Applies what a run wrote and deleted to a local directory, by comparing the upload, the run and the local files.
 
 The run is not trusted. No path is opened through a link, and no local file is written in place. Nothing changes until
-all content has been fetched.
+all content that the store still has is fetched.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
 
-from orch.model.errors import OrchError
+from orch.model.errors import DataLost, OrchError
 from orch.platform import WINDOWS
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.core.manifest import PACKED_BYTES, Entry, Kind
-from orch.rundata.packing import Hash
+from orch.rundata.packing import Hash, Salvage
 from orch.rundata.transfer import Source
 from orch.runs.project_files import Stamp, stamp_of
 from orch.runs.staging import Staging, local_digest, make_ignored_directory
@@ -64,12 +64,24 @@ class Checkout:
         self._kept: list[str] = []
         self._deleted: list[str] = []
         self._spared: list[str] = []
+        self._different: list[str] = []
+        self._lost: list[str] = []
         self._skipped: dict[str, str] = {}
         self._skipped_links: dict[str, str] = {}
 
-    def apply(self, source: Source, written: Mapping[str, Entry], removed: Mapping[str, Entry]) -> list[str]:
-        """Returns the names of the run's files and links that the directory now has. Raises: OSError, OrchError."""
-        written = self._writable(written)
+    def apply(
+        self,
+        source: Source,
+        written: Mapping[str, Entry],
+        removed: Mapping[str, Entry],
+        unchanged: Mapping[str, Entry] | None = None,
+    ) -> list[str]:
+        """Returns the names of the run's files and links that the directory now has. Of the `unchanged` uploads, only
+        those that the directory lacks are written and returned.
+
+        Raises: DataLost after writing the intact files; OSError, OrchError.
+        """
+        written = self._writable({**self._lacking(unchanged or {}), **written})
         removed = self._writable(removed)
         directories = {name for name, entry in written.items() if entry.kind is Kind.DIRECTORY}
         for parent in {name.rpartition("/")[0] for name in written} - {""}:
@@ -82,9 +94,15 @@ class Checkout:
         changed = {name: entry for name, entry in leaves.items() if self._differs(name, entry)}
         files = {name: entry for name, entry in changed.items() if entry.kind is Kind.FILE}
         bundles = self._bundles(files)
+        salvage = Salvage(source)
         with Staging(self._root, self._job_id, self._digest_block) as staging:
             bundled = [[files[name] for name in names] for names in bundles.values()]
-            staged = staging.fetch(source, list(files.values()), bundled)
+            staged = staging.fetch(salvage, list(files.values()), bundled)
+            self._lost = sorted(name for name, entry in files.items() if entry.path not in staged)
+            if self._lost:
+                files = {name: entry for name, entry in files.items() if entry.path in staged}
+                bundles = {}
+                removed = {}  # a lost file may have been the replacement of a deleted file
             self._directories.clear()
             for name in sorted(removed.keys() - leaves.keys(), reverse=True):
                 self._remove(name, removed[name])
@@ -99,6 +117,10 @@ class Checkout:
             for name in leaves.keys() - changed.keys():
                 self._set_time(name, leaves[name])
             self._make_links({name: entry for name, entry in changed.items() if entry.kind is Kind.SYMLINK})
+        if self._lost:
+            intact = len(leaves) - len(self._lost) - len(self._skipped_links)
+            cause = next(iter(salvage.losses.values()))
+            raise DataLost(f"downloaded {intact} intact file(s), but not {listed(self._lost)}: {cause}")
         return [name for name in leaves if name not in self._skipped_links]
 
     def notes(self) -> list[str]:
@@ -109,14 +131,20 @@ class Checkout:
         ]
         links = list(self._skipped_links)
         lines += [f"Not downloaded: {shown(name)} {self._skipped_links[name]}" for name in links[:MAX_NAMED]]
+        if len(self._lost) > MAX_NAMED:  # more than the error names
+            lines += [f"Not downloaded (lost): {shown(name)}" for name in self._lost]
+        kept = self.given_root / self._kept_directory
         for text, names in (
             ("Not downloaded (further links)", links[MAX_NAMED:]),
             ("Deleted, as the run did", self._deleted),
+            ("Unchanged by the run, but different here and so not replaced", self._different),
             ("Deleted by the run, but changed here and so not deleted", self._spared),
-            (f"Local versions that the run never saw are in {self.given_root / self._kept_directory}", self._kept),
+            (f"Local versions that the run never saw are in {kept}", self._kept),
         ):
             if names:
                 lines.append(f"{text}: {listed(sorted(names))}")
+        if self._deleted:
+            lines.append(f"Copies of the deleted files are in {kept}")
         return lines
 
     # --- comparing -------------------------------------------------------------------------------------------------
@@ -124,6 +152,20 @@ class Checkout:
     def _writable(self, entries: Mapping[str, Entry]) -> dict[str, Entry]:
         self._skipped.update((name, reason) for name in entries if (reason := why_unwritable(name)))
         return {name: entry for name, entry in entries.items() if name not in self._skipped}
+
+    def _lacking(self, unchanged: Mapping[str, Entry]) -> dict[str, Entry]:
+        """The entries that can be written without moving anything away. Also notes the local files that differ."""
+        lacking = {}
+        for name, entry in unchanged.items():
+            status = self._status(name)
+            if status is None:
+                if all(self._is_directory(parent) or self._status(parent) is None for parent in parents(name)):
+                    lacking[name] = entry
+            elif entry.kind is Kind.FILE and stat.S_ISREG(status.st_mode):
+                is_original = status.st_mtime_ns == entry.mtime_ns
+                if status.st_size != entry.size or not (is_original or self._digest(name, status) == entry.digest):
+                    self._different.append(name)
+        return lacking
 
     def _status(self, name: str) -> os.stat_result | None:
         """None if the path does not exist, or only through a link."""
@@ -138,8 +180,10 @@ class Checkout:
         if not name:
             return True
         if name not in self._directories:
-            status = self._status(name)
-            self._directories[name] = status is not None and stat.S_ISDIR(status.st_mode) and not _is_link(status)
+            unknown = [name, *itertools.takewhile(lambda parent: parent not in self._directories, parents(name))]
+            for path in reversed(unknown):
+                status = self._status(path)
+                self._directories[path] = status is not None and stat.S_ISDIR(status.st_mode) and not _is_link(status)
         return self._directories[name]
 
     def _digest(self, name: str, status: os.stat_result) -> bytes | None:
@@ -150,7 +194,10 @@ class Checkout:
         return None
 
     def _leads_outside(self, name: str) -> bool:
-        path = Path(os.path.realpath(self._prefix + name))
+        try:
+            path = Path(os.path.realpath(self._prefix + name))
+        except RecursionError:  # a chain of more links than any system follows
+            return True
         if not path.is_relative_to(self._root):
             return True
         return bool(why_unwritable(path.relative_to(self._root).as_posix(), is_windows=False))
@@ -211,8 +258,7 @@ class Checkout:
                     os.rmdir(self._prefix + name)
                     self._directories[name] = False
         elif self._digest(name, status) in (entry.uploaded_digest, entry.digest, _digest_of_entry(entry)):
-            os.unlink(self._prefix + name)
-            self._deleted.append(name)
+            self._keep(name, into=self._deleted)
         else:
             self._spared.append(name)
 
@@ -231,9 +277,9 @@ class Checkout:
             return
         status = self._status(name)
         if status is not None and entry is not None and self._digest(name, status) == entry.uploaded_digest:
-            os.unlink(self._prefix + name)
+            self._keep(name, into=self._deleted)
         elif status is not None:
-            self._keep(name)
+            self._keep(name, into=self._kept)
         os.makedirs(self._prefix + name, exist_ok=True)
         self._directories[name] = True
 
@@ -249,7 +295,7 @@ class Checkout:
         if self._is_directory(name) and not os.listdir(self._prefix + name):
             os.rmdir(self._prefix + name)
         else:
-            self._keep(name)
+            self._keep(name, into=self._kept)
         self._directories[name] = False
 
     def _set_time(self, name: str, entry: Entry) -> None:
@@ -260,19 +306,23 @@ class Checkout:
             with suppress(OSError, OverflowError):
                 os.utime(self._prefix + name, ns=(entry.mtime_ns, entry.mtime_ns))
 
-    def _keep(self, name: str) -> None:
+    def _keep(self, name: str, *, into: list[str]) -> None:
         if not self._kept_directory:
             make_ignored_directory(self._root / KEPT)
             stem = re.sub(r"[^A-Za-z0-9_-]", "_", self._job_id)[:100]
             candidates = (f"{KEPT}/{stem}-{number}" for number in itertools.count(1))
             self._kept_directory = next(path for path in candidates if not os.path.lexists(self._prefix + path))
-        target = f"{self._prefix}{self._kept_directory}/{name}"
-        parent = os.path.dirname(target)
-        if os.path.lexists(target) or not _is_free_of_links(self._prefix, f"{self._kept_directory}/{name}"):
+        copy = f"{self._kept_directory}/{name}"
+        if os.path.lexists(self._prefix + copy):  # a directory, some of whose files were deleted before
+            numbered = (f"{copy}.{number}" for number in itertools.count(2))
+            copy = next(path for path in numbered if not os.path.lexists(self._prefix + path))
+        if not _is_free_of_links(self._prefix, copy):
             raise OrchError(f"the output {shown(name)} collides with another output on this file system")
-        os.makedirs(parent, exist_ok=True)
-        shutil.move(self._prefix + name, target)
-        self._kept.append(name)
+        for parent in reversed(list(parents(copy))):  # `os.makedirs` is recursive
+            with suppress(FileExistsError):
+                os.mkdir(self._prefix + parent)
+        shutil.move(self._prefix + name, self._prefix + copy)
+        into.append(name)
 
     def _make_links(self, links: Mapping[str, Entry]) -> None:
         made = {}

@@ -6,17 +6,19 @@ import logging
 import os
 import posixpath
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
+
+from msgspec.structs import replace
 
 from orch.client import api, objects
 from orch.client.sync_client import Client
 from orch.model.errors import DataLost, Forbidden, NotFound, OrchError
 from orch.model.stored import Generation, JobKey, Part, is_restorable
 from orch.model.values import SECOND
-from orch.rundata.core.manifest import Entry, Kind, Manifest, local_path
+from orch.rundata.core.manifest import Entry, Kind, Manifest, entries_below, local_path
 from orch.rundata.remote import Remote
 from orch.rundata.transfer import Source, read_generation
 from orch.runs.checkout import Checkout, decoded
@@ -43,23 +45,51 @@ class Stored(NamedTuple):
         removed: dict[str, Entry] = {}
         for manifest in self.manifests:
             paths = (manifest.checkpoint,) if checkpoint else manifest.outputs
-            written.update((local_name(entry.path), entry) for entry in manifest.below(paths))
-            removed.update((local_name(entry.path), entry) for entry in Manifest(entries=manifest.removed).below(paths))
+            written.update(_by_name(manifest, manifest.below(paths)))
+            removed.update(_by_name(manifest, entries_below(manifest.removed, paths)))
         return written, removed
+
+    def unchanged(self, *, checkpoint: bool) -> dict[str, Entry]:
+        """The uploads that the run left alone in its outputs or its checkpoint, by local name."""
+        unchanged: dict[str, Entry] = {}
+        for manifest in self.manifests:
+            paths = (manifest.checkpoint,) if checkpoint else manifest.outputs
+            unchanged.update(_by_name(manifest, entries_below(manifest.unchanged, paths)))
+        return unchanged
+
+    @property
+    def edits(self) -> dict[str, Entry]:
+        """The uploaded files that the run changed outside its outputs and its checkpoint, by local name."""
+        return {name: entry for manifest in self.manifests for name, entry in _by_name(manifest, manifest.edited)}
 
     def sizes(self, *, checkpoint: bool = False) -> dict[str, int]:
         """The size of each file, by local name."""
         written, _ = self.changes(checkpoint=checkpoint)
-        return {name: entry.size for name, entry in written.items() if entry.kind is not Kind.DIRECTORY}
+        entries = self.unchanged(checkpoint=checkpoint) | written
+        return {name: entry.size for name, entry in entries.items() if entry.kind is not Kind.DIRECTORY}
 
     @property
     def left_note(self) -> str:
-        """Names the new files that are neither outputs nor in the checkpoint; empty if there are none."""
-        names = list(dict.fromkeys(local_name(path) for manifest in self.manifests for path in manifest.left))
-        if not names:
-            return ""
-        count = sum(manifest.left_count for manifest in self.manifests)
-        return f"New files left on the node, because no -output names them: {listed(names, count)}"
+        """Names what the run changed outside its outputs and its checkpoint; empty if there is nothing."""
+        lines = [self.unstored_note]
+        if edits := self.edits:
+            command = f"orch job outputs -edits {self.generations[0][0].job_id}"
+            lines.append(f"Uploaded files that the run edited, which `{command}` downloads: {listed(list(edits))}")
+        return "\n".join(filter(None, lines))
+
+    @property
+    def unstored_note(self) -> str:
+        """The part of `left_note` about the files that cannot be downloaded."""
+        new = [(manifest.left, manifest.left_count) for manifest in self.manifests]
+        changed = [(manifest.unstored, manifest.unstored_count) for manifest in self.manifests]
+        lines = []
+        for text, samples in (("New files left", new), ("Uploaded files changed or deleted only", changed)):
+            if names := list(dict.fromkeys(local_name(path) for paths, _ in samples for path in paths)):
+                total = sum(count for _, count in samples)
+                lines.append(f"{text} on the node, because no -output names them: {listed(names, total)}")
+        if hidden := sum(manifest.hidden_edits for manifest in self.manifests):
+            lines.append(f"The run edited {hidden} uploaded file(s), which only a token with read-fs may download")
+        return "\n".join(lines)
 
 
 class Download(NamedTuple):
@@ -74,6 +104,17 @@ def local_name(path: bytes) -> str:
     return decoded(local_path(path))
 
 
+def _by_name(manifest: Manifest, entries: Iterable[Entry]) -> Iterator[tuple[str, Entry]]:
+    """The entries with their local names. An absolute link to another file of the task becomes relative."""
+    for entry in entries:
+        name = local_path(entry.path)
+        if path := manifest.linked_path(entry):
+            target = posixpath.relpath(b"/" + local_path(path + b"/"), b"/" + posixpath.dirname(name))
+            yield decoded(name), replace(entry, target=target)
+        else:
+            yield decoded(name), entry
+
+
 def describe(client: Client, job: JobKey, outage_seconds: float = OUTAGE_SECONDS) -> Stored:
     """Raises: NotFound if the job is unknown; DataLost."""
     return _with_stored(client, job, lambda _, stored: stored, outage_seconds)
@@ -86,14 +127,26 @@ def download(
 
     def write(remote: Remote, stored: Stored) -> Download:
         written, removed = stored.changes(checkpoint=checkpoint)
-        if not written and not removed:
+        unchanged = stored.unchanged(checkpoint=checkpoint)
+        if not (written or removed or unchanged):
             return Download([], False, stored)
-        names = check_out(Checkout(directory, job[1]), remote, written, removed, warn)
+        names = check_out(Checkout(directory, job[1]), remote, written, removed, warn, unchanged)
         if note := age_note(client, job, stored):
             warn(note)
         if note := mlflow_stores.download_note(directory, names):
             warn(note)
-        return Download(names, bool(names or removed), stored)
+        return Download(names, bool(names or removed or unchanged), stored)
+
+    return _with_stored(client, job, write, OUTAGE_SECONDS)
+
+
+def download_edits(client: Client, job: JobKey, directory: Path, *, warn: Callable[[str], None]) -> Download:
+    """Write the uploaded files that the run has edited below the directory."""
+
+    def write(remote: Remote, stored: Stored) -> Download:
+        edits = stored.edits
+        names = check_out(Checkout(directory, job[1]), remote, edits, {}, warn) if edits else []
+        return Download(names, bool(edits), stored)
 
     return _with_stored(client, job, write, OUTAGE_SECONDS)
 
@@ -104,10 +157,11 @@ def check_out(
     written: dict[str, Entry],
     removed: dict[str, Entry],
     warn: Callable[[str], None],
+    unchanged: dict[str, Entry] | None = None,
 ) -> list[str]:
     """`Checkout.apply`, with the checkout's notes as warnings. Raises: OrchError."""
     try:
-        return checkout.apply(source, written, removed)
+        return checkout.apply(source, written, removed, unchanged)
     except OSError as error:
         path = shown(os.fsdecode(error.filename2 or error.filename or checkout.given_root))
         raise OrchError(f"cannot write the output {path}: {error.strerror}; the servers still have it") from None

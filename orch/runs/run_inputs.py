@@ -25,6 +25,17 @@ def inside(root: Path, given: str | Path, what: str) -> str:
     return path.relative_to(root).as_posix()
 
 
+def output_name(root: Path, given: str | Path) -> str:
+    """As `inside`. A pattern is rejected now, because the run would fail only after its work. Raises: BadRequest."""
+    name = inside(root, given, "the output")
+    if re.search(r"[*?[]", name) and not os.path.lexists(root / name) and ("*" in name or any(root.glob(name))):
+        raise BadRequest(
+            f"the output {given} is a pattern: name each file, or a directory. Uploaded files that a run edits need "
+            "no output, since `orch job outputs -edits JOB` downloads them"
+        )
+    return name
+
+
 def secret_values(secrets: Sequence[str] | Mapping[str, str]) -> dict[str, str]:
     """The values, from the mapping or from this process's environment. Raises: BadRequest."""
     for name in secrets:

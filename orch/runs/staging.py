@@ -17,8 +17,7 @@ from orch.model.stored import DIGEST_BYTES, split_digests
 from orch.platform import disk
 from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
 from orch.rundata.core.manifest import Entry
-from orch.rundata.packing import Hash, digest_of_file, unpack
-from orch.rundata.transfer import Source
+from orch.rundata.packing import Hash, Salvage, digest_of_file, unpack
 from orch.runs.transfers import BINARY, PARTIAL, Meter
 
 
@@ -66,8 +65,8 @@ class Staging:
         if error is None or len(os.listdir(self._directory)) == 1:
             shutil.rmtree(self._directory, ignore_errors=True)
 
-    def fetch(self, source: Source, files: Sequence[Entry], bundles: Iterable[Sequence[Entry]]) -> dict[bytes, str]:
-        """The local path of each file, by the path of its entry.
+    def fetch(self, source: Salvage, files: Sequence[Entry], bundles: Iterable[Sequence[Entry]]) -> dict[bytes, str]:
+        """The local path of each intact file, by the path of its entry.
 
         Each bundle has some of the files. Those files get a directory of their own, and their real names in it.
         """
@@ -90,6 +89,8 @@ class Staging:
             meter.advance(total - sum(entry.size for entry in remainders))
             for entry, parts in contents:
                 _append(paths[entry.path], entry, parts, meter)
+                if source.has_lost(entry):
+                    os.unlink(paths.pop(entry.path))
         return paths
 
 

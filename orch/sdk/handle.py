@@ -338,29 +338,42 @@ class JobHandle(CallResults[R]):
         return forward_job(self, str(label), local_port, timeout, lambda text: log.warning("port %s: %s", label, text))
 
     def download(
-        self, directory: str | Path = ".", *, wait: bool = True, timeout: float | None = None, checkpoint: bool = False
+        self,
+        directory: str | Path = ".",
+        *,
+        wait: bool = True,
+        timeout: float | None = None,
+        checkpoint: bool = False,
+        edits: bool = False,
     ) -> list[Path]:
         """Write the job's outputs, or else its `checkpoint`, below a directory. Returns the files.
 
-        A local file that the run never saw is moved to `.orch-kept` before it is replaced.
+        With `edits`, writes the other uploaded files that the run changed, such as notebooks.
+        A local file is moved to `.orch-kept` if the run deleted the file, or replaces a version that the run never saw.
         Waits until the job has ended, with or without success; without `wait`, takes what was stored last.
         Raises: NotFound if the job has stored no such files; Timeout.
         """
+        from orch.runs.outputs import download_edits
         from orch.sdk import item_outputs
 
+        if edits and checkpoint:
+            raise TypeError("pass either edits or checkpoint")
         seconds = math.inf if timeout is None else timeout
         begun = self._arrive("complete", seconds)
         if wait:
             next(one for one in self._watch("complete", seconds, begun) if one.is_over and one.job["Status"] == "dead")
         root = Path(directory)
         job = (self.namespace, self.id)
-        download = item_outputs.download(self.client, job, root, checkpoint=checkpoint, warn=log.warning)
-        if note := download.stored.left_note:
+        if edits:
+            download = download_edits(self.client, job, root, warn=log.warning)
+        else:
+            download = item_outputs.download(self.client, job, root, checkpoint=checkpoint, warn=log.warning)
+        if note := download.stored.unstored_note if edits else download.stored.left_note:
             log.warning("%s", note)
         if download.has_changes:
             return [root / name for name in download.names]
-        if checkpoint:
-            raise NotFound(f"job {self.id!r} has stored no checkpoint")
+        if checkpoint or edits:
+            raise NotFound(f"job {self.id!r} has stored no {'edits' if edits else 'checkpoint'}")
         raise NotFound(f"job {self.id!r} has stored no outputs: name them with outputs=[...] or -output")
 
     def logs(self, task: str = "", *, follow: bool = False, stderr: bool = False) -> Iterator[str]:
@@ -426,10 +439,18 @@ class JobHandle(CallResults[R]):
         return await threads.run(lambda: self.retry_failed(timeout))
 
     async def download_async(
-        self, directory: str | Path = ".", *, wait: bool = True, timeout: float | None = None, checkpoint: bool = False
+        self,
+        directory: str | Path = ".",
+        *,
+        wait: bool = True,
+        timeout: float | None = None,
+        checkpoint: bool = False,
+        edits: bool = False,
     ) -> list[Path]:
         """As `download`."""
-        return await threads.run(lambda: self.download(directory, wait=wait, timeout=timeout, checkpoint=checkpoint))
+        return await threads.run(
+            lambda: self.download(directory, wait=wait, timeout=timeout, checkpoint=checkpoint, edits=edits)
+        )
 
     async def stop_async(self, *, purge: bool = False) -> None:
         """The async version of `stop`."""

@@ -21,7 +21,7 @@ from orch.runs.project_files import Tree, survey
 from orch.runs.retries import patiently
 from orch.runs.run_checks import check_settings
 from orch.runs.run_devices import device_settings
-from orch.runs.run_inputs import SECRET_BLOCK, Volume, inside
+from orch.runs.run_inputs import SECRET_BLOCK, Volume, inside, output_name
 from orch.runs.run_names import command_line, new_job_id
 from orch.runs.task.entry import PACKAGE
 from orch.runs.task.environment import HAS_PACKAGES, has_packages
@@ -155,7 +155,7 @@ class RunOptions:
         checkpoint = self.settings.get("checkpoint")
         if not is_single and (outputs or self.settings.get("resume") or checkpoint is not None):
             raise BadRequest("a map has no outputs and no checkpoint: return each call's value, or write to a volume")
-        names = [inside(self.root, one, "the output") for one in outputs]
+        names = [output_name(self.root, one) for one in outputs]
         own = None if checkpoint is None else inside(self.root, checkpoint, "the checkpoint directory")
         if "." in (*names, own):
             raise BadRequest("an output or a checkpoint is a path inside the working directory, such as out/")

@@ -1,6 +1,7 @@
 """Real tasks whose nodes restore and store their files."""
 
 import json
+import os
 
 import pytest
 
@@ -56,6 +57,43 @@ def test_files_that_disk_pressure_deletes_are_not_named_as_left(run):
     node._disk_watch._evict(runner, Disk(runner.folders.root, Pool.DISK), "low")
     wait_until(lambda: runner.is_finished and not (runner.folders.task("main") / "local/code/junk").exists())
     assert run.manifest().left_count == 0
+
+
+def test_edits_outlast_an_attempt_and_those_past_the_limit_are_named(run, monkeypatch):
+    monkeypatch.setattr("orch.runtime.run_data.undeclared.EDITED_BYTES", 100)
+    code = """
+        if os.path.exists("c/step"):
+            print(read("first"), read("c/latest"))
+            write("second", "new"), os.utime("second", ns=(7, 7))
+            write("same", "old"), write("large", "x" * 200), os.remove("gone")
+            sys.exit()
+        write("first"), os.symlink(os.path.abspath("c/step"), "c/latest"), write("c/step", "7")
+        signal.pause()
+    """
+    run.start(code, dict.fromkeys(("first", "second", "same", "large", "gone"), b"old"))
+    wait_until(lambda: "c/step" in run.files())
+    run.move()
+    run.end()
+    assert run.log() == "old 7\n"
+    manifest = run.manifest()
+    assert [(entry.path[11:], entry.size) for entry in manifest.edited] == [(b"first", 1), (b"second", 3)]
+    assert manifest.unstored == (b"local/code/gone", b"local/code/large")
+
+
+def test_edits_past_the_quota_do_not_cost_the_outputs(run):
+    run.limit(100_000)
+    run.start('write("data", "x" * 200_000), write("out/score")', {"data": b"old"}, outputs=["out"])
+    run.end()
+    assert (run.files(), run.manifest().unstored) == ({"out/score": b"x"}, (b"local/code/data",))
+
+
+def test_a_gangs_unchanged_uploads_are_those_that_no_rank_changed_and_reveal_no_other_upload(run):
+    upload = {"out/a": b"a", "out/b": b"b", "out/c": b"c", "out/large": os.urandom(1 << 20), "private": b"code"}
+    run.start('rank and (write("out/b"), os.remove("out/c"))', upload, outputs=["out"], **GANG)
+    run.end()
+    with run.remote() as remote:
+        chunks = {entry.path[15:]: remote.get(entry.chunks) for entry in run.manifest().unchanged}
+    assert chunks == {b"a": b"abc", b"large": upload["out/large"]}
 
 
 def test_an_installers_files_are_not_named_as_left(run):

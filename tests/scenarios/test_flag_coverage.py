@@ -95,6 +95,7 @@ NAMED: Final = {
     "history/test_limits.py::test_a_failing_archive_loses_nothing_and_the_servers_copy_stays_readable": (
         "job outputs -list"
     ),
+    "sdk/test_downloads.py::test_edited_and_new_files_are_named_after_ctrl_c": "job outputs -edits",
     "history/test_s3.py::test_a_job_outlasts_an_outage_and_the_servers_budget_until_it_expires": "job outputs -o",
     "hosts/test_forwarding.py::test_a_shell_has_the_runs_environment_and_ends_its_job": "shell -output",
     "hosts/test_forwarding.py::test_the_command_forwards_until_the_allocation_ends": "alloc port-forward -job",

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from orch.model.errors import OrchError
+from orch.model.errors import DataLost, OrchError
 from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
 from orch.rundata.core.manifest import Entry, Kind
 from orch.rundata.packing import Packer
@@ -43,15 +43,56 @@ def texts(root):
     return {path.relative_to(root).as_posix(): path.read_text() for path in root.rglob("[!.]*") if path.is_file()}
 
 
-def test_only_files_that_the_run_saw_are_replaced_or_deleted_without_a_copy(tmp_path):
+def test_only_files_that_the_run_saw_are_replaced_without_a_copy(tmp_path):
     write(tmp_path, {"seen": "old", "edited": "mine", "unseen": "mine", "equal": "new", "gone": "old", "stays": "mine"})
     written = dict.fromkeys(["seen", "edited", "unseen", "equal"], b"new")
     notes = download(tmp_path, written, {"seen": b"old", "edited": b"old"}, {"gone": b"old", "stays": b"old"})
     mine = dict.fromkeys([".orch-kept/job-1/edited", ".orch-kept/job-1/unseen", "stays"], "mine")
-    assert texts(tmp_path) == {**dict.fromkeys(written, "new"), **mine}
+    assert texts(tmp_path) == {**dict.fromkeys(written, "new"), **mine, ".orch-kept/job-1/gone": "old"}
     assert "job-1: edited, unseen" in notes
     assert "not deleted: stays" in notes
     assert download(tmp_path, written) == ""
+
+
+def test_a_directory_that_became_a_file_is_kept_with_its_deleted_and_its_local_files(tmp_path):
+    write(tmp_path, {"out/uploaded": "old", "out/local": "mine"})
+    download(tmp_path, {"out": b"new"}, removed={"out/uploaded": b"old"})
+    kept = {".orch-kept/job-1/out/uploaded": "old", ".orch-kept/job-1/out.2/local": "mine"}
+    assert texts(tmp_path) == {"out": "new", **kept}
+
+
+def test_unchanged_uploads_are_written_only_where_nothing_is(tmp_path):
+    local = {"equal": "old", "edited": "new", "now-a-file": "mine"}
+    write(tmp_path, local)
+    store = Chunks()
+    unchanged = entries_of(store, dict.fromkeys(["equal", "edited", "now-a-file/a", "new/absent"], b"old"))
+    checkout = Checkout(tmp_path, "job")
+    assert checkout.apply(store, {}, {}, unchanged) == ["new/absent"]
+    assert texts(tmp_path) == {**local, "new/absent": "old"}
+    assert checkout.notes() == ["Unchanged by the run, but different here and so not replaced: edited"]
+
+
+def test_a_link_may_be_hundreds_of_directories_deep(tmp_path):
+    assert download(tmp_path, {"d/" * 600 + "link": "file"}) == ""
+    assert (tmp_path / ("d/" * 600 + "link")).readlink().name == "file"
+
+
+@pytest.mark.parametrize("lost", [["out/model"], ["out/a", "out/b"]])
+def test_intact_files_are_saved_and_lost_files_are_named(tmp_path, lost):
+    write(tmp_path, {"earlier": "old"})
+    files = {"out/model": b"w" * CHUNK_BYTES + b"end", "out/a": b"1", "out/b": b"2"}
+    store = Chunks()
+    entries = entries_of(store, files)
+
+    def get(digest):
+        if entries[lost[0]].chunks.startswith(digest):
+            raise DataLost("gone")
+        return store.contents[digest]
+
+    store.get = get
+    with pytest.raises(DataLost, match=f"but not {', '.join(lost)}: gone"):
+        Checkout(tmp_path, "job").apply(store, entries, entries_of(store, {"earlier": b"old"}))
+    assert texts(tmp_path) == {"earlier": "old", **{name: files[name].decode() for name in files.keys() - lost}}
 
 
 def test_a_file_that_is_edited_during_the_download_is_kept(tmp_path):

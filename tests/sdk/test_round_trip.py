@@ -90,6 +90,8 @@ def test_the_directory_after_orch_run_equals_that_after_a_local_run(running, tmp
     assert state_of(remote) != state_of(local)
     done = cli(running, remote, "run", "-output", "out", "change.py", str(seed), "links")
     assert done.returncode == 0, done.stderr
+    assert "never saw" not in done.stderr
+    shutil.rmtree(remote / ".orch-kept")
     assert state_of(remote) == state_of(local), done.stderr
 
 

@@ -10,7 +10,7 @@ from orch.actors.history.backend import Backend
 from orch.model.job_history import HistoryKey
 from orch.model.stored import DataRecord, DataSweep, Generation, Part, split_digests
 from orch.rundata.core import protocol
-from orch.rundata.core.manifest import Manifest, chunks_of
+from orch.rundata.core.manifest import Manifest, chunks_of, entries_below
 from orch.rundata.server.contents import BlockingChunks
 from orch.rundata.transfer import Sender, read_generation
 from orch.state import stored
@@ -24,7 +24,9 @@ async def checkpoint_bytes(backend: Backend, key: HistoryKey) -> int:
 
     def unneeded() -> set[bytes]:
         digests = {digest for ranks in generations for record in ranks for digest in split_digests(record.needs)}
-        return digests.difference(*(chunks_of(_outputs(store, generation).entries) for generation in generations))
+        return digests.difference(
+            *(chunks_of(_outputs(store, generation).stored_entries) for generation in generations)
+        )
 
     digests = await asyncio.to_thread(unneeded)
     rows = stored.chunks(backend.state())
@@ -53,4 +55,5 @@ async def drop_checkpoints(backend: Backend, key: HistoryKey) -> None:
 
 def _outputs(store: BlockingChunks, generation: Generation) -> Manifest:
     manifest = read_generation(store, generation)
-    return replace(manifest, entries=tuple(manifest.below(manifest.outputs)), checkpoint=b"")
+    unchanged = tuple(entries_below(manifest.unchanged, manifest.outputs))
+    return replace(manifest, entries=tuple(manifest.below(manifest.outputs)), unchanged=unchanged, checkpoint=b"")

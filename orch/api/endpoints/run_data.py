@@ -6,6 +6,7 @@ Whoever knows a chunk's digest may read the chunk within its namespace. The perm
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -20,10 +21,11 @@ from orch.api.server.downloads import download_turn, send_bytes
 from orch.api.server.query import Query
 from orch.api.server.routes import call, raw
 from orch.model.arrays import holds_items
-from orch.model.errors import BadRequest, Conflict, NotFound
+from orch.model.errors import BadRequest, Conflict, DataLost, NotFound
 from orch.model.record import Record
 from orch.model.run_summary import shortened_command
-from orch.model.stored import DIGEST_BYTES, INPUT_NAME, DataRecord
+from orch.model.stored import DIGEST_BYTES, INPUT_NAME, Content, DataRecord, Generation
+from orch.rundata.core import manifest as manifests
 from orch.rundata.core import protocol
 from orch.rundata.core.blobs import check_name
 from orch.rundata.core.chunks import INLINE_BYTES
@@ -58,12 +60,33 @@ def _transfer(query: Query) -> protocol.Transfer:
 
 @call("/v1/run-data/describe", methods=("GET",), needs=permissions.READ_BLOBS)
 async def describe(server: Server, query: Query) -> Any:
-    """The manifests of a job. The upload is shown only to a token that may read files."""
+    """The manifests of a job. The upload and its edits are shown only to a token that may read files."""
     job = job_of(query)
     data = await server.run_data.ask(protocol.DESCRIBE, protocol.Describe(job=job))
     if server.state().job(*job) is None and collected_job(server.state(), *job) is None:
         raise NotFound("job not found")
-    return msgspec.to_builtins(data if permissions.may_read_upload(query) else replace(data, input=None))
+    if not permissions.may_read_upload(query):
+        generations = [await _without_edits(server, generation) for generation in data.generations]
+        resume = await _without_edits(server, data.resume)
+        data = replace(data, input=None, generations=tuple(generations), resume=resume)
+    return msgspec.to_builtins(data)
+
+
+async def _without_edits(server: Server, generation: Generation) -> Generation:
+    def hide(content: Content, data: bytes) -> Content:
+        manifest = manifests.decode(data)
+        if not manifest.edited:
+            return content
+        shown = manifests.encode(replace(manifest, edited=(), hidden_edits=len(manifest.edited)))
+        return Content(size=len(shown), inline=shown)
+
+    records = []
+    for record in generation:
+        content = record.content
+        with suppress(DataLost, NotFound):  # the caller gets the same error, if it needs this generation
+            content = await server.run_data.on_thread(hide, content, await server.run_data.contents.read(record))
+        records.append(replace(record, content=content, needs=b""))
+    return tuple(records)
 
 
 @call("/v1/run-data/blob/{name}", methods=("GET",), needs=permissions.READ_BLOBS)

@@ -46,18 +46,18 @@ def _name_of(entry: Entry) -> str:
     return local_path(entry.path).decode(errors="backslashreplace")
 
 
-def _files(manifest: Manifest, paths: tuple[bytes, ...]) -> list[Entry]:
-    return [entry for entry in manifest.below(paths) if entry.kind is not Kind.DIRECTORY]
+def _files(entries: list[Entry]) -> list[Entry]:
+    return [entry for entry in entries if entry.kind is not Kind.DIRECTORY]
 
 
 def _summarize(generation: Generation, manifest: Manifest) -> _Contents:
     stored_at = max(record.time for record in generation)
     checkpoint = None
-    if files := _files(manifest, (manifest.checkpoint,)):
+    if files := _files(manifest.below([manifest.checkpoint])):
         written_at = min(max(entry.mtime_ns for entry in files), stored_at)
         checkpoint = Checkpoint(time=written_at, size=sum(entry.size for entry in files), file_count=len(files))
     outputs = None
-    if files := _files(manifest, manifest.outputs):
+    if files := _files(manifest.tree_below(manifest.outputs)):
         first = nsmallest(MAX_LISTED, files, key=lambda entry: (entry.path.count(b"/"), entry.path))
         outputs = Outputs(
             files=tuple(
@@ -100,4 +100,5 @@ async def find_output(server: Server, owner: Owner, name: str) -> tuple[str, Ent
 
 
 def _named(manifest: Manifest, name: str) -> list[Entry]:
-    return [entry for entry in manifest.below(manifest.outputs) if entry.kind is Kind.FILE and _name_of(entry) == name]
+    outputs = manifest.tree_below(manifest.outputs)
+    return [entry for entry in outputs if entry.kind is Kind.FILE and _name_of(entry) == name]

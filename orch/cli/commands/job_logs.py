@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 import time
 from collections import Counter
@@ -18,7 +19,15 @@ from orch.cli.lookup import find_job
 from orch.cli.render import nanoseconds
 from orch.client import api, objects
 from orch.client.base import BUSY_SECONDS
-from orch.client.logs import IN_ARCHIVE, follow_all, is_archive_marker, lines_of, log_chunks, previous_attempts
+from orch.client.logs import (
+    IN_ARCHIVE,
+    follow_all,
+    is_archive_marker,
+    lines_of,
+    live_lines,
+    log_chunks,
+    previous_attempts,
+)
 from orch.client.request import Request
 from orch.model.errors import NotFound, OrchError
 
@@ -30,6 +39,7 @@ DISCOVERY_SECONDS: Final = 1.0
 BATCH: Final = ("batch", "sysbatch")
 PARALLEL_READS: Final = 16
 """Limit on concurrent reads of logs that are not followed."""
+REDRAW: Final = re.compile(rb"\r(?!\n)")
 Key = tuple[str, str, str]
 """A log stream: the allocation's ID, the task, and `stdout` or `stderr`."""
 
@@ -158,9 +168,14 @@ class _Streams:
     def run(self, *, follows: bool) -> None:
         """Print until every stream has ended and, when following, the job has finished."""
         lines = follow_all(lambda: self._discover(follows), self._lines, DISCOVERY_SECONDS, after=self._last_attempt)
-        for prefix, line in lines:
-            self._call.stdout.write(prefix)
-            self._call.stdout.write_raw(line + b"\n")
+        unfinished = None
+        for key, piece in lines:
+            prefix, is_followed = self._streams[key]
+            if key != unfinished:
+                self._call.stdout.write(f"\n{prefix}" if unfinished else prefix)
+            frames = REDRAW.split(piece) if is_followed and self._call.is_terminal else [piece]
+            self._call.stdout.write_raw(f"\r{prefix}".encode().join(frames))
+            unfinished = None if piece.endswith(b"\n") else key
 
     def _last_attempt(self, key: Key) -> Key:
         alloc_id, task, kind = key
@@ -201,14 +216,16 @@ class _Streams:
                     self._slots.acquire()
                 yield key
 
-    def _lines(self, key: Key) -> Iterator[tuple[str, bytes]]:
-        prefix, follows = self._streams[key]
+    def _lines(self, key: Key) -> Iterator[tuple[Key, bytes]]:
+        _, follows = self._streams[key]
         on_gap = partial(warn_of_gap, self._call, *key)
         try:
-            for number, line in enumerate(lines_of(log_chunks(self._call.client, *key, on_gap=on_gap, follow=follows))):
-                if number == 0 and is_archive_marker(line):
+            chunks = log_chunks(self._call.client, *key, on_gap=on_gap, follow=follows)
+            pieces = live_lines(chunks) if follows else (line + b"\n" for line in lines_of(chunks))
+            for number, piece in enumerate(pieces):
+                if number == 0 and is_archive_marker(piece[:-1]):
                     self._errors[key[0]] = OrchError(IN_ARCHIVE)
-                yield prefix, line
+                yield key, piece
         except OrchError as error:
             self._errors[key[0]] = error
         if not follows:

@@ -18,15 +18,22 @@ if TYPE_CHECKING:
     option("o", "Directory to write to. Default: the current directory.", value="directory"),
     switch("list", "Print the size and name of each file instead of writing the files."),
     switch("checkpoint", "Take the checkpoint instead of the outputs."),
+    switch("edits", "Take the uploaded files that the run edited, such as notebooks, instead of the outputs."),
     takes=(1, 1),
 )
 def outputs(call: Call) -> None:
     """Download the outputs of a job, also after its nodes are gone.
 
-    Only what the job wrote or deleted changes. A local file that the job never saw is moved to .orch-kept before it is
-    replaced. For a job that still runs, these are the files that were stored last.
+    Only what the job wrote or deleted changes, and what the directory lacks is added. A local file is moved to
+    .orch-kept if the job deleted the file, or replaces a version that the job never saw. For a job that still runs,
+    these are the files that were stored last.
     """
+    if call.on("edits") and call.on("checkpoint"):
+        raise call.usage_error("Pass either -edits or -checkpoint")
     job_id, call.client.namespace = find_job(call, call.args[0])
+    if call.on("edits"):
+        _take_edits(call, job_id)
+        return
     checkpoint = call.on("checkpoint")
     if call.on("list"):
         has_files = _list(call, job_id, checkpoint=checkpoint)
@@ -42,6 +49,26 @@ def outputs(call: Call) -> None:
             f'Job "{job_id}" has stored no outputs. Name them with `orch run -output PATH`, '
             "or with `outputs` in a task's orch block; -checkpoint takes the job's checkpoint"
         )
+
+
+def _take_edits(call: Call, job_id: str) -> None:
+    from orch.runs.outputs import describe, download_edits
+    from orch.runs.transfers import shown
+
+    job = (call.client.namespace, job_id)
+    if call.on("list"):
+        stored = describe(call.client, job)
+        for name, entry in stored.edits.items():
+            call.say(f"{entry.size:>12}  {shown(name)}")
+    else:
+        directory = Path(call.text("o") or ".")
+        done = download_edits(call.client, job, directory, warn=call.warn)
+        _name_files(call, directory, done)
+        stored = done.stored
+    if note := stored.unstored_note:
+        call.warn(note)
+    if not stored.edits:
+        raise Failure(f'Job "{job_id}" has stored no edits. A run stores its edited uploads when it ends')
 
 
 def _list(call: Call, job_id: str, *, checkpoint: bool) -> bool:
@@ -61,12 +88,17 @@ def _list(call: Call, job_id: str, *, checkpoint: bool) -> bool:
 
 def download(call: Call, job_id: str, directory: Path, *, checkpoint: bool = False) -> Download:
     """Write a job's outputs or checkpoint, and name the files on stderr."""
-    from orch.runs.transfers import MAX_NAMED, listed
     from orch.sdk import item_outputs
 
     job = (call.client.namespace, job_id)
     done = item_outputs.download(call.client, job, directory, checkpoint=checkpoint, warn=call.warn)
+    _name_files(call, directory, done)
+    return done
+
+
+def _name_files(call: Call, directory: Path, done: Download) -> None:
+    from orch.runs.transfers import MAX_NAMED, listed
+
     if done.names:
         first = [str(directory / name) for name in done.names[:MAX_NAMED]]
         call.warn(f"Downloaded {listed(first, len(done.names))}")
-    return done

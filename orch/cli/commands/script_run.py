@@ -170,6 +170,8 @@ def _run_script(call: Call) -> int:
         if call.texts("output"):
             call.warn(f"`{call.program} job outputs {job.id}` downloads the outputs so far")
         _suggest_resume(call, job)
+        if piped is not None:
+            name_left_files(call, job)
         return STOPPED
     stored = _collect(call, job)
     try:
@@ -197,6 +199,18 @@ def _collect(call: Call, job: JobHandle) -> Stored:
     with suppress(OrchError):  # only hints depend on the response
         return describe(job.client, (job.namespace, job.id), outage_seconds=0)
     return Stored()
+
+
+def name_left_files(call: Call, job: JobHandle) -> None:
+    """Name the new and the edited files of a run that was stopped."""
+    from orch.runs.outputs import describe
+
+    with suppress(OrchError, KeyboardInterrupt):
+        is_stopping = any(alloc["ClientStatus"] == "running" for alloc in job._allocations())
+        if note := describe(job.client, (job.namespace, job.id), outage_seconds=0).left_note:
+            call.warn(note)
+        elif is_stopping:
+            call.warn(f"Once the run has stopped, `{call.program} job outputs {job.id}` names its new and edited files")
 
 
 def _suggest_resume(call: Call, job: JobHandle) -> None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from orch.cli.command import Call, command
 from orch.cli.commands.alloc_exec import has_terminal, run_in
 from orch.cli.commands.port_forward import forward_run
-from orch.cli.commands.script_run import STOPPED
+from orch.cli.commands.script_run import STOPPED, name_left_files
 from orch.cli.failure import Failure
 from orch.cli.render import go_duration
 from orch.cli.run_flags import RUN_FLAGS, settings_of
@@ -80,6 +80,8 @@ def shell(call: Call) -> int:
     if call.texts("output"):
         with call.trying(f"Error: cannot download the outputs; try `{call.program} job outputs {job.id}`"):
             job.download(".", timeout=STORE_SECONDS)
+    else:
+        name_left_files(call, job)
     return TIMED_OUT if reason == Reason.TIME_LIMIT else code
 
 

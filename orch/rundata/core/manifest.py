@@ -57,7 +57,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """An upload, or one rank's part of a generation.
 
     A generation has what the run wrote below `checkpoint` and `outputs`, in any attempt. Uploaded files that the run
-    did not change are not among its entries. `removed` are the uploaded or restored entries that the run has deleted.
+    did not change are not among its `entries`. `removed` are the uploaded or restored entries that the run deleted.
     `left` names some of the `left_count` other new files, which stay on the node.
     """
 
@@ -68,6 +68,22 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     outputs: tuple[bytes, ...] = ()
     left: tuple[bytes, ...] = ()
     left_count: int = 0
+    unchanged: tuple[Entry, ...] = ()
+    """What is still as uploaded below `checkpoint` and `outputs`, for a download to a directory that lacks it."""
+    edited: tuple[Entry, ...] = ()
+    """The other uploaded files that the run has changed. No attempt starts from these files."""
+    hidden_edits: int = 0
+    """How many of the `edited` files the API has left out, because the reader may not see the upload."""
+    unstored: tuple[bytes, ...] = ()
+    """Some of the `unstored_count` other uploaded files that the run deleted, or changed and did not store."""
+    unstored_count: int = 0
+    local_directories: tuple[bytes, ...] = ()
+    """The absolute paths at which the task saw `local`, which give absolute links their meaning."""
+
+    @property
+    def stored_entries(self) -> tuple[Entry, ...]:
+        """All entries whose chunks the manifest needs."""
+        return *self.entries, *self.unchanged, *self.edited
 
     @property
     def file_bytes(self) -> int:
@@ -75,8 +91,25 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
     def below(self, paths: Iterable[bytes]) -> list[Entry]:
         """The entries of these paths, and of all that is below them."""
-        prefixes = tuple(path + b"/" for path in paths)
-        return [entry for entry in self.entries if (entry.path + b"/").startswith(prefixes)]
+        return entries_below(self.entries, paths)
+
+    def tree_below(self, paths: Iterable[bytes]) -> list[Entry]:
+        """As `below`, with the unchanged uploads."""
+        return entries_below((*self.entries, *self.unchanged), paths)
+
+    def linked_path(self, entry: Entry) -> bytes:
+        """For an absolute link into the task's `local`, the target from the task directory; otherwise empty."""
+        if entry.kind is Kind.SYMLINK and b".." not in entry.target.split(b"/"):
+            for directory in self.local_directories:
+                if entry.target.startswith(directory + b"/"):
+                    return b"local" + entry.target.removeprefix(directory)
+        return b""
+
+
+def entries_below(entries: Iterable[Entry], paths: Iterable[bytes]) -> list[Entry]:
+    """See `Manifest.below`."""
+    prefixes = tuple(path + b"/" for path in paths)
+    return [entry for entry in entries if (entry.path + b"/").startswith(prefixes)]
 
 
 def local_path(path: bytes) -> bytes:
@@ -110,10 +143,10 @@ def decode(data: bytes) -> Manifest:
         raise BadRequest(f"the manifest is malformed: {error}") from None
     if manifest.version != VERSION:
         raise BadRequest(f"the manifest has format {manifest.version}, and this orch reads {VERSION}: upgrade orch")
-    for entry in (*manifest.entries, *manifest.removed):
+    for entry in (*manifest.stored_entries, *manifest.removed):
         if b"\0" in entry.path or b"\0" in entry.target or not _BAD_COMPONENTS.isdisjoint(entry.path.split(b"/")):
             raise BadRequest(f"the manifest has the invalid path {entry.path!r:.200}")
-    for entry in manifest.entries:
+    for entry in manifest.stored_entries:
         blocks = -(-(entry.offset + entry.size) // CHUNK_BYTES)
         if entry.size < 0 or entry.offset < 0 or len(entry.chunks) != blocks * DIGEST_BYTES:
             raise BadRequest(f"the manifest's chunks do not match the size of {entry.path!r:.200}")
@@ -133,6 +166,7 @@ def merge(ranks: Sequence[Manifest]) -> Manifest:
     ordered = [entry for manifest in (ranks[0], *reversed(ranks[1:])) for entry in manifest.entries]
     entries = {entry.path: entry for entry in ordered if entry.is_restored and entry.path not in removed}
     entries.update((entry.path, entry) for entry in ordered if not entry.is_restored)
+    unstored = tuple(dict.fromkeys(path for manifest in ranks for path in manifest.unstored))
     return replace(
         ranks[0],
         entries=tuple(entries.values()),
@@ -140,4 +174,12 @@ def merge(ranks: Sequence[Manifest]) -> Manifest:
         outputs=tuple(dict.fromkeys(path for manifest in ranks for path in manifest.outputs)),
         left=tuple(dict.fromkeys(path for manifest in ranks for path in manifest.left)),
         left_count=sum(manifest.left_count for manifest in ranks),
+        unchanged=tuple(
+            entry for entry in ranks[0].unchanged if entry.path not in entries and entry.path not in removed
+        ),
+        edited=tuple({entry.path: entry for manifest in reversed(ranks) for entry in manifest.edited}.values()),
+        hidden_edits=max(manifest.hidden_edits for manifest in ranks),
+        unstored=unstored,
+        unstored_count=max(len(unstored), *(manifest.unstored_count for manifest in ranks)),
+        local_directories=tuple(dict.fromkeys(path for manifest in ranks for path in manifest.local_directories)),
     )

@@ -56,6 +56,10 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True):
     """The uploaded paths outside the checkpoint and outputs."""
     recyclable: tuple[tuple[Entry, Status], ...] = ()
     """The uploaded files that the node's cache takes back if the task leaves them unchanged."""
+    watched: Mapping[bytes, tuple[bytes, Status]] = {}
+    """The digest and the status of the project's files among `other_uploads`."""
+    edited: tuple[Entry, ...] = ()
+    """The edits that earlier attempts have stored."""
 
     def is_untouched(self, path: bytes, status: Status) -> bool:
         """New or deleted files do not count as a change of their directory."""
@@ -115,6 +119,16 @@ def mapped(generation: Manifest, paths: Paths) -> Manifest:
     return Manifest(entries=tuple(move(generation.entries)), removed=tuple(move(generation.removed)))
 
 
+def relinked(generation: Manifest, local_directory: bytes) -> Manifest:
+    """The generation with its absolute links into `local` adapted to a task that sees `local` at this path."""
+
+    def relink(entry: Entry) -> Entry:
+        path = generation.linked_path(entry)
+        return replace(entry, target=local_directory + path.removeprefix(b"local")) if path else entry
+
+    return replace(generation, entries=tuple(map(relink, generation.entries)))
+
+
 def overlay(upload: Manifest, generation: Manifest) -> dict[bytes, Entry]:
     """The upload, without what the run has deleted, and with the generation on top. Raises: BadRequest."""
     entries = {entry.path: entry for entry in upload.entries if entry.path != b"local"}
@@ -172,6 +186,20 @@ def generation_entries(written: Listing, contents: Mapping[bytes, Entry], baseli
             uploaded_digest=baseline.uploaded.get(path, no_content).digest,
             is_restored=is_untouched,
         )
+
+
+def unchanged_entries(paths: Iterable[bytes], contents: Mapping[bytes, Entry], baseline: Baseline) -> Iterator[Entry]:
+    """The upload's entries with the chunks of `contents`, because a pack of the upload holds other files too."""
+    for path in sorted(paths):
+        entry = baseline.uploaded[path]
+        content = contents.get(path, entry)
+        yield replace(entry, size=content.size, digest=content.digest, chunks=content.chunks, offset=content.offset)
+
+
+def edited_entries(edited: Listing, contents: Mapping[bytes, Entry], baseline: Baseline) -> Iterator[Entry]:
+    """The entries for changed files of `baseline.watched`."""
+    for entry in generation_entries(edited, contents, Baseline()):
+        yield replace(entry, uploaded_digest=baseline.watched[entry.path][0])
 
 
 def removed_entries(listing: Listing, baseline: Baseline) -> Iterator[Entry]:

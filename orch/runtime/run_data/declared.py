@@ -23,6 +23,14 @@ def paths_of(task: Task) -> Paths:
     return Paths(os.fsencode(checkpoint), tuple(os.fsencode(posixpath.normpath(path)) for path in task.orch.outputs))
 
 
+def local_directories(context: TaskContext) -> tuple[bytes, ...]:
+    """The absolute paths at which the task sees `local`."""
+    if context.has_own_root:
+        return (b"/local",)
+    paths = (context.directory / "local", context.directory.resolve() / "local")
+    return tuple(dict.fromkeys(map(os.fsencode, paths)))
+
+
 def works_of(context: TaskContext) -> list[str]:
     """The hashes of what the task runs: with its checkpoint, and with its outputs. Stored generations have either."""
     paths = paths_of(context.task)

@@ -24,9 +24,10 @@ from orch.rundata.transfer import Source, read_generation, read_manifest
 from orch.runtime.context import TaskContext, owner_of
 from orch.runtime.run_data.baseline import load_baseline, save_baseline
 from orch.runtime.run_data.cache import CachedSource
-from orch.runtime.run_data.declared import part_of, paths_of, works_of
+from orch.runtime.run_data.declared import local_directories, part_of, paths_of, works_of
 from orch.runtime.run_data.scanner import MAX_PATH_BYTES, Cursor, walk
 from orch.runtime.run_data.transfers import Notices, Transfer
+from orch.runtime.run_data.undeclared import watched_uploads
 from orch.runtime.run_data.writer import Ownership, Writer
 
 RECYCLED_FROM_BYTES = 256 * MIB
@@ -162,6 +163,8 @@ class Restore:
                 stored = read_generation(self._transfer.remote, generation)
             except DataLost as error:
                 raise _GenerationLost(str(error)) from None
+        edited = () if is_resume else stored.edited
+        stored = tree.relinked(stored, local_directories(context)[0])
         stored = tree.mapped(stored if is_resume else replace(stored, checkpoint=self._paths.checkpoint), self._paths)
         has_files = any(entry.kind is not Kind.DIRECTORY for entry in stored.entries)
         if is_resume and not has_files:
@@ -175,7 +178,7 @@ class Restore:
                 if tree.parent_of(path) not in stale:
                     context.files.remove(os.fsdecode(path))
         self._write_entries(entries, restored, is_resume=is_resume)
-        save_baseline(context, self._baseline(upload, restored), self._transfer)
+        save_baseline(context, replace(self._baseline(upload, restored), edited=edited), self._transfer)
         if has_files:
             origin = "the earlier run" if is_resume else "the previous attempt"
             context.note(events.hook_message(f"Restored the checkpoint and outputs of {origin}"))
@@ -213,11 +216,13 @@ class Restore:
     def _baseline(self, upload: Manifest, restored: Mapping[bytes, Entry]) -> tree.Baseline:
         roots = self._paths.roots
         uploaded = {entry.path: entry for entry in upload.below(roots)}
+        others = [entry for entry in upload.entries if roots and entry.path not in uploaded]
         baseline = tree.Baseline(
             listing=dict(walk(self._context.directory, roots)),
             uploaded=uploaded,
             restored=restored,
-            other_uploads=tuple(entry.path for entry in upload.entries if roots and entry.path not in uploaded),
+            other_uploads=tuple(entry.path for entry in others),
+            watched=watched_uploads(self._context.directory, others),
         )
         # Another task of the allocation could have changed a file since the node wrote that file.
         if upload.file_bytes <= RECYCLED_FROM_BYTES or len(self._context.alloc.group.tasks) > 1:

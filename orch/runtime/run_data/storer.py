@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import re
 import threading
 import time
-from collections.abc import Callable, Collection
-from contextlib import suppress
+from collections.abc import Callable, Collection, Mapping
 from typing import Final, final
 
 from msgspec.structs import replace
 
-from orch.model.errors import ChunksMissing, OrchError, SystemFailure
+from orch.model.errors import BadRequest, ChunksMissing, OrchError, SystemFailure
 from orch.model.run_data import INPUT_KEY, UPLOAD_MARKER
 from orch.model.stored import FINAL_NUMBER, DataRecord, Part, split_digests
 from orch.rundata.core import protocol, tree
 from orch.rundata.core.cuts import Coordinator
-from orch.rundata.core.manifest import Entry, Kind, Manifest, chunks_of
+from orch.rundata.core.manifest import PACKED_BYTES, Entry, Kind, Manifest, chunks_of
 from orch.rundata.core.pacing import Pacer, Timing
 from orch.rundata.core.protocol import CutOrder, CutReport, Stage
 from orch.rundata.core.saves import Activity, Ending, Observation
@@ -24,21 +22,17 @@ from orch.rundata.packing import Packer
 from orch.rundata.transfer import Sender
 from orch.runtime.context import TaskContext
 from orch.runtime.run_data.baseline import load_baseline
-from orch.runtime.run_data.declared import part_of, paths_of
+from orch.runtime.run_data.declared import local_directories, part_of, paths_of
 from orch.runtime.run_data.restore import CLOCK_TICK_SECONDS
-from orch.runtime.run_data.scanner import Cursor, Scanner, walk
+from orch.runtime.run_data.scanner import Cursor, Scanner
 from orch.runtime.run_data.snapshot import FileChanged, Snapshot
 from orch.runtime.run_data.transfers import Notices, Transfer
+from orch.runtime.run_data.undeclared import Undeclared, find_undeclared
 
 TIMING = Timing()
 CANNOT_STORE: Final = "Cannot store the checkpoint and outputs"
 STORED: Final = "The checkpoint and outputs are stored"
 FINAL_TRIES: Final = 4
-NAMED_LEFT_FILES: Final = 20
-_BY_PRODUCT: Final = re.compile(
-    rb"/(__pycache__|\.git|\.venv|\.cache|\.\w+_cache|\.ipynb_checkpoints|[^/]*\.egg-info"
-    rb"|uv\.lock|build/(lib|(lib|temp|bdist)\.[^/]*))\Z"
-)
 
 
 @final
@@ -57,9 +51,10 @@ class Storer:
         self._pacer = Pacer(TIMING)
         self._own_coordinator = Coordinator()
         self._order = CutOrder()
+        unpacked = {path: entry for path, entry in baseline.uploaded.items() if entry.size >= PACKED_BYTES}
         self._contents = {
             path: (baseline.listing[path], entry)
-            for path, entry in baseline.restored.items()
+            for path, entry in {**unpacked, **baseline.restored}.items()
             if path in baseline.listing
         }
         """The files whose chunks the store has, as long as their status stays the same."""
@@ -156,11 +151,11 @@ class Storer:
             return
         if not self._scan() or self._pacer.obstacle or is_over.is_set():
             return
-        written = self._written()
-        with Snapshot(self._context.directory, written, self._may_grow) as snapshot:
+        files = self._declared_files()
+        with Snapshot(self._context.directory, files, self._may_grow) as snapshot:
             began = time.thread_time()
             try:
-                snapshot.hold(self._unknown_files(written), copy_all=self._copies_all)
+                snapshot.hold(self._unknown_files(files), copy_all=self._copies_all)
             finally:
                 self._scan_seconds += min(time.thread_time() - began, self._scan_seconds)
             if (order := self._barrier(Stage.CONFIRMED, is_over)) is None:
@@ -171,7 +166,7 @@ class Storer:
 
             try:
                 with Transfer(self._context, self._notices, CANNOT_STORE, gives_up) as transfer:
-                    self._commit(transfer, snapshot, written, self._part, Manifest(), order.repeated)
+                    self._commit(transfer, snapshot, files, self._part, Undeclared(), order.repeated)
             except FileChanged:
                 self._copies_all = True
                 raise
@@ -195,7 +190,7 @@ class Storer:
 
         Raises: OrchError, OSError.
         """
-        left = self._left_files()
+        undeclared = self._undeclared()
         waiting_text = "The task has exited, and waits until its checkpoint and outputs can be stored"
         is_first = may_skip and not self._part.number and self._part.ranks == 1
         self._part = replace(self._part, number=max(time.time_ns() // 1000, self._part.number) + 1)
@@ -204,20 +199,27 @@ class Storer:
             part = replace(part, number=FINAL_NUMBER)
         for tries_left in reversed(range(FINAL_TRIES)):
             self._scan()
-            written = self._written()
-            if is_first and not (self._has_changes or left.left_count or written.keys() - {self._paths.checkpoint}):
+            files = {**self._declared_files(), **undeclared.edited}
+            if is_first and not (self._has_changes or any(undeclared) or files.keys() - {self._paths.checkpoint}):
                 return
+            has_edits = bool(undeclared.edited)
             with (
-                Transfer(self._context, self._notices, waiting_text, gives_up) as transfer,
-                Snapshot(self._context.directory, written, self._activity.is_log) as snapshot,
+                Transfer(self._context, self._notices, waiting_text, gives_up, is_optional=has_edits) as transfer,
+                Snapshot(self._context.directory, files, self._activity.is_log) as snapshot,
             ):
                 try:
-                    self._commit(transfer, snapshot, written, part, left, ())
+                    self._commit(transfer, snapshot, files, part, undeclared, ())
                     return
-                except (FileChanged, ChunksMissing):
+                except (FileChanged, ChunksMissing) as error:
                     if not tries_left:
                         raise
+                    if isinstance(error, FileChanged) and error.path in undeclared.edited:
+                        undeclared = undeclared.without_edits()
                     transfer.pause(TIMING.quick_poll)
+                except (BadRequest, SystemFailure, OSError):  # edits that cannot be stored must not cost the outputs
+                    if not (tries_left and has_edits):
+                        raise
+                    undeclared = undeclared.without_edits()
 
     def missing_outputs(self) -> list[bytes]:
         """The outputs that the last scan lacks. An uploaded file counts only if another rank may have written it."""
@@ -227,42 +229,34 @@ class Storer:
         directories = {path for path, status in present.items() if status.kind is Kind.DIRECTORY}
         return [path for path in self._paths.outputs if path not in written and path not in directories]
 
-    def _left_files(self) -> Manifest:
-        """A manifest with only the new files of the working directory that are not stored."""
+    def _undeclared(self) -> Undeclared:
         if INPUT_KEY not in self._context.alloc.job.meta:
-            return Manifest()
-        if self._context.alloc.fills_disk:  # the node deletes those files next
-            return Manifest()
-        roots = set(self._paths.roots)
-        uploads = set(self._baseline.other_uploads)
-        directories = tree.ancestors(uploads)
-
-        def skips(path: bytes) -> bool:
-            return path in roots or _BY_PRODUCT.search(path) is not None
-
-        left = []
-        with suppress(OSError):  # an unreadable directory elsewhere must not cost the outputs
-            for path, status in walk(self._context.directory, [b"local/code"], skips):
-                if status.kind is not Kind.DIRECTORY and path not in uploads:
-                    left.append(path)
-        left.sort(key=lambda path: (tree.parent_of(path) not in directories, path))
-        return Manifest(left=tuple(left[:NAMED_LEFT_FILES]), left_count=len(left))
+            return Undeclared()
+        found = find_undeclared(self._context.directory, self._paths.roots, self._baseline)
+        if self._context.alloc.fills_disk:  # the node deletes the files that are left next
+            return Undeclared(edited=found.edited)
+        return found
 
     # --- uploading -------------------------------------------------------------------------------------------------
 
-    def _written(self) -> tree.Listing:
-        written = self._baseline.written(self._seen.listing)
-        if self._part.rank == 0 or INPUT_KEY in self._context.alloc.job.meta:
+    def _declared_files(self) -> tree.Listing:
+        """What the run wrote, and on rank 0 also the unchanged uploads inside the declared directories."""
+        listing = self._seen.listing
+        written = self._baseline.written(listing)
+        if self._part.rank == 0:
+            roots = set(self._paths.roots)
+            return {path: status for path, status in listing.items() if path in written or path not in roots}
+        if INPUT_KEY in self._context.alloc.job.meta:
             return written
         # The runner of an earlier SDK unpacks the upload itself. Those copies must not replace what rank 0 wrote.
         with Cursor(self._context.directory) as cursor:
             marker = cursor.status(UPLOAD_MARKER.encode())
         return {path: status for path, status in written.items() if not marker or status.mtime_ns != marker.mtime_ns}
 
-    def _unknown_files(self, written: tree.Listing) -> set[bytes]:
+    def _unknown_files(self, files: tree.Listing) -> set[bytes]:
         return {
             path
-            for path, status in written.items()
+            for path, status in files.items()
             if status.kind is Kind.FILE and (path not in self._contents or self._contents[path][0] != status)
         }
 
@@ -270,33 +264,34 @@ class Storer:
         self,
         transfer: Transfer,
         snapshot: Snapshot,
-        written: tree.Listing,
+        files: tree.Listing,
         part: Part,
-        left: Manifest,
+        undeclared: Undeclared,
         repeated: tuple[DataRecord, ...],
     ) -> None:
-        unknown = self._unknown_files(written)
-        known = [self._contents[path][1] for path in written.keys() - unknown if written[path].kind is Kind.FILE]
+        unknown = self._unknown_files(files)
+        known = [self._contents[path][1] for path in files.keys() - unknown if files[path].kind is Kind.FILE]
+        carried = [entry for entry in self._baseline.edited if part.rank == 0 and entry.path not in files]
         with Sender(transfer.remote, transfer.advance) as sender:
-            if missing := sender.keep(chunks_of(known)):
+            if missing := sender.keep(chunks_of([*known, *carried])):
                 unknown.update(entry.path for entry in known if not missing.isdisjoint(split_digests(entry.chunks)))
-            total = sum(written[path].size for path in unknown)
+                carried = [entry for entry in carried if missing.isdisjoint(split_digests(entry.chunks))]
+            total = sum(files[path].size for path in unknown)
             transfer.begin("Storing the checkpoint and outputs", total, is_background=not part.is_final)
             packer = Packer(sender)
-            for path in sorted(unknown):
-                with snapshot.reading(path) as read:
-                    packer.add_file(Entry(path, size=written[path].size), read)
+            for paths in (unknown - undeclared.edited.keys(), unknown & undeclared.edited.keys()):
+                for path in sorted(paths):
+                    with snapshot.reading(path) as read:
+                        packer.add_file(Entry(path, size=files[path].size), read)
+                packer.end_pack()  # a token may be allowed to read the outputs, but not the edits
             contents = {entry.path: entry for entry in (*known, *packer.entries())}
+            declared = {path: status for path, status in files.items() if path not in undeclared.edited}
             self._contents = {
-                path: (written[path], entry) for path, entry in contents.items() if self._is_settled(path)
+                path: (declared[path], entry)
+                for path, entry in contents.items()
+                if path in declared and self._is_settled(path)
             }
-            manifest = replace(
-                left,
-                entries=tuple(tree.generation_entries(written, contents, self._baseline)),
-                removed=tuple(tree.removed_entries(self._seen.listing, self._baseline)),
-                checkpoint=self._paths.checkpoint,
-                outputs=self._paths.outputs,
-            )
+            manifest = self._manifest(declared, undeclared, contents, carried)
             is_stopped = self._context.alloc.alloc.is_server_terminal
             part = replace(part, job_version=self._context.alloc.job.version, is_stopped=is_stopped)
             record = sender.finish(manifest, "generation", part.name, part)
@@ -304,6 +299,24 @@ class Storer:
         if not part.is_torn:
             self._activity.stored = self._seen.listing
         self._notices.resolve(STORED)
+
+    def _manifest(
+        self, declared: tree.Listing, undeclared: Undeclared, contents: Mapping[bytes, Entry], carried: list[Entry]
+    ) -> Manifest:
+        baseline = self._baseline
+        entries = tuple(tree.generation_entries(baseline.written(declared), contents, baseline))
+        unchanged = declared.keys() - {entry.path for entry in entries}
+        has_links = any(status.target.startswith(b"/") for status in (*declared.values(), *undeclared.edited.values()))
+        return replace(
+            undeclared.names(),
+            entries=entries,
+            removed=tuple(tree.removed_entries(self._seen.listing, baseline)),
+            unchanged=tuple(tree.unchanged_entries(unchanged, contents, baseline)),
+            edited=(*carried, *tree.edited_entries(undeclared.edited, contents, baseline)),
+            checkpoint=self._paths.checkpoint,
+            outputs=self._paths.outputs,
+            local_directories=local_directories(self._context) if has_links else (),
+        )
 
     def _is_settled(self, path: bytes) -> bool:
         """Whether a later write will change the file's status. A write through a memory map may not."""

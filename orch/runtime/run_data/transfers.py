@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 from typing import Final, Self, TypeVar, final
 
 from orch.lifecycle import events
-from orch.model.errors import BadRequest, SystemFailure
+from orch.model.errors import BadRequest, DiskFull, SystemFailure
 from orch.model.sizes import MIB
 from orch.rundata.remote import Remote
 from orch.runtime.context import TaskContext
@@ -23,6 +23,7 @@ PROGRESS_SECONDS: Final = 10.0
 """The time until a transfer first shows its progress. Each further line takes twice as long."""
 TOLERATED_SECONDS = 5.0
 """A shorter failure of the store, such as an election, is not reported."""
+OPTIONAL_SECONDS: Final = 60.0
 MAX_BACKOFF_SECONDS: Final = 5.0
 REMINDER_SECONDS: Final = 1800.0
 
@@ -83,6 +84,7 @@ class Transfer:
     """One restore or upload. A step of `remote` that fails is repeated until `gives_up`.
 
     `gives_up` receives the seconds for which the step has failed. `check` raises to cancel the transfer.
+    A transfer that `is_optional` does not wait for space, nor for longer than `OPTIONAL_SECONDS`.
     """
 
     def __init__(
@@ -92,6 +94,8 @@ class Transfer:
         waiting_text: str,
         gives_up: Callable[[float], bool],
         check: Callable[[], None] = lambda: None,
+        *,
+        is_optional: bool = False,
     ) -> None:
         job = (context.alloc.alloc.namespace, context.alloc.alloc.job_id)
         self.remote = Remote(context.shared.servers.ask_store, job, is_node=True, retry=self._retry)
@@ -100,6 +104,7 @@ class Transfer:
         self._waiting_text = waiting_text
         self._gives_up = gives_up
         self._check = check
+        self._is_optional = is_optional
         self._is_over = False
         self.begin("", 0)
 
@@ -148,6 +153,8 @@ class Transfer:
             except (SystemFailure, BadRequest) as error:  # the latter is the namespace's limit
                 seconds = time.monotonic() - began
                 if self._is_over or self._gives_up(seconds):
+                    raise
+                if self._is_optional and (isinstance(error, BadRequest | DiskFull) or seconds >= OPTIONAL_SECONDS):
                     raise
                 if seconds >= TOLERATED_SECONDS:
                     self._notices.problem(self._waiting_text, f"{self._waiting_text}: {error}")

@@ -1,0 +1,103 @@
+"""What a run did in its working directory outside its checkpoint and outputs: new files, and changes to its upload."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from pathlib import Path
+from types import MappingProxyType
+from typing import Final, NamedTuple
+
+from orch.rundata.core import tree
+from orch.rundata.core.manifest import Entry, Kind, Manifest
+from orch.rundata.packing import digest_of_file
+from orch.runtime.run_data.scanner import Cursor, walk
+
+CODE: Final = b"local/code"
+NAMED_FILES: Final = 20
+EDITED_BYTES = 256 << 20
+"""Nobody has asked for the edited files, so they must not delay the run's end for long."""
+_BY_PRODUCT: Final = re.compile(
+    rb"/(__pycache__|\.git|\.venv|\.cache|\.\w+_cache|\.ipynb_checkpoints|[^/]*\.egg-info"
+    rb"|uv\.lock|build/(lib|(lib|temp|bdist)\.[^/]*))(/|\Z)"
+)
+
+
+class Undeclared(NamedTuple):
+    """`edited` are the uploaded files to store. The `new` files and the `unstored` changes are only named."""
+
+    new: tuple[bytes, ...] = ()
+    edited: tree.Listing = MappingProxyType({})
+    unstored: tuple[bytes, ...] = ()
+
+    def without_edits(self) -> Undeclared:
+        return Undeclared(self.new, {}, (*self.edited, *self.unstored))
+
+    def names(self) -> Manifest:
+        """A manifest with only the names of what stays on the node."""
+        return Manifest(
+            left=self.new[:NAMED_FILES],
+            left_count=len(self.new),
+            unstored=self.unstored[:NAMED_FILES],
+            unstored_count=len(self.unstored),
+        )
+
+
+def watched_uploads(root: Path, entries: Iterable[Entry]) -> dict[bytes, tuple[bytes, tree.Status]]:
+    """See `Baseline.watched`. Raises: OSError."""
+    watched = {}
+    with Cursor(root) as cursor:
+        for entry in entries:
+            if entry.kind is Kind.DIRECTORY or not entry.path.startswith(CODE + b"/") or _BY_PRODUCT.search(entry.path):
+                continue
+            if status := cursor.status(entry.path):
+                watched[entry.path] = (entry.digest, status)
+    return watched
+
+
+def find_undeclared(root: Path, declared: Collection[bytes], baseline: tree.Baseline) -> Undeclared:
+    """Compare the working directory with the upload. Raises: OSError."""
+    listing = {}
+    with suppress(OSError):  # an unreadable directory elsewhere must not cost the outputs
+        for path, found in walk(root, [CODE], lambda path: path in declared or _BY_PRODUCT.search(path) is not None):
+            if found.kind is not Kind.DIRECTORY:
+                listing[path] = found
+    directories = tree.ancestors(baseline.other_uploads)
+    new = sorted(listing.keys() - set(baseline.other_uploads))
+    new.sort(key=lambda path: tree.parent_of(path) not in directories)
+    changed = {}
+    unstored = []
+    with Cursor(root) as cursor:
+        for path, (digest, before) in baseline.watched.items():
+            try:
+                status = listing.get(path) or cursor.status(path)
+                if status is None or status.kind is Kind.DIRECTORY or _may_be_cut_short(status, before):
+                    unstored.append(path)
+                elif status != before and _differs(cursor, path, status, before, digest):
+                    changed[path] = status
+            except OSError:
+                unstored.append(path)
+    edited = {}
+    size = 0
+    for path in sorted(changed, key=lambda path: changed[path].size):
+        size += changed[path].size
+        if size <= EDITED_BYTES:
+            edited[path] = changed[path]
+        else:
+            unstored.append(path)
+    return Undeclared(tuple(new), edited, tuple(sorted(unstored)))
+
+
+def _may_be_cut_short(status: tree.Status, before: tree.Status) -> bool:
+    """A power loss leaves such a file, which must not replace the user's original."""
+    return status.mtime_ns == before.mtime_ns and status.size < before.size
+
+
+def _differs(cursor: Cursor, path: bytes, status: tree.Status, before: tree.Status, digest: bytes) -> bool:
+    if (status.kind, status.size, status.target) != (before.kind, before.size, before.target):
+        return True
+    if status.kind is Kind.SYMLINK:
+        return False
+    with cursor.open(path) as file:
+        return digest_of_file(file.read, status.size) != digest
