@@ -8,7 +8,7 @@ import pytest
 from packaging.specifiers import SpecifierSet
 
 from orch.model.errors import BadRequest
-from orch.runs.pins import conda, poetry, python
+from orch.runs.pins import conda, python
 from orch.runs.pins.packages import packages_of
 from orch.runs.pins.python import Offer, PythonPin
 from orch.runs.pins.run_environment import RunEnvironment
@@ -84,30 +84,8 @@ def test_a_conda_environment_becomes_requirements_and_names_the_rest(tmp_path):
         "==3.10.*",
         ["torch==1.11.0.*", "numpy>=1.19,<2", "scipy==1.9.1", "-r ./envs/more.txt", "-e ./envs/."],
         ["cudatoolkit=11.3"],
+        ["pytorch::pytorch=1.11.0=py3.10_cuda11.3"],
     )
-
-
-def test_a_poetry_project_becomes_requirements_and_constraints(tmp_path):
-    write(tmp_path, {"pyproject.toml": POETRY, "poetry.lock": POETRY_LOCK})
-    project = poetry.read(tmp_path, tmp_path, [], [])
-    assert project.requirements == [
-        "six>=1.15,<1.16",
-        "uvicorn[standard]>=0.2.3,<0.3 ; python_version < '3.13'",
-        "tool @ git+https://example.com/tool.git@abc",
-        "pytest==7.1.0",
-    ]
-    assert project.constraints == [
-        "six==1.15.0",
-        "numpy==1.26.4 ; (python_version < '3.12')",
-        "numpy==2.1.0 ; (python_version >= '3.12')",
-    ]
-    assert project.unpinned == ["pytest", "uvicorn"]
-    assert set(poetry.read(tmp_path, tmp_path, ["viz"], ["docs"]).requirements) == {
-        *project.requirements,
-        "plots",
-        "mkdocs",
-    }
-    assert python.project_range(tmp_path).specifier == ">=3.10,<4"
 
 
 def test_a_project_with_only_setup_py_is_installed_as_editable(tmp_path):
@@ -143,11 +121,13 @@ def test_files_from_windows_are_read(tmp_path, encoding):
     assert conda.read(tmp_path / "environment.yml", tmp_path).python == "==3.10.*"
 
 
-def test_damaged_files_are_read_or_rejected(tmp_path):
+@pytest.mark.slow
+@pytest.mark.parametrize("cases", [60, pytest.param(300, marks=pytest.mark.extended)])
+def test_damaged_files_are_read_or_rejected(tmp_path, cases):
     chance = random.Random(2)
     samples = {"pyproject.toml": POETRY, "poetry.lock": POETRY_LOCK, "environment.yml": CONDA, "s.py": SCRIPT}
     samples[".python-version"] = "3.12.1\n"
-    for _ in range(300):
+    for _ in range(cases):
         name = chance.choice(list(samples))
         start = chance.randrange(len(samples[name]))
         inserted = chance.choice(["", "[]", "1", "{}", '"', "\n", "true", "^", ": ", "\0"])

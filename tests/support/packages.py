@@ -1,5 +1,6 @@
 """Small wheels, an index on loopback, and the task's launcher without a cluster."""
 
+import base64
 import contextlib
 import functools
 import http.server
@@ -35,14 +36,21 @@ def make_wheel(directory, name, version, *, origin="", needs=()):
 
 
 class _Handler(http.server.SimpleHTTPRequestHandler):
+    def do_GET(self):
+        if self.server.login and self.headers["Authorization"] != f"Basic {self.server.login}":
+            self.send_error(401)
+        else:
+            super().do_GET()
+
     def log_message(self, *_):
         pass
 
 
 @contextlib.contextmanager
-def serving(directory):
+def serving(directory, login=""):
     """The URL of a directory. A subdirectory with one directory for each package is an index."""
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(_Handler, directory=directory)) as server:
+        server.login = base64.b64encode(login.encode()).decode()
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -39,6 +40,13 @@ _ON_PYPI: Final = {
 }
 """Any other name may be a library in C, or belong to an unrelated package on PyPI."""
 _MATCH_SPEC: Final = re.compile(r"(?:\S+::)?([\w.-]+)\s*(.*)")
+_BUILD: Final = re.compile(r"(.*[\w*])(?:=|\s+)([\w*][\w.*+]*)")
+_SELECTORS: Final = {
+    "sel(linux)": "sys_platform == 'linux'",
+    "sel(osx)": "sys_platform == 'darwin'",
+    "sel(unix)": "",
+}
+"""No node of Windows has the `python` driver."""
 
 
 class CondaEnvironment(NamedTuple):
@@ -47,6 +55,8 @@ class CondaEnvironment(NamedTuple):
     requirements: list[str]
     skipped: list[str]
     """What only conda could install or set."""
+    builds: list[str]
+    """The entries that are installed without their build string, their variant or their channel."""
 
 
 def read(path: Path, root: Path) -> CondaEnvironment:
@@ -64,25 +74,46 @@ def read(path: Path, root: Path) -> CondaEnvironment:
     python = ""
     requirements = []
     skipped = [f"the variable {name}" for name in document.get("variables") or ()]
-    for entry in filter(None, texts(document, "dependencies")):
+    builds = []
+    for entry, selector in _entries(items(document, "dependencies")):
         parts = _MATCH_SPEC.fullmatch(entry.strip())
         name = normalized(parts[1]) if parts else ""
-        specifier = _specifier(parts[2]) if parts else None
-        if specifier is None or name not in ("python", *_ON_PYPI):
-            skipped.append(entry)
-        elif name == "python":
+        version = parts[2] if parts else ""
+        version, build = split.groups() if (split := _BUILD.fullmatch(version)) else (version, "*")
+        specifier = _specifier(version)
+        marker = _SELECTORS.get(selector) if selector else ""
+        if specifier is None or marker is None or not (name in _ON_PYPI or (name == "python" and not marker)):
+            skipped.append(f"{selector}: {entry}" if selector else entry)
+            continue
+        if name == "python":
             python = specifier
-        elif _ON_PYPI[name] not in from_pip:  # conda runs pip last, so pip's version stays
-            requirements.append(_ON_PYPI[name] + specifier)
+        elif _ON_PYPI[name] in from_pip:  # conda runs pip last, so pip's version stays
+            continue
+        else:
+            requirements.append(_ON_PYPI[name] + specifier + (f" ; {marker}" if marker else ""))
+        if build != "*" or "::" in entry or name in ("pytorch-cpu", "pytorch-gpu"):
+            builds.append(entry)
     directory = os.path.relpath(path.parent, root).replace(os.sep, "/")
-    return CondaEnvironment(python, [*requirements, *lines_relative_to(directory, pip)], skipped)
+    return CondaEnvironment(python, [*requirements, *lines_relative_to(directory, pip)], skipped, builds)
+
+
+def _entries(dependencies: list[object]) -> Iterator[tuple[str, str]]:
+    """Each entry apart from the lines of the pip section, with the key that the entry stands under, if any."""
+    for dependency in filter(None, dependencies):
+        if not isinstance(dependency, dict):
+            yield str(dependency), ""
+            continue
+        for key in dependency:
+            for entry in items(dependency, key):
+                if key != "sel(win)" and not (key == "pip" and isinstance(entry, str)):
+                    yield str(entry), key
 
 
 def _specifier(version: str) -> str | None:
-    """conda's `=1.2=build` as `==1.2.*`. None if Python's packaging has no such form."""
+    """conda's `=1.2` as `==1.2.*`. None if Python's packaging has no such form."""
     if version in ("", "*", "=*"):
         return ""
-    if exact := re.fullmatch(r"(={0,2})\s*(\d+(?:\.\d+)*)(\.?\*)?(?:[=\s]\S+)?", version):
+    if exact := re.fullmatch(r"(={0,2})\s*(\d+(?:\.\d+)*)(\.?\*)?", version):
         is_prefix = exact[1] != "==" or exact[3]
         return f"=={exact[2]}" + ".*" * bool(is_prefix)
     return version.replace(" ", "") if is_specifier(version) else None

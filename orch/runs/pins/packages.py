@@ -13,7 +13,7 @@ from typing import Final
 
 from orch.model.errors import BadRequest
 from orch.runs.pins import conda, poetry
-from orch.runs.pins.documents import Table, inline_metadata, load, normalized, table, text, texts
+from orch.runs.pins.documents import Table, inline_metadata, items, load, normalized, table, text, texts
 from orch.runs.pins.python import PythonPin
 from orch.runs.pins.workspace import workspace_of
 from orch.runs.project_files import files_of
@@ -24,7 +24,17 @@ from orch.runs.transfers import listed
 from orch.spec.run_settings import RunSettings
 
 LOCK_SECONDS: Final = 60
-_UNREAD_LOCKS: Final = ("Pipfile.lock", "pdm.lock", "pixi.lock", "conda-lock.yml", "pylock.toml")
+_USE_IMAGE: Final = "install it into an image, and use -image"
+UNREAD_LOCKS: Final = {
+    "Pipfile.lock": "run `pipenv requirements --hash > locked.txt`, and use `-requirements locked.txt`",
+    "pdm.lock": "run `pdm export -o locked.txt`, and use `-requirements locked.txt`",
+    "pixi.lock": _USE_IMAGE,
+    "conda-lock.yml": _USE_IMAGE,
+}
+"""The locks that a run cannot install, each with the way to get its packages."""
+PYLOCKS: Final = "pylock*.toml"
+_OTHER_TOOLS: Final = ("poetry.source", "poetry.dependencies", "pdm.source", "pdm.resolution", "pixi")
+"""The tables below `tool` that choose packages, and that uv does not read."""
 
 
 @dataclass
@@ -84,6 +94,8 @@ def _add_file(name: str, *, into: Packages) -> None:
         raise BadRequest(f"there is no requirements file {path}")
     if path.name in ("uv.lock", poetry.LOCK):
         raise BadRequest(f"{name} belongs to a project: use -project {Path(name).parent} or project=")
+    if path.name in UNREAD_LOCKS:
+        raise BadRequest(f"a run cannot install {name}: {UNREAD_LOCKS[path.name]}")
     if path.suffix not in conda.SUFFIXES:
         into.requirements.append(name)
         return
@@ -91,6 +103,12 @@ def _add_file(name: str, *, into: Packages) -> None:
     into.pip += environment.requirements
     if environment.python:
         into.python = PythonPin(environment.python, name)
+    if environment.builds:
+        into.warnings.append(
+            f"a run has no conda, and ignores the build or channel in these entries of {name}: "
+            f"{listed(environment.builds)}. The default build may differ, as in its CUDA support: choose the build in "
+            "the pip section, or use -image"
+        )
     if environment.skipped:
         into.warnings.append(
             f"a run has no conda, and omits these entries of {name}: {listed(environment.skipped)}. Move those "
@@ -143,9 +161,9 @@ def _add_project(given: str, extras: list[str], groups: list[str], env: Mapping[
     has_uv_lock = (directory / "uv.lock").is_file()
     is_uv = has_uv_lock or "project" in document or bool(table(document, "tool", "uv"))
     has_poetry_lock = (directory / poetry.LOCK).is_file()
-    needs_poetry = not is_uv or not poetry.groups_of(document).keys().isdisjoint(groups)
+    needs_poetry = not is_uv or _needs_poetry(document, groups)
     environments = [file for file in conda.FILES if (directory / file).is_file()]
-    unread = [poetry.LOCK, *environments, *_UNREAD_LOCKS]
+    unread = [poetry.LOCK, *environments, *UNREAD_LOCKS, *sorted(path.name for path in directory.glob(PYLOCKS))]
     if not has_uv_lock and document and (has_poetry_lock or (needs_poetry and table(document, "tool", "poetry"))):
         _check_selection(document, extras, groups)
         _add_poetry(name, extras, groups, into=into)
@@ -162,6 +180,7 @@ def _add_project(given: str, extras: list[str], groups: list[str], env: Mapping[
         _check_selection(document, extras, groups)
         into.pins.update({"extras": extras, "groups": groups})
         _add_uv_project(name, env, into=into)
+        unread += [f"[tool.{key}]" for key in _OTHER_TOOLS if items(document, "tool", *key.split("."))]
         if "project" not in document:
             unread.append("requirements.txt")
     else:
@@ -169,8 +188,15 @@ def _add_project(given: str, extras: list[str], groups: list[str], env: Mapping[
             f"the project {directory} has no pyproject.toml, setup.py or environment.yml; for a list of packages use "
             "requirements"
         )
-    if present := [file for file in unread if (directory / file).is_file()]:
+    if present := [file for file in unread if file.startswith("[") or (directory / file).is_file()]:
         into.warnings.append(f"the project is installed without the pins in {listed(present)}")
+
+
+def _needs_poetry(document: Table, groups: Sequence[str]) -> bool:
+    """Whether Poetry's table adds something to the standard tables."""
+    has_details = any(items(document, "tool", "poetry", key) for key in ("dependencies", "source", "group"))
+    is_selected = not set(_names(poetry.group_names(document))).isdisjoint(groups)
+    return is_selected or (has_details and not table(document, "tool", "uv"))
 
 
 def _builds(directory: Path) -> bool:
@@ -182,7 +208,7 @@ def _check_selection(document: Table, extras: Sequence[str], groups: Sequence[st
     known_extras = [*table(document, "project", "optional-dependencies"), *table(document, "tool", "poetry", "extras")]
     if "optional-dependencies" in texts(document, "project", "dynamic"):
         known_extras += extras
-    known_groups = [*table(document, "dependency-groups"), *poetry.groups_of(document)]
+    known_groups = [*table(document, "dependency-groups"), *poetry.group_names(document)]
     if texts(document, "tool", "uv", "dev-dependencies"):
         known_groups.append("dev")
     for kind, wanted, declared in (("extra", extras, known_extras), ("group", groups, known_groups)):
@@ -198,15 +224,19 @@ def _check_selection(document: Table, extras: Sequence[str], groups: Sequence[st
 
 
 def _add_poetry(name: str, extras: list[str], groups: list[str], *, into: Packages) -> None:
-    project = poetry.read(into.root / name, into.root, extras, groups)
-    into.pip += project.requirements
-    into.pins.update({"poetry": name, "constraints": project.constraints, "is_package": project.is_package})
+    project, warnings = poetry.read(into.root / name, extras, groups)
+    project["directory"] = name
+    for package in (*project["packages"], *project["constraints"]):
+        if "path" in package:
+            package["path"] = inside(into.root, package["path"], "the package")
+            path = into.root / package["path"]
+            if path.exists():
+                into.paths.append(path)
+            elif package in project["packages"] and not package["marker"]:
+                raise BadRequest(f"the requirements name {path}, which does not exist")
+    into.pins["poetry"] = project
     into.paths.append(into.root / name / "pyproject.toml")
-    if project.unpinned:
-        into.warnings.append(
-            f"{poetry.LOCK} does not decide the version of {listed(project.unpinned)}, so the run takes the newest "
-            "that fits; `poetry lock` updates the file"
-        )
+    into.warnings += warnings
 
 
 def _add_uv_project(name: str, env: Mapping[str, str], *, into: Packages) -> None:

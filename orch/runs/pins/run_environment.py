@@ -10,7 +10,7 @@ from typing import Final, final
 from orch.client.sync_client import Client
 from orch.model.errors import BadRequest
 from orch.runs.pins import conda, poetry, python
-from orch.runs.pins.packages import packages_of
+from orch.runs.pins.packages import PYLOCKS, UNREAD_LOCKS, packages_of
 from orch.runs.pins.python import PythonPin
 from orch.runs.task.interpreters import downloads_allowed
 from orch.runs.task.pins import PythonRequest
@@ -19,7 +19,7 @@ from orch.runs.task.versions import allows, is_specifier, shown
 from orch.spec.run_settings import RunSettings
 
 log: Final = logging.getLogger("orch.sdk")
-_MANAGERS: Final = ("uv", "uvx", "poetry", "conda", "mamba", "micromamba", "pixi", "pdm")
+_MANAGERS: Final = ("uv", "uvx", "poetry", "conda", "mamba", "micromamba", "pixi", "pdm", "pipenv")
 """Commands that read a project's pins themselves."""
 
 
@@ -132,11 +132,11 @@ class RunEnvironment:
         if is_declared or self._settings.get("image") or self._settings.get("requirements"):
             return
         options = {"uv.lock": "-project .", poetry.LOCK: "-project ."}
-        options.update({name: f"-requirements {name}" for name in conda.FILES})
-        if name := next((name for name in options if (packages.root / name).is_file()), ""):
-            self._warnings.append(
-                f"the run uses the node's packages, not those of {name}; `{options[name]}` installs them"
-            )
+        files = [*conda.FILES, *sorted(path.name for path in packages.root.glob(PYLOCKS))]
+        options.update({name: f"-requirements {name}" for name in files})
+        advice = {name: f"`{option}` installs them" for name, option in options.items()} | UNREAD_LOCKS
+        if name := next((name for name in advice if (packages.root / name).is_file()), ""):
+            self._warnings.append(f"the run uses the node's packages, not those of {name}; {advice[name]}")
 
 
 def _overlap(first: PythonPin, second: PythonPin) -> bool:

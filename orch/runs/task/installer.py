@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from . import certificates, environment
@@ -34,11 +34,11 @@ def concurrency() -> dict[str, str]:
     return {"UV_CONCURRENT_INSTALLS": str(installs), "UV_CONCURRENT_BUILDS": str(min(installs, environment.cpus()))}
 
 
-def install(what: str, command: Sequence[str], target: Path) -> None:
+def install(what: str, command: Sequence[str], target: Path, logins: Mapping[str, str] | None = None) -> None:
     print(f"installing {what}", file=sys.stderr, flush=True)
     cache = environment.cache(target.parents[1])
     defaults = {**certificates.uv_variables(), "UV_CACHE_DIR": str(cache / UV_CACHE), "UV_PYTHON_DOWNLOADS": "never"}
-    variables = {**defaults, **concurrency(), **os.environ, "UV_PROJECT_ENVIRONMENT": str(target)}
+    variables = {**defaults, **concurrency(), **(logins or {}), **os.environ, "UV_PROJECT_ENVIRONMENT": str(target)}
     if target.parent != cache or "UV_CACHE_DIR" in os.environ or variables.get("UV_LINK_MODE") == "symlink":
         variables["UV_LINK_MODE"] = "copy"  # a file that a run can edit has no link into a cached environment
     variables.pop("VIRTUAL_ENV", None)  # uv warns if this names another environment

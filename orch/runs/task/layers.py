@@ -13,7 +13,7 @@ import subprocess
 import sys
 import sysconfig
 import venv
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -81,14 +81,15 @@ def distributions(directories: Iterable[str | Path]) -> dict[str, Path]:
 
 
 @contextlib.contextmanager
-def showing(parents: Sequence[str], target: Path) -> Iterator[None]:
+def showing(parents: Sequence[str], target: Path, locked: Collection[str]) -> Iterator[None]:
     """Make the parents' packages look installed in `target`, because uv looks nowhere else.
 
     A stand-in has the metadata and lists no other file, so uv can replace it without touching the parent.
+    The `locked` packages get no stand-in: a parent's package of the same version may have another hash.
     """
     site = site_packages(target)
-    for source in distributions(parents).values():
-        if not os.access(source / "METADATA", os.R_OK):
+    for name, source in distributions(parents).items():
+        if name in locked or not os.access(source / "METADATA", os.R_OK):
             continue
         stand_in = site / source.name
         stand_in.mkdir()
@@ -135,7 +136,7 @@ def inherit_launchers(base: Base, target: Path) -> None:
 def provide_pip(target: Path, parents: Sequence[str]) -> None:
     """Make `pip` and `python -m pip` act on this environment. The next `pip` on `PATH` would change another."""
     site = site_packages(target)
-    if not any(Path(directory, "pip").is_dir() for directory in (site, *parents)):
+    if not any(Path(directory, "pip").is_dir() for directory in (str(site), *parents)):
         (site / "pip.py").write_text(_PIP.format(python=sys.executable if importlib.util.find_spec("pip") else ""))
     for name in ("pip", "pip3", site.parent.name.replace("python", "pip")):
         if not os.path.lexists(target / "bin" / name):

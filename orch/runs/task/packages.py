@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from . import environment, layers
+from . import environment, layers, poetry_sources
 from .environment_cache import cached, digest
 from .installer import InstallFailed, install, warn
 from .layers import Base
-from .pins import SURROUNDINGS, Pins
+from .pins import SURROUNDINGS, Pins, PoetryProject
 from .plan import Plan
 from .private_environment import private_environment
 from .requirements import Sources, installer_arguments
@@ -62,7 +62,7 @@ def _dependencies(plan: Plan, base: Base, local: Path) -> tuple[Path, list[OwnPa
     if plan.get("project"):
         return _with_project(base, plan["project"], pins, local)
     if "poetry" in pins:
-        return _with_poetry(base, packages, pins, local)
+        return _with_poetry(base, pins["poetry"], local)
     if pins.get("inline"):
         try:
             return _with_requirements(base, [*packages, *pins["inline"]], files, local), []
@@ -71,50 +71,65 @@ def _dependencies(plan: Plan, base: Base, local: Path) -> tuple[Path, list[OwnPa
     return _with_requirements(base, packages, files, local), []
 
 
-def _with_requirements(
-    base: Base, packages: Sequence[str], files: Sequence[str], local: Path, constraints: Sequence[str] = ()
-) -> Path:
+def _with_requirements(base: Base, packages: Sequence[str], files: Sequence[str], local: Path) -> Path:
     """An environment with these packages in front of the packages of the base."""
     root, includes = Path.cwd(), [word for name in files for word in ("-r", name)]
     sources = Sources(root, [*packages, *(f"-r {name}" for name in files)], os.environ)
-    configuration = [root / "uv.toml", *(path for path in [root / "pyproject.toml"] if _configures_uv(path))]
     parents = base.site_packages
 
     def build(target: Path) -> None:
         layers.create(target, base, parents)
         arguments = [*includes, *installer_arguments(packages)]
-        if constraints:
-            (target / "constraints.txt").write_text("\n".join(constraints))
-            arguments = ["-c", str(target / "constraints.txt"), *arguments]
         what, python = " ".join([*packages, *includes]), str(target / "bin/python")
-        uv = environment.uv()
+        uv = _uv(local) if sources.has_pylock else environment.uv()
         if what and uv:
             if sources.has_extra_index and "UV_INDEX_STRATEGY" not in os.environ:
                 # As with pip, a version that the extra index lacks comes from the default index.
                 arguments = ["--index-strategy", "unsafe-first-match", *arguments]
-            with layers.showing(parents, target):
+            with layers.showing([] if sources.has_pylock else parents, target, sources.hashed):
                 install(what, [uv, "pip", "install", "--python", python, "--compile-bytecode", *arguments], target)
         elif what:
+            if sources.hashed:
+                arguments = ["--ignore-installed", *arguments]
             install(what, [python, "-m", "pip", "install", *arguments], target)
         if parents:
             layers.inherit_launchers(base, target)
         layers.provide_pip(target, parents)
 
     inherited = [str(path) for path in layers.distributions(parents).values()]
-    content = digest([*sources.paths, *configuration], root)
-    key = [sorted(packages), list(files), list(constraints), sources.settings, parents, inherited, content]
+    content = digest([*sources.paths, *_uv_configuration(root)], root)
+    key = [sorted(packages), list(files), sources.settings, parents, inherited, content]
     made = cached(base, key, local / "packages" if sources.can_change else environment.cache(local), build)
     if replaced := layers.replaced(parents, made):
         warn(f"the run's requirements replace the preinstalled {', '.join(replaced)}")
     return made
 
 
-def _with_poetry(base: Base, packages: Sequence[str], pins: Pins, local: Path) -> tuple[Path, list[OwnPackages]]:
-    """The environment of a Poetry project, which the submitter has turned into requirements and constraints."""
-    dependencies = _with_requirements(base._replace(site_packages=[]), packages, (), local, pins["constraints"])
-    # Many applications are no package, and do not say so.
-    warning = "The run starts with only the dependencies, as after `poetry install --no-root`"
-    return dependencies, [OwnPackages(["-e", str(Path(pins["poetry"]).resolve())], warning)] * pins["is_package"]
+def _with_poetry(base: Base, project: PoetryProject, local: Path) -> tuple[Path, list[OwnPackages]]:
+    """The environment of a Poetry project, whose packages the submitter has selected."""
+    root = Path.cwd()
+    editable = [package for package in project["packages"] if package.get("is_editable")]
+    packages = project["packages"]
+    own = []
+    if editable and project["is_complete"]:
+        packages = [package for package in packages if package not in editable]
+        own.append(OwnPackages(["-r", poetry_sources.write_project(local / "packages/editable", project, editable)]))
+    if project["is_package"]:  # many applications are no package, and do not say so
+        warning = "The run starts with only the dependencies, as after `poetry install --no-root`"
+        own.append(OwnPackages(["-e", str(root / project["directory"])], warning))
+
+    def build(target: Path) -> None:
+        layers.create(target, base, [])
+        if packages:
+            poetry_sources.install_packages(project, packages, _uv(local), target)
+        layers.provide_pip(target, [])
+
+    sources = Sources(root, map(poetry_sources.requirement, packages), os.environ)
+    key = [project, sources.settings, digest([*sources.paths, *_uv_configuration(root)], root)]
+    can_change = not project["is_complete"] and (sources.can_change or editable)
+    made = cached(base, key, local / "packages" if can_change else environment.cache(local), build)
+    poetry_sources.repeat_warning(made)
+    return made, own
 
 
 def _with_project(base: Base, name: str, pins: Pins, local: Path) -> tuple[Path, list[OwnPackages]]:
@@ -139,8 +154,8 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path) -> tuple[Path,
                 f"{failure}. Without a uv.lock, uv first resolves all extras and groups. To install only the project "
                 f"and its dependencies, as pip does, replace -project with `-pip {package}`"
             ) from None
-        listed = subprocess.check_output([uv, "export", *common, "--frozen", "--no-hashes", "--no-annotate"], text=True)
-        own = [line for line in listed.splitlines() if line.startswith(("-e ", ".", "/"))]
+        listed = subprocess.check_output([uv, "export", *common, "--frozen", "--no-annotate"], text=True)
+        own = [line for line in listed.replace("\\\n", "").splitlines() if line.startswith(("-e ", ".", "/"))]
         (target / LOCAL_PACKAGES).write_text("\n".join(own))
         layers.provide_pip(target, [])
 
@@ -187,5 +202,7 @@ def _uv(local: Path) -> str:
     return environment.uv() or str(_with_requirements(Base.of(sys.executable), ["uv"], (), local) / "bin/uv")
 
 
-def _configures_uv(pyproject: Path) -> bool:
-    return pyproject.is_file() and b"tool.uv" in pyproject.read_bytes()
+def _uv_configuration(root: Path) -> list[Path]:
+    pyproject = root / "pyproject.toml"
+    is_read = pyproject.is_file() and b"tool.uv" in pyproject.read_bytes()
+    return [root / "uv.toml", *([pyproject] if is_read else [])]

@@ -19,6 +19,41 @@ class PythonRequest(_OptionalKeys):
     """False if the run may rely on the node's packages, which only the node's Python has."""
 
 
+class PoetryPackage(TypedDict, total=False):
+    """A package has `name` and `marker`, and either `version`, `url` or `path`."""
+
+    name: str
+    marker: str
+    extras: list[str]
+    hashes: list[str]
+    version: str
+    """A specifier."""
+    source: str
+    """The only source that may provide that version."""
+    url: str
+    path: str
+    subdirectory: str
+    is_editable: bool
+
+
+class PoetrySource(TypedDict):
+    url: str
+    priority: str
+
+
+class PoetryProject(TypedDict):
+    directory: str
+    is_package: bool
+    """Whether the project itself is installed."""
+    is_complete: bool
+    """Whether `packages` has the indirect dependencies too, so that nothing is resolved."""
+    packages: list[PoetryPackage]
+    constraints: list[PoetryPackage]
+    """The locked versions and their hashes."""
+    sources: dict[str, PoetrySource]
+    """By name, in lower case."""
+
+
 class Pins(TypedDict, total=False):
     """Paths are relative to the working directory."""
 
@@ -31,11 +66,7 @@ class Pins(TypedDict, total=False):
     """Where the working directory belongs in `SURROUNDINGS`, if the project needs files from outside."""
     inline: list[str]
     """The dependencies in a script's inline metadata."""
-    poetry: str
-    """The directory of a Poetry project. The plan's `pip` has the dependencies."""
-    is_package: bool
-    """Whether the Poetry project itself is installed."""
-    constraints: list[str]
+    poetry: PoetryProject
 
 
 SURROUNDINGS = "surroundings"

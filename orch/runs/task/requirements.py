@@ -15,6 +15,8 @@ ARCHIVES = (".whl", ".zip", ".tar.gz", ".tgz")
 INCLUDES = ("-r", "--requirement", "-c", "--constraint")
 EDITABLE = ("-e", "--editable")
 _OPTION = re.compile(r"(--[a-z-]+|-[a-z])[ =]*(.*)")
+_PYLOCK = re.compile(r"pylock(\.[^.]+)?\.toml")
+_PYLOCK_PATH = re.compile(r"""\b(?:path\s*=\s*["']|url\s*=\s*["'](?=file:))([^"'\n]*)""")
 _COMMIT = re.compile(r"@[0-9a-f]{40}\b")
 
 
@@ -29,6 +31,9 @@ class Sources:
         self.can_change = False
         """Whether the same lines, settings and files can install other content next time."""
         self.has_extra_index = False
+        self.has_pylock = False
+        self.hashed: set[str] = set()
+        """The normalized names of the requirements that have hashes."""
         self._read(lines, root)
         for name, value in self.settings.items():
             if name.endswith(PATH_SETTINGS):
@@ -52,10 +57,22 @@ class Sources:
         self.can_change |= path is None
         if path is not None and path not in self.paths:
             self.paths.append(path)
-            if path.is_file():
+            if path.is_file() and _PYLOCK.fullmatch(path.name):
+                self._pylock(path)
+            elif path.is_file():
                 self._read(lines_of(path), path.parent)
 
+    def _pylock(self, lock: Path) -> None:
+        """uv reads the lock. Only its local paths matter here, and Python 3.9 has no TOML parser."""
+        self.has_pylock = True
+        named = (_path(name, lock.parent) for name in _PYLOCK_PATH.findall(text_of(lock)))
+        paths = [path for path in named if path is not None and path.exists()]
+        self.paths += paths
+        self.can_change |= any(path.is_dir() for path in paths)  # a directory may be editable
+
     def _requirement(self, text: str, *, is_editable: bool) -> None:
+        if "--hash" in text:
+            self.hashed.add(re.sub(r"[-_.]+", "-", re.split(r"[^\w.-]", text)[0]).lower())
         source = re.split(r";|\s--", re.sub(r"^[\w.\[\], -]+@\s*", "", text))[0].strip().partition("[")[0]
         if is_editable or "/" in source or source.startswith(".") or source.endswith(ARCHIVES):
             path = _path(source, self.root)

@@ -1,0 +1,262 @@
+"""Selects the packages of a Poetry project with poetry-core. Runs in a child process.
+
+A lock of Poetry 2 states the groups, markers, source and hashes of each package, so its entries are installed without
+resolution. For any other project uv resolves the dependencies that poetry-core reads, within what the lock does state.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple, final
+
+from poetry.core.constraints.version import Version
+from poetry.core.factory import Factory
+from poetry.core.packages.dependency import Dependency
+from poetry.core.packages.directory_dependency import DirectoryDependency
+from poetry.core.packages.path_dependency import PathDependency
+from poetry.core.packages.url_dependency import URLDependency
+from poetry.core.packages.vcs_dependency import VCSDependency
+from poetry.core.pyproject.toml import PyProjectTOML
+from poetry.core.version.markers import BaseMarker, EmptyMarker, parse_marker
+
+from orch.runs.pins.documents import Table, items, load, normalized, table, text, texts
+from orch.runs.pins.poetry_versions import specifier_of
+from orch.runs.task.pins import PoetryPackage, PoetryProject, PoetrySource
+
+PYPI: Final = "pypi"
+UNREAD_KEYS: Final = ("requires-plugins", "build-constraints")
+
+
+class _Declared(NamedTuple):
+    dependency: Dependency
+    marker: BaseMarker
+    """With the extras decided."""
+
+
+class _LoadedToml(PyProjectTOML):
+    """A document that the caller has read, whatever its encoding was."""
+
+    def __init__(self, path: Path, document: Table) -> None:
+        super().__init__(path)
+        self._document = dict(document)
+
+    @property
+    def data(self) -> dict[str, Any]:
+        return self._document
+
+    @property
+    def poetry_config(self) -> dict[str, Any]:
+        return dict(table(self._document, "tool", "poetry"))
+
+
+@final
+class Selection:
+    """Raises whatever poetry-core raises for a damaged project."""
+
+    def __init__(
+        self, directory: str, document: Table, lock: Table, extras: Collection[str], groups: Collection[str]
+    ) -> None:
+        self.warnings: list[str] = []
+        self._directory = Path(directory)
+        self._settings = table(document, "tool", "poetry")
+        self._lock = lock
+        self._entries = [table(entry) for entry in items(lock, "package")]
+        self._by_name: dict[str, list[Table]] = defaultdict(list)
+        for entry in self._entries:
+            if not text(entry, "name") or not text(entry, "version"):
+                raise ValueError("a package in poetry.lock has no name or no version")
+            self._by_name[normalized(entry["name"])].append(entry)
+        name = text(document, "project", "name") or text(self._settings, "name") or "non-package-mode"
+        self._root = Factory.get_package(name, "0")
+        Factory.configure_package(
+            self._root, _LoadedToml(self._directory / "pyproject.toml", document), self._directory
+        )
+        self._groups = {*self._root.dependency_group_names(), *groups}
+        self._extras = set(extras)
+        self._sources: dict[str, PoetrySource] = {}
+        for source in items(self._settings, "source"):
+            priority = text(source, "priority") or ("secondary" if table(source).get("secondary") else "primary")
+            self._sources[text(source, "name").lower()] = {"url": text(source, "url"), "priority": priority}
+
+    def project(self) -> PoetryProject:
+        declared = self._declared()
+        stale = {dependency.name for dependency, _ in declared if self._lock and not self._is_locked(dependency)}
+        is_complete = bool(self._lock) and not stale and all("groups" in entry for entry in self._entries)
+        if is_complete:
+            packages = list(self._locked_packages(self._entries))
+            constraints = [package for package in packages if package.get("hashes")]
+        else:
+            packages = [self._declared_package(*pair, is_stale=pair.dependency.name in stale) for pair in declared]
+            constraints = self._constraints({dependency.name for dependency, _ in declared}, stale)
+        self._name_unread_settings()
+        return {
+            "directory": str(self._directory),
+            "is_package": self._settings.get("package-mode") is not False,
+            "is_complete": is_complete,
+            "packages": packages,
+            "constraints": constraints,
+            "sources": self._sources,
+        }
+
+    def _declared(self) -> list[_Declared]:
+        """An extra may name other extras, as in `all = ["mine[cpu,plots]"]`."""
+        groups = [self._root.dependency_group(name) for name in sorted(self._groups)]
+        dependencies = [dependency for group in groups for dependency in group.dependencies_for_locking]
+        extras = set(self._extras)
+        while True:
+            selected = [
+                _Declared(dependency, marker)
+                for dependency in dependencies
+                if not dependency.is_optional() or extras.intersection(dependency.in_extras)
+                if dependency.python_constraint.allows_any(self._root.python_constraint)
+                if not (marker := dependency.marker.apply({"extra": extras})).is_empty()
+            ]
+            own = [pair for pair in selected if pair.dependency.name == self._root.name]
+            included = {extra for pair in own for extra in pair.dependency.extras}
+            if included <= extras:
+                return [pair for pair in selected if pair not in own]
+            extras |= included
+
+    def _is_locked(self, dependency: Dependency) -> bool:
+        return any(self._satisfies(entry, dependency) for entry in self._by_name.get(dependency.name, ()))
+
+    def _satisfies(self, entry: Table, dependency: Dependency) -> bool:
+        source = table(entry, "source")
+        if self._marker(entry).is_empty():
+            return False
+        for extra in table(entry, "extras"):
+            needed = [normalized(line) for line in texts(entry, "extras", extra) if ";" not in line]
+            if normalized(extra) in dependency.extras and not all(name in self._by_name for name in needed):
+                return False
+        if isinstance(dependency, PathDependency):
+            return (self._directory / text(source, "url")).resolve() == dependency.full_path.resolve()
+        if isinstance(dependency, VCSDependency):
+            return bool(source) and source.get("reference", "HEAD") == dependency.source_reference
+        if isinstance(dependency, URLDependency):
+            return text(source, "url") == dependency.url
+        if dependency.source_name and dependency.source_name.lower() != (text(source, "reference").lower() or PYPI):
+            return False
+        return dependency.constraint.allows(Version.parse(entry["version"]))
+
+    def _marker(self, entry: Table) -> BaseMarker:
+        """Where the selected groups and extras need an entry of the lock."""
+        marker: BaseMarker = EmptyMarker()
+        for group in texts(entry, "groups") or sorted(self._groups):
+            if normalized(group) in self._groups:
+                written = text(entry, "markers") or text(entry, "markers", group)
+                marker = marker.union(parse_marker(written).apply({"extra": self._extras}))
+        return marker
+
+    def _locked_packages(self, entries: Sequence[Table]) -> Iterator[PoetryPackage]:
+        for entry in entries:
+            if not (marker := self._marker(entry)).is_empty():
+                yield self._locked_package(entry, marker)
+
+    def _locked_package(self, entry: Table, marker: BaseMarker) -> PoetryPackage:
+        name = entry["name"]
+        files = items(entry, "files") or items(self._lock, "metadata", "files", name)
+        package: PoetryPackage = {"name": normalized(name), "marker": str(marker)}
+        package["hashes"] = [text(file, "hash") for file in files if text(file, "hash")]
+        kind, url, subdirectory = (text(entry, "source", key) for key in ("type", "url", "subdirectory"))
+        if kind in ("", "legacy"):
+            package["version"] = f"=={entry['version']}"
+            if kind:
+                package["source"] = text(entry, "source", "reference").lower()
+                self._sources.setdefault(package["source"], {"url": url, "priority": "explicit"})
+        elif kind == "git":
+            commit = text(entry, "source", "resolved_reference") or text(entry, "source", "reference")
+            package["url"] = _url(VCSDependency(name, kind, url, rev=commit, directory=subdirectory))
+        elif kind == "url":
+            package["url"] = _url(URLDependency(name, url, directory=subdirectory))
+        elif kind in ("file", "directory"):
+            package["path"] = str(self._directory / url)
+            package["subdirectory"] = subdirectory
+            package["is_editable"] = bool(entry.get("develop"))
+        else:
+            raise ValueError(f"poetry.lock has the unknown source type {kind!r} for {name}")
+        return package
+
+    def _declared_package(self, dependency: Dependency, marker: BaseMarker, *, is_stale: bool) -> PoetryPackage:
+        name = dependency.name
+        entries = [] if is_stale else self._by_name.get(name, [])
+        entries = [entry for entry in entries if self._satisfies(entry, dependency)]
+        package: PoetryPackage = {"name": name, "marker": str(marker)}
+        if len(entries) == 1:
+            package = self._locked_package(entries[0], marker)
+        elif isinstance(dependency, PathDependency):
+            package["path"] = str(dependency.full_path)
+            package["subdirectory"] = dependency.source_subdirectory or ""
+            package["is_editable"] = isinstance(dependency, DirectoryDependency) and dependency.develop
+        elif dependency.is_direct_origin():
+            package["url"] = _url(dependency)
+        else:
+            package["version"], is_exact = specifier_of(dependency.constraint)
+            if not is_exact:
+                self._needs_lock(f"the gaps in {name}'s versions {dependency.pretty_constraint}")
+            if dependency.allows_prereleases():
+                self._needs_lock(f"allow-prereleases of {name}")
+            self._choose_source(dependency, into=package)
+        if "path" in package and items(load(Path(package["path"], "pyproject.toml")), "tool", "poetry", "source"):
+            self._needs_lock(f"the sources that {name} declares")
+        package["extras"] = sorted(dependency.extras)
+        return package
+
+    def _choose_source(self, dependency: Dependency, *, into: PoetryPackage) -> None:
+        name = (dependency.source_name or "").lower()
+        if name == PYPI:
+            if any(source["url"] and source["priority"] != "explicit" for source in self._sources.values()):
+                self._needs_lock(f"the source PyPI of {dependency.name}")
+        elif name in self._sources:
+            into["source"] = name
+        elif name:
+            raise ValueError(f'{dependency.name} names the source "{name}", which pyproject.toml does not declare')
+
+    def _constraints(self, direct: Collection[str], stale: Collection[str]) -> list[PoetryPackage]:
+        """What a stale lock, or a lock of Poetry 1, says about the packages."""
+        constraints = []
+        undecided = set(stale)
+        for name, entries in self._by_name.items():
+            packages = list(self._locked_packages(entries))
+            is_ambiguous = len(packages) > 1 and not all(package["marker"] for package in packages)
+            if is_ambiguous or (text(entries[0], "source", "type") == "git" and name not in direct):
+                undecided.add(name)
+            elif name not in stale:
+                constraints += [package for package in packages if "version" in package or package["hashes"]]
+        if undecided:
+            self.warnings.append(
+                f"poetry.lock does not decide the version of {', '.join(sorted(undecided))}, so the run takes the "
+                "newest that fits; `poetry lock` of Poetry 2 updates the file"
+            )
+        return constraints
+
+    def _needs_lock(self, what: str) -> None:
+        self.warnings.append(f"the run ignores {what}; run `poetry lock` of Poetry 2, whose result a run installs")
+
+    def _name_unread_settings(self) -> None:
+        unread = [f"tool.poetry.{key}" for key in UNREAD_KEYS if self._settings.get(key)]
+        configuration = load(self._directory / "poetry.toml")
+        unread += [f"{key} in poetry.toml" for key in configuration if key != "virtualenvs"]
+        if table(configuration, "virtualenvs", "options").get("system-site-packages"):
+            unread.append("system-site-packages in poetry.toml")
+        if unread:
+            self.warnings.append(f"the run installs the Poetry project with uv, and ignores {', '.join(unread)}")
+
+
+def _url(dependency: Dependency) -> str:
+    return dependency.base_pep_508_name.partition(" @ ")[2]
+
+
+def main() -> None:
+    try:
+        selection = Selection(**json.load(sys.stdin))
+        print(json.dumps([selection.project(), selection.warnings]))
+    except Exception as error:  # poetry-core has no common base class for its errors
+        sys.exit(" ".join(f"{type(error).__name__}: {error}".split()))
+
+
+if __name__ == "__main__":
+    main()
