@@ -54,7 +54,6 @@ CASES = {  # the keys of [project], Poetry's dependencies, the run's settings, a
         {"extras": ["gpu"]},
         "lib 1.0+gpu gpu",
     ),
-    "nested-extra": ('optional-dependencies = {a = ["lib<2"], b = ["app[a]"]}', "", {"extras": ["b"]}, "lib 1.0 main"),
     "by-platform": (
         "",
         'lib = [{version = "*", platform = "!=win32", source = "cpu"}, {version = "2.0", platform = "win32"}]',
@@ -203,6 +202,11 @@ def test_a_source_gets_the_login_in_poetrys_variables(root, run, tmp_path, prior
         write_project(root, url, 'lib = {version = "*", source = "our-index"}', priorities={"our-index": priority})
         assert run(project=".")[0] is None
         assert run(project=".", env=login)[0] == "lib 1.0 ours"
+
+
+def test_an_extra_may_name_another_extra_as_with_pip(root, url, run):
+    write_project(root, url, "", 'optional-dependencies = {a = ["lib<2"], b = ["app[a]"]}')
+    assert run(project=".", extras=["b"])[0] == "lib 1.0 main"
 
 
 def test_a_stale_poetry_lock_keeps_its_other_versions(root, url, run):

@@ -42,15 +42,11 @@ class _LoadedToml(PyProjectTOML):
 
     def __init__(self, path: Path, document: Table) -> None:
         super().__init__(path)
-        self._document = dict(document)
+        self._document = {**document, "tool": {"poetry": table(document, "tool", "poetry")}}
 
     @property
     def data(self) -> dict[str, Any]:
         return self._document
-
-    @property
-    def poetry_config(self) -> dict[str, Any]:
-        return dict(table(self._document, "tool", "poetry"))
 
 
 @final
@@ -111,7 +107,7 @@ class Selection:
             selected = [
                 _Declared(dependency, marker)
                 for dependency in dependencies
-                if not dependency.is_optional() or extras.intersection(dependency.in_extras)
+                if _is_wanted(dependency, extras)
                 if dependency.python_constraint.allows_any(self._root.python_constraint)
                 if not (marker := dependency.marker.apply({"extra": extras})).is_empty()
             ]
@@ -163,7 +159,7 @@ class Selection:
         package["hashes"] = [text(file, "hash") for file in files if text(file, "hash")]
         kind, url, subdirectory = (text(entry, "source", key) for key in ("type", "url", "subdirectory"))
         if kind in ("", "legacy"):
-            package["version"] = f"=={entry['version']}"
+            package["version"] = f"==={entry['version']}"  # `==1.0` would allow 1.0+cpu
             if kind:
                 package["source"] = text(entry, "source", "reference").lower()
                 self._sources.setdefault(package["source"], {"url": url, "priority": "explicit"})
@@ -244,6 +240,13 @@ class Selection:
             unread.append("system-site-packages in poetry.toml")
         if unread:
             self.warnings.append(f"the run installs the Poetry project with uv, and ignores {', '.join(unread)}")
+
+
+def _is_wanted(dependency: Dependency, extras: set[str]) -> bool:
+    """poetry-core also calls a dependency optional whose marker only excludes an extra."""
+    if dependency.in_extras and dependency.is_optional():
+        return not extras.isdisjoint(dependency.in_extras)
+    return not dependency.is_optional() or dependency.marker != dependency.marker.without_extras()
 
 
 def _url(dependency: Dependency) -> str:
