@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from orch.model.errors import BadRequest
 from orch.runs.global_sides import Sides, chosen_side
 from orch.runs.module_graph import FUNCTIONS, Key, Reads, dotted, graph_of, in_scope, is_store
+from orch.runs.task.import_reads import describes_process
 from orch.runs.task.picklers import CACHED
 from orch.runs.task.pickling import log_once
 from orch.runs.task.standin import is_named
@@ -191,13 +192,16 @@ class ModuleState:
             return Variable(slot.module, slot.path, NODE)  # an encoded secret cannot be cut out of the pickle
         if _describes_node(reads) or type(value).__name__ in ("Random", "RandomState", "Generator"):
             variable = self._variable(slot, value, NODE, MAX_UNSURE_BYTES)
-            variable.location = location_of(value, slot.module)
+            if "__file__" in reads.words:
+                variable.location = location_of(value, slot.module)
             return variable
         is_callers = _is_input(reads) or (slot.module, slot.path[0]) in self._assigned
         is_from_library = not is_callers and not reads.libraries <= sys.stdlib_module_names
         variable = self._variable(slot, value, CALLER, MAX_UNSURE_BYTES if is_from_library else sys.maxsize)
         if not is_replaced:
             variable.sources = list(self._sources(slot, reads))
+            given = self._environment.names
+            variable.names_task_variable = any(text in given or describes_process(text) for text in reads.strings)
         return variable
 
     def _variable(self, slot: _Slot, value: object, side: str, limit: int) -> Variable:

@@ -40,6 +40,7 @@ CASES = {
     "listed": ("X = " + PREFIXED % "APP_M", "", {"APP_MODE": "full"}, "node"),
     "listed_others": ("X = " + PREFIXED % "APP_R", "", {"APP_RATE": "0.5"}, "caller"),
     "copied": ("E = " + PREFIXED % "APP_" + "\nX = len(E.get('APP_MODE', ''))", "", 4, "node"),
+    "from_copy": ("X = len(dict(os.environ).get('APP_MODE', ''))", "", 4, "node"),
     "language": ("import argparse\nX = len(argparse.ArgumentParser().parse_known_args()[1])", "", 1, "caller"),
     "setattr": ("X = os.path.abspath('/small')", "setattr(M, 'X', '/full')", "/full", "caller"),
     "helper": ("X = os.path.abspath('/small')", "def tune(c): c.X = '/full'\ntune(M)", "/small", "node"),

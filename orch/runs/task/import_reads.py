@@ -107,8 +107,7 @@ class ImportReads:
         if name in self.given and (is_own or reader.partition(".")[0] not in sys.stdlib_module_names):
             self._note(PROVIDED)
         elif is_own:
-            describes_node = name in NODE_NAMES or name.startswith(NODE_PREFIXES) or f"_{name}".endswith(NODE_SUFFIXES)
-            self._note(OF_NODE if describes_node or name in self.environment else UNSET)
+            self._note(OF_NODE if describes_process(name) or name in self.environment else UNSET)
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
         if not self._watches_paths:
@@ -149,6 +148,10 @@ class ImportReads:
             elif code.co_name == "<module>" or code is ImportReads._is_on_volume.__code__:
                 break  # the read belongs to the import of a library, or to this class
         return []
+
+
+def describes_process(name: str) -> bool:
+    return name in NODE_NAMES or name.startswith(NODE_PREFIXES) or f"_{name}".endswith(NODE_SUFFIXES)
 
 
 def _stack() -> Iterator[tuple[str, FrameType]]:

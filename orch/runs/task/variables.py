@@ -36,6 +36,8 @@ class Variable:
     """The globals of other modules that `from ... import` has bound to the value."""
     location: str | None = None
     """The result of `location_of`."""
+    names_task_variable = False
+    """Whether the source names a variable of the task, which the code may look up in a copy of the environment."""
     is_chosen = False
     """Whether the user has chosen the side."""
     is_literal = False
@@ -154,7 +156,7 @@ class Restorer:
 
     def _side(self, variable: Variable, present: object, value: object) -> str:
         kinds = self._reads.kinds(variable.sources)
-        if kinds & {PROVIDED, OF_NODE}:
+        if kinds & {PROVIDED, OF_NODE} or (LISTED in kinds and variable.names_task_variable):
             return NODE
         if LISTED in kinds and self._reads.given:  # only the value shows which variables the code has kept
             here = scalars(present)
