@@ -157,7 +157,7 @@ class Case:
     def describe(self, files):
         sections = {
             "features": "\n".join(feature.label for feature in self.features),
-            **{f"file {name}": text for name, text in files.items() if isinstance(text, str)},
+            **{f"file {name}": text or "(empty)" for name, text in files.items() if isinstance(text, str)},
             "set-up": "\n".join(dict.fromkeys(self.all("setup"))),
             "volume": self.merged("volume"),
             "the caller's environment": self.merged("shell_env"),

@@ -100,12 +100,13 @@ def _observations(case, local, remote):
                 continue
             if topic == "sees" and actual == ABSENT and _says(remote, "Not uploaded", _path_pattern(path)):
                 continue
-            if not _is_excused(case, key, remote):
+            is_broken = topic == "global" and actual.startswith("raised ")  # the value of neither side
+            if is_broken or not _is_excused(case, key, remote):
                 yield Fault(key, expected, actual, item)
 
 
 def _process(case, local, remote):
-    if local.code != remote.code and not _is_excused(case, "exit code", remote):
+    if local.code != remote.code:
         yield Fault("exit code", local.code, remote.code)
     order = sorted if case.form == "array" else list
     if order(local.stdout) != order(remote.stdout):
@@ -122,6 +123,8 @@ def _files(case, before, local, remote):
         is_untouched = actual == before.get(path, ABSENT)
         if _is_below(path, outputs):
             is_named = _is_skipped_link(path, expected, remote)
+        elif expected == ABSENT:
+            is_named = _says(remote, "(?i)deleted", _path_pattern(path))
         else:  # a new file may stay on the node, but the advised download must bring an edit
             is_named = path not in before and _says(remote, "left on the node", _path_pattern(path))
         if not (is_untouched and is_named):

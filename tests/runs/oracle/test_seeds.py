@@ -19,6 +19,8 @@ REGRESSIONS = {
     1295: "global from machine, helper",
     146: "global from volume, no change",
     91: "global from run's variable, no change",
+    51: "global from constant, no change",
+    117: "derived global from caller's arguments",
     49: "submodule that another module imported",
     3: "download elsewhere",
     1: "absolute link out/",

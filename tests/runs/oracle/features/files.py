@@ -107,6 +107,8 @@ def edits(random, form):
         yield Feature("new file", False, effects=["probe.write('untitled.txt', 'new')"])
     if random.random() < 0.3:
         yield Feature("Ctrl-C", False, options={"ending": "probe.await_interrupt()"})
+    if random.random() < 0.3:
+        yield Feature("deleted upload", False, files={"stale.txt": "stale"}, effects=["os.unlink('stale.txt')"])
 
 
 def volumes(random, form):

@@ -17,7 +17,7 @@ CHANGES = {
     "setattr": "setattr({owner}, {name!r}, 777)",
     "helper": "def tune(target):\n    target.{name} = 777\ntune({owner})",
 }
-MACHINE = ("os.cpu_count()", "os.path.abspath('/data/small')", "os.getcwd()", "os.path.expanduser('~')", "sys.platform")
+MACHINE = ("os.cpu_count()", "os.path.abspath('/data/small')", "os.getuid()", "os.path.expanduser('~')", "sys.platform")
 
 
 def _source(random, form, number):

@@ -60,6 +60,8 @@ def standard_input(random, form):
     read = random.choice(["sys.stdin.buffer.read()", "sys.stdin.buffer.readline()", "os.read(0, 3)", "", ""])
     text = f"first\n{MARKER}\n" + random.choice(["", "no newline", "ü\0\r\n" * 30000])
     given = Input(text, random.random() < 0.5, random.random() < 0.5, bool(read), random.choice([0, 6]))
+    if given.is_pipe:  # a single read of a pipe may be short
+        read = read.replace("os.read(0, 3)", "os.read(0, 1)")
     is_sent = random.random() < 0.2
     if given.is_pipe and read and random.random() < 0.04:
         given = given._replace(delay=SLOW_SECONDS)
@@ -72,7 +74,7 @@ def standard_input(random, form):
         feature.settings["stdin"] = True
     elif read and given.is_inherited:
         feature.notices.append(("input", "/dev/null"))
-    elif not read and given.offset:
+    elif not read and given.offset and (given.is_inherited or not given.is_pipe):
         feature.probes["unread input is on the node"] = f"probe.is_on_node({MARKER[::-1]!r})"
     yield feature
 
