@@ -1,4 +1,4 @@
-"""A lock is installed as written, or the difference is named. The extended tests install Poetry, and compare."""
+"""A lock is installed as written, or the difference is named. The extended tests compare with Poetry."""
 
 import hashlib
 import os
@@ -17,6 +17,7 @@ from orch.runs.pins.packages import UNREAD_LOCKS, packages_of
 from orch.runs.pins.run_environment import RunEnvironment
 from tests.sdk.projects import git, package, write
 from tests.support.packages import launch, make_wheel, serving
+from tests.support.programs import program
 
 pytestmark = pytest.mark.slow
 INDEXES = {
@@ -79,7 +80,8 @@ def url(tmp_path_factory):
 
 
 @pytest.fixture
-def root(tmp_path):
+def root(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "user-cache"))
     (tmp_path / "project").mkdir()
     return tmp_path / "project"
 
@@ -130,15 +132,6 @@ def spoil_hashes(path):
     path.write_text(re.sub(r"[0-9a-f]{64}", "0" * 64, path.read_text()))
 
 
-@pytest.fixture(scope="module")
-def real_poetry(tmp_path_factory):
-    directory = tmp_path_factory.mktemp("poetry")
-    subprocess.run([find_uv_bin(), "venv", "-q", "-p", sys.executable, directory], check=True)
-    install = [find_uv_bin(), "pip", "install", "-q", "--system-certs", "-p", directory, "poetry==2.5.4"]
-    subprocess.run(install, check=True)
-    return directory / "bin/poetry"
-
-
 @pytest.mark.parametrize("case", CASES)
 def test_a_poetry_project_without_a_lock(root, url, run, case):
     standard, dependencies, settings, expected = CASES[case]
@@ -150,14 +143,14 @@ def test_a_poetry_project_without_a_lock(root, url, run, case):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("case", CASES)
-def test_a_run_installs_what_poetry_installs(root, url, run, real_poetry, tmp_path, case):
+def test_a_run_installs_what_poetry_installs(root, url, run, tmp_path, case):
     standard, dependencies, settings, expected = CASES[case]
     write_project(root, url, dependencies, standard)
     subprocess.run([find_uv_bin(), "venv", "-q", "-p", sys.executable, tmp_path / "venv"], check=True)
     env = {"PATH": os.defpath, "HOME": tmp_path, "VIRTUAL_ENV": tmp_path / "venv", "POETRY_KEYRING_ENABLED": "false"}
     flags = [f"--extras={name}" for name in settings.get("extras", ())]
     flags += [f"--with={name}" for name in settings.get("groups", ())]
-    subprocess.run([real_poetry, "install", *flags], cwd=root, env=env, check=True)
+    subprocess.run([program("poetry"), "install", *flags], cwd=root, env=env, check=True)
     assert subprocess.check_output([tmp_path / "venv/bin/python", "-c", SHOW], text=True).strip() == expected
     output, messages = run(project=".", **settings)
     assert output == expected and "warning" not in messages

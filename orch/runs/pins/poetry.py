@@ -1,25 +1,28 @@
 """Asks poetry-core about a Poetry project.
 
-The library runs in a child process: its import puts its own `packaging` and `lark` in front of the user's.
+The library runs in a child process: its import puts its own `packaging` and `lark` in front of the user's. That
+process would delay every run, so its responses are cached.
 """
 
 from __future__ import annotations
 
-import functools
+import importlib.util
 import json
 import os
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from orch.model.errors import BadRequest
-from orch.runs.pins.documents import Table, load, table
+from orch.runs import user_cache
+from orch.runs.pins.documents import Table, items, load, table
 from orch.runs.task.pins import PoetryProject
 from orch.runs.task.versions import is_specifier
 
 LOCK: Final = "poetry.lock"
+UNREAD_KEYS: Final = ("requires-plugins", "build-constraints")
 READ_SECONDS: Final = 120
 
 
@@ -33,10 +36,22 @@ def read(directory: Path, extras: Sequence[str], groups: Sequence[str]) -> tuple
     documents = {"document": load(directory / "pyproject.toml"), "lock": load(directory / LOCK)}
     request = {"directory": directory, "extras": extras, "groups": groups, **documents}
     project, warnings = _ask("poetry_project", request, f"the Poetry project in {directory}")
+    if unread := ", ".join(_unread_settings(directory, documents["document"], project)):
+        warnings.append(f"the run installs the Poetry project with uv, and ignores {unread}")
     return project, warnings
 
 
-@functools.cache
+def _unread_settings(directory: Path, document: Table, project: PoetryProject) -> Iterator[str]:
+    yield from (f"tool.poetry.{key}" for key in UNREAD_KEYS if table(document, "tool", "poetry", key))
+    configuration = load(directory / "poetry.toml")
+    yield from (f"{key} in poetry.toml" for key in configuration if key != "virtualenvs")
+    if table(configuration, "virtualenvs", "options").get("system-site-packages"):
+        yield "system-site-packages in poetry.toml"
+    for package in [] if project["is_complete"] else project["packages"]:
+        if "path" in package and items(load(Path(package["path"], "pyproject.toml")), "tool", "poetry", "source"):
+            yield f"the sources that {package['name']} declares"
+
+
 def specifier(constraint: str) -> str:
     """Poetry's `^3.10` as `>=3.10,<4.0`; the constraint itself if no specifier is equal. Raises: BadRequest."""
     if is_specifier(constraint):
@@ -45,10 +60,28 @@ def specifier(constraint: str) -> str:
 
 
 def _ask(module: str, request: object, subject: str) -> Any:
+    data = json.dumps(request, default=str).encode()
+    key = data + _reader_code()
+    response = user_cache.load("poetry", key)
+    if not response:
+        response = _run(module, data, subject)
+        user_cache.save("poetry", key, response)
+    return json.loads(response)
+
+
+def _reader_code() -> bytes:
+    """Changes with orch and with poetry-core, whose first module states its version."""
+    paths = sorted(Path(__file__).parent.glob("*.py"))
+    library = importlib.util.find_spec("poetry")
+    if library and library.submodule_search_locations:
+        paths += [Path(directory, "core/__init__.py") for directory in library.submodule_search_locations]
+    return b"".join(path.read_bytes() for path in paths if path.is_file())
+
+
+def _run(module: str, data: bytes, subject: str) -> bytes:
     command = [sys.executable, "-P", "-m", f"{__package__}.{module}"]
     paths = filter(None, [str(Path(__file__).parents[3]), os.environ.get("PYTHONPATH")])
     variables = {**os.environ, "PYTHONPATH": os.pathsep.join(paths)}
-    data = json.dumps(request, default=str).encode()
     try:
         done = subprocess.run(command, input=data, env=variables, capture_output=True, timeout=READ_SECONDS)
     except (OSError, subprocess.TimeoutExpired) as error:
@@ -56,4 +89,4 @@ def _ask(module: str, request: object, subject: str) -> Any:
     if done.returncode:
         reason = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
         raise BadRequest(f"cannot read {subject}: {reason}; see `poetry check`")
-    return json.loads(done.stdout.splitlines()[-1])
+    return done.stdout.splitlines()[-1]

@@ -23,12 +23,11 @@ from poetry.core.packages.vcs_dependency import VCSDependency
 from poetry.core.pyproject.toml import PyProjectTOML
 from poetry.core.version.markers import BaseMarker, EmptyMarker, parse_marker
 
-from orch.runs.pins.documents import Table, items, load, normalized, table, text, texts
+from orch.runs.pins.documents import Table, items, normalized, table, text, texts
 from orch.runs.pins.poetry_versions import specifier_of
 from orch.runs.task.pins import PoetryPackage, PoetryProject, PoetrySource
 
 PYPI: Final = "pypi"
-UNREAD_KEYS: Final = ("requires-plugins", "build-constraints")
 
 
 class _Declared(NamedTuple):
@@ -88,7 +87,6 @@ class Selection:
         else:
             packages = [self._declared_package(*pair, is_stale=pair.dependency.name in stale) for pair in declared]
             constraints = self._constraints({dependency.name for dependency, _ in declared}, stale)
-        self._name_unread_settings()
         return {
             "directory": str(self._directory),
             "is_package": self._settings.get("package-mode") is not False,
@@ -196,8 +194,6 @@ class Selection:
             if dependency.allows_prereleases():
                 self._needs_lock(f"allow-prereleases of {name}")
             self._choose_source(dependency, into=package)
-        if "path" in package and items(load(Path(package["path"], "pyproject.toml")), "tool", "poetry", "source"):
-            self._needs_lock(f"the sources that {name} declares")
         package["extras"] = sorted(dependency.extras)
         return package
 
@@ -231,15 +227,6 @@ class Selection:
 
     def _needs_lock(self, what: str) -> None:
         self.warnings.append(f"the run ignores {what}; run `poetry lock` of Poetry 2, whose result a run installs")
-
-    def _name_unread_settings(self) -> None:
-        unread = [f"tool.poetry.{key}" for key in UNREAD_KEYS if self._settings.get(key)]
-        configuration = load(self._directory / "poetry.toml")
-        unread += [f"{key} in poetry.toml" for key in configuration if key != "virtualenvs"]
-        if table(configuration, "virtualenvs", "options").get("system-site-packages"):
-            unread.append("system-site-packages in poetry.toml")
-        if unread:
-            self.warnings.append(f"the run installs the Poetry project with uv, and ignores {', '.join(unread)}")
 
 
 def _is_wanted(dependency: Dependency, extras: set[str]) -> bool:
