@@ -90,6 +90,8 @@ class ModuleGraph:
 
     def __init__(self, modules: Mapping[str, ModuleType]) -> None:
         self.modules = modules
+        self._packages = {name.rsplit(".", count)[0] for name in modules for count in range(name.count(".") + 1)}
+        """The modules, and the packages above them."""
         self._cached_reads = functools.cache(self._reads)
         self.name = functools.cache(ast.Name)
         self.writers: defaultdict[Key, list[ast.stmt]] = defaultdict(list)
@@ -179,6 +181,8 @@ class ModuleGraph:
                 module, name = self.imports[key]
             else:
                 return
+            while not name and module not in self.modules and path[1:] and f"{module}.{path[1]}" in self._packages:
+                module, path = f"{module}.{path[1]}", path[1:]  # a namespace package has no source
             if module not in self.modules:
                 into.libraries.add(module.partition(".")[0])
                 into.words.update((name, *module.split(".")))

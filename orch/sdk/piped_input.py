@@ -42,6 +42,7 @@ INHERITED: Final = (
     "The program gets the standard input that this command has inherited, which may be the rest of a loop's list or "
     "of a script. If the input is not for the program, add </dev/null"
 )
+AS_PIPE: Final = ". The input arrives through a pipe; -stdin gives the program a file"
 
 
 class _RunOver(Exception):
@@ -165,7 +166,7 @@ class PipedInput:
             _await_receipt(job, 0, over)
             self.is_wanted = True
             if self._is_inherited:
-                warn(INHERITED)
+                warn(INHERITED + AS_PIPE * stat.S_ISREG(self._mode))
             if self._can_peek and not self._rest:
                 os.read(self._descriptor, 1)
             number = 0

@@ -55,8 +55,8 @@ def call(directory, modules, main, sides=None):
     """The volume exists only for the task."""
     volume = directory / "volume"
     project = directory / "project"
-    project.mkdir()
     for name, source in modules.items():
+        (project / name).parent.mkdir(parents=True, exist_ok=True)
         (project / f"{name}.py").write_text(f"import functools, glob, os, pathlib\nVOLUME = {str(volume)!r}\n{source}")
     (project / "main.py").write_text(main + PACK)
     given = {"APP_MODE": "full", "LANG": "C.UTF-8"}
@@ -121,6 +121,14 @@ def test_class_attributes_have_their_own_sides(tmp_path):
 def test_an_imported_name_has_the_value_that_the_caller_has_imported(tmp_path):
     modules = {"c": "A = 1\nB = os.getenv('APP_RATE')", "m": "from c import A, B\ndef read(): return A, B"}
     assert call(tmp_path, modules, "import c\nc.A = 2\nfrom m import read\nc.B = 'later'").value == [2, "0.5"]
+
+
+def test_a_global_behind_a_namespace_package_is_compared(tmp_path):
+    modules = {
+        "a/b/c": "X = os.getenv('APP_RATE')\ndef rate(): return X",
+        "m": "import a.b.c\ndef read(): return a.b.c.rate()",
+    }
+    assert call(tmp_path, modules, "from m import read").value == "0.5"
 
 
 def test_a_bad_value_of_the_run_is_an_error(tmp_path):
