@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, final
@@ -19,21 +20,31 @@ from orch.actors.consensus.replica import Replica
 from orch.actors.messages import CallRequest
 from orch.actors.rpc.router import Router
 from orch.actors.rpc.transport import NoActor
+from orch.broker.giving_way import should_give_way
+from orch.model.alloc import DesiredTransition
+from orch.model.arrays import has_items
 from orch.model.calls import (
     CALLS_KEY,
     LOG_PREFIX,
     MAX_ITEMS,
     ROUND_KEY,
+    Exchange,
     Grant,
     LogEntry,
     Outcome,
     OutcomePage,
+    item_slot,
 )
 from orch.model.codec import pack, unpack
+from orch.model.command import AllocUpdateDesiredTransition
 from orch.model.errors import BadRequest, DataLost, DiskFull, NoLeader, NotFound, OrchError, Unavailable
+from orch.model.evaluation import ALLOC_STOP
 from orch.model.job import Job
 from orch.model.method import Method, R
 from orch.model.stored import JobKey, Owner
+from orch.model.termination import Reason
+from orch.requests.context import Context
+from orch.requests.replies import evaluation_of
 from orch.rundata.core.chunks import INLINE_BYTES
 from orch.rundata.server.store import RunDataStore
 from orch.state import stored
@@ -62,6 +73,8 @@ class _Log:
     """The entries that have outcomes."""
     positions: dict[str, int] = field(default_factory=dict)
     trouble: str = ""
+    failing_worker: str = ""
+    """The worker that was told to fail, because calls have failed."""
     used: float = 0.0
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     grown: asyncio.Event = field(default_factory=asyncio.Event)
@@ -89,7 +102,8 @@ def _number(job: Job, key: str) -> int | None:
 class CallLogs:
     """One server's part; only the leader's has logs."""
 
-    def __init__(self, replica: Replica, rpc: Router, store: RunDataStore) -> None:
+    def __init__(self, replica: Replica, rpc: Router, store: RunDataStore, context: Callable[[], Context]) -> None:
+        self._context = context
         self._replica = replica
         self._rpc = rpc
         self._store = store
@@ -122,15 +136,64 @@ class CallLogs:
         log, job = await self._open(request.job)
         if request.exchange is None:
             return await self._page(log, request)
+        exchange = request.exchange
         async with log.lock:
-            workers = self._replica.store.snapshot().live_alloc_count(job.namespace, job.id)  # others may never fit
-            if (entry := log.queue.decide(request.exchange, workers, self._standing)) is not None:
-                await self._append(log, replace(entry, previous=log.head))
-            grant = log.queue.grant(request.exchange.worker, self._standing)
+            finished = tuple(call for call in exchange.holding if not log.queue.is_open(call))
+            if not exchange.only_asks:
+                await self._give_way(log, job, exchange)
+                workers = self._replica.store.snapshot().live_alloc_count(job.namespace, job.id)  # others may never fit
+                if (entry := log.queue.decide(exchange, workers, self._standing)) is not None:
+                    await self._append(log, replace(entry, previous=log.head))
+            grant = replace(self._grant(log, job, exchange), finished=finished)
         await self._replica.read_barrier()
         if self._term() != log.term:
             raise NoLeader
         return grant
+
+    async def _give_way(self, log: _Log, job: Job, exchange: Exchange) -> None:
+        """Stop a worker that has just finished calls, if a job that is ahead in the queue needs its capacity."""
+        if not (exchange.want and exchange.outcomes and self._standing(exchange.worker) == "live"):
+            return
+        state = self._replica.store.snapshot()
+        worker = state.alloc(exchange.worker)
+        if worker is None or (worker.namespace, worker.job_id) != log.owner[:2] or worker.desired_transition.migrate:
+            return
+        context = self._context()
+        if not should_give_way(state, job, worker, now=context.now):
+            return
+        entry = log.queue.decide(exchange, 1, self._standing)
+        if entry is not None and entry.holding:  # a worker without further calls exits by itself
+            evaluation = replace(evaluation_of(job, ALLOC_STOP, context), job_modify_index=job.job_modify_index)
+            transition = DesiredTransition(migrate=True, reason=Reason.PREEMPTED.value, reschedule=False)
+            report = log.queue.decide(replace(exchange, want=0), 1, self._standing)
+            if report is not None:  # first, because a stopped worker could not repeat its report
+                await self._append(log, replace(report, previous=log.head))
+            await self._replica.propose(
+                AllocUpdateDesiredTransition(allocs={worker.id: transition}, evals=(evaluation,))
+            )
+
+    def _grant(self, log: _Log, job: Job, exchange: Exchange) -> Grant:
+        state = self._replica.store.snapshot()
+        grant = log.queue.grant(exchange.worker, self._standing)
+        if not has_items(job):
+            return grant
+        is_dismissed = bool(exchange.want) and not (grant.calls or grant.should_wait)
+        return replace(
+            grant,
+            has_errors=grant.has_errors and is_dismissed and self._fails_job(log, job, exchange.worker),
+            checkpointed=tuple(call for call in grant.calls if state.has_generation(log.owner, item_slot(call))),
+            level=state.level,
+        )
+
+    def _fails_job(self, log: _Log, job: Job, worker: str) -> bool:
+        """One failed worker fails the job, and more would pass for more failures. The last worker with calls fails."""
+        if log.queue.claimed(self._standing):
+            return False
+        chosen = self._replica.store.snapshot().alloc(log.failing_worker)
+        is_current = chosen is not None and chosen.job_version == job.version and not chosen.next_allocation
+        if not is_current or standing(chosen) not in ("live", "failed"):
+            log.failing_worker = worker
+        return log.failing_worker == worker
 
     async def run(self) -> None:
         """Trim until cancelled."""

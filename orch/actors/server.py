@@ -127,7 +127,7 @@ class Server:
         self.relay = PollRelay(replica, self.rpc, self._wakeups)
         self.timekeeper = Timekeeper(replica, self.clock, facts_of=self.facts_of, on_role=self._on_role)
         self.run_data = RunDataStore(StoreHost(replica, self.rpc, self.clock, self.ids), self.settings)
-        self.call_logs = calls.CallLogs(replica, self.rpc, self.run_data)
+        self.call_logs = calls.CallLogs(replica, self.rpc, self.run_data, self.context)
         self.history = Pieces(Backend(replica, self.rpc, self.run_data, self.clock, self.ids), self.settings)
         self.regions = Regions(
             regions.Owner(

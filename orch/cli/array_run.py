@@ -7,22 +7,26 @@ import select
 import stat
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, final
+from typing import Any, Final, cast, final
+
+from msgspec.structs import replace
 
 from orch.cli.command import Call
 from orch.cli.commands import job_outputs
 from orch.cli.commands.job_items import reason_of
 from orch.cli.failure import Failure
 from orch.model.errors import OrchError
+from orch.rundata.core.tree import is_within
 from orch.runs.outputs import describe
 from orch.runs.task.standard_input import unread_bytes
 from orch.sdk.handle import JobHandle
 from orch.sdk.item_results import Item
 from orch.sdk.progress import OVER
 from orch.sdk.results import RemoteError
+from orch.sdk.runs import CODE
 from orch.spec.run_settings import ProgramSettings
 
 MAX_NAMED: Final = 10
@@ -38,7 +42,7 @@ def start_array(call: Call, start: Callable[..., JobHandle], settings: ProgramSe
     if call.on("stdin"):
         raise Failure("Error: the items of an array have no standard input; `-each -` makes an item of each line")
     if settings.get("each") == "-":
-        settings = {**settings, "each": sys.stdin.buffer.read() if sys.stdin else b""}
+        settings = {**settings, "each": cast(Any, sys.stdin.buffer) if sys.stdin else b""}
     elif settings.get("each") != "/dev/stdin" and _has_input():
         call.warn("Warning: the items of an array have no standard input; `-each -` makes an item of each line")
     return start(settings, {}, *call.args)
@@ -70,7 +74,7 @@ def follow_array(call: Call, job: JobHandle) -> int:
     if call.texts("output"):
         with call.trying(f"Error: cannot download the outputs; try `{call.program} job outputs {job.id}`"):
             job_outputs.download(call, job.id, Path())
-    if note := _left_note(job):
+    if note := _left_note(job, [*call.texts("output"), *filter(None, [call.text("checkpoint")])]):
         call.warn(note)
     call.warn(display.counts)
     if display.failed:
@@ -82,12 +86,21 @@ def follow_array(call: Call, job: JobHandle) -> int:
     return max(display.exit_code, job.outcome()["ExitCode"] or 1) if unfinished else display.exit_code
 
 
-def _left_note(job: JobHandle) -> str:
+def _left_note(job: JobHandle, declared: Sequence[str]) -> str:
+    """An interrupted item leaves its `declared` paths in the worker's directory, but those are stored."""
+    roots = [os.fsencode(f"{CODE}/{Path(os.path.relpath(path)).as_posix()}") for path in declared]
     with suppress(OrchError):  # only a hint depends on the responses
         for state in job._watch("complete", EXIT_SECONDS, time.monotonic()):
             if all(alloc["ClientStatus"] in OVER for alloc in state.allocs):
                 break
-        return describe(job.client, (job.namespace, job.id), outage_seconds=0).left_note
+        stored = describe(job.client, (job.namespace, job.id), outage_seconds=0)
+        manifests = []
+        for manifest in stored.manifests:
+            left = tuple(path for path in manifest.left if not is_within(path, roots))
+            manifests.append(
+                replace(manifest, left=left, left_count=manifest.left_count - len(manifest.left) + len(left))
+            )
+        return stored._replace(manifests=manifests).left_note
     return ""
 
 

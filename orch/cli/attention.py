@@ -145,7 +145,14 @@ def _lost_data(loss: objects.LostRecord) -> Item:
 
 
 def _failures(call: Call, jobs: Sequence[objects.JobListStub]) -> Iterator[Item]:
+    from orch.cli.run_summary import call_counts
+
     for job in jobs:
+        counts = call_counts(call, job["Namespace"], job["ID"])
+        if counts.failed and (finished := counts.succeeded + counts.failed) > 1:
+            text = f"{job['ID']} failed: {counts.failed} of {finished} finished items have failed"
+            yield Item(text, ("job", "status", *_space(job["Namespace"]), job["ID"]))
+            continue
         outcome = call.optional(api.get_outcome_job(job["ID"], namespace=job["Namespace"])) or {}
         ends = [one["Termination"] for one in outcome.get("Failures") or ()]
         verb = "logs" if any(one["Task"] and one["Reason"] != "start failure" for one in ends) else "status"

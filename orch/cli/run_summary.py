@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import msgspec
@@ -11,6 +11,8 @@ import msgspec
 from orch.cli.command import Call
 from orch.cli.render import age, size
 from orch.cli.terminal import one_line
+from orch.client import objects
+from orch.model.calls import OutcomePage
 from orch.model.errors import OrchError
 from orch.model.run_summary import Calls, LogEnd, Outputs, Resources, RunLabel, RunSummary
 
@@ -18,6 +20,8 @@ MAX_FILES: Final = 10
 GROUPING_SECONDS: Final = 10.0
 """How long the command lets the server read a large map's failures."""
 LISTED_COMMAND_LENGTH: Final = 60
+COUNTED_JOBS: Final = 50
+"""A list counts the items of this many of the newest arrays and maps, since each job needs a request."""
 LISTED_HASH_LENGTH: Final = 8
 
 
@@ -38,13 +42,30 @@ def _noun(calls: Calls) -> str:
     return "Items" if calls.are_items else "Calls"
 
 
-def listed_runs(call: Call) -> dict[tuple[str, str], str]:
-    """By namespace and job ID, the start of each run's command line, and its commit."""
+def listed_runs(call: Call, jobs: Sequence[objects.JobListStub]) -> dict[tuple[str, str], str]:
+    """By namespace and job ID, the start of each run's command line, its commit, and the counts of its items."""
     try:
         labels = msgspec.convert(call.client.get("/v1/runs/labels").data or (), list[RunLabel])
     except OrchError:  # the token may only list jobs, or the server is of an earlier release
         return {}
-    return {(label.namespace, label.id): text for label in labels if (text := _listed(label))}
+    texts = {(label.namespace, label.id): _listed(label) for label in labels}
+    totals = {(label.namespace, label.id): label.item_count for label in labels}
+    newest_first = [(job["Namespace"], job["ID"]) for job in sorted(jobs, key=lambda job: -job["SubmitTime"])]
+    for key in list(filter(totals.get, newest_first))[:COUNTED_JOBS]:
+        if (counts := call_counts(call, *key)).is_logged:
+            texts[key] = (
+                f"{texts[key]} ({counts.succeeded} of {totals[key]} items done, {counts.failed} failed)".lstrip()
+            )
+    return {key: text for key, text in texts.items() if text}
+
+
+def call_counts(call: Call, namespace: str, job_id: str) -> OutcomePage:
+    """Empty for a job without calls, and for a token that may only list jobs."""
+    try:
+        response = call.client.get("/v1/runs/counts", job=job_id, namespace=namespace)
+    except OrchError:
+        return OutcomePage()
+    return msgspec.convert(response.data, OutcomePage)
 
 
 def _listed(label: RunLabel) -> str:

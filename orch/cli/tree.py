@@ -90,6 +90,7 @@ COMMANDS: Final[dict[str, Entry]] = {
     "job": _group("Submit, inspect and change jobs"),
     "job action": Entry("action:action", "Run one of a job's named actions inside a task"),
     "job allocs": Entry("job_lists:allocs", "List a job's allocations"),
+    "job cancel": Entry("job_items:cancel", "Cancel items of an array or calls of a map"),
     "job convert": Entry("job_convert:convert", "Convert a job file between HCL and JSON"),
     "job deployments": Entry("job_lists:deployments", "List a job's deployments"),
     "job dispatch": Entry("job_children:dispatch", "Launch a parameterized job"),

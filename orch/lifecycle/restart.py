@@ -16,12 +16,14 @@ from orch.model.gang import UNRECOVERABLE as UNRECOVERABLE
 from orch.model.job import BATCH, SYSBATCH, JobOptions
 from orch.model.job_policies import RestartPolicy
 from orch.model.job_task import Lifecycle
+from orch.model.values import SECOND
 from orch.spec.durations import format_duration
 
 NO_RESTARTS: Final = "Policy allows no restarts"
 SUCCESSFUL: Final = "Restart unnecessary as task terminated successfully"
 WITHIN_POLICY: Final = "Restart within policy"
 IN_GANG: Final = "The task is part of a gang; the servers apply the restart policy to the whole gang"
+CHARGED_TO_ITEM: Final = "The worker was killed during an item, which does not count as an attempt of the worker"
 DELAYED: Final = "Exceeded allowed attempts, applying a delay"
 
 JITTER: Final = 0.25
@@ -37,6 +39,8 @@ class ExitResult(msgspec.Struct, frozen=True, kw_only=True):
     error: str = ""
     lost_output: int = 0
     """Bytes of output that could not be written because the disk was full or failed."""
+    is_charged_to_item: bool = False
+    """The task is a worker, and was killed during an item. The item loses an attempt, and the task does not."""
 
     @property
     def is_successful(self) -> bool:
@@ -122,6 +126,8 @@ class RestartTracker:
             and (rule := rule_for(self.options, reports.exit.exit_code))
         ):
             return Decision("Not Restarting", rule)
+        if reports.exit is not None and reports.exit.is_charged_to_item:
+            return Decision("Restarting", CHARGED_TO_ITEM, max(self.policy.delay, SECOND))
         done = not self.restarts_on_success and reports.exit is not None and reports.exit.is_successful
         if self.policy.attempts == 0:
             return Decision("Terminated" if done else "Not Restarting", NO_RESTARTS)

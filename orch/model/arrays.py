@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from orch.model.alloc import Allocation
-from orch.model.calls import ARRAY_KEY, LOG_PREFIX, VALUES_PREFIX
+from orch.model.calls import ARRAY_KEY, CALLS_KEY, LOG_PREFIX, VALUES_PREFIX
 from orch.model.exit_rules import FAIL, rule_of
 from orch.model.job import Job
 from orch.model.termination import Reason, reason_of
@@ -13,6 +13,22 @@ from orch.model.termination import Reason, reason_of
 
 def is_array(job: Job) -> bool:
     return ARRAY_KEY in job.meta
+
+
+def has_items(job: Job) -> bool:
+    """Whether the job is an array, or a map of several calls."""
+    return is_array(job) or job.meta.get(CALLS_KEY, "1") != "1"
+
+
+def item_count(job: Job) -> int:
+    """0 unless the job `has_items`."""
+    text = job.meta.get(CALLS_KEY, "")
+    return int(text) if has_items(job) and text.isdecimal() and len(text) < 10 else 0
+
+
+def gives_way(alloc: Allocation) -> bool:
+    """Whether the leader has asked this worker to leave its capacity to a job that is ahead in the queue."""
+    return alloc.desired_transition.reason == Reason.PREEMPTED
 
 
 def holds_items(blob: str) -> bool:

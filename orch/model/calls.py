@@ -15,6 +15,8 @@ ARRAY_KEY: Final = "orch_array"
 """Job metadata: the job's calls are the items of an array."""
 ITEM_OUTPUTS_KEY: Final = "orch_item_outputs"
 """Job metadata: the paths that an array's items may write as outputs, as a JSON list."""
+ITEM_DIRECTORIES_KEY: Final = "orch_item_directories"
+"""Job metadata: a download puts the outputs of each item into a directory of its own."""
 MAX_CALLS: Final = 100_000
 """Of a map, whose caller pickles the arguments of every call."""
 MAX_ITEMS: Final = 4_000_000
@@ -24,7 +26,14 @@ LOG_PREFIX: Final = "calls-"
 """Of the blobs that hold a run's call log."""
 VALUES_PREFIX: Final = "values-"
 """Of the blobs that hold what is too large for an outcome's head."""
+ITEM_WORK: Final = "item"
+"""The `work` of a generation with an item's checkpoint, from which no task starts."""
 _ITEM: Final = re.compile(rb"item ([0-9]{1,18}) ")
+
+
+def item_slot(call: int) -> str:
+    """The slot of the generations that have a call's checkpoint."""
+    return f"item-{call}"
 
 
 class Outcome(Record):
@@ -51,6 +60,8 @@ class Exchange(Record):
     outcomes: tuple[Outcome, ...] = ()
     holding: tuple[int, ...] = ()
     want: int = 0
+    only_asks: bool = False
+    """The exchange changes nothing: the worker wants to know whether its running call was cancelled."""
 
 
 class Grant(Record):
@@ -59,6 +70,13 @@ class Grant(Record):
     calls: tuple[int, ...] = ()
     should_wait: bool = False
     has_errors: bool = False
+    """Calls have failed, and this worker should fail, so that the job does."""
+    finished: tuple[int, ...] = ()
+    """The calls of the exchange's `holding` that had an outcome already."""
+    checkpointed: tuple[int, ...] = ()
+    """Those of `calls` that have a stored checkpoint."""
+    level: int = 0
+    """The cluster's feature level."""
 
 
 class LogEntry(Record):

@@ -15,6 +15,11 @@ import msgspec
 from orch.model.calls import ITEM_OUTPUTS_KEY
 
 INLINE: Final = "="
+IN_MANIFEST: Final = "@"
+CHECKPOINTS: Final = b"local/checkpoint/item-%d"
+"""Where an item's generation has the checkpoint, by the item's index."""
+INTERRUPTED: Final = b"interrupted"
+"""Where the generation of an interrupted item has the outputs, below the item's index."""
 
 
 class Span(NamedTuple):
@@ -58,12 +63,17 @@ class Head(NamedTuple):
         return Span(self.place, self.stdout_bytes, self.stderr_bytes)
 
     @property
+    def manifest(self) -> str:
+        """The blob of the manifest with the item's outputs; empty if the item has a listing or no outputs."""
+        return self.listing_place[1:] if self.listing_place.startswith(IN_MANIFEST) else ""
+
+    @property
     def listing(self) -> Span:
         return Span(self.listing_place, 0, self.listing_bytes)
 
 
 class ItemFile(NamedTuple):
-    """A row of an item's listing."""
+    """A row of an item's listing, which feature level 4 has in place of a manifest."""
 
     name: str
     kind: Literal["file", "directory", "link"]

@@ -19,6 +19,8 @@ class RunLabel(Record):
     namespace: str
     command: str = ""
     commit: str = ""
+    item_count: int = 0
+    """Of an array or a map."""
 
 
 class LogEnd(Record):

@@ -2,33 +2,36 @@
 
 from __future__ import annotations
 
+import io
 import itertools
 import json
+import logging
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
-from orch.model.calls import ARRAY_KEY, CALLS_KEY, ITEM_OUTPUTS_KEY
+from orch.model.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ITEM_OUTPUTS_KEY
 from orch.model.errors import BadRequest
 from orch.model.values import DEFAULT_PARALLEL
 from orch.runs import array_items
+from orch.runs.array_habits import habit_warnings
 from orch.runs.array_items import check_max_parallel
-from orch.runs.run_checks import check_settings, timeout_seconds
-from orch.runs.run_inputs import output_name
+from orch.runs.run_checks import check_settings, item_stop, timeout_seconds
+from orch.runs.run_inputs import inside, output_name
 from orch.runs.task import item_plan
 from orch.runs.task.plan import Plan
 from orch.spec.run_settings import ArraySettings, ProgramSettings, RunSettings
 
+log: Final = logging.getLogger("orch.sdk")
+
 WORKER_RESTARTS: Final = {"attempts": 3, "mode": "fail", "delay": "1s", "interval": "8760h"}
-"""For a worker that was killed. `retries` counts for each item."""
+"""For a worker that was killed between items. `retries` counts for each item."""
 _ONE_NODE: Final = "each item runs on one node; start a run for each gang"
-_NO_CHECKPOINT: Final = "an interrupted item starts from its beginning; save its progress on a volume"
 _UNFIT: Final = {
     "nodes": _ONE_NODE,
     "gang_within": _ONE_NODE,
     "ray": "the items would share a Ray cluster; start a run for each program",
-    "checkpoint": _NO_CHECKPOINT,
     "resume": "`orch job retry` or retry_failed() continues an array",
     "ports": "a port leads to one program; start that program as a run of its own",
     "requeue_on_exit_codes": "use retries to run a failed item again",
@@ -47,12 +50,14 @@ def is_array(settings: ProgramSettings) -> bool:
     return settings.get("array") is not None or settings.get("each") is not None
 
 
-def prepare(settings: ProgramSettings) -> Prepared:
+def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
     """Also for a run that is no array. Raises: TypeError for a wrong setting, BadRequest for wrong items."""
     check_settings(settings, ProgramSettings)
     common: dict[str, Any] = {
         name: value for name, value in settings.items() if name not in ArraySettings.__annotations__
     }
+    if settings.get("item_directories") and not (is_array(settings) and settings.get("outputs")):
+        raise TypeError("item_directories applies only to an array with outputs")
     if not is_array(settings):
         for name in ("max_parallel", "timeout"):
             if settings.get(name) is not None:
@@ -63,22 +68,29 @@ def prepare(settings: ProgramSettings) -> Prepared:
     lines = _lines(settings["each"]) if settings.get("each") is not None else []
     indexes = array_items.Indexes([range(len(lines))]) if lines else _indexes(settings["array"])
     total = sum(map(len, indexes.ranges))
-    outputs = _outputs(Path(settings.get("working_dir") or ".").resolve(), common.pop("outputs", ()))
+    root = Path(settings.get("working_dir") or ".").resolve()
+    outputs = _outputs(root, common.pop("outputs", ()))
+    for warning in habit_warnings(list(map(str, command)), root, has_lines=bool(lines)):
+        log.warning("%s", warning)
     array: item_plan.ArrayPlan = {
         "ranges": [(part.start, part.stop, part.step) for part in indexes.ranges],
         "has_lines": bool(lines),
         "timeout": timeout_seconds(settings.get("timeout")),
         "outputs": outputs,
+        "checkpoint": _checkpoint(root, common.pop("checkpoint", None)),
         "final_exit_codes": _exit_codes(settings.get("fail_on_exit_codes") or ()),
     }
     meta = {**(settings.get("meta") or {}), ARRAY_KEY: "true", CALLS_KEY: str(total)}
     if outputs:
         meta[ITEM_OUTPUTS_KEY] = json.dumps(outputs)
+    if settings.get("item_directories"):
+        meta[ITEM_DIRECTORIES_KEY] = "true"
     common["meta"] = meta
     common["restart"] = settings.get("restart") or WORKER_RESTARTS
     common["fail_on_exit_codes"] = list(item_plan.FINAL_WORKER_CODES)
     workers = min(_max_parallel(settings.get("max_parallel"), indexes.max_parallel), total)
-    return Prepared(cast(RunSettings, common), {"array": array, "workers": workers}, _files(lines))
+    plan: Plan = {"array": array, "workers": workers, "stop": item_stop(settings)}
+    return Prepared(cast(RunSettings, common), plan, _files(lines))
 
 
 def _check_fit(settings: ProgramSettings) -> None:
@@ -89,7 +101,7 @@ def _check_fit(settings: ProgramSettings) -> None:
             raise TypeError(f"{name} cannot be combined with an array: {reason}")
     block = settings.get("orch") or {}
     if block.get("checkpoint") or block.get("outputs"):
-        raise TypeError("the orch block of an array has no checkpoint and no outputs: write outputs=[...]")
+        raise TypeError("the orch block of an array has no checkpoint and no outputs: write checkpoint= and outputs=")
 
 
 def _indexes(array: object) -> array_items.Indexes:
@@ -101,12 +113,13 @@ def _indexes(array: object) -> array_items.Indexes:
 
 
 def _lines(each: object) -> list[bytes]:
-    if isinstance(each, bytes):
+    if isinstance(each, bytes | io.BufferedIOBase):
         return array_items.parse_lines(each, "the input")
     if isinstance(each, str | os.PathLike):
         source = f"the item file {os.fspath(each)!r}"
         try:
-            return array_items.parse_lines(Path(each).read_bytes(), source)
+            with Path(each).open("rb") as file:
+                return array_items.parse_lines(file, source)
         except OSError as error:
             raise BadRequest(f"cannot read {source}: {error.strerror}") from None
     if not isinstance(each, Iterable):
@@ -128,11 +141,17 @@ def _files(lines: list[bytes]) -> dict[str, bytes]:
 
 
 def _outputs(root: Path, outputs: Iterable[str | Path]) -> list[str]:
-    """Inner paths come first, so that a worker removes a directory after its content."""
     names = {output_name(root, output) for output in outputs}
     if "." in names:
         raise BadRequest("an output is a path inside the working directory, such as out/")
-    return sorted(names, reverse=True)
+    return sorted(names)
+
+
+def _checkpoint(root: Path, checkpoint: str | Path | None) -> str:
+    name = "" if checkpoint is None else inside(root, checkpoint, "the checkpoint directory")
+    if name == "." or (root / name).is_file():
+        raise BadRequest("a checkpoint is a directory inside the working directory, such as ckpt/")
+    return name
 
 
 def _exit_codes(codes: Iterable[int]) -> list[int]:

@@ -6,6 +6,7 @@ import os
 from collections.abc import Sequence
 
 from orch.client.sync_client import Client
+from orch.model.calls import ITEM_WORK
 from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound
 from orch.model.stored import JobKey, is_restorable
 from orch.rundata.core.manifest import Kind, Manifest
@@ -32,6 +33,8 @@ def checkpoint_of(client: Client, earlier: JobKey, new_outputs: Sequence[str]) -
         raise NotFound(f"{problem}: namespace {earlier[0]} has no such job, and neither has its history") from None
     except Forbidden:
         raise Forbidden(f"{problem}: the token needs the capability read-logs in namespace {earlier[0]}") from None
+    if any(record.part and record.part.work == ITEM_WORK for records in data.generations for record in records):
+        raise BadRequest(f"{problem}: its checkpoints belong to its items, which `orch job retry` continues")
     slots = {record.part.slot for records in data.generations for record in records if record.part}
     if len(slots) > 1:
         raise BadRequest(f"{problem}: {len(slots)} of its tasks have stored files, and a run has one task")

@@ -80,6 +80,17 @@ def _check_values(settings: RunSettings) -> None:
         Volume.parse(text)
 
 
+def item_stop(settings: RunSettings) -> tuple[str, float]:
+    """`Plan.stop`: how a node would stop the run. Raises: TypeError."""
+    name = str(settings.get("kill_signal") or ("SIGTERM" if settings.get("image") else "SIGINT"))
+    grace = settings.get("kill_timeout")
+    try:
+        seconds = grace.total_seconds() if isinstance(grace, timedelta) else parse_duration(str(grace or "5s")) / SECOND
+    except ValueError:
+        raise TypeError(f'kill_timeout is a duration such as "30s", not {grace!r:.60}') from None
+    return "SIG" + name.upper().removeprefix("SIG"), seconds
+
+
 def timeout_seconds(timeout: float | str | timedelta | None) -> float | None:
     """The limit for one attempt of a call or an item. Raises: TypeError."""
     if timeout is None:

@@ -33,6 +33,7 @@ from orch.runtime.task_hooks.devices import DeviceHook
 from orch.runtime.task_hooks.directory import DirectoryHook
 from orch.runtime.task_hooks.dispatch import DispatchHook
 from orch.runtime.task_hooks.identity import IdentityHook
+from orch.runtime.task_hooks.items import ItemsHook
 from orch.runtime.task_hooks.own_services import OwnServicesHook
 from orch.runtime.task_hooks.results import ResultsHook
 from orch.runtime.task_hooks.run_data import RunDataHook
@@ -48,6 +49,7 @@ TASK_HOOKS: Final[tuple[type[TaskHook], ...]] = (
     DirectoryHook,
     ApiSocketHook,
     ResultsHook,
+    ItemsHook,
     CsiPluginHook,
     DeviceHook,
     DispatchHook,

@@ -13,6 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
+from orch.model.arrays import gives_way
 from orch.model.bundle import EvalBundle
 from orch.model.fit import amounts_of
 from orch.model.job import BATCH, Job
@@ -36,7 +37,8 @@ def attempt_behind(attempt: Callable[[], Attempt], bundle: EvalBundle, view: Clu
     binding = [one for one in bundle.terms.ahead if limit is None or now + limit > one.start]
     if not any(claim.node_id in first.plan.node_allocation for one in binding for claim in one.claims):
         return first
-    second = _attempt_around(attempt, view, binding, now)
+    leaving = {alloc.id for alloc in bundle.allocs if gives_way(alloc) and not alloc.is_terminal}
+    second = _attempt_around(attempt, view, binding, now, leaving)
     if not second.failed or len(second.new_ids) >= len(first.new_ids):
         return second
     failed = {
@@ -49,13 +51,16 @@ def attempt_behind(attempt: Callable[[], Attempt], bundle: EvalBundle, view: Clu
     return replace(second, failed=failed, waiting=Waiting(reason=RESERVED, message=message))
 
 
-def _attempt_around(attempt: Callable[[], Attempt], view: ClusterView, binding: list[Reservation], now: int) -> Attempt:
+def _attempt_around(
+    attempt: Callable[[], Attempt], view: ClusterView, binding: list[Reservation], now: int, leaving: set[str]
+) -> Attempt:
     """An attempt with placeholders, repeated while its plan finds new victims on reserved nodes.
 
-    The job would otherwise take the place of an allocation whose end a reservation counts on, and stay longer.
+    The job would otherwise take the place of an allocation whose end a reservation counts on, and stay longer. So would
+    the replacement of a worker that gives way, which is among the `leaving`.
     """
     nodes = {claim.node_id for one in binding for claim in one.claims}
-    victims: set[str] = set()
+    victims = set(leaving)
     while True:
         with view.occupied_by(tuple(placeholders(view, binding, now, victims))):
             result = attempt()

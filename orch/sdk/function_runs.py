@@ -12,7 +12,7 @@ from orch.runs import bundle, global_sides
 from orch.runs.arguments import Call
 from orch.runs.array_items import check_max_parallel
 from orch.runs.module_state import TaskEnvironment
-from orch.runs.run_checks import timeout_seconds
+from orch.runs.run_checks import item_stop, timeout_seconds
 from orch.runs.run_inputs import Volume, secret_values
 from orch.runs.task.plan import Plan
 from orch.runs.task.standin import IN_CALL, nested_run_error
@@ -78,4 +78,6 @@ def _start(
         "timeout": timeout_seconds(settings.get("timeout")),
         "reuse": bool(settings.get("reuse")) or setup is not None,
     }
+    if len(calls) > 1:
+        plan["stop"] = item_stop(settings)
     return run.start(getattr(function, "__name__", "function"), plan, entries)

@@ -8,7 +8,7 @@ import math
 import secrets
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -19,7 +19,7 @@ from orch.client.logs import IN_ARCHIVE, previous_attempts
 from orch.client.regions import has_regions
 from orch.client.request import Request
 from orch.client.sync_client import Client
-from orch.model.calls import ARRAY_KEY, CALLS_KEY, ROUND_KEY
+from orch.model.calls import ARRAY_KEY, CALLS_KEY
 from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Timeout, Unavailable
 from orch.model.run_data import INPUT_KEY
 from orch.model.run_summary import ZIP_RUNNER
@@ -30,7 +30,7 @@ from orch.sdk.item_results import Item
 from orch.sdk.logs import Source, follow_logs, read_chunks, read_lines, stderr_tail
 from orch.sdk.progress import GOALS, Progress, failing_task, last_error, status_of, why_unplaced
 from orch.sdk.submission import submit_job
-from orch.sdk.sweeps import CallCounts, Sweep
+from orch.sdk.sweeps import CallCounts, Sweep, memory_in_mib, work_of
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -64,13 +64,6 @@ def _has_upload(job: objects.Job) -> bool:
     """Whether the job is a run, whose code is stored on the servers."""
     templates = (one for group in job["TaskGroups"] for task in group["Tasks"] for one in task.get("Templates") or ())
     return INPUT_KEY in (job["Meta"] or {}) or any(one["DestPath"] == ZIP_RUNNER for one in templates)
-
-
-def _work_of(job: objects.Job) -> object:
-    """What a version runs. Scaling and retrying failed calls make a new version of the same work."""
-    return {**(job["Meta"] or {}), ROUND_KEY: ""}, [
-        {**group, "Count": 0, "Scaling": None} for group in job["TaskGroups"]
-    ]
 
 
 class _Seen(TypedDict, total=False):
@@ -115,7 +108,10 @@ class JobHandle(CallResults[R]):
         return dict(self._outcome())
 
     def health(self) -> dict[str, Any]:
-        """`Status` (`healthy`, `degraded`, `pending`, `dead`), and the `Problems` of a degraded job."""
+        """`Status` (`healthy`, `degraded`, `pending`, `dead`), and the `Problems` of a degraded job.
+
+        For an array or a map, `progress` counts the items that have failed.
+        """
         self._locate()
         return dict(api.get_health_job(self.id, namespace=self.namespace or None).send(self.client))
 
@@ -212,9 +208,19 @@ class JobHandle(CallResults[R]):
         scaling = {"Target": {"Group": "main"}, "Count": count}
         api.put_job_scale(self.id, scaling, namespace=self.namespace or None).send(self.client)
 
-    def retry_failed(self, timeout: float | None = None) -> Self:
-        """Wait until the run has ended, and start its calls without a result again. Returns this handle."""
-        if (job := Sweep(self, timeout).next_round()) is not None:
+    def cancel_items(self, items: int | str | Iterable[int]) -> list[int]:
+        """Stop and fail items of an array or calls of a map, such as `"3,10-20"`. Returns the cancelled indexes."""
+        from orch.sdk.item_cancel import cancel
+
+        self._check_has_code()
+        return cancel(self.client, retries.patiently(self._get), items)
+
+    def retry_failed(self, timeout: float | None = None, *, memory: int | str | None = None) -> Self:
+        """Wait until the run has ended, and start its calls without a result again. Returns this handle.
+
+        `memory` replaces the memory of each worker.
+        """
+        if (job := Sweep(self, timeout).next_round(memory_in_mib(memory))) is not None:
             self._check_has_code()
             self.eval_id = register(self.client, job)[0].eval_id
         return self
@@ -266,9 +272,9 @@ class JobHandle(CallResults[R]):
         if not self.submitted_index:
             return
         submitted = self._submitted(job)
-        if submitted is not None and (submitted["CreateIndex"], _work_of(submitted)) == (
+        if submitted is not None and (submitted["CreateIndex"], work_of(submitted)) == (
             job["CreateIndex"],
-            _work_of(job),
+            work_of(job),
         ):
             return
         reason = ""
@@ -434,9 +440,9 @@ class JobHandle(CallResults[R]):
         """The async version of `wait`."""
         return await threads.run(lambda: self.wait(until, timeout))
 
-    async def retry_failed_async(self, timeout: float | None = None) -> Self:
+    async def retry_failed_async(self, timeout: float | None = None, *, memory: int | str | None = None) -> Self:
         """As `retry_failed`."""
-        return await threads.run(lambda: self.retry_failed(timeout))
+        return await threads.run(lambda: self.retry_failed(timeout, memory=memory))
 
     async def download_async(
         self,

@@ -1,14 +1,12 @@
-"""The output files of an array's items, as one manifest that an ordinary download applies."""
+"""The output files of an array's items, as manifests that an ordinary download applies."""
 
 from __future__ import annotations
 
-import hashlib
 import itertools
 import math
 import posixpath
-import threading
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, final
@@ -17,157 +15,171 @@ from msgspec.structs import replace
 
 from orch.client import api
 from orch.client.sync_client import Client
-from orch.model.errors import Forbidden, NotFound
-from orch.model.item_records import ItemFile, Span, declared_outputs
-from orch.model.stored import DIGEST_BYTES, JobKey, split_digests
+from orch.model.calls import CALLS_KEY, ITEM_DIRECTORIES_KEY
+from orch.model.errors import BadRequest, Forbidden, NotFound
+from orch.model.item_records import INTERRUPTED, declared_outputs
+from orch.model.stored import JobKey
 from orch.rundata.core import manifest as manifests
-from orch.rundata.core.chunks import CHUNK_BYTES
-from orch.rundata.core.manifest import Entry, Kind, Manifest, file_digest
+from orch.rundata.core.chunks import digest_of
+from orch.rundata.core.item_manifests import outputs_by_item
+from orch.rundata.core.manifest import Entry, Kind, Manifest
+from orch.rundata.core.tree import ancestors
+from orch.rundata.remote import Remote
+from orch.rundata.transfer import read_content, read_generation
 from orch.runs import outputs as stored
-from orch.runs.checkout import Checkout
+from orch.runs.checkout import Checkout, decoded
 from orch.runs.outputs import Download, Stored
 from orch.runs.retries import patiently
-from orch.runs.transfers import listed, parents, shown
-from orch.sdk.item_results import Contents
+from orch.runs.transfers import OUTAGE_SECONDS, listed, open_store, shown
+from orch.sdk.item_listings import ListedBlocks, sha256
 from orch.sdk.results import OutcomeReader
 
 _CODE: Final = b"local/code"
-_KINDS: Final = {"file": Kind.FILE, "directory": Kind.DIRECTORY, "link": Kind.SYMLINK}
 
 
 class _Output(NamedTuple):
+    """The entry's path is from the working directory. `is_listed`: the item has a listing, and no manifest."""
+
     item: int
-    row: ItemFile
-    span: Span
+    entry: Entry
+    is_listed: bool = False
 
 
-@final
-class _Blocks:
-    """A `Source` whose chunks are the blocks of the items' files."""
-
-    def __init__(self, contents: Contents) -> None:
-        self._contents = contents
-        self._spans: dict[bytes, Span] = {}
-        self._lock = threading.Lock()
-
-    def add(self, entry: Entry, output: _Output) -> Entry:
-        """The file's entry with its digest and its blocks. Raises: OrchError."""
-        try:
-            digests = split_digests(bytes.fromhex(output.row.digests))
-        except ValueError:
-            raise self._contents.damaged() from None
-        place, start, size = output.span
-        if len(digests) != -(-size // CHUNK_BYTES):
-            raise self._contents.damaged()
-        # Chunks are fetched in the order of their names, so a counter keeps together the small files of one blob.
-        names = [len(self._spans).to_bytes(DIGEST_BYTES)] if len(digests) == 1 else digests
-        for name, offset in zip(names, range(0, size, CHUNK_BYTES), strict=True):
-            self._spans[name] = Span(place, start + offset, min(CHUNK_BYTES, size - offset))
-        return replace(entry, digest=file_digest(digests), chunks=b"".join(names))
-
-    def prepare(self, digests: Sequence[bytes]) -> None:
-        """Each read locates its own chunks."""
-
-    def get(self, digest: bytes) -> bytes:
-        with self._lock:  # or else each thread would fetch the chunk that neighbouring files share
-            return b"".join(self._contents.read(self._spans[digest]))
-
-
-def _sha256(block: bytes) -> bytes:
-    return hashlib.sha256(block).digest()
-
-
-def _declared(client: Client, job: JobKey) -> list[str]:
-    """The outputs of an array's items; empty for any other job."""
+def _array_meta(client: Client, job: JobKey, *, checkpoint: bool, item_directories: bool) -> Mapping[str, str]:
+    """The metadata of an array with outputs; empty for any other download. Raises: BadRequest."""
     request = api.get_job(job[1], namespace=job[0] or None, history=True)
     with suppress(Forbidden, NotFound):
-        return declared_outputs(patiently(lambda: request.send(client))["Meta"] or {})
-    return []
+        if not checkpoint and declared_outputs(meta := patiently(lambda: request.send(client))["Meta"] or {}):
+            return {**meta, ITEM_DIRECTORIES_KEY: "true"} if item_directories else meta
+        if item_directories:
+            raise BadRequest("item directories apply only to the outputs of an array")
+    return {}
 
 
-def describe(client: Client, job: JobKey, *, checkpoint: bool) -> Stored:
+def describe(client: Client, job: JobKey, *, checkpoint: bool, item_directories: bool = False) -> Stored:
     """As `outputs.describe`, but also for an array."""
-    if checkpoint or not (declared := _declared(client, job)):
+    if not (meta := _array_meta(client, job, checkpoint=checkpoint, item_directories=item_directories)):
         return stored.describe(client, job)
-    return Stored(manifests=[_ItemOutputs(client, job, declared).manifest])
+    with open_store(client, job, OUTAGE_SECONDS) as remote:
+        return Stored(manifests=_ItemOutputs(client, job, remote, meta).manifests)
 
 
 def download(
-    client: Client, job: JobKey, directory: Path, *, checkpoint: bool, warn: Callable[[str], None]
+    client: Client,
+    job: JobKey,
+    directory: Path,
+    *,
+    checkpoint: bool,
+    warn: Callable[[str], None],
+    item_directories: bool = False,
 ) -> Download:
     """As `outputs.download`, but also for an array."""
-    if checkpoint or not (declared := _declared(client, job)):
+    if not (meta := _array_meta(client, job, checkpoint=checkpoint, item_directories=item_directories)):
         return stored.download(client, job, directory, checkpoint=checkpoint, warn=warn)
-    outputs = _ItemOutputs(client, job, declared)
-    files = Stored(manifests=[outputs.manifest])
-    written, _ = files.changes(checkpoint=False)
-    checkout = Checkout(directory, job[1], digest_block=_sha256)
-    names = stored.check_out(checkout, outputs.blocks, written, {}, warn) if written else []
-    for note in outputs.notes():
+    names = []
+    with open_store(client, job, OUTAGE_SECONDS) as remote:
+        outputs = _ItemOutputs(client, job, remote, meta)
+        for manifest, is_listed in zip(outputs.manifests, (False, True), strict=True):
+            if written := Stored(manifests=[manifest]).changes(checkpoint=False)[0]:
+                checkout = Checkout(directory, job[1], digest_block=sha256 if is_listed else digest_of)
+                names += stored.check_out(checkout, outputs.blocks if is_listed else remote, written, {}, warn)
+    for note in outputs.notes:
         warn(note)
-    return Download(names, bool(names), files)
+    return Download(names, bool(names), Stored(manifests=outputs.manifests))
 
 
 @final
 class _ItemOutputs:
-    """What the items that have finished wrote. A task is not trusted, so only the declared paths count."""
+    """What the items wrote, under local names. The second of `manifests` has the files that `blocks` serves."""
 
-    def __init__(self, client: Client, job: JobKey, declared: Sequence[str]) -> None:
-        reader = OutcomeReader(client, *job, math.inf)
-        outputs = [
-            _Output(item.index, row, span)
-            for item in reader.items()
-            for row, span in reader.contents.files(item, declared)
-        ]
-        named, self._renamed = _named(outputs)
-        self.blocks = _Blocks(reader.contents)
-        entries = sorted(itertools.starmap(self._entry, named.items()), key=lambda entry: entry.path)
-        manifest = Manifest(entries=tuple(entries), outputs=(_CODE,))
-        self.manifest = manifests.decode(manifests.encode(manifest))  # which rejects a path that leads elsewhere
-        present = {name for output in outputs for name in (output.row.name, *parents(output.row.name))}
-        self._unwritten = [name for name in declared if name not in present]
+    def __init__(self, client: Client, job: JobKey, remote: Remote, meta: Mapping[str, str]) -> None:
+        self._reader = OutcomeReader(client, *job, math.inf)
+        self._remote = remote
+        self._declared = declared_outputs(meta)
+        self._items = self._reader.items()
+        self.blocks = ListedBlocks(self._reader.contents)
+        self.notes: list[str] = []
+        outputs = list(self._finished())
+        if len(self._items) < int(meta[CALLS_KEY]):
+            outputs += self._interrupted()
+        paths = {output.entry.path for output in outputs}
+        present = set(map(decoded, paths | ancestors(paths)))
+        named = list(_in_directories(outputs) if ITEM_DIRECTORIES_KEY in meta else self._merged(outputs))
+        self.manifests = [_manifest(named, is_listed=False), _manifest(named, is_listed=True)]
+        if unwritten := [name for name in self._declared if name not in present]:
+            self.notes.append(f"Warning: no item has written the output {listed(unwritten)}")
 
-    def notes(self) -> list[str]:
-        notes = []
-        if self._renamed:
-            example = shown(next(iter(self._renamed.values())))
-            notes.append(
-                f"Several items wrote {listed(list(self._renamed))}, so each file has its item's index in the name, "
-                f"as in {example}"
+    def _finished(self) -> Iterator[_Output]:
+        contents = self._reader.contents
+        by_blob: dict[str, dict[int, list[Entry]]] = {}
+        for item in self._items:
+            if not (blob := item._head.manifest):
+                for row, span in contents.files(item, self._declared):
+                    yield _Output(item.index, self.blocks.add(row, span), is_listed=True)
+                continue
+            if blob not in by_blob:
+                manifest = manifests.decode(b"".join(read_content(self._remote, contents.locate(blob))))
+                by_blob[blob] = outputs_by_item(manifest, self._declared)
+            yield from (_Output(item.index, entry) for entry in by_blob[blob].pop(item.index, ()))
+
+    def _interrupted(self) -> Iterator[_Output]:
+        """What the items without an outcome had written when their workers ended."""
+        newest: dict[int, list[Entry]] = {}
+        for generation in reversed(self._remote.describe().generations):
+            with suppress(NotFound):  # a running item has replaced the generation
+                newest |= outputs_by_item(read_generation(self._remote, generation), self._declared, INTERRUPTED + b"/")
+        indexes = sorted(newest.keys() - {item.index for item in self._items})
+        if indexes:
+            self.notes.append(
+                f"Warning: the files of interrupted items are not final: {listed(list(map(str, indexes)))}"
             )
-        if self._unwritten:
-            notes.append(f"Warning: no item has written the output {listed(self._unwritten)}")
-        return notes
+        return (_Output(index, entry) for index in indexes for entry in newest[index])
 
-    def _entry(self, name: str, output: _Output) -> Entry:
-        row = output.row
-        path = _CODE + b"/" + _encoded(name)
-        entry = Entry(path, _KINDS[row.kind], row.mode, row.mtime_ns, row.size, target=_encoded(row.target))
-        return self.blocks.add(entry, output) if entry.kind is Kind.FILE else entry
-
-
-def _encoded(name: str) -> bytes:
-    return name.encode("utf-8", "surrogateescape")
-
-
-def _named(outputs: Sequence[_Output]) -> tuple[dict[str, _Output], dict[str, str]]:
-    """The outputs by their local names, and for each path that several items wrote the name of one of the files."""
-    writers = Counter(output.row.name for output in outputs)
-    directories = {output.row.name for output in outputs if output.row.kind == "directory"}
-    directories.update(parent for name in writers for parent in parents(name))
-    named: dict[str, _Output] = {}
-    renamed: dict[str, str] = {}
-    for output in outputs:
-        name = output.row.name
-        if output.row.kind != "directory" and (writers[name] > 1 or name in directories):
-            candidates = _candidates(name, output.item)
-            name = next(free for free in candidates if not (free in writers or free in directories or free in named))
-            renamed.setdefault(output.row.name, name)
-        named[name] = output
-    return named, renamed
+    def _merged(self, outputs: Sequence[_Output]) -> Iterator[_Output]:
+        """A link follows its item's file to the new name."""
+        renamed = _renamed(outputs)
+        if renamed:
+            shared = listed(sorted({decoded(path) for _, path in renamed}))
+            self.notes.append(
+                f"Several items wrote {shared}, so each file has its item's index in the name, "
+                f"as in {shown(decoded(next(iter(renamed.values()))))}; -item-directories keeps the names"
+            )
+        for item, entry, is_listed in outputs:
+            target = entry.target
+            if entry.kind is Kind.SYMLINK:
+                linked = posixpath.normpath(posixpath.join(posixpath.dirname(entry.path), target))
+                if (item, linked) in renamed:
+                    target = posixpath.join(posixpath.dirname(target), posixpath.basename(renamed[item, linked]))
+            path = renamed.get((item, entry.path), entry.path)
+            yield _Output(item, replace(entry, path=path, target=target), is_listed)
 
 
-def _candidates(name: str, index: int) -> Iterator[str]:
-    stem, extension = posixpath.splitext(name)
-    yield f"{stem}.item-{index}{extension}"
-    yield from (f"{stem}.item-{index}-{number}{extension}" for number in itertools.count(2))
+def _in_directories(outputs: Sequence[_Output]) -> Iterator[_Output]:
+    for item, entry, is_listed in outputs:
+        yield _Output(item, replace(entry, path=b"item-%d/%s" % (item, entry.path)), is_listed)
+
+
+def _manifest(outputs: Sequence[_Output], *, is_listed: bool) -> Manifest:
+    by_path = {output.entry.path: output.entry for output in outputs if output.is_listed == is_listed}
+    entries = tuple(replace(by_path[path], path=_CODE + b"/" + path) for path in sorted(by_path))
+    encoded = manifests.encode(Manifest(entries=entries, outputs=(_CODE,)))
+    return manifests.decode(encoded)  # which rejects a path that leads elsewhere
+
+
+def _renamed(outputs: Sequence[_Output]) -> dict[tuple[int, bytes], bytes]:
+    """By item and path, the local name of each file whose path several items wrote."""
+    writers = Counter(output.entry.path for output in outputs)
+    directories = ancestors(writers)
+    taken = {*writers, *directories}
+    renamed = {}
+    for item, entry, _ in outputs:
+        if entry.kind is not Kind.DIRECTORY and (writers[entry.path] > 1 or entry.path in directories):
+            renamed[item, entry.path] = next(free for free in _candidates(entry.path, item) if free not in taken)
+            taken.add(renamed[item, entry.path])
+    return renamed
+
+
+def _candidates(path: bytes, index: int) -> Iterator[bytes]:
+    stem, extension = posixpath.splitext(path)
+    yield b"%s.item-%d%s" % (stem, index, extension)
+    yield from (b"%s.item-%d-%d%s" % (stem, index, number, extension) for number in itertools.count(2))

@@ -26,7 +26,7 @@ class Contents:
         self._retry = retry
         self._client = client
         self._job = job
-        self._blob = functools.lru_cache(CACHED_CHUNKS)(self._locate)
+        self._blob = functools.lru_cache(CACHED_CHUNKS)(self.locate)
         self._chunk = functools.lru_cache(CACHED_CHUNKS)(self._fetch)
 
     def item(self, outcome: Outcome) -> Item:
@@ -67,7 +67,7 @@ class Contents:
         digest = self._blob(name).chunks[number * DIGEST_BYTES : (number + 1) * DIGEST_BYTES]
         return self._chunk(digest)[start : start + span.size] if digest else b""
 
-    def _locate(self, name: str) -> Content:
+    def locate(self, name: str) -> Content:
         from orch.client.run_data import blob_content  # a program that only runs jobs need not import the store
 
         return self._retry(lambda: blob_content(self._client, self._job, name))

@@ -154,7 +154,9 @@ class RunOptions:
         outputs = self.settings.get("outputs", ())
         checkpoint = self.settings.get("checkpoint")
         if not is_single and (outputs or self.settings.get("resume") or checkpoint is not None):
-            raise BadRequest("a map has no outputs and no checkpoint: return each call's value, or write to a volume")
+            raise BadRequest(
+                "a map has no outputs and no checkpoint setting: return each call's value, or write to a volume"
+            )
         names = [output_name(self.root, one) for one in outputs]
         own = None if checkpoint is None else inside(self.root, checkpoint, "the checkpoint directory")
         if "." in (*names, own):
@@ -309,7 +311,7 @@ def run_script(script: str | Path, *args: str, **settings: Unpack[ProgramSetting
 
 def start_script(settings: ProgramSettings, files: upload.Files, script: str | Path, *args: str) -> JobHandle:
     """`run_script`, with further files in the upload."""
-    run = arrays.prepare(settings)
+    run = arrays.prepare(settings, [str(Path(script).resolve()), *args])
     options = RunOptions.in_current_directory(run.settings)
     root, path = options.root, Path(script).resolve()
     if not path.is_file():
@@ -327,6 +329,6 @@ def run_command(program: str, *args: str, **settings: Unpack[ProgramSettings]) -
 
 def start_command(settings: ProgramSettings, files: upload.Files, program: str, *args: str) -> JobHandle:
     """`run_command`, with further files in the upload."""
-    run = arrays.prepare(settings)
+    run = arrays.prepare(settings, [program, *args])
     options = RunOptions.in_current_directory(run.settings)
     return options.start(Path(program).stem, {**run.plan, "command": [program, *args]}, {**files, **run.files})

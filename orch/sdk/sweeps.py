@@ -6,7 +6,7 @@ import functools
 import math
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from orch.client import objects
@@ -187,7 +187,7 @@ class Sweep:
         self._check_has_log("change its number of workers")
         return min(max_parallel, self.total)
 
-    def next_round(self) -> dict[str, object] | None:
+    def next_round(self, memory_mb: int | None) -> dict[str, object] | None:
         """Once the job has ended: its version that makes the calls without a result; None if there are none."""
         missing = sum(not isinstance(one, Outcome) or one.is_error for one in self._outcomes())
         if not missing:
@@ -196,5 +196,39 @@ class Sweep:
         job = next(one.job for one in self._handle._watch("complete", self._timeout, self._begun) if one.is_over)
         meta = dict(job["Meta"] or {})
         meta[ROUND_KEY] = str(int(meta.get(ROUND_KEY, 0)) + 1)
-        groups = [{**one, "Count": min(one["Count"] or 1, missing)} for one in job["TaskGroups"]]
-        return {**job, "Stop": False, "Meta": meta, "TaskGroups": job["TaskGroups"] if self._is_gang else groups}
+        groups = [
+            {
+                **group,
+                "Count": group["Count"] if self._is_gang else min(group["Count"] or 1, missing),
+                "Tasks": [task if memory_mb is None else _with_memory(task, memory_mb) for task in group["Tasks"]],
+            }
+            for group in job["TaskGroups"]
+        ]
+        return {**job, "Stop": False, "Meta": meta, "TaskGroups": groups}
+
+
+def _with_memory(task: Mapping[str, Any], memory_mb: int) -> dict[str, object]:
+    resources = {**task["Resources"], "MemoryMB": memory_mb}
+    if 0 < (resources.get("MemoryMaxMB") or 0) < memory_mb:
+        resources["MemoryMaxMB"] = memory_mb
+    return {**task, "Resources": resources}
+
+
+def memory_in_mib(memory: int | str | None) -> int | None:
+    """Raises: TypeError."""
+    from orch.spec.builders import to_mib
+
+    size = to_mib("memory", memory)
+    if size is not None and (type(size) is not int or size < 1):
+        raise TypeError(f'memory is a number of MiB or a size such as "8GiB", not {memory!r:.60}')
+    return size
+
+
+def work_of(job: objects.Job) -> object:
+    """What a version runs. Scaling and retrying failed calls make a new version of the same work."""
+    meta = job["Meta"] or {}
+    groups = [{**group, "Count": 0, "Scaling": None} for group in job["TaskGroups"]]
+    if CALLS_KEY in meta:
+        for group, given in zip(groups, job["TaskGroups"], strict=True):
+            group["Tasks"] = [{**task, "Resources": None} for task in given["Tasks"]]
+    return {**meta, ROUND_KEY: ""}, groups

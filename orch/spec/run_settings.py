@@ -230,6 +230,9 @@ class ArraySettings(TypedDict, total=False):
     timeout: Annotated[
         float | Duration | None, About("Longest time for one attempt of an item, such as 10m.", "timeout duration")
     ]
+    item_directories: Annotated[
+        bool, About("Download each item's outputs to its own directory, item-INDEX.", "item-directories", "switch")
+    ]
 
 
 class ProgramSettings(RunSettings, ArraySettings, total=False):

@@ -488,6 +488,9 @@ class Snapshot:
         """The run data of one job."""
         return self._tables.records_by_owner.find(owner)
 
+    def has_generation(self, owner: Owner, slot: str) -> bool:
+        return bool(self._tables.records_by_slot.find((owner, slot)))
+
     def rows(self, table: str) -> Mapping[Any, Any]:
         """A whole table by its Nomad name, for exports and tests."""
         return self._tables.all[table].rows

@@ -7,6 +7,7 @@ from itertools import chain, islice
 from typing import Final, Literal, final
 
 from orch.model.alloc import Allocation
+from orch.model.arrays import gives_way
 from orch.model.calls import MAX_BATCH, Exchange, Grant, LogEntry
 
 Standing = Literal["live", "stopping", "gone", "failed"]
@@ -24,7 +25,7 @@ def standing(alloc: Allocation | None) -> Standing:
         return "failed" if alloc is not None and alloc.client_status == "failed" else "gone"
     if alloc.client_status == "unknown":  # its node is disconnected, and a replacement should not wait for it
         return "gone"
-    return "stopping" if alloc.is_server_terminal else "live"
+    return "stopping" if alloc.is_server_terminal or gives_way(alloc) else "live"
 
 
 @final

@@ -44,6 +44,8 @@ NAMED: Final = {
         "operator raft state -last-index"
     ),
     "history/test_backup.py::test_a_backup_moves_to_new_hosts_and_the_other_store": "operator backup restore -dry-run",
+    "runs/test_items.py::test_an_item_that_kills_its_worker_fails_and_is_retried_with_more_memory": "job retry -memory",
+    "runs/test_items.py::test_each_item_can_have_a_directory": "run -item-directories, job outputs -item-directories",
     "sdk/test_arrays.py::test_the_command_line_runs_lists_and_retries_an_array": (
         "run -array -each -max-parallel -timeout, job items -failed, job logs -item"
     ),

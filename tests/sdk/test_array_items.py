@@ -1,7 +1,7 @@
 """The range and the item file of an array, its settings, and its cost for each item."""
 
 import cProfile
-import json
+import hashlib
 import pstats
 import tracemalloc
 from contextlib import suppress
@@ -16,7 +16,7 @@ from orch.model.item_records import decode_head, listed_files
 from orch.rundata.core.chunks import CHUNK_BYTES
 from orch.runs import arrays
 from orch.runs.array_items import MAX_LINE_BYTES, parse_lines, parse_range
-from orch.runs.task import item_record
+from orch.runs.task import item_listing, item_record
 from orch.watch.calls import CallQueue
 
 
@@ -130,7 +130,7 @@ def test_any_bytes_are_lines_or_an_error(data):
         ({"each": "missing.txt"}, "cannot read the item file 'missing.txt'"),
         *(
             ({"array": "1", name: value}, f"{name} cannot be combined with an array")
-            for name, value in {"nodes": 2, "ray": True, "checkpoint": "c", "resume": "j", "ports": [80]}.items()
+            for name, value in {"nodes": 2, "ray": True, "resume": "j", "ports": [80]}.items()
         ),
     ],
 )
@@ -144,14 +144,17 @@ def test_a_range_is_not_stored_as_a_list():
     assert (run.plan["array"]["ranges"], run.plan["workers"], run.files) == ([(1, 1_000_001, 1)], 64, {})
 
 
-def test_the_servers_read_a_record_as_the_worker_writes_it():
+def test_the_servers_read_a_record_as_the_worker_writes_it(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "other").write_text("12345")
+    (tmp_path / "out").write_text("1234")
     head = item_record.Head(7, 3, 2, 1, "values-a.10", 90, "=", "exit code 3")
-    rows = [item_record.Written("other", "file", size=5), item_record.Written("out/a", "file", size=4, digests="00")]
     read = decode_head(head.encode())
     assert read._asdict() == head._asdict()
-    ((row, span),) = listed_files(read, json.dumps(rows).encode(), ["out"])
-    assert (row._asdict(), span.in_blob(), span.size) == (rows[1]._asdict(), ("values-a", 18), 4)
-    assert item_record.DIGEST_BLOCK_BYTES == CHUNK_BYTES
+    listing = item_listing.listing_of({name: (tmp_path / name).stat() for name in ("other", "out")})
+    ((row, span),) = listed_files(read, listing, ["out"])
+    assert (row.digests, span.in_blob(), span.size) == (hashlib.sha256(b"1234").hexdigest(), ("values-a", 18), 4)
+    assert item_listing.BLOCK_BYTES == CHUNK_BYTES
 
 
 WORDS = st.sampled_from(["item", "0", "3", "-1", "=", "=W10=", "=W1tdXQ==", "=A", "b.1", "b.-1", "", "9" * 30, "é"])

@@ -14,8 +14,8 @@ import pytest
 
 import orch
 from orch.rundata.core.chunks import CHUNK_BYTES
+from orch.rundata.remote import Remote
 from orch.runs.task.item_outcomes import BLOB_BYTES
-from orch.sdk import item_outputs
 from orch.watch.calls import CallQueue
 from tests.scale.test_growth import count_calls
 from tests.sdk.conftest import Running
@@ -142,16 +142,17 @@ def test_a_download_continues_within_a_file_and_stages_nothing_twice(running, ar
     expected = {"out/large": large, **{f"out/{number:03}": b"%d\n" % (number + 1) for number in range(300)}}
     got = tmp_path / "got"
     fetched = []
-    get = item_outputs._Blocks.get
+    get = Remote.get
 
     def get_or_fail(blocks, name):
         content = get(blocks, name)
         if content == large[CHUNK_BYTES : 2 * CHUNK_BYTES] and is_interrupted:
             raise orch.OrchError("interrupted")
-        fetched.append(len(content))
+        if b"entries" not in content[:100]:  # not a manifest
+            fetched.append(len(content))
         return content
 
-    monkeypatch.setattr(item_outputs._Blocks, "get", get_or_fail)
+    monkeypatch.setattr(Remote, "get", get_or_fail)
     is_interrupted = True
     with pytest.raises(orch.OrchError, match="interrupted"):
         run.download(got)
@@ -162,12 +163,12 @@ def test_a_download_continues_within_a_file_and_stages_nothing_twice(running, ar
     fetched.clear()
     run.download(got)
     assert files(got) == expected
-    assert set(fetched) == {5, CHUNK_BYTES} and fetched.count(CHUNK_BYTES) == 1
+    assert 5 in fetched and fetched.count(CHUNK_BYTES) == 1
 
     fetched.clear()
     (got / "out/000").write_bytes(b"x\n")
     run.download(got)
-    assert (fetched, (got / "out/000").read_bytes()) == ([2], b"1\n")
+    assert (fetched, (got / "out/000").read_bytes()) == ([sum(map(len, expected.values())) - len(large)], b"1\n")
     assert [path.read_bytes() for path in got.glob(".orch-kept/*/out/*")] == [b"x\n"]
 
     client = running.cluster.client
@@ -236,7 +237,7 @@ def test_each_item_has_one_outcome_after_a_killed_worker_and_a_lost_leader(tmp_p
     script = """
         echo $ORCH_ARRAY_INDEX | tee -a out.txt
         test $((ORCH_ARRAY_INDEX % 100)) = 50 || exit 0
-        while ! test -e go$ORCH_ARRAY_INDEX; do touch waits$ORCH_ARRAY_INDEX; sleep 0.05; done
+        while ! test -e ../go$ORCH_ARRAY_INDEX; do touch waits$ORCH_ARRAY_INDEX; sleep 0.05; done
     """
     try:
         run = start(running, project, script, array="0-199", outputs=["out.txt"], max_parallel=1)
@@ -248,10 +249,10 @@ def test_each_item_has_one_outcome_after_a_killed_worker_and_a_lost_leader(tmp_p
         code = reached(50)
         os.kill(worker_in(code), signal.SIGKILL)
         wait_until(lambda: run.allocations()[0]["TaskStates"]["main"]["Restarts"], "the restart", timeout=TIMEOUT)
-        (code / "go50").touch()
+        (code / "../go50").touch()
         reached(150)
         running.do(running.local.end_server(running.local.server.id))
-        (code / "go150").touch()
+        (code / "../go150").touch()
         finished = [(item.index, item.log()) for _, item in run.as_completed(TIMEOUT)]
         assert sorted(finished) == [(index, f"{index}\n") for index in range(200)]
         run.wait("complete", TIMEOUT).download(tmp_path / "got")

@@ -127,17 +127,29 @@ async def discard_blobs(server: Server, query: Query) -> None:
 @call("/v1/calls", needs=OWN_JOB, is_json=False)
 async def exchange_calls(server: Server, query: Query) -> Any:
     """A worker of a function run reports outcomes and claims calls."""
+    request = CallRequest(job=job_of(query), exchange=_exchange_of(query))
+    return msgspec.to_builtins(await server.call_logs.ask(to_server.EXCHANGE_CALLS, request))
+
+
+@call("/v1/calls/cancel", needs=DELETE_BLOBS, is_json=False)
+async def cancel_calls(server: Server, query: Query) -> Any:
+    """Fail calls with the body's `Outcomes`. `Finished` in the response are the calls that had an outcome already."""
+    outcomes = tuple(replace(outcome, is_error=True, attempt=0) for outcome in _exchange_of(query).outcomes)
+    exchange = Exchange(outcomes=outcomes, holding=tuple(outcome.call for outcome in outcomes))
+    grant = await server.call_logs.ask(to_server.EXCHANGE_CALLS, CallRequest(job=job_of(query), exchange=exchange))
+    return {"Finished": list(grant.finished)}
+
+
+def _exchange_of(query: Query) -> Exchange:
     if (query.body or b"").count(b",") > MAX_EXCHANGE_VALUES:  # the leader processes an exchange on its loop
         raise TooLarge(
             f"the exchange has more than {MAX_EXCHANGE_VALUES} values, which is the limit: report at most {MAX_BATCH} "
             "calls at a time"
         )
     try:
-        exchange = msgspec.json.decode(query.body or b"", type=Exchange)
+        return msgspec.json.decode(query.body or b"", type=Exchange)
     except msgspec.DecodeError as error:
         raise BadRequest(f"the body is not an exchange of calls: {error}") from None
-    grant = await server.call_logs.ask(to_server.EXCHANGE_CALLS, CallRequest(job=job_of(query), exchange=exchange))
-    return msgspec.to_builtins(grant)
 
 
 @call("/v1/calls", methods=("GET",), needs=READ_BLOBS)

@@ -7,11 +7,13 @@ from typing import Any, Final
 import msgspec
 from aiohttp import web
 
+from orch.actors.messages import CallRequest
+from orch.actors.protocols import to_server
 from orch.actors.server import Server
 from orch.api.endpoints.blobs import job_of
 from orch.api.endpoints.client import NO_SCRIPTS
 from orch.api.runs.files import find_output
-from orch.api.runs.item_files import find_item_file, span_blocks
+from orch.api.runs.item_files import file_blocks, find_item_file
 from orch.api.runs.labels import label_of
 from orch.api.runs.summary import find_run, summarize
 from orch.api.server.downloads import download_turn, send_blocks
@@ -40,6 +42,13 @@ def run_labels(state: Snapshot, query: Query) -> Found:
     return Found(body, state.index)
 
 
+@call("/v1/runs/counts", methods=("GET",), needs=READ_JOB)
+async def run_counts(server: Server, query: Query) -> Any:
+    """How many calls or items of the `job` have succeeded, have failed and are claimed."""
+    page = await server.call_logs.ask(to_server.READ_OUTCOMES, CallRequest(job=job_of(query), counts_only=True))
+    return msgspec.to_builtins(page)
+
+
 @call("/v1/runs/summary", methods=("GET",), needs=READ_JOB)
 async def run_summary(server: Server, query: Query) -> Any:
     """The `RunSummary` of the `job`, also from history."""
@@ -51,9 +60,9 @@ async def run_output(server: Server, query: Query, request: web.Request) -> web.
     """The content of the output file that the summary of the `job` lists under this `name`, and `item` in an array."""
     run = await find_run(server, job_of(query))
     if declared_outputs(run.job.meta):
-        span = await find_item_file(server, run.job, query.text("item"), query.text("name"))
-        async with download_turn(server, span.size):
-            return await send_blocks(server, request, DOWNLOAD, span_blocks(server, run.job, span), span.size)
+        file = await find_item_file(server, run.job, query.text("item"), query.text("name"))
+        async with download_turn(server, file.size):
+            return await send_blocks(server, request, DOWNLOAD, file_blocks(server, run.job, file), file.size)
     space, entry = await find_output(server, run.owner, query.text("name"))
     blocks = server.run_data.contents.blocks(space, entry.chunks, entry.offset, entry.offset + entry.size)
     async with download_turn(server, entry.size):

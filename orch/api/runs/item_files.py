@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Sequence
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from orch.actors.messages import CallRequest
 from orch.actors.protocols import to_server
@@ -15,15 +15,26 @@ from orch.api.runs.files import MAX_LISTED, MAX_MANIFEST_BYTES
 from orch.api.runs.recent import Recent
 from orch.api.server.callers import on_thread, rest
 from orch.model.arrays import holds_items
-from orch.model.calls import ROUND_KEY, Outcome
+from orch.model.calls import ROUND_KEY
 from orch.model.errors import BadRequest, DataLost, NotFound
-from orch.model.item_records import ItemFile, Span, declared_outputs, decode_head, listed_files
+from orch.model.item_records import Head, Span, declared_outputs, decode_head, listed_files
 from orch.model.job import DEAD, Job
 from orch.model.run_summary import OutputFile, Outputs
 from orch.model.stored import Owner
+from orch.rundata.core import manifest as manifests
+from orch.rundata.core.item_manifests import outputs_by_item
+from orch.rundata.core.manifest import Entry, Kind
 from orch.state import stored
 
 MAX_NAME_LENGTH: Final = 4096
+
+
+class _File(NamedTuple):
+    """A file or a link. A manifest gives an entry, and a listing gives a span."""
+
+    name: str
+    is_link: bool
+    content: Entry | Span
 
 
 @final
@@ -35,16 +46,18 @@ class _Reader:
         self.has_more = True
         self.lock = asyncio.Lock()
         self.calls: set[int] = set()
-        self.files: dict[OutputFile, Span] = {}
+        self.files: dict[OutputFile, Entry | Span] = {}
+        self.manifest: tuple[str, dict[int, list[Entry]]] = ("", {})
+        """The last manifest that was read, which items that finished together share."""
         self.file_count = 0
         self.size = 0
 
-    def add(self, item: int, files: Sequence[tuple[ItemFile, Span]]) -> None:
+    def add(self, item: int, files: Sequence[_File]) -> None:
         self.file_count += len(files)
-        self.size += sum(span.size for _, span in files)
-        for row, span in files[: MAX_LISTED - len(self.files)]:
-            name = row.name[:MAX_NAME_LENGTH].encode(errors="backslashreplace").decode()
-            self.files[OutputFile(name=name, size=row.size, is_link=row.kind == "link", item=item)] = span
+        self.size += sum(file.content.size for file in files)
+        for file in files[: MAX_LISTED - len(self.files)]:
+            name = file.name[:MAX_NAME_LENGTH].encode(errors="backslashreplace").decode()
+            self.files[OutputFile(name=name, size=file.content.size, is_link=file.is_link, item=item)] = file.content
 
 
 class _Readers(Recent[tuple[Owner, str], _Reader]):
@@ -59,7 +72,15 @@ def _damaged(job: Job) -> DataLost:
     return DataLost(f"the record of an item of job {job.id!r} is damaged")
 
 
-async def span_blocks(server: Server, job: Job, span: Span) -> AsyncGenerator[memoryview]:
+def file_blocks(server: Server, job: Job, content: Entry | Span) -> AsyncGenerator[memoryview]:
+    """The bytes of an item's file, in parts. Raises: OrchError."""
+    if isinstance(content, Span):
+        return _span_blocks(server, job, content)
+    space = stored.space_of(server.state(), job.namespace)
+    return server.run_data.contents.blocks(space, content.chunks, content.offset, content.offset + content.size)
+
+
+async def _span_blocks(server: Server, job: Job, span: Span) -> AsyncGenerator[memoryview]:
     """The bytes of a span, in parts. Raises: OrchError."""
     try:
         if (data := span.inline()) is not None:
@@ -75,21 +96,49 @@ async def span_blocks(server: Server, job: Job, span: Span) -> AsyncGenerator[me
         yield block
 
 
-async def _files_of(server: Server, job: Job, outcome: Outcome) -> tuple[int, list[tuple[ItemFile, Span]]]:
-    """The item's index, and its files and links. Raises: OrchError, ValueError."""
-    head = decode_head(outcome.head)
-    if head.listing_bytes > MAX_MANIFEST_BYTES:
+def _check_size(size: int) -> None:
+    if size > MAX_MANIFEST_BYTES:
         raise BadRequest("the run has too many files for a summary: use `orch job outputs`")
 
-    def parse(listing: bytes) -> list[tuple[ItemFile, Span]]:
+
+async def _files_of(server: Server, job: Job, head: Head, reader: _Reader) -> list[_File]:
+    """Raises: OrchError, ValueError."""
+    if not head.manifest:
+        return await _listed_files(server, job, head)
+    if reader.manifest[0] != head.manifest:
+        await server.run_data.catch_up()
+        record = server.run_data.record(_owner(job), head.manifest) if holds_items(head.manifest) else None
+        if record is None:
+            raise _damaged(job)
+        _check_size(record.content.size)
+        data = await server.run_data.contents.read(record)
+
+        def parse() -> dict[int, list[Entry]]:
+            manifest = manifests.decode(data)
+            if not set(record.digests).issuperset(manifests.chunks_of(manifest.entries)):  # a task wrote this blob
+                raise _damaged(job)
+            return outputs_by_item(manifest, declared_outputs(job.meta))
+
+        reader.manifest = (head.manifest, await on_thread(parse))
+    return [
+        _File(entry.path.decode(errors="surrogateescape"), entry.kind is Kind.SYMLINK, entry)
+        for entry in reader.manifest[1].pop(head.item, ())
+        if entry.kind is not Kind.DIRECTORY
+    ]
+
+
+async def _listed_files(server: Server, job: Job, head: Head) -> list[_File]:
+    _check_size(head.listing_bytes)
+
+    def parse(listing: bytes) -> list[_File]:
         files = listed_files(head, listing, declared_outputs(job.meta))
-        return [(row, span) for row, span in files if row.kind != "directory"]
+        return [_File(row.name, row.kind == "link", span) for row, span in files if row.kind != "directory"]
 
     if (inline := head.listing.inline()) is not None:
-        return head.item, parse(inline)
+        return parse(inline)
     await server.run_data.catch_up()
-    blocks = [block async for block in span_blocks(server, job, head.listing)]
-    return head.item, await on_thread(lambda: parse(b"".join(blocks)))
+    blocks = [block async for block in _span_blocks(server, job, head.listing)]
+    return await on_thread(lambda: parse(b"".join(blocks)))
 
 
 async def _read(server: Server, job: Job) -> _Reader:
@@ -109,7 +158,8 @@ async def _read(server: Server, job: Job) -> _Reader:
                 if time.monotonic() > deadline:
                     return reader
                 try:
-                    reader.add(*await _files_of(server, job, outcome))
+                    head = decode_head(outcome.head)
+                    reader.add(head.item, await _files_of(server, job, head, reader))
                 except ValueError:
                     raise _damaged(job) from None
                 reader.calls.add(outcome.call)
@@ -137,11 +187,11 @@ async def item_outputs(server: Server, job: Job) -> Outputs | None:
     )
 
 
-async def find_item_file(server: Server, job: Job, item: str, name: str) -> Span:
+async def find_item_file(server: Server, job: Job, item: str, name: str) -> Entry | Span:
     """The content of a file that the summary lists. Raises: NotFound, OrchError."""
-    for file, span in (await _read(server, job)).files.items():
+    for file, content in (await _read(server, job)).files.items():
         if (str(file.item), file.name, file.is_link) == (item, name, False):
-            return span
+            return content
     raise NotFound(
         f"the summary of job {job.id!r} lists no file {name!r:.200} of item {item!r:.20}: use `orch job outputs`"
     )

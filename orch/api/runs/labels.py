@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from orch.api.server.query import Query
+from orch.model.arrays import item_count
 from orch.model.job import Job
 from orch.model.run_data import COMMIT_KEY, INPUT_KEY
 from orch.model.run_summary import ZIP_RUNNER, RunLabel
@@ -24,4 +25,10 @@ def label_of(state: Snapshot, query: Query, job: Job) -> RunLabel:
     """Empty for a job that is no run."""
     is_shown = INPUT_KEY in job.meta and may_read_command(query, job)
     command = command_of(state, (job.namespace, job.id, job.create_index)) if is_shown else ""
-    return RunLabel(id=job.id, namespace=job.namespace, command=command, commit=job.meta.get(COMMIT_KEY, ""))
+    return RunLabel(
+        id=job.id,
+        namespace=job.namespace,
+        command=command,
+        commit=job.meta.get(COMMIT_KEY, ""),
+        item_count=item_count(job),
+    )

@@ -29,6 +29,7 @@ def workload(state: Snapshot, query: Query, job: Job) -> dict[str, str | float]:
         "IsRun": is_run(job),
         "Command": label.command,
         "Commit": label.commit,
+        "ItemCount": label.item_count,
         "Owner": owner(state, query, job),
         "GPUs": sum(group.count * gpus_of(task) for group in job.task_groups for task in group.tasks),
         "StartTime": start,

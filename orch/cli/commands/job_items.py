@@ -1,11 +1,11 @@
-"""`job items` and `job retry`, and the log of an array's item."""
+"""`job items`, `job cancel` and `job retry`, and the log of an array's item."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from orch.cli.command import Call, command, switch
+from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
 from orch.cli.terminal import one_line
@@ -42,7 +42,20 @@ def items(call: Call) -> None:
         call.warn(f"{unfinished} of {counts.total} items have not finished")
 
 
-@command("[options] <job>", takes=(1, 1))
+@command("[options] <job> <items>", takes=(2, 2))
+def cancel(call: Call) -> None:
+    """Cancel items of an array or calls of a map, such as 7 or 1,3,10-20.
+
+    The items count as failed, and a running item gets the stop signal. `job stop` stops a whole job.
+    """
+    job = _handle(call)
+    if count := len(job.cancel_items(call.args[1])):
+        call.say(f'Cancelled {count} item{"s" * (count != 1)} of job "{job.id}"')
+    else:
+        call.say(f'These items of job "{job.id}" have finished already')
+
+
+@command("[options] <job>", option("memory", "New memory of each worker, such as 8GiB.", value="size"), takes=(1, 1))
 def retry(call: Call) -> None:
     """Run the items of an array or the calls of a map again that have failed or did not finish.
 
@@ -52,7 +65,11 @@ def retry(call: Call) -> None:
     counts = job.progress()
     if counts.succeeded < counts.total and job.status() != "dead":
         call.warn(f'Waiting until job "{job.id}" has ended')
-    if job.retry_failed().eval_id:
+    try:
+        job.retry_failed(memory=call.text("memory") if call.has("memory") else None)
+    except TypeError as error:
+        raise Failure(f"Error: {error}") from None
+    if job.eval_id:
         call.say(f'Retrying job "{job.id}"; `{call.program} job logs -f {job.id}` follows it')
     else:
         call.say(f'Job "{job.id}" has nothing to retry')

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     switch("list", "Print the size and name of each file instead of writing the files."),
     switch("checkpoint", "Take the checkpoint instead of the outputs."),
     switch("edits", "Take the uploaded files that the run edited, such as notebooks, instead of the outputs."),
+    switch("item-directories", "Write the outputs of each item of an array to its own directory, item-INDEX."),
     takes=(1, 1),
 )
 def outputs(call: Call) -> None:
@@ -30,6 +31,8 @@ def outputs(call: Call) -> None:
     """
     if call.on("edits") and call.on("checkpoint"):
         raise call.usage_error("Pass either -edits or -checkpoint")
+    if call.on("edits") and call.on("item-directories"):
+        raise call.usage_error("Pass either -edits or -item-directories")
     job_id, call.client.namespace = find_job(call, call.args[0])
     if call.on("edits"):
         _take_edits(call, job_id)
@@ -38,7 +41,13 @@ def outputs(call: Call) -> None:
     if call.on("list"):
         has_files = _list(call, job_id, checkpoint=checkpoint)
     else:
-        done = download(call, job_id, Path(call.text("o") or "."), checkpoint=checkpoint)
+        done = download(
+            call,
+            job_id,
+            Path(call.text("o") or "."),
+            checkpoint=checkpoint,
+            item_directories=call.on("item-directories"),
+        )
         has_files = done.has_changes
         if note := done.stored.left_note:
             call.warn(note)
@@ -77,7 +86,7 @@ def _list(call: Call, job_id: str, *, checkpoint: bool) -> bool:
     from orch.sdk.item_outputs import describe
 
     job = (call.client.namespace, job_id)
-    stored = describe(call.client, job, checkpoint=checkpoint)
+    stored = describe(call.client, job, checkpoint=checkpoint, item_directories=call.on("item-directories"))
     sizes = stored.sizes(checkpoint=checkpoint)
     for name, size in sizes.items():
         call.say(f"{size:>12}  {shown(name)}")
@@ -86,12 +95,16 @@ def _list(call: Call, job_id: str, *, checkpoint: bool) -> bool:
     return bool(sizes)
 
 
-def download(call: Call, job_id: str, directory: Path, *, checkpoint: bool = False) -> Download:
+def download(
+    call: Call, job_id: str, directory: Path, *, checkpoint: bool = False, item_directories: bool = False
+) -> Download:
     """Write a job's outputs or checkpoint, and name the files on stderr."""
     from orch.sdk import item_outputs
 
     job = (call.client.namespace, job_id)
-    done = item_outputs.download(call.client, job, directory, checkpoint=checkpoint, warn=call.warn)
+    done = item_outputs.download(
+        call.client, job, directory, checkpoint=checkpoint, warn=call.warn, item_directories=item_directories
+    )
     _name_files(call, directory, done)
     return done
 

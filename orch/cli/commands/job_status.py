@@ -61,7 +61,7 @@ def show_list(call: Call, *, with_cluster: bool = False) -> None:
     if call.is_terminal and call.program != "nomad" and any(job["Type"] == "batch" for job in jobs):
         from orch.cli.run_summary import listed_runs
 
-        runs = listed_runs(call)
+        runs = listed_runs(call, jobs)
     listing = job_list(jobs, with_namespace=call.namespace == "*", health=degraded, runs=runs)
     call.say(listing if jobs else "No running jobs")
     call.hint("All jobs in the web UI", "jobs")

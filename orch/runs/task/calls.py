@@ -28,6 +28,11 @@ def run_calls(plan: Plan, local: str) -> int:
             f"the function was submitted from Python {plan['python']}, but this task has Python {here}, and pickled "
             f"code needs the same version: submit from Python {here}, or pass image='python:{plan['python']}'"
         )
+    space = None
+    if plan["calls"] > 1 and not plan["reuse"]:
+        from .item_space import ItemSpace  # type: ignore[attr-defined, unused-ignore]
+
+        space = ItemSpace(local, modules=plan["paths"])
     missing = [] if importlib.util.find_spec("orch") else [STANDIN, "lib"]
     own = [f"{local}/{name}" for name in (*plan["paths"], *missing)]
     directories = dict.fromkeys([*own, f"{local}/code"])
@@ -35,6 +40,6 @@ def run_calls(plan: Plan, local: str) -> int:
     sys.path[1:1] = directories
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*own, os.environ.get("PYTHONPATH")]))
     os.environ[IN_CALL] = "1"
-    worker = Worker(plan)
+    worker = Worker(plan, space)
     code: int = worker.run_member() if "nodes" in plan else worker.run()
     return code

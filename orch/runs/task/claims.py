@@ -16,6 +16,9 @@ REPORT_SECONDS = 1.0
 """After this time, a worker reports its outcomes and gives up the calls that it has not started."""
 BATCH_CALLS = 4096
 IDLE_SECONDS = 0.1
+CHECK_SECONDS = 3.0
+"""How often a worker asks whether its running call was cancelled."""
+CHECK_TIMEOUT_SECONDS = 1.0
 
 
 TYPE_CHECKING = False
@@ -48,16 +51,30 @@ class Claims(Generic["U"]):
         self.outcomes = new_outcomes()
         self.has_errors = False
         """Whether a call of the run has failed, on any worker."""
+        self.level = 0
+        """The cluster's feature level; 0 with servers of release 0.4.0."""
+        self.checkpointed: Sequence[int] = ()
+        """The claimed calls that have a stored checkpoint."""
+        self.is_cancelled = False
+        """Whether the running call has an outcome already, and so should stop."""
         self._new_outcomes = new_outcomes
         self._claimed: deque[int] = deque()
         self._running: list[int] = []
-        self._exchanged = time.monotonic()
+        self._exchanged = self._checked = time.monotonic()
 
-    def calls(self, stops: Sequence[int]) -> Iterator[int]:
-        """The numbers of the calls to make, until none is left or `stops` has a signal."""
+    def calls(self, stops: Sequence[int], interrupted: Sequence[int] = ()) -> Iterator[int]:
+        """The numbers of the calls to make, until none is left or `stops` has a signal.
+
+        A restarted worker starts with its `interrupted` call, if it still has that claim.
+        """
+        if interrupted:
+            self._running = list(interrupted)
+            self._claimed = deque(self._exchange(0).get("Calls", ()))
+            self._running = []
         while not stops:
             if self._claimed and not self.outcomes.is_full and not self._is_due:
                 self._running = [self._claimed.popleft()]
+                self.is_cancelled = False
                 yield self._running[0]
                 self._running = []
                 continue
@@ -75,15 +92,26 @@ class Claims(Generic["U"]):
         """
         if (is_stopping or self._is_due) and (self.outcomes.count or self._claimed):
             self._try_report()
+        elif self.level and self._running and not is_stopping and time.monotonic() - self._checked > CHECK_SECONDS:
+            self._check_cancelled()
+
+    def _check_cancelled(self) -> None:
+        body = json.dumps({"Worker": os.environ["NOMAD_ALLOC_ID"], "Holding": self._running, "OnlyAsks": True})
+        if (response := try_request("PUT", "/v1/calls", body.encode(), CHECK_TIMEOUT_SECONDS)) is not None:
+            self.is_cancelled = bool(json.loads(response).get("Finished"))
+        self._checked = time.monotonic()
 
     def release(self) -> None:
         """Report the outcomes, and give up all claims."""
         self._running = []
         self._exchange(0)
 
-    def release_at_stop(self) -> None:
-        """As `release`, with one attempt: the servers reject the token of an allocation that they have stopped."""
-        self._running = []
+    def release_at_stop(self, holding: Sequence[int] = ()) -> None:
+        """As `release`, with one attempt: the servers reject the token of an allocation that they have stopped.
+
+        The claims in `holding` last until the allocation has ended, and so until the node has stored their checkpoints.
+        """
+        self._running = list(holding)
         self._try_report()
 
     def _try_report(self) -> None:
@@ -109,6 +137,8 @@ class Claims(Generic["U"]):
         grant: dict[str, Any] = json.loads(request("PUT", "/v1/calls", self._body(want)))
         self._claimed = deque(call for call in grant.get("Calls", ()) if call not in self._running)
         self.has_errors = bool(grant.get("HasErrors"))
+        self.level = grant.get("Level", 0)
+        self.checkpointed = grant.get("Checkpointed", ())
         self.outcomes = self._new_outcomes()
-        self._exchanged = time.monotonic()
+        self._exchanged = self._checked = time.monotonic()
         return grant

@@ -23,6 +23,8 @@ class ArrayPlan(TypedDict):
     has_lines: bool
     timeout: float | None
     outputs: list[str]
+    checkpoint: str
+    """Empty for a directory outside the working directory."""
     final_exit_codes: list[int]
     """An item that exits with such a code is not retried."""
 

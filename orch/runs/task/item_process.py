@@ -33,16 +33,16 @@ class Log:
 
     def __init__(self, path: Path, copy: IO[bytes]) -> None:
         self.path = str(path)
-        self.size = 0
         self._file = path.open("a+b")
-        self._file.truncate(0)
+        self.size = self._file.tell()
         self._copy = copy
         self._prefix = b""
         self._is_line_open = False
 
-    def begin(self, index: int) -> None:
+    def begin(self, index: int, *, is_continued: bool) -> None:
+        """`is_continued`: the file has this item's log from before the worker's restart."""
         self._prefix = b"[item %d] " % index
-        if self.size:
+        if self.size and not is_continued:
             self._file.truncate(0)
             self.size = 0
 
@@ -68,9 +68,11 @@ class Log:
 
 
 class ItemProcess:
-    """Runs one item at a time. In an isolated task the worker is process 1, and so also reaps orphans."""
+    """Runs one item at a time, and reaps its orphans. A regular call of `tick` says whether to stop the item."""
 
-    def __init__(self, command: Sequence[str], local: Path, tick: Callable[[], None]) -> None:
+    def __init__(self, command: Sequence[str], local: Path, tick: Callable[[], bool], stop: tuple[str, float]) -> None:
+        self._stop_signal = getattr(signal, stop[0], signal.SIGTERM)
+        self._grace_seconds = stop[1]
         self.stops: list[int] = []
         """The signals that have asked the task to stop."""
         self.stdout = Log(local / "item-stdout", sys.stdout.buffer)
@@ -87,8 +89,8 @@ class ItemProcess:
         signal.signal(signal.SIGCHLD, lambda *_: None)
         for number in FORWARDED:
             signal.signal(number, self._forward)
-        for stop in stop_signals() - {signal.SIGKILL, signal.SIGSTOP}:
-            signal.signal(stop, self._pass_on_stop)
+        for stop_signal in stop_signals() - {signal.SIGKILL, signal.SIGSTOP}:
+            signal.signal(stop_signal, self._pass_on_stop)
 
     def _pass_on_stop(self, number: int, _: object) -> None:
         self.stops.append(number)
@@ -101,7 +103,7 @@ class ItemProcess:
                 os.kill(self._pid, number)
 
     def run(self, variables: Mapping[bytes, bytes], timeout: float | None) -> int | None:
-        """The exit code, or minus the signal; None after the timeout. Raises: CannotStart."""
+        """The exit code, or minus the signal; None after the timeout or a cancellation. Raises: CannotStart."""
         stdout, stdout_end = os.pipe()
         stderr, stderr_end = os.pipe()
         self._pid = group = self._spawn(variables, (self._no_input, stdout_end, stderr_end))
@@ -137,17 +139,26 @@ class ItemProcess:
             self._stop = Stop(self.stops[0], [self._pid])
         while (self._stop is not None and self._stop.advance()) or self._pid:
             if self._pid and time.monotonic() >= deadline:
-                kill_tree(self._pid)
-                while self._pid:
-                    self._poll(pipes, TICK_SECONDS)
+                self._interrupt(pipes)
                 return False
             left = deadline - time.monotonic() if self._pid else TICK_SECONDS
             self._poll(pipes, max(min(left, TICK_SECONDS), 0))
-            if self._pid:
-                self._tick()
+            if self._pid and self._tick():
+                deadline = 0
             if time.monotonic() >= deadline:  # a tick may wait for the servers while the item exits in time
                 self._reap()
         return True
+
+    def _interrupt(self, pipes: dict[int, Log]) -> None:
+        """Stop the item as a node stops a run."""
+        stop = self._stop or Stop(self._stop_signal, [self._pid])
+        deadline = time.monotonic() + self._grace_seconds
+        while (stop.advance() or self._pid) and (left := deadline - time.monotonic()) > 0:
+            self._poll(pipes, min(left, TICK_SECONDS))
+        if self._pid:
+            kill_tree(self._pid)
+        while self._pid:
+            self._poll(pipes, TICK_SECONDS)
 
     def _poll(self, pipes: dict[int, Log], seconds: float) -> None:
         """Copy what has arrived. A pipe that has ended leaves `pipes`."""

@@ -3,25 +3,30 @@
 from __future__ import annotations
 
 import bisect
+import functools
 import itertools
 import os
+import shutil
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 assert sys.platform != "win32"
 
 from . import item_plan  # noqa: E402
 from .claims import Claims  # noqa: E402
-from .item_files import ItemFiles  # noqa: E402
 from .item_outcomes import ItemOutcomes, Part  # noqa: E402
 from .item_process import CannotStart, ItemProcess  # noqa: E402
 from .item_record import Head  # noqa: E402
+from .item_space import ItemSpace  # noqa: E402
+from .node_api import Rejected, ask_node  # noqa: E402
 from .plan import Plan  # noqa: E402
 
 TIMED_OUT = 124
 """The exit code that `timeout` gives."""
+MANIFEST_LEVEL = 5
+"""The feature level from which all servers read the outputs of items from manifests."""
 REASON_BYTES = 2 << 10
 """A failed item's reason has this much of the end of its stderr."""
 
@@ -34,24 +39,33 @@ class ItemWorker:
         self._local = local
         self._ranges = [range(*bounds) for bounds in self._array["ranges"]]
         self._starts = [0, *itertools.accumulate(map(len, self._ranges))]
+        self._space = space = ItemSpace(
+            str(local), outputs=self._array["outputs"], checkpoint=self._array["checkpoint"]
+        )
         self._variables = {**os.environb, b"ORCH_ARRAY_SIZE": b"%d" % self._starts[-1]}
-        self._variables.pop(b"ORCH_CHECKPOINT_DIR", None)  # an item would resume from another item's checkpoint
-        self._files = ItemFiles(self._array["outputs"], local)
-        self._claims = Claims(ItemOutcomes)
-        self._process = ItemProcess(command, local, self._tick)
+        spool = f"{space.state}/outputs"
+        shutil.rmtree(spool, ignore_errors=True)
+        store_spool = functools.partial(ask_node, "store_outputs", paths=[space.for_node(spool)])
+        self._claims = Claims(lambda: ItemOutcomes(spool, store_spool))
+        self._process = ItemProcess(command, local, self._tick, plan["stop"])
 
     def run(self) -> int:
         """Run items until none is left. Returns the task's exit code."""
         stops = self._process.stops
-        for position in self._claims.calls(stops):
-            try:
+        position = -1
+        try:
+            for position in self._claims.calls(stops, self._space.interrupted):
                 self._run_item(position)
-            except CannotStart as error:
-                self._claims.release()
-                print(f"cannot start {self._program}: {error}", file=sys.stderr)
-                return item_plan.CANNOT_START
+        except CannotStart as error:
+            self._claims.release()
+            print(f"cannot start {self._program}: {error}", file=sys.stderr)
+            return item_plan.CANNOT_START
+        except OSError as error:
+            self._claims.release()
+            sys.exit(f"the worker cannot prepare the next item: {error}")
+        self._space.close()
         if stops:
-            self._claims.release_at_stop()
+            self._claims.release_at_stop([position])
             return 128 + stops[0]
         if not self._claims.has_errors:
             return 0
@@ -59,8 +73,9 @@ class ItemWorker:
         print(f"some items have failed, on this or other workers: see `{listing}`", file=sys.stderr)
         return item_plan.SOME_FAILED
 
-    def _tick(self) -> None:
+    def _tick(self) -> bool:
         self._claims.tick(is_stopping=bool(self._process.stops))
+        return self._claims.is_cancelled
 
     def _run_item(self, position: int) -> None:
         """What an interrupted item has done is not its outcome."""
@@ -70,22 +85,40 @@ class ItemWorker:
         self._variables[b"ORCH_ARRAY_INDEX"] = b"%d" % index
         if self._array["has_lines"]:
             self._variables[b"ORCH_ARRAY_LINE"] = item_plan.line_at(self._local, position)
-        process.stdout.begin(index)
-        process.stderr.begin(index)
+        error = self._space.charge(position, self._retries)
+        for log in (process.stdout, process.stderr):
+            log.begin(index, is_continued=bool(error))
+        if error:
+            print(f"item {index} has failed: {error}", file=sys.stderr)
+            self._add_outcome(position, index, 128 + signal.SIGKILL, error, {})
+            return
+        try:
+            self._space.begin(position, index, has_checkpoint=position in self._claims.checkpointed)
+        except Rejected as rejection:
+            self._add_outcome(position, index, item_plan.CANNOT_START, str(rejection), {})
+            return
+        code, error = self._attempts(index)
+        if not process.stops:
+            add_outcome = functools.partial(self._add_outcome, position, index, code, error)
+            self._space.finish(add_outcome, has_failed=bool(error))
+
+    def _attempts(self, index: int) -> tuple[int, str]:
+        """The last attempt's exit code and error."""
+        process = self._process
         for retries_left in reversed(range(self._retries + 1)):
             start = process.stderr.size
             status = process.run(self._variables, self._array["timeout"])
-            if process.stops:
-                return
+            if process.stops or self._claims.is_cancelled:
+                return 1, "interrupted"
             code, reason = self._ending(status)
-            is_last = not reason or not retries_left or code in self._array["final_exit_codes"]
-            if reason:
-                print(f"item {index} {'has failed' if is_last else 'runs again'}: {reason}", file=sys.stderr)
+            if not reason:
+                return code, ""
+            is_last = not retries_left or code in self._array["final_exit_codes"]
+            print(f"item {index} {'has failed' if is_last else 'runs again'}: {reason}", file=sys.stderr)
             if is_last:
                 break
-            self._files.remove(self._files.written())
-        error = _error(reason, process.stderr.tail(REASON_BYTES, start)) if reason else ""
-        self._finish(position, Head(index, code, process.stdout.size, process.stderr.size, error=error))
+            self._space.prepare_retry()
+        return code, _error(reason, process.stderr.tail(REASON_BYTES, start))
 
     def _ending(self, status: int | None) -> tuple[int, str]:
         """The exit code as a shell reports it, and why the item has failed."""
@@ -96,11 +129,16 @@ class ItemWorker:
         hint = ", perhaps at the memory limit" if -status == signal.SIGKILL else ""
         return 128 - status, f"ended by signal {-status} ({signal.strsignal(-status)}){hint}"
 
-    def _finish(self, position: int, head: Head) -> None:
-        logs = [Part(log.path, log.size) for log in (self._process.stdout, self._process.stderr) if log.size]
-        written = self._files.written()
-        self._claims.outcomes.add(position, head, logs, written)
-        self._files.remove(written)
+    def _add_outcome(
+        self, position: int, index: int, code: int, error: str, outputs: Mapping[str, os.stat_result]
+    ) -> None:
+        if self._claims.is_cancelled:
+            return
+        process = self._process
+        head = Head(index, code, process.stdout.size, process.stderr.size, error=error)
+        logs = [Part(log.path, log.size) for log in (process.stdout, process.stderr) if log.size]
+        in_manifest = self._space.has_node and self._claims.level >= MANIFEST_LEVEL
+        self._claims.outcomes.add(position, head, logs, outputs, in_manifest=in_manifest)
 
 
 def _error(reason: str, stderr: bytes) -> str:

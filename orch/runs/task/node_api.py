@@ -1,8 +1,9 @@
-"""Requests to the node's sockets: the task API, and the socket that stores results."""
+"""Requests to the node's sockets: the task API, and the sockets for results and for the files of items."""
 
 from __future__ import annotations
 
 import io
+import json
 import os
 import socket
 import sys
@@ -10,6 +11,11 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+ITEMS_SOCKET = "items.sock"
 RETRY_SECONDS = 600
 """For errors that may be permanent. After a 403, for example, a follower may just not know this task yet."""
 TEMPORARY = (429, 502, 503, 504, 507)
@@ -34,13 +40,13 @@ def connect(connection: socket.socket, name: str) -> None:
         os.close(previous)
 
 
-def exchange(method: str, target: str, body: bytes) -> tuple[int, bytes]:
+def exchange(method: str, target: str, body: bytes, seconds: float = 60) -> tuple[int, bytes]:
     """One HTTP/1.0 exchange, without the slow import of `http.client`. Raises: OSError, ValueError."""
     if sys.platform == "win32":
         raise NotImplementedError
     headers = f"Host: localhost\r\nX-Nomad-Token: {os.environ['NOMAD_TOKEN']}\r\nContent-Length: {len(body)}\r\n"
     with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as response:
-        connection.settimeout(60)
+        connection.settimeout(seconds)
         connect(connection, "api.sock")
         connection.sendall(f"{method} {target} HTTP/1.0\r\n{headers}\r\n".encode() + body)
         return read_response(response)
@@ -101,10 +107,10 @@ def request(method: str, path: str, body: bytes = b"") -> bytes:
     return _until_accepted(f"{method} {path}", lambda: exchange(method, f"{path}?{_job_query()}", body))
 
 
-def try_request(method: str, path: str, body: bytes) -> bytes | None:
+def try_request(method: str, path: str, body: bytes, seconds: float = 60) -> bytes | None:
     """As `request`, but with one attempt. None if that fails."""
     with suppress(OSError, ValueError):
-        status, data = exchange(method, f"{path}?{_job_query()}", body)
+        status, data = exchange(method, f"{path}?{_job_query()}", body, seconds)
         return data if status < 300 else None
     return None
 
@@ -137,19 +143,40 @@ def store(values: Sequence[bytes | bytearray]) -> str:
 
 def store_blocks(size: int, blocks: Callable[[], Iterable[bytes | bytearray]]) -> str:
     """As `store`, for content that need not fit in memory. Each attempt calls `blocks`."""
-    return _until_accepted("the upload of results", lambda: _send_values(size, blocks())).decode()
+    return _until_accepted("the upload of results", lambda: _send("results.sock", size, blocks())).decode()
 
 
-def _send_values(size: int, values: Iterable[bytes | bytearray]) -> tuple[int, bytes]:
+def node_serves_items() -> bool:
+    return os.access(f"{os.environ['NOMAD_SECRETS_DIR']}/{ITEMS_SOCKET}", os.F_OK)
+
+
+def ask_node(action: str, **arguments: object) -> Any:
+    """A request of `runtime/task_hooks/items.py`. Raises: Rejected."""
+    body = json.dumps({"action": action, **arguments}).encode()
+
+    def attempt() -> tuple[int, bytes]:
+        status, data = _send(ITEMS_SOCKET, len(body), [body])
+        if status < 300:
+            json.loads(data)  # a response that is cut off is requested again
+        return status, data
+
+    return json.loads(_until_accepted(f'the request "{action.replace("_", " ")}"', attempt))
+
+
+def _send(name: str, size: int, values: Iterable[bytes | bytearray]) -> tuple[int, bytes]:
     if sys.platform == "win32":
         raise NotImplementedError
     with socket.socket(socket.AF_UNIX) as connection:
-        connect(connection, "results.sock")
+        connect(connection, name)
         with suppress(ConnectionError):  # the node responds to an error without reading the rest
             connection.sendall(size.to_bytes(8, "big"))
             for value in values:
                 connection.sendall(value)
-        status, _, text = connection.recv(1 << 16).partition(b" ")
+        parts = []
+        with suppress(ConnectionResetError):
+            while part := connection.recv(1 << 16):
+                parts.append(part)
+    status, _, text = b"".join(parts).partition(b" ")
     if not status:
         raise ConnectionError("the node closed the connection")
     return int(status), text

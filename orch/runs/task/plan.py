@@ -20,6 +20,8 @@ class Plan(TypedDict, total=False):
     workers: int
     paths: Sequence[str]
     timeout: float | None
+    stop: tuple[str, float]
+    """The signal for an item that has timed out or is cancelled, and the seconds until the item is killed."""
     reuse: bool
     retries: int
     python: str

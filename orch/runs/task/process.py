@@ -170,9 +170,15 @@ def descendants(pid: int) -> list[int]:
 
 
 class CallProcess:
-    """Starts a process when a call needs one. `tick` is called regularly while the worker waits for that process."""
+    """Starts a process when a call needs one.
 
-    def __init__(self, tick: Callable[[], None], preloads: bool) -> None:
+    `tick` is called regularly while the worker waits for that process, and returns whether the call is cancelled.
+    Without `stop`, which the plan describes, a call that must end is killed at once.
+    """
+
+    def __init__(self, tick: Callable[[], bool], preloads: bool, stop: tuple[str, float] | None = None) -> None:
+        self._stop = stop
+        self._is_cancelled = False
         self.stops: list[int] = []
         """The signals that have asked the task to stop."""
         self._tick, self._preloads, self._imported = tick, preloads, b""
@@ -220,6 +226,7 @@ class CallProcess:
     def call(self, number: int, timeout: float | None) -> tuple[bytes, bytes | bytearray]:
         """`RESULT` and the pickled value, or `ERROR` or `UNUSABLE` and the reason. The set-up is not timed."""
         connection = self.start()
+        self._is_cancelled = False
         with contextlib.suppress(OSError):  # the process has exited, which the wait finds
             connection.sendall(HEADER.pack(CALL, number))
         deadline = time.monotonic() + timeout if timeout and self._is_ready else None
@@ -230,10 +237,28 @@ class CallProcess:
                 self._imported = bytes(message[1])
             else:
                 return message
-        reason = f"the call exceeded its timeout of {timeout:g} s\n" if self._pid else exit_reason(self._status)
-        self.close(0)
+        if not self._pid:
+            reason = exit_reason(self._status)
+        elif self._is_cancelled:
+            reason = "the call was cancelled\n"
+        else:
+            reason = f"the call exceeded its timeout of {timeout:g} s\n"
+        self._interrupt()
         print(reason, end="", file=sys.stderr)
         return ERROR if self._is_ready else UNUSABLE, reason.encode()
+
+    def _interrupt(self) -> None:
+        if not self._pid or self._stop is None:
+            self.close(0)
+            return
+        from .kernel import adopt_orphans  # slow, and most workers with `reuse` do without
+
+        adopt_orphans()
+        os.kill(self._pid, getattr(signal, self._stop[0], signal.SIGTERM))
+        self.close(self._stop[1])
+        for pid in descendants(os.getpid()):
+            with contextlib.suppress(OSError):
+                os.kill(pid, signal.SIGKILL)
 
     def _receive(self, connection: socket.socket, deadline: float | None) -> tuple[bytes, bytearray] | None:
         """None when the process has exited, or at the deadline. Its children may keep the connection open."""
@@ -253,7 +278,7 @@ class CallProcess:
                 self._buffer += received
                 sources = sources if received else [self._wakeup]
                 continue
-            is_over = not self._pid or (deadline is not None and time.monotonic() >= deadline)
+            is_over = not self._pid or self._is_cancelled or (deadline is not None and time.monotonic() >= deadline)
             if is_over and connection not in select.select(sources, [], [], 0)[0]:
                 return None
 
@@ -263,11 +288,13 @@ class CallProcess:
         if self._wakeup in readable:
             self._wakeup.recv(4096)
         if self._pid and (not readable or self._wakeup in readable):
-            pid, status = os.waitpid(self._pid, os.WNOHANG)
+            pid, status = os.waitpid(-1, os.WNOHANG)
+            while pid not in (0, self._pid):  # an orphan
+                pid, status = os.waitpid(-1, os.WNOHANG)
             if pid:
                 self._pid, self._status = 0, os.waitstatus_to_exitcode(status)
             else:
-                self._tick()
+                self._is_cancelled = self._tick()
         return readable
 
     def close(self, timeout: float | None) -> None:

@@ -99,6 +99,11 @@ def _trees(roots: Iterable[int]) -> dict[int, Process]:
     return processes
 
 
+def descendants(pid: int) -> list[int]:
+    """Parents come before their children."""
+    return [member for member in _trees([pid]) if member != pid]
+
+
 def kill_tree(pid: int) -> None:
     """Kill a process and its descendants. Parents come first, or a shell could start its next command."""
     for member in _trees([pid]) or [pid]:

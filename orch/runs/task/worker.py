@@ -8,11 +8,13 @@ import sys
 assert sys.platform != "win32"
 
 from .claims import Claims  # noqa: E402
+from .node_api import Rejected  # noqa: E402
 from .outcomes import Outcomes  # noqa: E402
-from .process import RESULT, UNUSABLE, CallProcess  # noqa: E402
+from .process import ERROR, RESULT, UNUSABLE, CallProcess  # noqa: E402
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from .item_space import ItemSpace
     from .plan import Plan
 
 EXIT_SECONDS = 5.0
@@ -20,9 +22,12 @@ EXIT_SECONDS = 5.0
 
 
 class Worker:
-    def __init__(self, plan: Plan) -> None:
+    """With a `space`, each call starts as if it were alone."""
+
+    def __init__(self, plan: Plan, space: ItemSpace | None) -> None:
+        self._space = space
         self._retries, self._timeout, self._reuses = plan["retries"], plan["timeout"], plan["reuse"]
-        self._process = CallProcess(self._tick, preloads=plan["calls"] > 1 and not self._reuses)
+        self._process = CallProcess(self._tick, preloads=space is not None, stop=plan.get("stop"))
         self._claims = Claims(Outcomes)
         self._is_single = plan["calls"] == 1
 
@@ -31,8 +36,12 @@ class Worker:
         stops = self._process.stops
         if self._is_single:
             self._process.start()  # prepares itself while the worker claims the call
-        for number in self._claims.calls(stops):
-            kind, data = self._attempts(number)
+        space = self._space
+        number = -1
+        for number in self._claims.calls(stops, space.interrupted if space else ()):
+            kind, data = self._attempts(number) if space is None else self._call_alone(number, space)
+            if self._claims.is_cancelled:
+                continue
             if kind == UNUSABLE and not stops:
                 self._claims.release()
                 sys.exit("the function could not be loaded and set up: see the error above")
@@ -41,8 +50,10 @@ class Worker:
             if kind != UNUSABLE:
                 self._claims.outcomes.add(number, data, is_error=kind != RESULT)
             del data  # a large value must not take memory during the next call
+        if space is not None:
+            space.close()
         if stops:
-            self._claims.release_at_stop()
+            self._claims.release_at_stop([number] if space else [])
             self._process.close(None)
             return 128 + stops[0]
         self._process.close(self._timeout)
@@ -68,18 +79,33 @@ class Worker:
         self._process.close(EXIT_SECONDS)
         return int(kind != RESULT)
 
+    def _call_alone(self, number: int, space: ItemSpace) -> tuple[bytes, bytes | bytearray]:
+        if reason := space.charge(number, self._retries):
+            return ERROR, f"{reason}\n".encode()
+        try:
+            space.begin(number, number, has_checkpoint=number in self._claims.checkpointed)
+        except Rejected as rejection:
+            return ERROR, f"{rejection}\n".encode()
+        kind, data = self._attempts(number)
+        if kind != UNUSABLE or not self._process.stops:
+            space.finish(lambda _: None, has_failed=kind != RESULT)
+        return kind, data
+
     def _attempts(self, number: int) -> tuple[bytes, bytes | bytearray]:
-        for _ in range(self._retries + 1):
+        for attempt in range(self._retries + 1):
+            if attempt and self._space is not None:
+                self._space.prepare_retry()
             kind, data = self._process.call(number, self._timeout)
             if self._process.stops:  # what an interrupted call returns or raises is not its outcome
                 return UNUSABLE, b""
             if not self._reuses:
                 self._process.close(self._timeout)
-            if kind in (RESULT, UNUSABLE):
+            if kind in (RESULT, UNUSABLE) or self._claims.is_cancelled:
                 break
             if self._process.stops:
                 return UNUSABLE, b""
         return kind, data
 
-    def _tick(self) -> None:
+    def _tick(self) -> bool:
         self._claims.tick(is_stopping=bool(self._process.stops))
+        return self._claims.is_cancelled

@@ -82,7 +82,7 @@ class Restore:
             if short := [entry for entry in entries.values() if _is_cut_short(cursor, entry)]:
                 self._transfer.begin("Fetching the run's files", sum(entry.size for entry in short))
                 writer = Writer(context.files, cursor, self._transfer.advance)
-                writer.write(remote, short, _ownership(context), lambda _: False)
+                writer.write(remote, short, ownership_of(context), lambda _: False)
                 context.note(events.hook_message(f"Restored {len(short)} file(s) that the host's disk had cut short"))
 
     def _describe(self) -> JobData:
@@ -187,7 +187,7 @@ class Restore:
         self, entries: Mapping[bytes, Entry], restored: Mapping[bytes, Entry], *, is_resume: bool
     ) -> None:
         context = self._context
-        for_upload = _ownership(context)
+        for_upload = ownership_of(context)
         assert for_upload.owner is not None
         may_change_user = for_upload.is_shared or for_upload.owner[0] == 0
         for_restored = Ownership(None) if may_change_user and not is_resume else for_upload
@@ -245,7 +245,7 @@ def _is_cut_short(cursor: Cursor, entry: Entry) -> bool:
     return status.mtime_ns == entry.mtime_ns and status.size < entry.size
 
 
-def _ownership(context: TaskContext) -> Ownership:
+def ownership_of(context: TaskContext) -> Ownership:
     """The node does not know an image's users. No other user of the host can enter such a task's directory."""
     uid, _, gid = context.user.partition(":")
     is_container = context.has_own_root and context.task.driver not in ("exec", "java", "python")

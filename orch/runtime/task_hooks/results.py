@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import socket
 import threading
+from abc import ABC, abstractmethod
 from contextlib import suppress
-from typing import Final, final
+from typing import ClassVar, Final, final
 
 from orch.model.calls import CALLS_KEY, VALUES_PREFIX
 from orch.model.errors import BadRequest, OrchError, Unavailable
@@ -28,19 +29,29 @@ QUEUED_CHUNKS: Final = 2
 """Bounds the agent's memory for each worker, of which a node may run many."""
 
 
-@final
-class ResultsHook(TaskHook):
+class WorkerSocketHook(TaskHook, ABC):
     """Serves one request at a time, from the task's first start until the allocation has finished."""
+
+    SOCKET: ClassVar[str]
 
     def __init__(self, context: TaskContext) -> None:
         super().__init__(context)
         self._listener: socket.socket | None = None
         self._closed = threading.Event()
 
+    @property
+    @abstractmethod
+    def is_needed(self) -> bool:
+        """Whether the task gets the socket."""
+
+    @abstractmethod
+    def respond(self, connection: socket.socket, size: int, remote: Remote) -> str:
+        """Read a request of `size` bytes, and return the text of the response. Raises: OrchError, OSError."""
+
     def prestart(self) -> None:
         """Listen, unless an earlier start did."""
-        if self._listener is None and CALLS_KEY in self.context.alloc.job.meta and not WINDOWS:
-            self._listener = self.context.files.listen("secrets/results.sock")
+        if self._listener is None and self.is_needed and not WINDOWS:
+            self._listener = self.context.files.listen(self.SOCKET)
             self._listener.settimeout(IDLE_SECONDS)
             threading.Thread(target=self._serve, args=(self._listener,), name="orch-results", daemon=True).start()
 
@@ -72,18 +83,33 @@ class ResultsHook(TaskHook):
 
     def _respond(self, connection: socket.socket, remote: Remote) -> str:
         try:
-            record = _send_content(connection, remote)
-            remote.commit(record, alloc_id=self.context.alloc.alloc.id)
+            return f"200 {self.respond(connection, int.from_bytes(receive_exactly(connection, 8)), remote)}"
         except BadRequest as error:
             return f"{BadRequest.status} {error}"
         except OrchError as error:
             return f"{Unavailable.status} {error}"
-        return f"200 {record.name}"
 
 
-def _send_content(connection: socket.socket, remote: Remote) -> DataRecord:
+@final
+class ResultsHook(WorkerSocketHook):
+    """For the workers of function runs and arrays."""
+
+    SOCKET = "secrets/results.sock"
+
+    @property
+    def is_needed(self) -> bool:
+        """Whether the task is such a worker."""
+        return CALLS_KEY in self.context.alloc.job.meta
+
+    def respond(self, connection: socket.socket, size: int, remote: Remote) -> str:
+        """Store the content, and return the blob's name."""
+        record = _send_content(connection, size, remote)
+        remote.commit(record, alloc_id=self.context.alloc.alloc.id)
+        return record.name
+
+
+def _send_content(connection: socket.socket, size: int, remote: Remote) -> DataRecord:
     """The blob is named by its content, so a repeated request stores nothing twice."""
-    size = int.from_bytes(receive_exactly(connection, 8))
     digests = []
     with Sender(remote) as sender:
         for start in range(0, size, CHUNK_BYTES):

@@ -6,7 +6,7 @@ import os
 import threading
 import time
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -37,6 +37,14 @@ DISPLACED_SECONDS: Final = 600.0
 KILLED: Final = 9
 VERDICT: Final = "interrupted-save"
 """The state file with what the agent found at the task's exit. A later agent could not tell."""
+
+
+def gives_up_storing(context: TaskContext, seconds: float) -> bool:
+    """Whether a task that has exited stops waiting for a store that has failed for this long."""
+    if not context.alloc.cancellation.is_set():
+        return False
+    is_requested = reason_of(context.alloc.alloc) in (None, Reason.STOPPED) or context.alloc.fills_disk
+    return seconds >= (STOPPED_SECONDS if is_requested else DISPLACED_SECONDS)
 
 
 @final
@@ -181,7 +189,8 @@ class RunDataHook(TaskHook):
         with self._lock:
             try:
                 is_torn = self._is_torn(result, exited_at)
-                self._load_storer().store_final(self._gives_up, is_torn=is_torn, may_skip=self._has_restored)
+                gives_up = partial(gives_up_storing, self.context)
+                self._load_storer().store_final(gives_up, is_torn=is_torn, may_skip=self._has_restored)
                 if must_write_outputs(self.context) and (missing := self._load_storer().missing_outputs()):
                     problem = f"the task did not write its output {shown(missing[0])}"
             except (OrchError, OSError) as error:
@@ -211,12 +220,6 @@ class RunDataHook(TaskHook):
         if result.signal or result.exit_code > 128:
             return "signalled"
         return "deliberate" if options and result.exit_code in options.requeue_on_exit_codes else "failed"
-
-    def _gives_up(self, seconds: float) -> bool:
-        if not self.context.alloc.cancellation.is_set():
-            return False
-        is_requested = reason_of(self.context.alloc.alloc) in (None, Reason.STOPPED) or self.context.alloc.fills_disk
-        return seconds >= (STOPPED_SECONDS if is_requested else DISPLACED_SECONDS)
 
     def close(self) -> None:
         """Free the listings, and give the upload's large files to later runs."""

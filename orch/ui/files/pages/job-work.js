@@ -58,18 +58,24 @@ function Rate({ job, health, finished }) {
   }} />`;
 }
 
+/** The counts of a page of outcomes, by status. */
+export function itemCounts({ Succeeded: successful = 0, Failed: failed = 0, Claimed = 0 }, total, isOver) {
+  const running = isOver ? 0 : Claimed;
+  const rest = total - successful - failed - running;
+  return { successful, failed, "in progress": running, [isOver ? "unfinished" : "queued"]: rest };
+}
+
 export function Calls({ job, health, isCollected, failures }) {
   const collected = isCollected ? "true" : "";
   const isOver = job.Status === "dead";
   const params = { job: job.ID, namespace: job.Namespace, counts_only: "true", collected };
   const counts = useApi("calls", params, { every: isOver ? 0 : POLL_MS });
   return html`<section class="card"><h2>${job.Meta.orch_array ? "Items" : "Calls"}</h2>
-    <${Load} from=${counts}>${({ IsLogged, Succeeded: done = 0, Failed: failed = 0, Claimed = 0, Trouble }) => {
+    <${Load} from=${counts}>${({ IsLogged, Succeeded: done = 0, Failed: failed = 0, Trouble }) => {
       if (!IsLogged) return html`<p class="muted">No worker has reported progress.</p>`;
-      const running = isOver ? 0 : Claimed;
       return html`
         <p class="figure">${number(done)} of ${number(callsOf(job))} done${failed > 0 && `, ${number(failed)} failed`}</p>
-        <${Counts} isProgress counts=${{ successful: done, failed, "in progress": running, [isOver ? "unfinished" : "queued"]: callsOf(job) - done - failed - running }} />
+        <${Counts} isProgress counts=${itemCounts(counts.data, callsOf(job), isOver)} />
         <${Rate} job=${job} health=${health} finished=${done + failed} />
         ${Trouble && html`<p class="callout bad">${Trouble}</p>`}
         ${failures && html`<${Failures} calls=${failures} />`}`;

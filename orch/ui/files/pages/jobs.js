@@ -14,10 +14,11 @@ import {
   listParams,
 } from "../components/basic.js";
 import { lacks, listedNamespace, useApi } from "../lib/api.js";
-import { ago, duration, jobLink, millis, now, number, shortCommit } from "../lib/format.js";
+import { ago, count, duration, jobLink, millis, now, number, shortCommit } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { app, href, param, setParams } from "../lib/state.js";
 import { CollectedJobs, NoJobs } from "./job-history.js";
+import { itemCounts } from "./job-work.js";
 
 /** How long a batch job has run; empty before its first allocation. */
 export const runTime = ({ StartTime, EndTime }) =>
@@ -28,13 +29,23 @@ const runLabel = ({ Command, Commit }) => html`<span class="run-label">
   ${Command && html`<code title=${Command}>${Command}</code>`}${Commit && html`<span>commit ${shortCommit(Commit)}</span>`}
 </span>`;
 
+const ITEMS_POLL_MS = 5000;
+
+/** The items of an array or a map, and the allocations of any other job. */
+function Progress({ job }) {
+  const params = { job: job.ID, namespace: job.Namespace };
+  const { data } = useApi(job.ItemCount > 0 && "runs/counts", params, { every: ITEMS_POLL_MS, once: job.EndTime > 0 });
+  if (!data?.IsLogged) return html`<${Counts} counts=${job.Allocations} />`;
+  return html`<${Counts} counts=${itemCounts(data, job.ItemCount, job.EndTime > 0)} /><span class="muted">of ${count(job.ItemCount, "item")}</span>`;
+}
+
 const COLUMNS = {
   Job: (job) => html`${jobLink(job.ID, job.Namespace)}${job.IsRun && runLabel(job)}`,
   Status: (job) => chip(job.Status),
   Namespace: (job) => job.Namespace,
   Owner: (job) => job.Owner,
   Type: (job) => job.Type,
-  Allocations: (job) => html`<${Counts} counts=${job.Allocations} />`,
+  Allocations: (job) => html`<${Progress} key=${job.EndTime} job=${job} />`,
   GPUs: (job) => (job.GPUs ? number(job.GPUs, 2) : ""),
   Duration: (job) => runTime(job) && html`<span class="nowrap">${runTime(job)}</span>`,
   Priority: (job) => job.Priority,

@@ -1,0 +1,143 @@
+"""The run data of the items that one worker runs: uploaded files that an item changed, outputs and checkpoints."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import final
+
+from msgspec.structs import replace
+
+from orch.model.calls import ITEM_WORK, VALUES_PREFIX, item_slot
+from orch.model.errors import BadRequest, DataLost
+from orch.model.item_records import CHECKPOINTS, INTERRUPTED
+from orch.model.stored import Part
+from orch.rundata.core import manifest as manifests
+from orch.rundata.core import tree
+from orch.rundata.core.chunks import digest_of
+from orch.rundata.core.manifest import Entry, Kind, Manifest
+from orch.rundata.packing import Packer
+from orch.rundata.remote import Remote
+from orch.rundata.transfer import Sender, Source, read_generation, read_manifest
+from orch.runtime.context import TaskContext
+from orch.runtime.run_data.cache import CachedSource
+from orch.runtime.run_data.declared import local_directories
+from orch.runtime.run_data.restore import ownership_of
+from orch.runtime.run_data.scanner import Cursor, walk
+from orch.runtime.run_data.snapshot import Snapshot
+from orch.runtime.run_data.undeclared import CODE
+from orch.runtime.run_data.writer import Writer
+
+
+@final
+class ItemData:
+    """Paths start at the task directory. Methods raise OrchError and OSError."""
+
+    def __init__(self, context: TaskContext, remote: Remote) -> None:
+        self._context = context
+        self._remote = remote
+
+    def upload(self) -> tuple[Manifest, Source]:
+        context = self._context
+        data = self._remote.describe()
+        if data.input is None:
+            raise DataLost("the servers have no upload for this job: submit the run again")
+        cache = context.shared.uploads
+        source = CachedSource(self._remote, cache, cache.directory(context.alloc.alloc.namespace, data.namespace_index))
+        return read_manifest(source, data.input), source
+
+    def restore_upload(self, paths: Collection[bytes]) -> None:
+        upload, source = self.upload()
+        self._write(source, [entry for entry in upload.entries if entry.path in paths])
+
+    def restore_checkpoint(self, position: int, index: int, directory: bytes) -> None:
+        for generation in self._remote.describe().generations:
+            if (part := generation[0].part) is not None and part.slot == item_slot(position):
+                manifest = tree.relinked(read_generation(self._remote, generation), local_directories(self._context)[0])
+                if entries := _moved(manifest.entries, CHECKPOINTS % index, directory):
+                    self._context.files.remove(os.fsdecode(directory))
+                    self._write(self._remote, entries)
+                return
+
+    def _write(self, source: Source, entries: Sequence[Entry]) -> None:
+        ownership = ownership_of(self._context)
+        assert ownership.owner is not None
+        directories = {entry.path: entry for entry in entries if entry.kind is Kind.DIRECTORY}
+        with Cursor(self._context.directory) as cursor:
+            writer = Writer(self._context.files, cursor, lambda _: None)
+            writer.make_directories(directories, ownership.owner)
+            files = [entry for entry in entries if entry.path not in directories]
+            writer.write(source, files, ownership, lambda _: False)
+            for path in sorted(directories, reverse=True):
+                writer.finish_directory(directories[path], ownership)
+
+    def store_outputs(self, directory: bytes) -> str:
+        """Store a directory with the outputs of several items. Returns the name of the manifest's blob."""
+        listing = self._list([directory])
+        if listing.pop(directory, None) is None:
+            raise BadRequest(f"{tree.shown(directory)} was deleted")
+        with Sender(self._remote) as sender:
+            packed = self._pack(sender, listing)
+            manifest = self._manifest(replace(entry, path=entry.path[len(directory) + 1 :]) for entry in packed)
+            name = VALUES_PREFIX + digest_of(manifests.encode(manifest)).hex()[:32]
+            record = sender.finish(manifest, "blob", name)
+        self._remote.commit(record, alloc_id=self._context.alloc.alloc.id)
+        return name
+
+    def store_checkpoint(self, position: int, index: int, directory: bytes) -> None:
+        self._commit_generation(position, index, directory, self._list([directory]), {})
+
+    def store_interrupted(self, position: int, index: int, directory: bytes, outputs: Sequence[bytes]) -> None:
+        """Store the checkpoint and the outputs of an item whose worker has exited, if the item has written any."""
+        saved = self._list([directory])
+        written = self._list(outputs)
+        for entry in self.upload()[0].below(outputs) if written else ():
+            if (status := written.get(entry.path)) and (status.size, status.mtime_ns) == (entry.size, entry.mtime_ns):
+                del written[entry.path]
+        if any(status.kind is not Kind.DIRECTORY for status in (saved | written).values()):
+            self._commit_generation(position, index, directory, saved, written)
+
+    def _commit_generation(
+        self, position: int, index: int, directory: bytes, saved: tree.Listing, written: tree.Listing
+    ) -> None:
+        alloc = self._context.alloc.alloc
+        part = Part(
+            slot=item_slot(position),
+            attempt=alloc.create_index,
+            number=time.time_ns() // 1000,
+            work=ITEM_WORK,
+            job_version=self._context.alloc.job.version,
+            is_final=True,
+        )
+        with Sender(self._remote) as sender:
+            packed = self._pack(sender, {**saved, **written})
+            entries = _moved(packed, directory, CHECKPOINTS % index)
+            entries += _moved((entry for entry in packed if entry.path in written), CODE, INTERRUPTED + b"/%d" % index)
+            manifest = replace(self._manifest(entries), checkpoint=tree.parent_of(CHECKPOINTS))
+            record = sender.finish(manifest, "generation", part.name, part)
+        self._remote.commit(record, alloc_id=alloc.id)
+
+    def _list(self, paths: Iterable[bytes]) -> dict[bytes, tree.Status]:
+        return dict(walk(self._context.directory, paths))
+
+    def _pack(self, sender: Sender, listing: Mapping[bytes, tree.Status]) -> list[Entry]:
+        packer = Packer(sender)
+        with Snapshot(self._context.directory, listing, lambda _: False) as snapshot:
+            for path in sorted(listing):
+                if listing[path].kind is Kind.FILE:
+                    with snapshot.reading(path) as read:
+                        packer.add_file(Entry(path, size=listing[path].size), read)
+        contents = {entry.path: entry for entry in packer.entries()}
+        return list(tree.generation_entries(listing, contents, tree.Baseline()))
+
+    def _manifest(self, entries: Iterable[Entry]) -> Manifest:
+        entries = tuple(entries)
+        has_links = any(entry.target.startswith(b"/") for entry in entries)
+        return Manifest(entries=entries, local_directories=local_directories(self._context) if has_links else ())
+
+
+def _moved(entries: Iterable[Entry], source: bytes, target: bytes) -> list[Entry]:
+    """The entries of the tree `source`, as those of the tree `target`."""
+    below = manifests.entries_below(entries, [source])
+    return [replace(entry, path=target + entry.path.removeprefix(source)) for entry in below]
