@@ -24,8 +24,8 @@ class Lane(NamedTuple):
 
 LANES: Final = {
     "core": Lane(("",)),
-    "runs": Lane(("sdk/", "runs/", "compat/", "manual/", "ui/"), ("frameworks",)),
-    "programs": Lane(("cluster/test_team_programs.py",), ("frameworks", "serve")),
+    "runs": Lane(("sdk/", "runs/", "compat/", "manual/", "ui/"), ("frameworks", "poetry")),
+    "programs": Lane(("cluster/test_team_programs.py",), ("frameworks", "poetry", "serve")),
     "frameworks": Lane(
         ("cluster/test_frameworks.py", "cluster/test_sweep_examples.py", "devices/", "hosts/"), ("frameworks",)
     ),

@@ -111,6 +111,14 @@ install_beside_lock() {
         --constraint .venv/constraints.txt "$@"
 }
 
+install_poetry() {
+    # In an environment of its own, because Poetry pins poetry-core.
+    [ ! -x .venv/programs/bin/poetry ] || return 0
+    say "installing poetry"
+    UV_SYSTEM_CERTS=1 UV_TOOL_DIR=.venv/programs/tools UV_TOOL_BIN_DIR=.venv/programs/bin \
+        .venv/bin/uv tool install --quiet --python "$python" --compile-bytecode "poetry>=2,<3"
+}
+
 is_needed() { [[ " $needs " == *" $1 "* ]]; }
 
 make_environment() {
@@ -213,6 +221,7 @@ if [ -n "$packages" ]; then
         install_beside_lock --requirement examples/requirements.txt
     fi
     ! is_needed serve || install_beside_lock "ray[serve]" uvloop
+    ! is_needed poetry || install_poetry
     ! is_needed nomad || install_program nomad
     ! is_needed stores || { install_program rclone; install_program weed seaweedfs; }
     ! is_needed tofu || install_program tofu opentofu

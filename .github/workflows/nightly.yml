@@ -55,5 +55,5 @@ jobs:
         with:
           python-version: "3.11"
       - uses: mamba-org/setup-micromamba@v3
-      - run: sudo env "PATH=$PATH" CI=true scripts/setup.sh --test
+      - run: sudo env "PATH=$PATH" CI=true scripts/setup.sh --lane runs
       - run: sudo env "PATH=$PWD/.venv/bin:$PATH" python -m scripts.hunt --minutes 60

@@ -15,6 +15,8 @@ from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
 
+from uv import find_uv_bin
+
 from tests.support.network import Network, network, run
 from tests.support.wait import wait_until
 
@@ -122,6 +124,7 @@ class Hosts:
     def add_all_packages(self, host: str) -> None:
         """Put this checkout's packages into the host's own environment, where isolated tasks see them too."""
         site = sysconfig.get_path("purelib", "venv", {"base": str(self.root / host / "venv")})
+        shutil.copy(find_uv_bin(), self.root / host / "venv/bin")
         for link in (self.root / "packages").iterdir():
             copy = ["cp", "--archive", "--remove-destination", str(link.resolve()), site]
             run(*copy, *["--link"] * (link.stat().st_dev == self.root.stat().st_dev))

@@ -3,6 +3,8 @@
 orch shares its Python with the packages of an ML platform, among them uvloop, which Ray prefers as its event loop.
 """
 
+import json
+import re
 from importlib.util import find_spec
 
 import pytest
@@ -10,6 +12,8 @@ import pytest
 from tests.cluster.hosts import fresh_hosts
 from tests.manual.examples import example
 from tests.sdk.projects import write
+from tests.support.packages import make_wheel
+from tests.support.programs import program
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
@@ -50,6 +54,46 @@ SWEEP = """
     os.makedirs("out", exist_ok=True)
     pathlib.Path("out", rate).write_text(repr(model.layer.weight.item()))
 """
+POETRY = """
+    [project]
+    name = "study"
+    version = "1"
+    requires-python = ">=3.11"
+    dependencies = ["own", "shared", "kernels"]
+
+    [tool.poetry]
+    package-mode = false
+    source = [
+        {name = "main", url = "INDEX/main"},
+        {name = "cpu", url = "INDEX/cpu", priority = "explicit"},
+    ]
+
+    [tool.poetry.dependencies]
+    own = {path = "vendor/own-1.0-py3-none-any.whl"}
+    kernels = {source = "cpu"}
+"""
+EDITOR = """
+import json, re, signal, subprocess, sys
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+server = ["python", "-m", "jupyter_server", "--port=8888", "--allow-root", "--IdentityProvider.token=test", "-y"]
+process = subprocess.Popen([*sys.argv[1:], *server], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+seen = "" if sys.argv[1:] else "Forwarding 127.0.0.1:8888 "
+for line in process.stdout:
+    print(line, end="")
+    seen += line
+    if "is running at" in seen and (address := re.search("Forwarding ([0-9.:]+)", seen)):
+        break
+cell = {"id": "first", "cell_type": "markdown", "metadata": {}, "source": "a day of work"}
+content = {"cells": [cell], "metadata": {}, "nbformat": 4, "nbformat_minor": 5}
+body = json.dumps({"type": "notebook", "content": content})
+url = f"http://{address[1]}/api/contents/study.ipynb"
+curl = ["curl", "--silent", "--fail", "--retry", "8", "--retry-all-errors"]  # Jupyter logs before it listens
+subprocess.run([*curl, "-X", "PUT", "-H", "Authorization: token test", "--json", body, url], check=True)
+process.send_signal(signal.SIGINT)
+print(process.stdout.read())
+"""
+"""Starts Jupyter behind the given command, saves a notebook as the browser does, and presses Ctrl-C."""
 
 
 @pytest.fixture(scope="module")
@@ -95,3 +139,44 @@ def test_a_lightning_sweep_on_one_worker_gives_each_rate_its_own_model(hosts):
     top = project(hosts, "sweep", files)
     hosts.run("laptop", f"cd {top}; orch run -memory 3GiB -each rates.txt -max-parallel 1 -output out train.py")
     assert {path.name: path.read_text() for path in (top / "out").iterdir()} == alone
+
+
+def test_a_locked_poetry_project_gets_the_packages_that_poetry_installs(hosts):
+    index = hosts.root / "index"
+    for source, name, version in (
+        ("main", "own", "9.0"),
+        ("main", "shared", "1.0"),
+        ("main", "kernels", "1.0"),
+        ("cpu", "shared", "1.0+cpu"),
+        ("cpu", "kernels", "1.0+cpu"),
+    ):
+        make_wheel(index / source / name, name, version, origin=source)
+    url = f"http://{hosts.net.address('laptop')}:8080"
+    hosts.run("laptop", f"setsid python -m http.server -d {index} 8080 > index.log 2>&1 &")
+    hosts.run("laptop", f"curl --silent --fail --retry 8 --retry-connrefused {url}")
+    script = "import kernels, own, shared; print(own.V, shared.V, kernels.V, sep=', ')"
+    top = project(hosts, "study", {"pyproject.toml": POETRY.replace("INDEX", url), "main.py": script})
+    make_wheel(top / "vendor", "own", "1.0", origin="vendor")
+    poetry = f"POETRY_KEYRING_ENABLED=false {program('poetry')}"
+    hosts.run("laptop", f"cd {top}; {poetry} install && {poetry} run python main.py > ../local.txt")
+    make_wheel(index / "main/shared", "shared", "2.0")  # newer than the lock
+
+    messages = hosts.run("laptop", f"cd {top}; orch run -project . main.py > ../remote.txt")
+    assert "warning" not in messages.lower()
+    for name in ("local.txt", "remote.txt"):
+        assert (top.parent / name).read_text() == "1.0 vendor, 1.0 main, 1.0+cpu cpu\n"
+
+
+def test_a_notebook_that_jupyter_has_saved_comes_back_after_ctrl_c(hosts):
+    files = {"study.ipynb": json.dumps({"cells": [], "metadata": {}, "nbformat": 4, "nbformat_minor": 5})}
+    hosts.write("laptop", "editor.py", EDITOR)
+    local = project(hosts, "local-notebook", files)
+    hosts.run("laptop", f"cd {local}; python ../editor.py")
+    assert "a day of work" in (local / "study.ipynb").read_text()
+
+    top = project(hosts, "notebook", files)
+    output = hosts.run("laptop", f"cd {top}; python ../editor.py orch run -port 8888 --")
+    advice = re.search(r"`(.+)` downloads: study.ipynb", output)
+    assert advice, output
+    hosts.run("laptop", f"cd {top}; {advice[1]}")
+    assert (top / "study.ipynb").read_text() == (local / "study.ipynb").read_text()
