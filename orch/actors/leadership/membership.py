@@ -20,7 +20,7 @@ from orch.actors.consensus.replica import Replica
 from orch.actors.leadership.findings import FindingLog, findings, node_findings
 from orch.actors.messages import MembershipChange
 from orch.actors.status import GroupHealth, HealthFinding, ServerFacts, ServerHealth
-from orch.model.errors import Conflict, NoLeader, NotFound, OrchError, Timeout
+from orch.model.errors import Conflict, NoLeader, NotFound, OrchError, Timeout, Unavailable
 from orch.model.history import AutopilotConfig
 from orch.model.values import SECOND
 from orch.raft.membership import members
@@ -229,7 +229,7 @@ class Membership:
         while True:
             try:
                 await self._maintain()
-            except (Conflict, NoLeader, Timeout, TimeoutError) as error:
+            except (Conflict, NoLeader, Timeout, TimeoutError, Unavailable) as error:
                 log.info("the Raft peer set was not changed: %s", error)
             except Exception:
                 log.exception("autopilot failed; will retry")
