@@ -253,6 +253,8 @@ class Allocation(Record, gc=False):
     checks: tuple[CheckState, ...] = ()
     termination_reason: str = ""
     """Empty in the records of earlier releases: read it with `termination.reason_of`."""
+    held_for: tuple[str, ...] = ()
+    """The slot's earlier allocations that allow no second copy. No node gets this allocation until they have ended."""
 
     @property
     def failing_checks(self) -> tuple[CheckState, ...]:

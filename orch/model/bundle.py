@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Final
 from zlib import crc32
 
 from orch.model.alloc import Allocation
@@ -15,6 +16,8 @@ from orch.model.record import Record
 from orch.model.security import NO_POLICY, NamespacePolicy
 from orch.model.volume import CSIVolume, HostVolume, HostVolumeClaim
 from orch.model.waiting import QueueTerms
+
+ANY_INDEX: Final = "[*]"
 
 
 class SlotWindow(Record):
@@ -70,12 +73,15 @@ class EvalBundle(Record):
     windows: Mapping[str, SlotWindow] = {}
     claim_holders: tuple[Allocation, ...] = ()
     scope: NodeScope | None = None
+    pruned: tuple[int, ...] = ()
+    """The numbers of the versions that have left the job's history."""
 
 
 class JobFacts(Record, gc=False):
     """What schedulers need about other jobs: their priority, migration limits and `max_run_duration` by group.
 
-    `volume_writes` holds (group, source) for the host volumes that the job writes to. Built by `facts_of`.
+    `volume_writes` holds (group, source) for the host volumes that the job writes to; a `per_alloc` source ends with
+    `ANY_INDEX`. Built by `facts_of`.
     """
 
     namespace: str = ""
@@ -154,7 +160,7 @@ def facts_of(job: Job) -> JobFacts:
         time_limits=tuple((group.name, group.max_run_duration) for group in job.task_groups if group.max_run_duration),
         min_run_duration=job.orch.min_run_duration if job.orch is not None else 0,
         volume_writes=tuple(
-            (group.name, request.source)
+            (group.name, request.source_for(ANY_INDEX))
             for group in job.task_groups
             for request in group.volumes.values()
             if request.type == "host" and not request.read_only

@@ -17,6 +17,9 @@ PENDING: Final = "pending"
 BLOCKED: Final = "blocked"
 UNBLOCKING: Final = "unblocking"
 
+IS_RUNNING: Final = "Deployment is running"
+"""The description of a running deployment that waits for nothing."""
+
 ACTIVE: Final = frozenset({RUNNING, PAUSED, BLOCKED, UNBLOCKING, INITIALIZING, PENDING})
 
 
@@ -55,11 +58,18 @@ class Deployment(Record):
     modify_index: int = 0
     create_time: int = 0
     modify_time: int = 0
+    lacks_capacity: bool = False
+    """The deployment has failed only because slots found no node. Its next placement makes the deployment run again."""
 
     @property
     def is_active(self) -> bool:
         """Whether the deployment is not terminal (R-170)."""
         return self.status in ACTIVE
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether the release may still succeed or be rejected."""
+        return self.status in ACTIVE or self.lacks_capacity
 
 
 class DeploymentStatusUpdate(Record, gc=False):
@@ -69,3 +79,6 @@ class DeploymentStatusUpdate(Record, gc=False):
     status: str = ""
     status_description: str = ""
     updated_at: int = 0
+    lacks_capacity: bool = False
+    is_note: bool = False
+    """Only the description changes, and only if the deployment still has this status."""

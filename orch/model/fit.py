@@ -316,9 +316,10 @@ def _volume_conflict(allocs: tuple[Allocation, ...], group_of: Callable[[Allocat
         group = group_of(alloc)
         for request in group.volumes.values() if group else ():
             if request.type == "host":
-                claims[request.source] = claims.get(request.source, 0) + 1
+                source = request.source_for(alloc.name)
+                claims[source] = claims.get(source, 0) + 1
                 if request.access_mode == SINGLE_WRITER:
-                    alone.add(request.source)
+                    alone.add(source)
     conflict = any(claims[source] > 1 for source in alone)
     return "conflicting claims for host volume with single-writer" if conflict else ""
 

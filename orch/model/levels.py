@@ -15,7 +15,14 @@ FORMAT_VERSION: Final = 5
 """The newest level. Each format added only commands and optional fields, so earlier formats are read unchanged."""
 FIRST_LEVEL: Final = 4
 """The level of a state that names no level. Releases with earlier formats run only beside themselves."""
-ADDED: Final[frozenset[str]] = frozenset()
+ADDED: Final[frozenset[str]] = frozenset(
+    {
+        "Allocation.held_for",
+        "Deployment.lacks_capacity",
+        "DeploymentStatusUpdate.is_note",
+        "DeploymentStatusUpdate.lacks_capacity",
+    }
+)
 """What the newest level adds to the level before: commands as `Class`, and stored fields as `Class.attribute`."""
 FINALIZE: Final = "orch operator upgrade finalize"
 RELEASE_ATTRIBUTE: Final = "orch.version"

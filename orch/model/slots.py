@@ -31,6 +31,11 @@ def holders(allocs: Iterable[Allocation], job: Job) -> dict[Slot, Allocation]:
     }
 
 
+def slots_differ(group: TaskGroup) -> bool:
+    """Whether each slot needs its own volume, so that no slot can stand in for another."""
+    return bool(group.volumes) and any(request.per_alloc for request in group.volumes.values())
+
+
 def is_stopped_by_operator(alloc: Allocation) -> bool:
     """Whether `alloc stop` was called for the allocation."""
     return alloc.desired_transition.reason == Reason.STOPPED.value

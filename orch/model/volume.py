@@ -30,6 +30,15 @@ class VolumeRequest(JobBlock):
     mount_options: MountOptions | None = about("How a CSI volume is mounted.")
     per_alloc: bool = about("Give each allocation its own volume: name[0], name[1], ...")
 
+    def source_for(self, alloc_name: str) -> str:
+        """The volume that the allocation of this name uses."""
+        return indexed_source(self.source, alloc_name) if self.per_alloc else self.source
+
+
+def indexed_source(source: str, alloc_name: str) -> str:
+    """The name of a `per_alloc` volume: `data[3]` for the allocation `web.api[3]`."""
+    return source + alloc_name[alloc_name.rfind("[") :] if "[" in alloc_name else source
+
 
 class VolumeMount(JobBlock):
     """Mounts one of the group's volumes in a task."""

@@ -11,6 +11,9 @@ A slot is a name index, or a node for a system job. A rollout only admits slots 
 (`admission.py`, for all job types). Repair fills every empty slot, whatever emptied the slot: with the current version
 if the slot is admitted and the deployment has not failed, and otherwise with the stable version.
 
+A count is no release: versions that differ only in counts share one deployment and its verdict (`continuation.py`).
+The reconcilers cannot know what fits, so they also name the updates that get a failed placement's turn (`Standby`).
+
 Writes are visible
 ------------------
 Every call shows what it changes, and `tests/tidy/test_mutation.py` enforces that:
@@ -24,7 +27,7 @@ The steps for one task group (`cluster.reconcile_group`)
 1. Classify each allocation by an ordered table of rules (`alloc_status.py`, `classify.py`). Failed allocations are
    rescheduled now or later (`reschedule.py`, `followups.py`). When a node reconnects, either the original allocation or
    its replacement is stopped (`reconnect.py`). Finished batch work passes to a new version (`finished.py`).
-2. Stop allocations beyond the count, highest name index first (`surplus.py`, `names.py`).
+2. Stop allocations beyond the count: bad copies, then the highest name index (`surplus.py`, `names.py`).
 3. Update outdated allocations in place, or by replacement if their tasks must restart (`updates.py`). A deployment
    limits the replacements of a rolling update, and starts with canaries if the job asks for them (`placements.py`).
 4. Fill the empty slots, and migrate the allocations that must leave their node (`repair.py`).
@@ -73,14 +76,14 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   createLaterEvals | followups.plan_reschedules | dues view trigger | -
   createRescheduleLaterEvals | alloc_status.reschedule_later | classified allocs view | follow_up count_reschedules annotate
   initializeDeploymentState | rollout.progress_of | group rollout | -
-  computeStop | surplus.stop_surplus | classified canaries group view is_canarying | stop
+  computeStop | surplus.stop_surplus | classified canaries group view admission is_canarying | stop
   computeUpdates | placements.update_outdated | untainted view admission | update_in_place ignore
   requiresCanaries | placements.needs_canaries | admission progress canaries destructive | -
   computeCanaries | placements.place_canaries | group canaries destructive kept rollout | place_canaries
-  computeUnderProvisionedBy | cluster.replacement_limit | admission kept missing | -
+  computeUnderProvisionedBy | cluster.update_turns | admission kept | -
   computePlacements | repair.find_missing | count kept classified admission window | -
   placeAllocs | repair.fill_slots | missing kept classified admission | place stop
-  computeDestructiveUpdates | placements.replace_outdated | destructive group limit | replace ignore
+  computeDestructiveUpdates | placements.replace_outdated | destructive group turns empty | replace stand_by
   computeMigrations | repair.migrate | migrating view admission | migrate
   createDeployment | rollout.joined | view progress present rollout is_updating | -
   isDeploymentComplete | rollout.is_group_complete | group rollout | -

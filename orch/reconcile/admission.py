@@ -7,14 +7,17 @@ versions from `Admission`. A job without deployments admits every slot.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
+from itertools import takewhile
 
 from orch.model import alloc as alloc_status
 from orch.model.alloc import Allocation
 from orch.model.deployment import FAILED, PAUSED, Deployment, GroupDeployment
-from orch.model.job import Job, TaskGroup
+from orch.model.job import SERVICE, Job, TaskGroup
+from orch.model.job_releases import JobRelease, earlier_versions
 from orch.model.record import Record
 from orch.model.slots import SYSTEM_RETRY_DELAY, Slot, holders
-from orch.reconcile.facts import health_of, indexes_of, is_older
+from orch.reconcile.facts import health_of, index_of, indexes_of, is_older
 from orch.reconcile.rollout import is_held, is_rolling
 from orch.reconcile.view import VersionKey
 
@@ -30,8 +33,14 @@ class Admission(Record):
     stable: Job | None = None
     """The version for slots that are not admitted. None: the current version is stable, or the only candidate."""
     earlier_count: int = 0
-    """How many slots the group had before the current version."""
+    """How many slots the group has apart from the current release: the last count that was stable or set by scaling."""
+    is_scaled: bool = False
+    """`earlier_count` was set by scaling, after the stable release."""
+    is_unplaced: bool = False
+    """The release has found no node, so its lower count waits."""
     holders: Mapping[Slot, Allocation] = {}
+    own_versions: frozenset[int] = frozenset()
+    """The versions of the current release."""
 
     @property
     def status(self) -> str:
@@ -52,7 +61,7 @@ class Admission(Record):
     @property
     def slot_count(self) -> int:
         """How many slots repair fills. An unpromoted or failed version adds no slot by its higher count."""
-        if self.is_canarying and self.earlier_count:
+        if (self.is_canarying or self.is_unplaced) and self.earlier_count:
             return self.earlier_count
         if self.deployment is None or self.status != FAILED or self.stable is None or not self.stable.stable:
             return self.group.count
@@ -66,6 +75,41 @@ class Admission(Record):
         awaits_promotion = self.state.desired_canaries > 0 and not self.state.promoted
         return self.status not in (PAUSED, FAILED) and not awaits_promotion
 
+    @property
+    def shrinks_untried(self) -> bool:
+        """Whether the release lowers the count without canaries, and has not had a slot yet."""
+        if self.stable is None or self.earlier_count <= self.group.count or self.is_canarying:
+            return False
+        return not self.state.placed_allocs and not any(map(self.is_current, self.holders.values()))
+
+    def is_current(self, alloc: Allocation) -> bool:
+        """Whether the allocation runs the current release, at any count."""
+        is_own = alloc.job_version in self.own_versions and alloc.job_create_index == self.job.create_index
+        return is_own or not is_older(alloc, self.job)
+
+    def is_rejected(self, alloc: Allocation) -> bool:
+        """Whether the allocation runs a release that has failed, and for which there is a stable version."""
+        return self.status == FAILED and self.stable is not None and self.is_current(alloc)
+
+    def is_added(self, name: str) -> bool:
+        """Whether only the current release's higher count asks for the slot of this name."""
+        index = name.rpartition("[")[2].removesuffix("]")
+        return index.isdecimal() and self.earlier_count <= int(index) < self.group.count
+
+    def may_fall_back(self, slot: Slot) -> bool:
+        """Whether an admitted slot gets the stable version if the current release finds no node.
+
+        A slot that a healthy release has taken never returns to older code for lack of capacity.
+        """
+        if self.is_added(slot[0]):
+            return False
+        holder = self.holders.get(slot)
+        if not is_rolling(self.group.update):
+            return holder is not None and not self.is_current(holder)
+        if holder is None or not self.is_current(holder) or holder.is_canary:
+            return True
+        return health_of(holder) is False or not self.state.healthy_allocs
+
     def admits(self, slot: Slot, previous: Allocation | None = None) -> bool:
         """Whether an empty slot gets the current version. `previous` is the allocation that has left the slot."""
         if self.admits_all:
@@ -74,15 +118,15 @@ class Admission(Record):
             return False
         holder = previous or self.holders.get(slot)
         if self.is_canarying:
-            return holder is not None and holder.is_canary and not is_older(holder, self.job)
-        if holder is not None and not is_older(holder, self.job):
+            return holder is not None and holder.is_canary and self.is_current(holder)
+        if holder is not None and self.is_current(holder):
             return True
         is_stalled = self.state.unhealthy_allocs > self.state.healthy_allocs
         return self.status != PAUSED and not is_stalled
 
     def system_repair_time(self, previous: Allocation | None) -> int:
         """When the stable version takes a system job's slot in which the new version has crashed; otherwise 0."""
-        if previous is None or self.stable is None or self.status != FAILED or is_older(previous, self.job):
+        if previous is None or self.stable is None or self.status != FAILED or not self.is_current(previous):
             return 0
         return previous.modify_time + SYSTEM_RETRY_DELAY if previous.client_status == alloc_status.FAILED else 0
 
@@ -96,6 +140,8 @@ class Admission(Record):
             return 0
         if self.deployment is None or not is_rolling(self.group.update):
             return max_parallel
+        if self.is_scaled and self.state.unhealthy_allocs and not self.state.healthy_allocs:
+            return 0  # scaling may have stopped the unhealthy allocation
         healths = [health_of(alloc) for alloc in allocs if alloc.deployment_id == self.deployment.id]
         return 0 if False in healths else max(0, max_parallel - healths.count(None))
 
@@ -106,40 +152,68 @@ def admission_of(
     deployment: Deployment | None,
     allocs: Sequence[Allocation],
     versions: Mapping[VersionKey, Job],
+    releases: Sequence[JobRelease] = (),
 ) -> Admission:
     """The group's admission, before canaries are considered. `allocs` are all of the group's allocations."""
-    earlier = () if job.stable or not job.version else _earlier_versions(job, group.name, versions)
-    if not earlier:
+    if job.stable or not job.version:
         return Admission(job=job, group=group, deployment=deployment)
+    releases = releases or [JobRelease(versions=(one,)) for one in (job, *earlier_versions(job, versions.values()))]
+    current = releases[0]
+    own = frozenset(version.version for version in current.versions)
+    earlier = () if current.is_stable else tuple(takewhile(partial(_has_slots, group.name), releases[1:]))
+    if not earlier:
+        return Admission(job=job, group=group, deployment=deployment, own_versions=own)
     slots = holders(allocs, job)
-    stable = _stable_version(earlier, group.name, slots.values()) if is_rolling(group.update) else None
-    count = max(_count(stable, group.name), min(_count(earlier[0], group.name), group.count))
-    return Admission(job=job, group=group, deployment=deployment, stable=stable, earlier_count=count, holders=slots)
+    if is_rolling(group.update):
+        stable = _stable_version(earlier, group.name, slots.values())
+    else:
+        stable = _replaced_version(earlier, group, slots.values()) if job.type == SERVICE else None
+    scaled = _last_scaled((current, *earlier), group.name, stable)
+    count = _count(scaled or stable, group.name)
+    if count > group.count and any(alloc.job_version in own for alloc in slots.values()):
+        count = group.count  # a release that has a slot keeps its lower count, even if it needs canaries later
+    return Admission(
+        job=job,
+        group=group,
+        deployment=deployment,
+        stable=stable,
+        earlier_count=max(count, min(_count(earlier[0].newest, group.name), group.count)),
+        is_scaled=scaled is not None,
+        holders=slots,
+        own_versions=own,
+    )
 
 
-def _earlier_versions(job: Job, name: str, versions: Mapping[VersionKey, Job]) -> tuple[Job, ...]:
-    """The versions before the current version, newest first, since the group was last stopped or absent."""
-    earlier: list[Job] = []
-    for key in sorted(versions, reverse=True):
-        version = versions[key]
-        if version.create_index == job.create_index and version.version < job.version:
-            if version.stop or not _count(version, name):
-                break
-            earlier.append(version)
-    return tuple(earlier)
+def _has_slots(name: str, release: JobRelease) -> bool:
+    """Repair never goes back beyond a release that ended with the group stopped, absent or empty."""
+    return not release.newest.stop and _count(release.newest, name) > 0
 
 
-def _stable_version(earlier: Sequence[Job], name: str, slots: Collection[Allocation]) -> Job | None:
-    """The newest version that is marked stable or needed no deployment; otherwise a version that still has a slot."""
-    for version in earlier:
-        group = version.group(name)
-        if version.stable or (group is not None and not is_rolling(group.update)):
-            return version
-    # Newer versions took their slots from the oldest version, in rollouts that did not finish.
-    present = {alloc.job_version for alloc in slots}
-    healthy = {alloc.job_version for alloc in slots if health_of(alloc) is not False}
-    candidates = [version for version in reversed(earlier) if version.version in present]
-    return min(candidates, key=lambda version: version.version not in healthy, default=None)
+def _last_scaled(releases: Sequence[JobRelease], name: str, stable: Job | None) -> Job | None:
+    """The newest version after `stable` whose count was set by scaling."""
+    later = (release for release in releases if stable is None or release.newest.version > stable.version)
+    return next((release.newest for release in later if release.is_scaled(name)), None)
+
+
+def _stable_version(earlier: Sequence[JobRelease], name: str, slots: Collection[Allocation]) -> Job | None:
+    """Of the newest release that is stable or needed no deployment; otherwise of a release that still has a slot."""
+    for release in earlier:
+        group = release.newest.group(name)
+        if release.is_stable or (group is not None and not is_rolling(group.update)):
+            return release.newest
+    # Newer releases took their slots from the oldest release, in rollouts that did not finish.
+    healthy = [alloc for alloc in slots if health_of(alloc) is not False]
+    return _first_in_use(reversed(earlier), healthy) or _first_in_use(reversed(earlier), slots)
+
+
+def _replaced_version(earlier: Sequence[JobRelease], group: TaskGroup, slots: Collection[Allocation]) -> Job | None:
+    """Without deployments no release is judged, so the newest earlier release that still has a slot stands in."""
+    return _first_in_use(earlier, [alloc for alloc in slots if index_of(alloc) < group.count])
+
+
+def _first_in_use(releases: Iterable[JobRelease], allocs: Iterable[Allocation]) -> Job | None:
+    used = {(alloc.job_version, alloc.job_create_index) for alloc in allocs}
+    return next((release.newest for release in releases if any(release.includes(*key) for key in used)), None)
 
 
 def _count(job: Job | None, name: str) -> int:

@@ -53,6 +53,17 @@ class Replacement(Record, gc=False):
     is_canary: bool = False
 
 
+class Standby(Record):
+    """Outdated allocations, in order, that get the turns which empty slots and other updates leave unused.
+
+    `turns`: how many slots of the group the current release may really take in this pass.
+    """
+
+    group: TaskGroup
+    allocs: tuple[Allocation, ...]
+    turns: int
+
+
 class Stop(Record, gc=False):
     """An allocation to stop. `client_status` is set when its node can no longer report the status (lost, failed)."""
 
@@ -93,6 +104,7 @@ class GroupResult(Record):
     reschedule_later: int
     dropped: tuple[Placement, ...]
     decisions: Mapping[str, tuple[str, ...]]
+    standby: Standby | None = None
 
     @property
     def desired_updates(self) -> DesiredUpdates:
@@ -185,6 +197,7 @@ class Changes:
         self._places: list[Placement] = []
         self._replacements: list[Replacement] = []
         self._stops: list[Stop] = []
+        self._standby: Standby | None = None
         self._followups: list[Evaluation] = []
         self._updates: dict[str, AllocSet] = {}
         self._ignores: list[Allocation] = []
@@ -236,6 +249,11 @@ class Changes:
         self._replacements.extend(replacements)
         for replacement in replacements if self._decisions is not None else ():
             self._explain((replacement.stop,), f"replaced: {replacement.because}")
+
+    def stand_by(self, standby: Standby) -> None:
+        """Leave the allocations unchanged, unless placements before them find no node."""
+        self._standby = standby
+        self.ignore(standby.allocs, because="its update waits for max_parallel")
 
     def update_in_place(self, updated: AllocSet) -> None:
         """Update the allocations to the new version in place."""
@@ -295,6 +313,7 @@ class Changes:
             already_stopped=self._already_stopped,
             reschedule_now=self._reschedule_now,
             reschedule_later=self._reschedule_later,
+            standby=self._standby,
             dropped=tuple(self._places[len(places) :]),
             decisions={alloc_id: tuple(said) for alloc_id, said in (self._decisions or {}).items()},
         )

@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from itertools import chain
 
 from msgspec.structs import replace
@@ -21,7 +21,7 @@ from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission, admission_of
 from orch.reconcile.alloc_status import cancel_unneeded_canaries, classify_allocs, drop_stopped, ignore_old_results
 from orch.reconcile.allocs import NOTHING, AllocSet, by_group
-from orch.reconcile.changes import Changes, GroupResult, Placement, Reason, ReconcileResult, merged
+from orch.reconcile.changes import Changes, GroupResult, Reason, ReconcileResult, merged
 from orch.reconcile.classify import classify, rule_for
 from orch.reconcile.facts import health_of
 from orch.reconcile.group import GroupView
@@ -42,7 +42,7 @@ from orch.reconcile.rollout import (
     open_rollout,
     progress_of,
 )
-from orch.reconcile.surplus import Kept, stop_surplus, until_promotion
+from orch.reconcile.surplus import Kept, stop_surplus, with_count_in_force
 from orch.reconcile.view import ClusterReconcileInput
 
 
@@ -97,6 +97,8 @@ def groups_of(view: ClusterReconcileInput, rollout: Rollout) -> tuple[GroupView,
             versions=view.versions,
             tainted=view.tainted,
             window=view.windows.get(name),
+            releases=view.releases,
+            is_unplaced=name in view.unplaced,
         )
         for name in sorted(wanted.keys() | members.keys())
     )
@@ -108,17 +110,22 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     group, allocs = view.group, drop_stopped(view.allocs, view)
     if view.job is None or group is None or group.count == 0:
         stop_all(allocs, view, into=changes)
-        return GroupOutcome(result=changes.freeze(), rollout=rollout)
+        return GroupOutcome(result=changes.freeze(), rollout=rollout, is_complete=not is_emptied_midway(view))
 
     allocs = ignore_old_results(allocs, view, into=changes)
     allocs, canaries = cancel_unneeded_canaries(allocs, view, rollout, into=changes)
     classified = classify_allocs(allocs, view, into=changes)
     progress = progress_of(group, rollout)
-    admission = admission_of(view.job, group, rollout.current, view.allocs, view.versions)
-    counted = until_promotion(group, classified, view, progress, admission)
-    kept = stop_surplus(classified, canaries, counted, view, is_canarying=progress.is_canarying, into=changes)
+    admission = admission_of(view.job, group, rollout.current, view.allocs, view.versions, view.releases)
+    if view.is_unplaced:
+        admission = replace(admission, is_unplaced=True)
+    counted = with_count_in_force(group, classified, view, progress, admission)
+    kept = stop_surplus(
+        classified, canaries, counted, view, admission, is_canarying=progress.is_canarying, into=changes
+    )
 
     updates = update_outdated(kept.untainted, view, admission, into=changes)
+    joining = joining_in_place(updates.in_place, admission)
     if progress.is_canarying:
         kept = replace(kept, untainted=kept.untainted - canaries)
     if needs_canaries(admission, progress, canaries, updates.destructive or updates.pinned_destructive):
@@ -133,10 +140,11 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
         missing = replacements_only(missing, view.allocs, view.job.version)
     fill_slots(missing, kept, classified, admission, into=changes)
     if updates.destructive:
-        replace_outdated(updates.destructive, group, replacement_limit(admission, kept, missing), into=changes)
+        turns = update_turns(admission, kept) - unproven(joining, admission)
+        replace_outdated(updates.destructive, group, turns, len(missing), into=changes)
     migrate(kept.migrating, view, admission, into=changes)
 
-    changed = len(updates.in_place) + len(updates.destructive)
+    changed = len(joining) + len(updates.destructive)
     postponed = max(0, group.count - admission.slot_count)
     postponed += len(updates.pinned_in_place) + len(updates.pinned_destructive)
     progress = progress.joining_with(min(changed + len(missing) + postponed, group.count))
@@ -152,12 +160,34 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     )
 
 
-def replacement_limit(admission: Admission, kept: Kept, missing: Sequence[Placement]) -> int:
-    """How many running allocations may be replaced now. The empty slots that this pass admits come first."""
+def is_emptied_midway(view: GroupView) -> bool:
+    """Whether the group was scaled to 0 during its deployment, which proves nothing about the release."""
+    if view.deployment is None or view.name not in view.deployment.task_groups or not view.releases:
+        return False
+    return not view.releases[0].is_stable
+
+
+def update_turns(admission: Admission, kept: Kept) -> int:
+    """How many more slots may get the current release before their health is known."""
     group = admission.group
     max_parallel = group.update.max_parallel if group.update and is_rolling(group.update) else group.count
     limit = admission.update_limit(max_parallel, slot_occupants(kept.untainted, admission))
-    return max(0, min(limit, group.count) - len(missing))
+    return min(limit, group.count)
+
+
+def joining_in_place(in_place: AllocSet, admission: Admission) -> AllocSet:
+    """The in-place updates that the deployment must wait for. The others only follow a change of the count."""
+    deployment = admission.deployment
+    if deployment is None or not admission.admits_in_place:
+        return in_place
+    return in_place.where(lambda alloc: alloc.deployment_id != deployment.id)
+
+
+def unproven(joining: AllocSet, admission: Admission) -> int:
+    """How many of the joining allocations were not healthy in their own deployment. Each takes a turn."""
+    if not is_rolling(admission.group.update):
+        return 0
+    return sum(bool(alloc.deployment_id) and not health_of(alloc) for alloc in joining)
 
 
 def awaits_health(admission: Admission, kept: Kept) -> bool:
@@ -166,8 +196,7 @@ def awaits_health(admission: Admission, kept: Kept) -> bool:
     if deployment is None or admission.state.placed_allocs <= admission.state.desired_total:
         return False
     return any(
-        alloc.deployment_id == deployment.id and is_on_node(alloc) and health_of(alloc) is None
-        for alloc in kept.untainted
+        alloc.deployment_id == deployment.id and is_on_node(alloc) and not health_of(alloc) for alloc in kept.untainted
     )
 
 

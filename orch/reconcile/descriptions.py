@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from orch.model.deployment import IS_RUNNING
+
 NOT_NEEDED: Final = "alloc not needed due to job update"
 NODE_TAINTED: Final = "alloc not needed as node is tainted"
 MIGRATING: Final = "alloc is being migrated"
@@ -17,7 +19,7 @@ RESTART_LATER: Final = "created for delayed gang restart"
 RESCHEDULE_LATER: Final = "created for delayed rescheduling"
 DISCONNECT_TIMEOUT: Final = "created for delayed disconnect timeout"
 
-DEPLOYMENT_RUNNING: Final = "Deployment is running"
+DEPLOYMENT_RUNNING: Final = IS_RUNNING
 NEEDS_PROMOTION: Final = "Deployment is running but requires manual promotion"
 PROMOTES_ITSELF: Final = "Deployment is running pending automatic promotion"
 DEPLOYMENT_DONE: Final = "Deployment completed successfully"

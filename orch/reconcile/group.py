@@ -8,6 +8,7 @@ from orch.model.alloc import Allocation
 from orch.model.bundle import SlotWindow
 from orch.model.deployment import Deployment
 from orch.model.job import BATCH, Job, TaskGroup
+from orch.model.job_releases import JobRelease
 from orch.model.node import Node
 from orch.model.record import Record
 from orch.reconcile.allocs import AllocSet
@@ -35,6 +36,8 @@ class GroupView(Record):
     versions: Mapping[VersionKey, Job] = {}
     tainted: Mapping[str, Node | None] = {}
     window: SlotWindow | None = None
+    releases: tuple[JobRelease, ...] = ()
+    is_unplaced: bool = False
 
     @property
     def job_id(self) -> str:

@@ -12,17 +12,21 @@ from orch.reconcile.changes import Changes, GroupResult, Placement, ReconcileRes
 
 
 def limited(
-    result: ReconcileResult, allocs: Iterable[Allocation], limit: int, lost: frozenset[str]
+    result: ReconcileResult,
+    allocs: Iterable[Allocation],
+    limit: int,
+    lost: frozenset[str],
+    unfit: frozenset[str] = frozenset(),
 ) -> tuple[ReconcileResult, Mapping[str, int]]:
     """The result with only as many placements as there are free slots, and how many of each group must wait.
 
     A stopped allocation keeps its slot until its node reports the exit, or until the allocation is `lost`. Every exit
-    creates an evaluation, which fills the slot.
+    creates an evaluation, which fills the slot. The `unfit` names find no node, and come last.
     """
     gone = lost | {stop.alloc.id for stop in result.stops if stop.client_status == LOST}
     taken = sum((is_on_node(alloc) or not alloc.is_terminal) and alloc.id not in gone for alloc in allocs)
     free = max(limit - taken, 0)
-    places = sorted(result.places, key=lambda place: not place.is_reschedule)
+    places = sorted(result.places, key=lambda place: (place.name in unfit, not place.is_reschedule))
     starting = tuple(places[:free])
     updates = result.destructive_updates
     groups = {

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from orch.model.alloc import Allocation
 from orch.model.job import TaskGroup
 from orch.model.node import is_unreachable
 from orch.model.slots import is_pinned
 from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission
 from orch.reconcile.allocs import NOTHING, AllocSet
-from orch.reconcile.changes import Changes, Placement, Replacement
-from orch.reconcile.facts import in_order, indexes_of, is_substituted
+from orch.reconcile.changes import Changes, Placement, Replacement, Standby
+from orch.reconcile.facts import health_of, in_order, indexes_of, is_substituted
 from orch.reconcile.group import GroupView
 from orch.reconcile.rollout import Progress, Rollout, progress_of
 from orch.reconcile.surplus import Kept
@@ -80,13 +81,19 @@ def place_canaries(
     return replace(kept, names=names)
 
 
-def replace_outdated(destructive: AllocSet, group: TaskGroup, limit: int, *, into: Changes) -> None:
-    """Replace up to `limit` allocations with the new version, lowest index first (R-210/22)."""
-    ordered = in_order(destructive)
+def replace_outdated(destructive: AllocSet, group: TaskGroup, turns: int, empty: int, *, into: Changes) -> None:
+    """Replace allocations with the new version, in the turns that the `empty` slots leave (R-210/22)."""
+    ordered = update_order(destructive)
+    limit = max(0, turns - empty)
     into.replace(
         [
             Replacement(name=alloc.name, group=group, stop=alloc, because=descriptions.UPDATING)
             for alloc in ordered[:limit]
         ]
     )
-    into.ignore(ordered[limit:], because="its update waits for max_parallel")
+    into.stand_by(Standby(group=group, allocs=tuple(ordered[limit:]), turns=turns))
+
+
+def update_order(outdated: AllocSet) -> list[Allocation]:
+    """Unhealthy allocations first, so that a further bad release costs no good copy; then the lowest index."""
+    return sorted(in_order(outdated), key=lambda alloc: health_of(alloc) is not False)

@@ -74,7 +74,7 @@ def moved_out(name: str, admission: Admission) -> Allocation | None:
 def slot_occupants(allocs: Sequence[Allocation], admission: Admission) -> Sequence[Allocation]:
     """The allocations that fill a slot: neither unpromoted canaries, nor unknown allocations with a replacement."""
     if admission.is_canarying:
-        allocs = [alloc for alloc in allocs if not alloc.is_canary or is_older(alloc, admission.job)]
+        allocs = [alloc for alloc in allocs if not (alloc.is_canary and admission.is_current(alloc))]
     return [alloc for alloc in allocs if not (alloc.next_allocation and is_substituted(alloc))]
 
 

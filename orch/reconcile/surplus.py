@@ -7,12 +7,13 @@ from collections.abc import Sequence
 from orch.model.alloc import FAILED, LOST, RUNNING, UNKNOWN, Allocation
 from orch.model.job import TaskGroup
 from orch.model.record import Record
+from orch.model.slots import slots_differ
 from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission
 from orch.reconcile.alloc_status import ClassifiedAllocs
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.changes import Changes
-from orch.reconcile.facts import in_order
+from orch.reconcile.facts import health_of, in_order, index_of
 from orch.reconcile.group import GroupView
 from orch.reconcile.names import NameIndex
 from orch.reconcile.rollout import Progress
@@ -33,6 +34,7 @@ def stop_surplus(
     canaries: AllocSet,
     group: TaskGroup,
     view: GroupView,
+    admission: Admission,
     *,
     is_canarying: bool,
     into: Changes,
@@ -41,7 +43,7 @@ def stop_surplus(
 
     Unpromoted canaries are in addition to the count. Unknown allocations do not count, as they may never reconnect, but
     they may be stopped. The order is: allocations whose promoted canary has the same name, failed allocations,
-    allocations that must migrate anyway, duplicate names, and then the highest names.
+    bad copies, allocations that must migrate anyway, duplicate names, and then the highest names.
     """
     holders = classified.untainted | classified.migrating | classified.due | classified.lost
     names = NameIndex.of(view.job_id, group.name, group.count, holders)
@@ -59,7 +61,11 @@ def stop_surplus(
     promoted = frozenset([canary.name for canary in canaries if not is_canarying])
     replaced = [alloc for alloc in stoppable - canaries if alloc.name in promoted]
     failed = [alloc for alloc in stoppable - replaced if alloc.client_status == FAILED]
-    candidates = [*replaced, *failed, *first_to_go(classified.migrating), *(stoppable - replaced - failed)]
+    others = stoppable - replaced - failed
+    bad = bad_copies(others, admission)
+    candidates = [*replaced, *failed, *bad, *first_to_go(classified.migrating), *(others - bad)]
+    if slots_differ(group):  # the slots below the count must stay, whatever they run
+        candidates.sort(key=lambda alloc: index_of(alloc) < group.count)
     stopped = first_stopped(candidates, surplus)
     into.stop(stopped, because=descriptions.NOT_NEEDED)
     return Kept(
@@ -69,16 +75,23 @@ def stop_surplus(
     )
 
 
+def bad_copies(allocs: AllocSet, admission: Admission) -> AllocSet:
+    """The unhealthy allocations, and then the others of a failed release."""
+    return allocs.where(lambda alloc: health_of(alloc) is False) | allocs.where(admission.is_rejected)
+
+
 def first_stopped(candidates: Sequence[Allocation], surplus: int) -> AllocSet:
     """The first candidates that make up the surplus. Stopping an unknown allocation does not reduce the surplus."""
     counted = [position for position, alloc in enumerate(candidates) if alloc.client_status != UNKNOWN][:surplus]
     return AllocSet(candidates[: counted[-1] + 1] if counted else ())
 
 
-def until_promotion(
+def with_count_in_force(
     group: TaskGroup, classified: ClassifiedAllocs, view: GroupView, progress: Progress, admission: Admission
 ) -> TaskGroup:
-    """The group with the count that applies now. A lower count is part of the version that canaries try out."""
+    """The group with the count that applies now. A release's lower count waits for a node and the promotion."""
+    if admission.is_unplaced:
+        return group.changed(count=admission.earlier_count)
     job = view.job
     if job is None or group.update is None or not group.update.canary or progress.state.promoted:
         return group
@@ -92,6 +105,8 @@ def until_promotion(
         and before.count > group.count
         and tasks_updated(job, old, group.name)
     ]
+    if counts and admission.is_scaled:
+        counts = [max(group.count, admission.earlier_count)]
     if progress.is_canarying and admission.earlier_count > group.count:
         counts.append(admission.earlier_count)
     return group.changed(count=max(counts)) if counts else group

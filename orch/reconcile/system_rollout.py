@@ -59,7 +59,7 @@ def system_admission(
     group: TaskGroup, view: NodeReconcileInput, rollout: SystemRollout, allocs: AllocSet, outdated: AllocSet
 ) -> Admission:
     """The group's admission. Canaries are tried from the first update until their promotion."""
-    admission = admission_of(view.job, group, rollout.current, allocs, view.versions)
+    admission = admission_of(view.job, group, rollout.current, allocs, view.versions, view.releases)
     if not tries_canaries(group, rollout):
         return admission
     has_updates = not view.job.stable and any(alloc.task_group == group.name for alloc in outdated)

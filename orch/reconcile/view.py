@@ -11,6 +11,7 @@ from orch.model.bundle import SlotWindow
 from orch.model.deployment import Deployment
 from orch.model.evaluation import Evaluation
 from orch.model.job import Job, TaskGroup
+from orch.model.job_releases import JobRelease
 from orch.model.node import DISCONNECTED, DOWN, Node
 from orch.model.record import Record
 from orch.reconcile.allocs import NOTHING, AllocSet
@@ -67,6 +68,10 @@ class ClusterReconcileInput(Record):
     tainted: Mapping[str, Node | None] = {}
     windows: Mapping[str, SlotWindow] = {}
     """By group, if `allocs` lacks the settled allocations: the slots to fill."""
+    releases: tuple[JobRelease, ...] = ()
+    """The job's releases, newest first. If omitted, each of `versions` is a release of its own."""
+    unplaced: frozenset[str] = frozenset()
+    """The groups whose new release has found no node, although the release's lower count had freed capacity."""
 
 
 class NodeReconcileInput(Record):
@@ -85,6 +90,7 @@ class NodeReconcileInput(Record):
     deployment: Deployment | None = None
     allocs: tuple[Allocation, ...] = ()
     versions: Mapping[VersionKey, Job] = {}
+    releases: tuple[JobRelease, ...] = ()
 
 
 def tainted_nodes(allocs: Iterable[Allocation], node: Callable[[str], Node | None]) -> dict[str, Node | None]:

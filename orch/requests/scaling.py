@@ -11,7 +11,7 @@ from orch.model import evaluation as words
 from orch.model.command import JobRegister, ScalingEventRegister
 from orch.model.errors import BadRequest, NotFound
 from orch.model.history import ScalingEvent
-from orch.model.job import SYSBATCH, SYSTEM, Job, TaskGroup
+from orch.model.job import SERVICE, SYSBATCH, SYSTEM, Job, TaskGroup
 from orch.model.write_responses import JobRegisterResponse
 from orch.requests.base import Decision, JobOperation, operation
 from orch.requests.context import Context
@@ -90,7 +90,7 @@ def _event_of(job: Job, group: TaskGroup, event: ScalingEvent) -> ScalingEventRe
 
 
 def _check_count(snapshot: Snapshot, job: Job, group: TaskGroup, count: int) -> None:
-    """Raises: BadRequest when the count is outside the scaling policy, or a deployment is active."""
+    """Raises: BadRequest when the count is outside the scaling policy, or an active deployment cannot follow."""
     policy = group.scaling
     if policy is not None and policy.max >= 0 and count > policy.max:
         raise BadRequest(f"count {count} is above the scaling policy's max of {policy.max}")
@@ -98,6 +98,8 @@ def _check_count(snapshot: Snapshot, job: Job, group: TaskGroup, count: int) -> 
         raise BadRequest(f"count {count} is below the scaling policy's min of {policy.min}")
     if job.type in (SYSTEM, SYSBATCH) and count > 1:
         raise BadRequest(f"a group of a {job.type} job can be scaled only to 0 or 1")
+    if job.type == SERVICE and not job.is_multiregion and snapshot.level >= 5:
+        return
     newest = snapshot.latest_deployment(job.namespace, job.id)
     if newest is not None and newest.is_active and newest.job_create_index == job.create_index:
         raise BadRequest("job scaling blocked due to active deployment")

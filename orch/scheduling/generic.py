@@ -9,15 +9,17 @@ from msgspec.structs import replace
 
 from orch.model.alloc import COMPLETE, LOST, Allocation
 from orch.model.bundle import EvalBundle
-from orch.model.deployment import Deployment
-from orch.model.evaluation import Plan
+from orch.model.deployment import FAILED
+from orch.model.evaluation import JOB_SCALING, Plan
 from orch.model.gang import is_on_node
 from orch.model.holds import array_limit
 from orch.model.job import BATCH, SERVICE, Job
+from orch.model.job_releases import releases_of
 from orch.model.node import DOWN
-from orch.model.slots import is_pinned
+from orch.model.slots import is_pinned, slots_differ
 from orch.reconcile import descriptions, reconcile_cluster
 from orch.reconcile.changes import ReconcileResult, Replacement
+from orch.reconcile.continuation import continued, to_store
 from orch.reconcile.gang import reconcile_gang
 from orch.reconcile.limit import limited
 from orch.reconcile.view import ClusterReconcileInput, VersionKey, ids_from, tainted_nodes, version_of, versions_by_key
@@ -47,13 +49,20 @@ def attempt_generic(
 
 
 def _attempt_once(
-    bundle: EvalBundle, view: ClusterView, *, now: int, seed: str, shard: Shard | None, explain: bool
+    bundle: EvalBundle,
+    view: ClusterView,
+    *,
+    now: int,
+    seed: str,
+    shard: Shard | None,
+    explain: bool,
+    unplaced: frozenset[str] = frozenset(),
 ) -> Attempt:
     job, evaluation = bundle.job, bundle.eval
     versions = versions_by_key((*bundle.versions, *filter(None, (job,))))
     draft = PlanDraft(Overlay(view, job or Job(id=evaluation.job_id, namespace=evaluation.namespace)), now)
     lose_stopped(bundle, view, into=draft)
-    facts = _reconcile_input(bundle, draft, versions, seed)
+    facts = _reconcile_input(bundle, draft, versions, seed, unplaced)
     if job is not None and job.is_gang and not job.stop:
         return _attempt_gang(bundle, job, facts, draft, seed=seed, shard=shard)
     result = reconcile_cluster(facts, explain=explain)
@@ -61,23 +70,33 @@ def _attempt_once(
     if job is not None and (limit := array_limit(job)):
         lost = frozenset(alloc.id for alloc in _stopped_and_lost(bundle, view))
         fitting, stuck = _try_updates(bundle, job, result, facts, view, seed)
+        unfit = _unfit_slots(bundle, job, result, facts, view, seed)
         limit -= sum(window.running for window in bundle.windows.values())
-        result, deferred = limited(replace(result, destructive_updates=fitting), bundle.allocs, limit, lost)
+        result, deferred = limited(replace(result, destructive_updates=fitting), bundle.allocs, limit, lost, unfit)
         result = replace(result, destructive_updates=stuck)
         if bundle.windows:
             deferred = {name: deferred.get(name, 0) + window.beyond for name, window in bundle.windows.items()}
     deployment_id = _newest_deployment(bundle, result)
     _write_changes(result, deployment_id, into=draft)
-    draft.deployment = _deployment_to_store(bundle, result)
+    draft.deployment = result.deployment or to_store(result.current_deployment, bundle.deployment)
     placing = None
     if job is not None and (result.places or result.destructive_updates):
         placing = Placing(
             bundle, job, result.current_deployment, draft, Eligibility(),
             versions=versions, now=now, seed=seed, shard=shard, admissions=result.admissions,
         )  # fmt: skip
-        placing.place_all(result.destructive_updates, result.places, result.name_indexes)
+        standbys = [group.standby for group in result.groups.values() if group.standby]
+        placing.place_all(result.destructive_updates, result.places, result.name_indexes, standbys)
+    if bundle.versions and (more := _unplaced_groups(result, placing) - unplaced):
+        return _attempt_once(bundle, view, now=now, seed=seed, shard=shard, explain=explain, unplaced=unplaced | more)
     for alloc in result.reconnect_updates:
         draft.put_unless_changed(alloc)
+    if (
+        evaluation.triggered_by == JOB_SCALING
+        and result.current_deployment
+        and result.current_deployment.status == FAILED
+    ):
+        deployment_id = ""  # clients would follow the deployment, and report that the scaling has failed
     attempt = _attempt(bundle, result, draft, placing, deployment_id)
     if not deferred or attempt.failed:  # a blocked job asks for no more capacity than it may use
         return attempt
@@ -94,24 +113,47 @@ def _try_updates(
     updates = result.destructive_updates
     if not updates:
         return (), ()
-    trial = PlanDraft(Overlay(view, job), facts.now)
-    _write_changes(result, "", into=trial)
-    placing = Placing(bundle, job, None, trial, Eligibility(), versions=facts.versions, now=facts.now, seed=seed)
-    placing.place_all(updates, (), {})
-    fitting = tuple(update for update in updates if trial.stops(update.stop.id))
+    trial = _trial(bundle, job, result, facts, view, seed)
+    trial.place_all(updates, (), {})
+    fitting = tuple(update for update in updates if trial.draft.stops(update.stop.id))
     return fitting, () if fitting else updates
 
 
-def _deployment_to_store(bundle: EvalBundle, result: ReconcileResult) -> Deployment | None:
-    """A new deployment, or an active deployment that a group has joined or now wants canaries in."""
-    current = result.current_deployment
-    has_changed = current is not None and current.is_active and current != bundle.deployment
-    return current if has_changed else result.deployment
+def _unfit_slots(
+    bundle: EvalBundle, job: Job, result: ReconcileResult, facts: ClusterReconcileInput, view: ClusterView, seed: str
+) -> frozenset[str]:
+    """Where slots differ: the names of those that find no node, and so must not take the turns of `max_parallel`."""
+    if not any(map(slots_differ, job.task_groups)):
+        return frozenset()
+    trial = _trial(bundle, job, result, facts, view, seed)
+    trial.place_all((), result.places, {})
+    return frozenset(place.name for place in result.places) - {alloc.name for alloc in trial.draft.new_allocs()}
+
+
+def _trial(
+    bundle: EvalBundle, job: Job, result: ReconcileResult, facts: ClusterReconcileInput, view: ClusterView, seed: str
+) -> Placing:
+    draft = PlanDraft(Overlay(view, job), facts.now)
+    _write_changes(result, "", into=draft)
+    return Placing(bundle, job, None, draft, Eligibility(), versions=facts.versions, now=facts.now, seed=seed)
+
+
+def _unplaced_groups(result: ReconcileResult, placing: Placing | None) -> frozenset[str]:
+    """The groups that would lose slots to a release which has none itself, even after this attempt."""
+    return frozenset(
+        name
+        for name, admission in result.admissions.items()
+        if admission.shrinks_untried
+        and not result.groups[name].in_place_updates
+        and not (placing and placing.admitted[name])
+    )
 
 
 def _reconcile_input(
-    bundle: EvalBundle, draft: PlanDraft, versions: Mapping[VersionKey, Job], seed: str
+    bundle: EvalBundle, draft: PlanDraft, versions: Mapping[VersionKey, Job], seed: str, unplaced: frozenset[str]
 ) -> ClusterReconcileInput:
+    job = bundle.job
+    releases = releases_of(job, bundle.versions, bundle.pruned) if job and (job.version or bundle.deployment) else ()
     is_batch = bundle.eval.type == BATCH
     return ClusterReconcileInput(
         eval=bundle.eval,
@@ -122,11 +164,13 @@ def _reconcile_input(
         ids=ids_from(seed),
         decide_updates=update_decider(bundle, draft, versions, seed),
         is_batch=is_batch,
-        deployment=None if is_batch else bundle.deployment,
+        deployment=None if is_batch else continued(bundle.deployment, releases, bundle.allocs),
         allocs=bundle.allocs,
         versions=versions,
         tainted=tainted_nodes(bundle.allocs, draft.overlay.view.node),
         windows=bundle.windows,
+        releases=releases,
+        unplaced=unplaced,
     )
 
 
@@ -168,15 +212,22 @@ def _attempt(
     bundle: EvalBundle, result: ReconcileResult, draft: PlanDraft, placing: Placing | None, deployment_id: str
 ) -> Attempt:
     updates = dict(result.desired_updates)
+    queued = _queued(bundle.job, result)
     for name, window in bundle.windows.items():
         updates[name] = replace(updates[name], ignore=updates[name].ignore + window.ignored)
     if placing is not None and placing.draft is draft:
         for name, count in placing.preempted.items():
             updates[name] = replace(updates[name], preemptions=count)
+        for name, count in placing.from_standby.items():
+            counts = updates[name]
+            updates[name] = replace(
+                counts, destructive_update=counts.destructive_update + count, ignore=counts.ignore - count
+            )
+            queued[name] += count
     return Attempt(
         plan=_after_victims(draft.freeze(bundle.eval, bundle.token, bundle.index, updates), draft.new_ids),
         new_ids=frozenset(draft.new_ids),
-        queued=_queued(bundle.job, result),
+        queued=queued,
         failed=placing.failed if placing else {},
         placers=placing.failed_placers() if placing and placing.failed else {},
         eligibility=placing.eligibility if placing else Eligibility(),

@@ -36,10 +36,17 @@ class Versions:
         return self._stable.get(missing.group.name, self.current) if missing.is_downgrade else self.current
 
     def fallback(self, missing: Placement) -> Version | None:
-        """The version for an admitted empty slot if the current version finds no node. A new slot has no fallback."""
+        """The version for an admitted empty slot if the current version finds no node."""
         stable = self._stable.get(missing.group.name)
         if stable is None or missing.is_downgrade or (missing.is_canary and not missing.node_id):
             return None
-        index = missing.name.rpartition("[")[2].removesuffix("]")
-        is_new = index.isdecimal() and int(index) >= self._admissions[missing.group.name].earlier_count
-        return None if is_new else stable
+        return stable if self._admissions[missing.group.name].may_fall_back((missing.name, missing.node_id)) else None
+
+    def is_repair(self, missing: Placement) -> bool:
+        """Whether the placement restores a slot, unlike a canary or a slot that the current release adds."""
+        admission = self._admissions.get(missing.group.name)
+        if admission is None or missing.is_canary:
+            return False
+        if self.current.job.all_at_once and admission.stable is None:  # the slot may need what the updates free
+            return False
+        return missing.is_downgrade or missing.previous is not None or not admission.is_added(missing.name)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
@@ -19,8 +19,10 @@ from orch.model.deployment import Deployment
 from orch.model.exit_rules import REQUEUE, rule_of
 from orch.model.job import Job, TaskGroup
 from orch.model.reschedule import last_reschedule_failed
+from orch.model.slots import slots_differ
+from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission
-from orch.reconcile.changes import Placement, Replacement
+from orch.reconcile.changes import Placement, Replacement, Standby
 from orch.reconcile.facts import index_of
 from orch.reconcile.names import NameIndex
 from orch.reconcile.reschedule import marked, tracker_of_replacement
@@ -92,7 +94,10 @@ class Placing:
         self.preempted: Counter[str] = Counter()
         self._now, self._alloc_ids, self._draw = now, many_ids(seed), draw_from(seed)
         self._versions = Versions(job, deployment, admissions or {})
-        self._exhausted: set[tuple[str, int]] = set()  # the groups and versions that found no node
+        self._exhausted: set[Hashable] = set()  # the `_need` of each placement that found no node
+        self.admitted: Counter[str] = Counter()
+        """How many slots of each group got the current version."""
+        self.from_standby: Counter[str] = Counter()
         self.failed_stable: Job | None = None
         """A stable version that found no node."""
         self._placers: dict[tuple[str, int], Placer] = {}
@@ -109,15 +114,30 @@ class Placing:
         replacements: Sequence[Replacement],
         placements: Sequence[Placement],
         names: Mapping[str, NameIndex],
+        standbys: Iterable[Standby] = (),
     ) -> None:
-        """Place the replacements of running allocations, then the stable version, then the rest in the given order."""
+        """Place repairs, then updates, then canaries and added slots. Unused turns go to the updates on standby."""
         self._names = dict(names)
         if self.job.is_gang:
             members = [(item.group, item.stop) for item in replacements] + [(item.group, None) for item in placements]
             self._quota.expect((self._placer(self.job, group).ask, leaving) for group, leaving in members)
+        if self.job.version:
+            self._fill([item for item in placements if self._versions.is_repair(item)])
+            placements = [item for item in placements if not self._versions.is_repair(item)]
         for item in replacements:
             missing = Placement(name=item.name, group=item.group, previous=item.stop)
             self._place(missing, self._versions.current, stop_because=item.because)
+        self._fill(placements)
+        for standby in standbys:
+            self._use_turns(standby)
+        if self.job.all_at_once:
+            for name in self.failed:
+                self._take_back(name)
+        if not (self.failed and self.job.is_gang):
+            add_extras(self.job, self._quota, into=self.draft)
+
+    def _fill(self, placements: Sequence[Placement]) -> None:
+        """Fill empty slots: with the stable version first, and otherwise in the given order."""
         ordered = sorted(placements, key=attrgetter("is_downgrade"), reverse=True)
         runs = groupby(ordered, key=lambda item: (item.group.name, self._versions.of(item), self._is_simple(item)))
         for (name, version, is_simple), items in runs:
@@ -127,16 +147,23 @@ class Placing:
                 is_simple
                 and group is not None
                 and len(waiting) > 1
-                and (name, version.job.version) not in self._exhausted
+                and _need(waiting[0], version.job, group) not in self._exhausted
             ):
                 waiting = self._place_many(waiting, version, group)
             for missing in waiting:
                 self._place(missing, version, stop_because="")
-        if self.job.all_at_once:
-            for name in self.failed:
-                self._take_back(name)
-        if not (self.failed and self.job.is_gang):
-            add_extras(self.job, self._quota, into=self.draft)
+
+    def _use_turns(self, standby: Standby) -> None:
+        """Update further allocations, until as many slots have the current version as the rollout admits."""
+        name = standby.group.name
+        for alloc in standby.allocs:
+            if self.admitted[name] >= standby.turns:
+                return
+            update = Placement(name=alloc.name, group=standby.group, previous=alloc)
+            if self._try(update, self._versions.current, stop_because=descriptions.UPDATING):
+                self.from_standby[name] += 1
+            else:
+                self.draft.take_back_stop(alloc.id)
 
     def failed_placers(self) -> dict[str, Placer]:
         """The selectors of the groups that found no node among all nodes of the job's current version."""
@@ -156,7 +183,7 @@ class Placing:
             self.draft.take_back(done.alloc)
             self.draft.take_back_evictions(done.victims)
             self._give_up(done.missing, is_stopped=done.is_replacement)
-        self.preempted[group] = 0
+        self.preempted[group] = self.admitted[group] = self.from_standby[group] = 0
 
     def _is_simple(self, missing: Placement) -> bool:
         """Whether the placement has no reschedule penalty and no sticky node."""
@@ -201,22 +228,26 @@ class Placing:
         """Place one allocation of this version, or record why the version finds no node."""
         job = version.job
         group = job.group(missing.group.name) or missing.group
-        if (group.name, job.version) in self._exhausted:
+        leaving = missing.previous if stop_because else None
+        if self._exhausted and _need(missing, job, group, leaving) in self._exhausted:
             return False
         ask = self._placer(job, group).ask
-        previous = missing.previous
-        if stop_because and previous is not None:
-            self.draft.stop(previous, because=stop_because)
-        leaving = previous if stop_because else None
+        if leaving is not None:
+            self.draft.stop(leaving, because=stop_because)
         admission = self._quota.choose(ask, leaving, partial(self._select, job, group, missing))
         choice = admission.choice
         if choice is None:
-            explain = partial(self._explain, self._placer(job, group), missing.name)
-            self.failed.setdefault(group.name, self._quota.failure(ask, admission, explain))
-            self._exhausted.add((group.name, job.version))
+            if group.name not in self.failed or leaving is None:
+                explain = partial(self._explain, self._placer(job, group), missing.name)
+                self.failed.setdefault(group.name, self._quota.failure(ask, admission, explain))
+            elif self.failed_stable is not None:
+                self.eligibility.escaped = True  # the classes were judged for another version
+            self._exhausted.add(_need(missing, job, group, leaving))
             if job is not self.job:
                 self.failed_stable = job
             return False
+        if leaving is not None:  # the stop may have freed more than the update takes
+            self._exhausted.clear()
         score = NodeScore(scores=choice.scores, norm_score=choice.final)
         alloc = self._allocation(missing, version, group, choice.row, choice.grant, score)
         if choice.victims:
@@ -262,6 +293,8 @@ class Placing:
             if missing.is_reschedule and missing.previous is not None:
                 self.draft.note_on_stop(marked(missing.previous, OK))
         is_current = allocs[0].job_version == self.job.version
+        if is_current:
+            self.admitted[allocs[0].task_group] += len(allocs)
         if self.job.all_at_once and is_current:  # a version that does not fit must not undo a repair
             done = (Done(item, alloc, victims, is_replacement) for item, alloc in zip(items, allocs, strict=True))
             self._done.setdefault(items[0].group.name, []).extend(done)
@@ -391,7 +424,7 @@ class Placing:
     def _name(self, missing: Placement) -> str:
         """The requested name, unless that name is a duplicate and another name is free (R-2371)."""
         names = self._names.get(missing.group.name)
-        if names is None or missing.previous is None:
+        if names is None or missing.previous is None or missing.is_canary:  # a canary shares its slot's name
             return missing.name
         name, self._names[missing.group.name] = names.instead_of(missing.name, index_of(missing.previous))
         return name
@@ -420,6 +453,12 @@ def placer_for(
         shard=shard,
         ties=ties_of(job, group.name),
     )
+
+
+def _need(missing: Placement, job: Job, group: TaskGroup, leaving: Allocation | None = None) -> Hashable:
+    """Placements with equal needs fit or fail together. An update can also use what its predecessor frees."""
+    slot = missing.name if slots_differ(group) else ""
+    return group.name, job.version, slot, leaving and (leaving.node_id, leaving.job_version)
 
 
 def _wants_home(group: TaskGroup) -> bool:

@@ -27,9 +27,11 @@ from orch.model.evaluation import (
 )
 from orch.model.evaluation import PENDING as WAITING
 from orch.model.job import SYSTEM, Job, TaskGroup
+from orch.model.job_releases import releases_of
 from orch.reconcile import descriptions, reconcile_nodes
 from orch.reconcile.allocs import AllocSet, by_group
 from orch.reconcile.changes import Placement, ReconcileResult
+from orch.reconcile.continuation import continued, to_store
 from orch.reconcile.facts import health_of, lost_after
 from orch.reconcile.node import without_needless_trial
 from orch.reconcile.rollout import is_held
@@ -52,7 +54,7 @@ from orch.scheduling.quota_gate import Admission, QuotaGate
 from orch.scheduling.quota_wait import waiting_for_quota
 from orch.scheduling.ranking.select import BINPACK, Choice, Placer, Shard
 from orch.scheduling.settings import settings_for
-from orch.scheduling.system_nodes import feasible_rows, is_excluded, scope_rows, slot_rows
+from orch.scheduling.system_nodes import awaits_repair, feasible_rows, is_excluded, scope_rows, slot_rows
 from orch.scheduling.system_rollout import GroupProgress, deployment_for, plan_canaries, roll_out
 from orch.scheduling.view import ClusterView
 
@@ -76,7 +78,8 @@ def attempt_system(
     candidates = ready_nodes(view, job)
     in_scope = scope_rows(view, bundle.scope)
     in_pool = candidate_rows(view, job.node_pool, ("*",)) & ~view.ready[: view.size] & in_scope
-    deployment = deployment_for(job, bundle.deployment)
+    releases = releases_of(job, bundle.versions, bundle.pruned)
+    deployment = deployment_for(job, continued(bundle.deployment, releases, bundle.allocs))
     rows = slot_rows(view, job, bundle.versions, deployment) & in_scope
     lose_stopped(bundle, view, into=draft)
     result = reconcile_nodes(
@@ -90,6 +93,7 @@ def attempt_system(
             deployment=deployment,
             allocs=bundle.allocs,
             versions=versions,
+            releases=releases,
         ),
         explain=explain,
     )
@@ -191,7 +195,8 @@ class _Run:
             if alloc.id in updates:
                 self.counts[name]["destructive_update"] -= 1
                 self.counts[name]["in_place_update" if is_admitted else "ignore"] += 1
-                self.progress[name].unfinished += 1
+                is_joining = self.deployment is None or alloc.deployment_id != self.deployment.id
+                self.progress[name].unfinished += is_joining or not is_admitted
             if is_admitted and not alloc.is_terminal:
                 deployment_id = self.deployment.id if self.deployment else ""
                 if alloc.deployment_id != deployment_id:
@@ -216,6 +221,8 @@ class _Run:
         else:
             max_parallel = (group.update and group.update.max_parallel) or self.job.update.max_parallel or len(outdated)
             limit = replace(admission, is_canarying=False).update_limit(max_parallel, self._on_trial(name, own))
+        if self.bundle.quota is not None and awaits_repair(self.result.stops, self.view):
+            limit = 0  # an update would take the quota that the repair needs
         may_exclude = has_nodes and not is_held(self.deployment) and not (is_canary and progress.desired_canaries)
         for alloc in outdated:
             item = Placement(name=alloc.name, group=group, node_id=alloc.node_id, previous=alloc, is_canary=is_canary)
@@ -463,8 +470,8 @@ class _Run:
             canaries = roll_out(self.job, self.deployment, self.kept, self.counts, self.progress, into=self.draft)
             for name, number in canaries.items():
                 self.counts[name]["canary"] = number
-            if self.draft.deployment == self.bundle.deployment:  # an unchanged deployment needs no plan
-                self.draft.deployment = None
+        if not self.job.stop:
+            self.draft.deployment = to_store(self.draft.deployment or self.deployment, self.bundle.deployment)
         updates = {name: DesiredUpdates(**_positive(counts)) for name, counts in self.counts.items()}
         evaluation = self.bundle.eval
         groups = () if self.job.stop else self.job.task_groups

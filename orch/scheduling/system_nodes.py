@@ -11,6 +11,7 @@ from orch.model.constraint import Constraint
 from orch.model.deployment import FAILED, Deployment
 from orch.model.job import SYSTEM, Job, TaskGroup
 from orch.model.node import Node
+from orch.reconcile.changes import Stop
 from orch.scheduling.arrays import Bools
 from orch.scheduling.ask import Ask
 from orch.scheduling.feasibility.feasible import feasibility_for, ready_nodes, unmet_constraints
@@ -44,6 +45,12 @@ def feasible_rows(view: ClusterView, job: Job, group: TaskGroup) -> Bools:
     """The ready nodes that could run the group if they were empty."""
     rows: Bools = ready_nodes(view, job).rows & feasibility_for(view, Ask(job, group)).fine
     return rows
+
+
+def awaits_repair(stops: Iterable[Stop], view: ClusterView) -> bool:
+    """Whether `alloc stop` empties a slot on a ready node. The evaluation after the task's exit fills that slot."""
+    nodes = (view.node(stop.alloc.node_id) for stop in stops if stop.counted_as == "migrate")
+    return any(node is not None and node.is_ready for node in nodes)
 
 
 def is_excluded(node: Node, job: Job, running: Job, group: str) -> bool:

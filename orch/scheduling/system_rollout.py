@@ -56,7 +56,7 @@ def plan_canaries(admission: Admission, allocs: Iterable[Allocation], updates: i
     group = admission.group
     assert group.update is not None and admission.is_canarying, "only an update block asks for canaries"
     own = [alloc for alloc in allocs if alloc.task_group == group.name]
-    into.canaries = tuple(alloc.id for alloc in own if alloc.is_canary and not is_older(alloc, admission.job))
+    into.canaries = tuple(alloc.id for alloc in own if alloc.is_canary and admission.is_current(alloc))
     share = ceil(group.update.canary * (updates + len(into.canaries)) / 100)
     into.desired_canaries = min(share, group.update.max_parallel)
     return 0 if is_held(admission.deployment) else into.desired_canaries - len(into.canaries)

@@ -1,6 +1,6 @@
 """Guarantees 2 to 5 of `docs/guarantees.md`, checked after every command by the simulator and the model checker.
 
-The checks read only stored records, and share no code with the reconciler.
+The checks read only stored records, and share no code with the reconciler. They know a release by its content.
 """
 
 from __future__ import annotations
@@ -22,8 +22,12 @@ class Guarantees:
     """`is_concurrent`: a plan may be committed after a pause or a failure that its scheduler has not seen."""
 
     def __init__(self, *, is_concurrent: bool) -> None:
-        self._is_concurrent = is_concurrent
+        self.is_concurrent = is_concurrent
         self._status_since: dict[str, int] = {}
+        self._release_since: dict[int, int] = {}
+        """The first version with each job's current content, by the job's create index."""
+        self.rejected: dict[int, int] = {}
+        """The index at which a job's current content was found bad, by the job's create index."""
         self._run_since: dict[int, int] = {}
         """The first version of each batch job's current run, by the job's create index."""
         self.finished: dict[tuple[int, str], int] = {}
@@ -37,10 +41,31 @@ class Guarantees:
                 case Job() as job if before is not None and job.version != before.version:
                     if before.stop or before.status == DEAD or _work(job) != _work(before):
                         self._run_since[job.create_index] = job.version
+                    if job.is_multiregion or content(job) != content(before):
+                        self._release_since[job.create_index] = job.version
+                        self.rejected.pop(job.create_index, None)
                 case Deployment() as deployment if before is None or before.status != deployment.status:
                     self._status_since[deployment.id] = state.index
+                    self._note_verdict(deployment, state)
                 case Allocation() as alloc:
                     self._check_alloc(before, alloc, state)
+
+    def is_current(self, record: Allocation | Deployment) -> bool:
+        """Whether the job's content has not changed since the record's version."""
+        return record.job_version >= self._release_since.get(record.job_create_index, 0)
+
+    def _note_verdict(self, deployment: Deployment, state: Snapshot) -> None:
+        if deployment.status != FAILED or not self.is_current(deployment):
+            return
+        has_unhealthy = any(group.unhealthy_allocs for group in deployment.task_groups.values())
+        if "capacity" not in deployment.status_description or (has_unhealthy and not self.is_concurrent):
+            self.rejected[deployment.job_create_index] = state.index
+        if self.is_concurrent or has_unhealthy or state.level < 5:
+            return
+        is_sound = all(_is_healthy(alloc) for alloc in state.allocs_by_deployment(deployment.id))
+        is_blocked = state.blocked_evals_by_job(deployment.namespace, deployment.job_id)
+        if is_sound and is_blocked and deployment.status_description.endswith("deadline"):
+            raise Violation("guarantee 1", "a release is rejected for lack of capacity")
 
     def _check_alloc(self, before: Allocation | None, alloc: Allocation, state: Snapshot) -> None:
         job = state.job(alloc.namespace, alloc.job_id)
@@ -55,24 +80,43 @@ class Guarantees:
         if job.type != SYSTEM:
             _check_single_copy(before, alloc, state)
         if job.type in (SERVICE, SYSTEM) and not before.is_terminal and alloc.desired_status == STOP:
-            _check_successor(alloc, job, state, is_concurrent=self._is_concurrent)
+            _check_successor(alloc, job, state, is_concurrent=self.is_concurrent)
 
     def _check_admitted(self, before: Allocation | None, alloc: Allocation, job: Job, state: Snapshot) -> None:
         deployment = state.latest_deployment(job.namespace, job.id)
-        if deployment is None or not deployment.job_version == alloc.job_version == job.version:
+        if deployment is None or not self.is_current(deployment):
             return
-        stable = stable_version(job, state)
-        if stable is None or stable.version == job.version or stable.group(alloc.task_group) is None:
+        stable = stable_version(job, state, alloc.task_group)
+        if stable is None or content(stable) == content(job):
+            return
+        others = _others_in_slot(alloc, job, state)
+        if not self.is_current(alloc):
+            if before is None and job.create_index not in self.rejected and not self.is_concurrent:
+                self._check_no_return(alloc, others)
+            return
+        if before is not None and self.is_current(before):
             return
         group = deployment.task_groups.get(alloc.task_group)
         if before is None and group and group.desired_canaries and not group.promoted and not alloc.is_canary:
             raise Violation("guarantee 2", f"{_name(alloc)} is no canary, and its version is not promoted")
         evaluation = state.eval(alloc.eval_id)
-        if self._is_concurrent and evaluation and evaluation.create_index < self._status_since.get(deployment.id, 0):
+        if self.is_concurrent and evaluation and evaluation.create_index < self._status_since.get(deployment.id, 0):
             return
-        had_slot = any(other.job_version == job.version for other in _others_in_slot(alloc, job, state))
-        if deployment.status == FAILED or (deployment.status == PAUSED and not had_slot):
-            raise Violation("guarantee 2", f"{_name(alloc)} takes a slot, and its deployment is {deployment.status}")
+        if job.create_index in self.rejected:
+            raise Violation("guarantee 2", f"{_name(alloc)} takes a slot, and its release has failed")
+        if deployment.status == PAUSED and not any(map(self.is_current, others)):
+            raise Violation("guarantee 2", f"{_name(alloc)} takes a slot, and its deployment is paused")
+
+    def _check_no_return(self, alloc: Allocation, others: Sequence[Allocation]) -> None:
+        last = max(others, key=lambda other: other.create_index, default=None)
+        if (
+            last is not None
+            and self.is_current(last)
+            and _is_healthy(last)
+            and last.deployment_id
+            and not last.is_canary
+        ):
+            raise Violation("guarantee 1", f"{_name(alloc)} returns a healthy slot to an older release")
 
     def _check_repeat(self, before: Allocation | None, alloc: Allocation) -> None:
         slot = (alloc.job_create_index, alloc.name)
@@ -82,11 +126,19 @@ class Guarantees:
             self.finished[slot] = alloc.job_version
 
 
-def stable_version(job: Job, state: Snapshot) -> Job | None:
-    """The newest version that is marked stable, since the job was last stopped."""
+def content(job: Job) -> object:
+    """What a version runs, and where: all that the checked jobs vary, apart from their counts."""
+    return job.stop, job.priority, job.datacenters, job.node_pool, job.constraints, job.update, job.orch, _work(job)
+
+
+def stable_version(job: Job, state: Snapshot, name: str) -> Job | None:
+    """The newest version that is marked stable, since other content last left the group stopped or empty."""
+    newer = job
     for version in state.job_versions(job.namespace, job.id):
-        if version.stop:
+        group = version.group(name)
+        if version.stop or group is None or (not group.count and content(version) != content(newer)):
             return None
+        newer = version
         if version.stable:
             return version
     return None
@@ -136,6 +188,10 @@ def _others_in_slot(alloc: Allocation, job: Job, state: Snapshot) -> list[Alloca
         for other in state.allocs_by_job(job.namespace, job.id)
         if other.id != alloc.id and other.name == alloc.name and (job.type != SYSTEM or other.node_id == alloc.node_id)
     ]
+
+
+def _is_healthy(alloc: Allocation) -> bool:
+    return alloc.deployment_status is not None and alloc.deployment_status.healthy is True
 
 
 def _work(job: Job) -> object:

@@ -9,6 +9,7 @@ from typing import Any, Final, final
 from orch.broker.apply import plan_command
 from orch.broker.queues import LeaderQueues
 from orch.broker.verify import verify_plan
+from orch.model.bundle import EvalBundle
 from orch.model.command import Command, EvalUpdate, Event
 from orch.model.evaluation import Evaluation, Plan
 from orch.model.values import MILLISECOND
@@ -108,15 +109,26 @@ class LoneLeader:
 
     def _schedule(self, evaluation: Evaluation, token: str) -> None:
         self.view.apply(self.store.view_delta(self.view.index))
-        evaluator = Evaluator(self.queues.bundle(self.state, evaluation, token), self.view, now=self.now, seed=token)
+        self._process(self.queues.bundle(self.state, evaluation, token), self.view)
+
+    def _process(self, bundle: EvalBundle, view: ClusterView) -> None:
+        """Run a scheduler whose bundle and view may be out of date, and apply its plans."""
+        evaluation, token = bundle.eval, bundle.token
+        is_stale = bundle.index < self.store.index
+        evaluator = Evaluator(bundle, view, now=self.now, seed=token)
         request = evaluator.begin()
         while not isinstance(request, Finish):
             if isinstance(request, Plan):
                 result = verify_plan(self.state, request)
-                if result.refresh_index:
+                if result.refresh_index and not is_stale:
                     raise Violation("guarantee 1", "the plan applier rejects a plan that was made on the newest state")
                 self.write((plan_command(self.state, request, result, now=self.now, ids=self.ids),))
-                request = evaluator.resume(Committed(result=result))
+                fresh = None
+                if result.refresh_index:
+                    view.apply(self.store.view_delta(view.index))
+                    fresh = self.queues.bundle(self.state, evaluation, token)
+                    is_stale = False
+                request = evaluator.resume(Committed(result=result, bundle=fresh))
             else:
                 self.write((EvalUpdate(evals=request.evals),))
                 request = evaluator.resume()

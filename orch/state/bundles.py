@@ -50,6 +50,7 @@ def eval_bundle(
         index=view.index,
         job=job,
         versions=versions,
+        pruned=tuple(version.version for version in view.kept_versions(*key)) if versions else (),
         allocs=_completed_as_stubs(allocs, job) if job is not None and array_limit(job) and not job.is_gang else allocs,
         windows=windows,
         scope=scope,

@@ -31,7 +31,13 @@ def active_deployment(deployment_id: str, view: Snapshot) -> Deployment:
 
 def write_status(update: DeploymentStatusUpdate, view: Snapshot, *, into: Tables) -> None:
     """Update a deployment's status. Success marks its job version stable (R-176)."""
-    found = active_deployment(update.deployment_id, view)
+    found = view.deployment(update.deployment_id)
+    if update.is_note:
+        if found is not None and found.status == update.status:
+            into.deployment.put(replace(found, status_description=update.status_description, modify_index=view.index))
+        return
+    if found is None or not found.lacks_capacity:
+        found = active_deployment(update.deployment_id, view)
     groups = found.task_groups
     if update.status in (states.RUNNING, states.PAUSED):
         groups = {name: _restart_deadline(group, update.updated_at) for name, group in groups.items()}
@@ -40,6 +46,7 @@ def write_status(update: DeploymentStatusUpdate, view: Snapshot, *, into: Tables
             found,
             status=update.status,
             status_description=update.status_description,
+            lacks_capacity=update.lacks_capacity,
             task_groups=groups,
             modify_index=view.index,
             modify_time=update.updated_at,
@@ -68,6 +75,7 @@ def write_planned(planned: Deployment, view: Snapshot, *, into: Tables) -> None:
         is_decided = states.PAUSED in (existing.status, planned.status) or not existing.is_active
         if is_decided and planned.is_active and planned.modify_index:
             planned = replace(planned, status=existing.status, status_description=existing.status_description)
+        planned = replace(planned, lacks_capacity=existing.lacks_capacity)
         merged = dict(existing.task_groups)
         for name, group in planned.task_groups.items():
             merged[name] = _merge_group(merged.get(name), group)
@@ -105,6 +113,14 @@ def count_placed(born: Sequence[Allocation], view: Snapshot, *, into: Tables) ->
         require_progress_by=_deadline(group, first, 1, 0),
     )
     into.deployment.put(_with_group(found, first.task_group, counted, last.modify_time, view.index))
+    if found.lacks_capacity:
+        resumed = DeploymentStatusUpdate(
+            deployment_id=found.id,
+            status=states.RUNNING,
+            status_description=states.IS_RUNNING,
+            updated_at=last.modify_time,
+        )
+        write_status(resumed, view, into=into)
 
 
 def count_progress(changes: Iterable[tuple[Allocation, Allocation]], view: Snapshot, *, into: Tables) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Mapping
+from itertools import takewhile
 from typing import Final
 
 from msgspec.structs import replace
@@ -11,6 +12,7 @@ from orch.model.errors import Conflict, NotFound
 from orch.model.history import GroupSummary, JobSubmission, JobSummary, StoredSubmission
 from orch.model.job import Job, TaskGroup
 from orch.model.job_policies import ScalingPolicy
+from orch.model.job_releases import releases_of
 from orch.model.run_data import OWN_VARIABLE_KEY, variable_path
 from orch.model.values import FrozenMap
 from orch.state.snapshot import Snapshot
@@ -18,7 +20,7 @@ from orch.state.status import count_child, job_status
 from orch.state.tables import Tables, scaling_target
 
 TRACKED_VERSIONS: Final = 6
-"""Number of job versions kept, not counting tagged versions (R-105)."""
+"""Number of job versions kept, and of releases, not counting tagged versions (R-105)."""
 
 
 def write_job(
@@ -132,12 +134,13 @@ def _extend_summary(job: Job, view: Snapshot, *, into: Tables) -> None:
 def _write_version(job: Job, view: Snapshot, *, into: Tables) -> None:
     others = [found for found in view.job_versions(job.namespace, job.id) if found.version != job.version]
     versions = sorted([job, *others], key=lambda version: -version.version)
-    surplus = _surplus_version(versions)
-    into.job_version.put(tuple(version for version in versions if version is not surplus))
-    if surplus is not None:
-        into.job_submission.delete((job.namespace, job.id, surplus.version))
-        if _is_carried(surplus, view):
-            into.kept_version.put(surplus)
+    surplus = _surplus_versions(versions, view)
+    into.job_version.put(tuple(version for version in versions if version.version not in surplus))
+    for version in versions if surplus else ():
+        if version.version in surplus:
+            into.job_submission.delete((job.namespace, job.id, version.version))
+            if _is_carried(version, view):
+                into.kept_version.put(version)
 
 
 def _is_carried(version: Job, view: Snapshot) -> bool:
@@ -152,13 +155,36 @@ def drop_kept_versions(namespace: str, job_id: str, view: Snapshot, *, into: Tab
             into.kept_version.delete((namespace, job_id, version.version))
 
 
-def _surplus_version(versions: list[Job]) -> Job | None:
-    """The version to prune: the oldest untagged version, unless it is the only stable version (R-105)."""
+def _surplus_versions(versions: list[Job], view: Snapshot) -> set[int]:
+    """The versions to prune: the oldest untagged versions, except the newest stable version (R-105)."""
     untagged = [version for version in versions if version.version_tag is None]
     if len(untagged) <= TRACKED_VERSIONS:
-        return None
-    newest_stable = next((position for position, version in enumerate(untagged) if version.stable), -1)
-    return untagged[TRACKED_VERSIONS - 1 if newest_stable == TRACKED_VERSIONS else TRACKED_VERSIONS]
+        return set()
+    stable = next((version for version in untagged if version.stable), None)
+    stable_first = sorted(untagged, key=lambda version: version is not stable)
+    if view.level < 5:
+        return {untagged[TRACKED_VERSIONS - (untagged[TRACKED_VERSIONS] is stable)].version}
+    return {version.version for version in stable_first[TRACKED_VERSIONS:]} - _release_versions(untagged, view)
+
+
+def _release_versions(versions: list[Job], view: Snapshot) -> set[int]:
+    """What scaling must not prune: the last releases, and the versions by which a rollout is continued."""
+    job = versions[0]
+    releases = releases_of(job, versions)
+    stable = next((release for release in releases if release.is_stable), None)
+    stable_first = sorted(releases, key=lambda release: release is not stable)
+    kept = {release.newest.version for release in stable_first[:TRACKED_VERSIONS]}
+    current = releases[0]
+    if len(releases) > 1 and not current.is_stable:
+        unproven = list(takewhile(lambda release: release is not stable, releases))
+        for group in job.task_groups:
+            scaled = next((release for release in unproven if release.is_scaled(group.name)), None)
+            if scaled is not None:  # its two ends show that the count was set by scaling
+                kept |= {scaled.newest.version, scaled.versions[-1].version}
+        deployment = view.latest_deployment(job.namespace, job.id)
+        if deployment is not None and current.includes(deployment.job_version, deployment.job_create_index):
+            kept.add(deployment.job_version)
+    return kept
 
 
 def _write_policies(job: Job, view: Snapshot, *, into: Tables) -> None:

@@ -11,8 +11,9 @@ from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
 from orch.model.errors import Conflict, NotFound
-from orch.model.job import is_stopped
+from orch.model.job import BATCH, SERVICE, is_stopped
 from orch.model.packed_metric import packed_metric
+from orch.model.slots import is_pinned
 from orch.model.volume import HostVolumeClaim, VolumeRequest
 from orch.state.deployments import count_placed
 from orch.state.snapshot import Snapshot
@@ -41,6 +42,8 @@ def _place_block(block: list[Allocation], view: Snapshot, *, into: Tables) -> li
     first = block[0]
     if is_stopped(view.job(first.namespace, first.job_id)):
         return []
+    if view.level >= 5:
+        block = [_with_hold(alloc, view) for alloc in block]
     born = _share(block, view)
     count_placed(born, view, into=into)
     count_started(born, view, into=into)
@@ -53,6 +56,19 @@ def _place_block(block: list[Allocation], view: Snapshot, *, into: Tables) -> li
         for alloc in born:
             _claim_volumes(alloc, sticky, view, into=into)
     return born
+
+
+def _with_hold(alloc: Allocation, view: Snapshot) -> Allocation:
+    """The allocation with the stopping allocations of its slot that allow no second copy (R-144)."""
+    slot = (alloc.namespace, alloc.job_id, alloc.name)
+    if not view.has_stopping_allocs(*slot) or alloc.is_canary:
+        return alloc
+    held_for = []
+    for other in view.stopping_allocs(*slot):
+        job = view.job_of(other)
+        if job is not None and job.type in (SERVICE, BATCH) and is_pinned(other, job.group(other.task_group)):
+            held_for.append(other.id)
+    return replace(alloc, held_for=tuple(sorted(held_for)))
 
 
 def _share(block: list[Allocation], view: Snapshot) -> list[Allocation]:

@@ -15,6 +15,7 @@ from orch.model.evaluation import JOB_REGISTER, Evaluation
 from orch.model.holds import array_limit
 from orch.model.job import BATCH, PENDING, RUNNING, Job, TaskGroup
 from orch.model.node import is_unreachable
+from orch.model.slots import slots_differ
 from orch.state.progress import JobProgress, SettledSlots, index_in_name, is_current
 from orch.state.snapshot import Snapshot
 
@@ -27,6 +28,8 @@ def slot_windows(view: Snapshot, job: Job, evaluation: Evaluation) -> dict[str, 
     if job.type != BATCH or not _is_worthwhile(job, evaluation):
         return {}
     if job.stop or job.is_gang or is_array(job) or any(map(_may_run_when_lost, job.task_groups)):
+        return {}
+    if any(map(slots_differ, job.task_groups)):  # a later slot may fit where the first slots do not
         return {}
     progress = view.job_progress(job.namespace, job.id)
     open_allocs = progress.open()

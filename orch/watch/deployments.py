@@ -9,7 +9,7 @@ A command that is not in the state after `RETRY_DELAY` was lost, and is decided 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final, final
 
 from orch.model.alloc import FAILED, RUN, Allocation, DesiredTransition
@@ -27,7 +27,7 @@ from orch.model.timer_heap import TimerHeap
 from orch.model.values import MILLISECOND, SECOND
 from orch.state.apply_multiregion import part_of
 from orch.state.snapshot import Snapshot
-from orch.watch import rollout
+from orch.watch import overdue, rollout
 
 PUSH_DELAY: Final = 1250 * MILLISECOND
 """How long a deployment's health reports are batched before its job is re-evaluated (R-765)."""
@@ -39,6 +39,7 @@ MAX_ALLOCS: Final = 10_000
 
 FAILED_ALLOCS: Final = "Failed due to unhealthy allocations"
 FAILED_DEADLINE: Final = "Failed due to progress deadline"
+FAILED_CAPACITY: Final = f"{FAILED_DEADLINE} - resumes when there is capacity"
 
 
 @final
@@ -54,7 +55,7 @@ class DeploymentWatcher:
         """Schedule a check of every active or successful deployment."""
         self._next_check, self._pushes = TimerHeap(), {}
         for found in snapshot.deployments():
-            if found.is_active or found.status == SUCCESSFUL:
+            if found.is_undecided or found.status == SUCCESSFUL:
                 self._next_check.put(found.id, now)
 
     def observe(self, events: Iterable[Event], *, now: int) -> None:
@@ -89,13 +90,18 @@ class DeploymentWatcher:
 
     def _check(self, snapshot: Snapshot, deployment_id: str, now: int) -> Iterator[Command]:
         deployment = snapshot.deployment(deployment_id)
-        if deployment is None or not deployment.is_active:
+        if deployment is None or not deployment.is_undecided:
             self._pushes.pop(deployment_id, None)
             if deployment is not None and deployment.status == SUCCESSFUL:
                 yield from self._catch_up(snapshot, deployment, now)
             return
         allocs = snapshot.allocs_by_deployment(deployment_id)
-        command = self._end(snapshot, deployment, allocs, now)
+        if deployment.lacks_capacity:  # no deadline runs, but failed allocations are still replaced
+            yield from self._push(snapshot, deployment, allocs, now)
+            self._plan_next_check(deployment, ())
+            return
+        behind = rollout.deadlines(deployment, allocs)
+        command = self._end(snapshot, deployment, allocs, behind, now)
         if command is None and deployment.status == BLOCKED and not _is_held(snapshot, deployment):
             command = succeed(deployment, now)
         if command is None and rollout.may_promote(deployment, allocs):
@@ -106,7 +112,10 @@ class DeploymentWatcher:
             yield command
             return
         yield from self._push(snapshot, deployment, allocs, now)
-        self._plan_next_check(deployment, allocs)
+        note_time = None if behind else overdue.note_time(snapshot, deployment)
+        if command := overdue.note(snapshot, deployment, is_overdue=note_time is not None and note_time <= now):
+            yield command
+        self._plan_next_check(deployment, behind.values() if note_time is None else [max(note_time, now + RETRY_DELAY)])
 
     def _catch_up(self, snapshot: Snapshot, deployment: Deployment, now: int) -> Iterator[Command]:
         """Re-evaluate the job if an allocation failed after it had been healthy.
@@ -124,15 +133,20 @@ class DeploymentWatcher:
         self._next_check.put(deployment.id, now + RETRY_DELAY)
         yield EvalUpdate(evals=(rollout.push(snapshot, deployment, now=now, ids=self._ids),))
 
-    def _plan_next_check(self, deployment: Deployment, allocs: tuple[Allocation, ...]) -> None:
-        times = list(rollout.deadlines(deployment, allocs).values())
+    def _plan_next_check(self, deployment: Deployment, deadlines: Iterable[int]) -> None:
+        times = list(deadlines)
         if deployment.id in self._pushes:
             times.append(self._pushes[deployment.id])
         if times:
             self._next_check.put(deployment.id, min(times))
 
     def _end(
-        self, snapshot: Snapshot, deployment: Deployment, allocs: tuple[Allocation, ...], now: int
+        self,
+        snapshot: Snapshot,
+        deployment: Deployment,
+        allocs: tuple[Allocation, ...],
+        behind: Mapping[str, int],
+        now: int,
     ) -> Command | None:
         """Fail the deployment for an unhealthy allocation without retries (R-766), or at its deadline (R-768)."""
         job = rollout.job_of(snapshot, deployment)
@@ -145,11 +159,16 @@ class DeploymentWatcher:
         if hopeless:
             revert = any(groups[name].auto_revert for name in hopeless)
             return rollout.fail(snapshot, deployment, FAILED_ALLOCS, revert=revert, now=now, ids=self._ids)
-        behind = rollout.deadlines(deployment, allocs)
-        if min(behind.values(), default=now + 1) > now:
+        late = [name for name, deadline in behind.items() if deadline <= now]
+        if not late:
             return None
         updates = [None if job is None or (group := job.group(name)) is None else group.update for name in behind]
         revert = any(update is not None and update.auto_revert for update in updates)
+        has_slots = any(rollout.is_healthy(alloc) and not alloc.is_canary for alloc in allocs)
+        if (has_slots or not revert) and overdue.lacks_only_capacity(snapshot, deployment, allocs, late):
+            return rollout.fail(
+                snapshot, deployment, FAILED_CAPACITY, revert=False, now=now, ids=self._ids, lacks_capacity=True
+            )
         return rollout.fail(snapshot, deployment, FAILED_DEADLINE, revert=revert, now=now, ids=self._ids)
 
     def _push(

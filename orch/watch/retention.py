@@ -11,6 +11,7 @@ from orch.model.gang import is_on_node
 from orch.model.job import BATCH, DEAD, SERVICE, SYSBATCH, SYSTEM, Job
 from orch.model.node import READY
 from orch.model.slots import holders
+from orch.state.progress import index_in_name
 from orch.state.snapshot import Snapshot
 from orch.watch.rollout import is_healthy
 from orch.watch.successors import may_still_run
@@ -55,6 +56,9 @@ class Retention:
             return False
         if job.type == SYSBATCH:
             return True
+        group = job.group(alloc.task_group)
+        if job.type == SERVICE and job.version and group is not None and (not group.update or group.update.is_empty):
+            return index_in_name(alloc) < group.count  # without deployments, only the slot shows what it has run
         if job.type == SERVICE and job.stable:
             return alloc.job_version == job.version
         deployment = self._snapshot.latest_deployment(job.namespace, job.id)
@@ -63,7 +67,9 @@ class Retention:
     def _sets_deadline(self, alloc: Allocation) -> bool:
         """An active deployment's deadline counts from the end of a healthy allocation (R-768)."""
         deployment = self._snapshot.deployment(alloc.deployment_id)
-        return deployment is not None and deployment.is_active and is_healthy(alloc)
+        if deployment is None or not deployment.is_undecided or not is_healthy(alloc):
+            return False
+        return deployment.is_active or self.keeps_deployment(deployment)
 
     def _has_followup(self, alloc: Allocation) -> bool:
         followup = self._snapshot.eval(alloc.followup_eval_id)

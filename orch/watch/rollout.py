@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from orch.model import evaluation as evals
-from orch.model.alloc import Allocation
+from orch.model.alloc import UNKNOWN, Allocation
 from orch.model.command import DeploymentStatusUpdateRequest
 from orch.model.deployment import FAILED, PAUSED, RUNNING, Deployment, DeploymentStatusUpdate, GroupDeployment
 from orch.model.errors import UserError
@@ -14,6 +14,7 @@ from orch.model.evaluation import Evaluation
 from orch.model.exit_rules import REQUEUE, rule_of
 from orch.model.job import Job
 from orch.model.job_policies import ReschedulePolicy
+from orch.model.job_releases import releases_of
 from orch.spec.policy import admitted
 from orch.state.snapshot import Snapshot
 
@@ -60,12 +61,12 @@ def wants_canaries(group: GroupDeployment) -> bool:
     return group.desired_canaries > 0 and not group.promoted
 
 
-def deadlines(deployment: Deployment, allocs: Iterable[Allocation]) -> dict[str, int]:
+def deadlines(deployment: Deployment, allocs: Sequence[Allocation]) -> dict[str, int]:
     """The progress deadline of each group that lacks healthy allocations for its current step (R-768).
 
     Unlike in `GroupDeployment.healthy_allocs`, a healthy allocation that became terminal does not count: without
     capacity for its replacement, the deployment could neither succeed nor fail. A group that had completed the step and
-    then fell behind gets a full deadline from then on.
+    then fell behind gets a full deadline from then on. So does a late placement, until an allocation is unhealthy.
     """
     if deployment.status == PAUSED:
         return {}
@@ -75,7 +76,7 @@ def deadlines(deployment: Deployment, allocs: Iterable[Allocation]) -> dict[str,
     found: dict[str, int] = {}
     for name, group in deployment.task_groups.items():
         is_trial = wants_canaries(group)
-        wanted = group.desired_canaries if is_trial else group.desired_total
+        wanted = group.desired_canaries if is_trial and group.desired_total else group.desired_total
         counting = [alloc for alloc in healthy[name] if not is_trial or alloc.id in group.placed_canaries]
         ends = [alloc.modify_time for alloc in counting if alloc.is_terminal]
         if not group.require_progress_by or len(counting) - len(ends) >= wanted:
@@ -83,7 +84,16 @@ def deadlines(deployment: Deployment, allocs: Iterable[Allocation]) -> dict[str,
         found[name] = group.require_progress_by
         if ends and group.healthy_allocs >= wanted:
             found[name] = max(found[name], max(ends) + group.progress_deadline)
+        starts = [alloc.create_time for alloc in allocs if alloc.task_group == name and lacks_health(alloc)]
+        if starts and not group.unhealthy_allocs:
+            found[name] = max(found[name], min(starts) + group.progress_deadline)
     return found
+
+
+def lacks_health(alloc: Allocation) -> bool:
+    """Whether the allocation's node has yet to report its health, and can do so."""
+    has_health = alloc.deployment_status is not None and alloc.deployment_status.healthy is not None
+    return not has_health and not alloc.is_terminal and alloc.client_status != UNKNOWN
 
 
 def may_promote(deployment: Deployment, allocs: Iterable[Allocation]) -> bool:
@@ -119,7 +129,14 @@ def push(snapshot: Snapshot, deployment: Deployment, *, now: int, ids: Ids) -> E
 
 
 def fail(
-    snapshot: Snapshot, deployment: Deployment, because: str, *, revert: bool, now: int, ids: Ids
+    snapshot: Snapshot,
+    deployment: Deployment,
+    because: str,
+    *,
+    revert: bool,
+    now: int,
+    ids: Ids,
+    lacks_capacity: bool = False,
 ) -> DeploymentStatusUpdateRequest:
     """Fail a deployment. With `revert`, the same write restores the job's newest stable version (R-769)."""
     job = None
@@ -127,7 +144,11 @@ def fail(
         job, because = rollback(snapshot, deployment, because)
     return DeploymentStatusUpdateRequest(
         deployment_update=DeploymentStatusUpdate(
-            deployment_id=deployment.id, status=FAILED, status_description=because, updated_at=now
+            deployment_id=deployment.id,
+            status=FAILED,
+            status_description=because,
+            updated_at=now,
+            lacks_capacity=lacks_capacity,
         ),
         eval=push(snapshot, deployment, now=now, ids=ids),
         job=job,
@@ -147,7 +168,20 @@ def rollback(snapshot: Snapshot, deployment: Deployment, because: str) -> tuple[
         )
     back = stable.changed(version_tag=None)  # the tag stays on the old version, since a tag names at most one version
     try:
-        back = admitted(back, snapshot.namespace(back.namespace))
+        back = admitted(_with_scaled_counts(back, versions), snapshot.namespace(back.namespace))
     except UserError as error:
         return None, f"{because} - not rolling back to stable job version {stable.version}: {error}"
     return back, f"{because} - rolling back to job version {stable.version}"
+
+
+def _with_scaled_counts(stable: Job, versions: Sequence[Job]) -> Job:
+    """The stable version with the counts that scaling has set since, where its scaling policies allow them."""
+    later = [release for release in releases_of(versions[0], versions) if release.newest.version > stable.version]
+    groups = []
+    for group in stable.task_groups:
+        scaled = next((release.newest.group(group.name) for release in later if release.is_scaled(group.name)), None)
+        count = (scaled or group).count
+        policy = group.scaling
+        is_allowed = policy is None or (policy.min <= count and (policy.max < 0 or count <= policy.max))
+        groups.append(group.changed(count=count) if is_allowed else group)
+    return stable.changed(task_groups=tuple(groups))

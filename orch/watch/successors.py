@@ -2,7 +2,7 @@
 
 A predecessor is a replaced allocation, or an earlier allocation of the same name. A job with one copy, such as a single
 writer, thus never has two. A predecessor whose node is down or disconnected cannot report its end, and is awaited
-only with `disconnect { replace = false }`.
+only with `disconnect { replace = false }`. That hold is stored in `Allocation.held_for`, from feature level 5 on.
 """
 
 from __future__ import annotations
@@ -24,19 +24,26 @@ MAX_CHAIN: Final = 32
 
 def is_new(alloc: Allocation) -> bool:
     """Whether the allocation should run, and its node has not reported on it yet."""
-    return alloc.client_status == PENDING and not alloc.task_states and not alloc.is_server_terminal
+    return alloc.client_status in (PENDING, UNKNOWN) and not alloc.task_states and not alloc.is_server_terminal
 
 
 def awaited(snapshot: Snapshot, alloc: Allocation) -> Allocation | None:
     """The allocation that must stop before `alloc` is sent to its node."""
+    if alloc.held_for and not alloc.is_server_terminal:
+        for before in filter(None, map(snapshot.alloc, alloc.held_for)):
+            if may_still_run(snapshot, before) and not _is_left_to_node(before, alloc):
+                return before
     if not is_new(alloc):
         return None
     for before in chain(_predecessors(snapshot, alloc), _namesakes(snapshot, alloc)):
-        # The node itself waits for a direct predecessor that it runs, and may take over that predecessor's disk.
-        is_left_to_node = before.id == alloc.previous_allocation and before.node_id == alloc.node_id
-        if not is_left_to_node and _is_stopping(snapshot, before):
+        if not _is_left_to_node(before, alloc) and _is_stopping(snapshot, before):
             return before
     return None
+
+
+def _is_left_to_node(before: Allocation, alloc: Allocation) -> bool:
+    """The node itself waits for a direct predecessor that it runs, and may take over that predecessor's disk."""
+    return before.id == alloc.previous_allocation and before.node_id == alloc.node_id
 
 
 def has_stopping_namesake(snapshot: Snapshot, alloc_id: str) -> bool:

@@ -15,7 +15,7 @@ def requested(group: TaskGroup | None, alloc: Allocation, name: str) -> VolumeRe
     wanted = group.volumes.get(name) if group is not None else None
     if wanted is None or wanted.type != "csi":
         raise NotFound(f'allocation {alloc.id} requests no CSI volume "{name}"')
-    return wanted.changed(source=wanted.source + alloc.name[alloc.name.rfind("[") :]) if wanted.per_alloc else wanted
+    return wanted.changed(source=wanted.source_for(alloc.name)) if wanted.per_alloc else wanted
 
 
 def check_use(volume: CSIVolume, wanted: VolumeRequest) -> None:

@@ -179,7 +179,7 @@ VIEWS: Final[Mapping[str, View]] = {
         PlacedAllocs HealthyAllocs UnhealthyAllocs""",
         sent="RequireProgressBy",
     ),
-    "Deployment": View(deployment.Deployment, extra="EvalPriority"),
+    "Deployment": View(deployment.Deployment, extra="EvalPriority LacksCapacity"),
     "EvaluationStub": View(
         evaluation.Evaluation,
         """ID Priority Type TriggeredBy Namespace JobID NodeID DeploymentID Status StatusDescription WaitUntil NextEval

@@ -85,12 +85,13 @@ async def test_errors_of_the_api_keep_the_matched_phrases(tmp_path: Path) -> Non
         await api.ok("PUT", "/v1/namespace", {"Name": "ml"})
         await api.ok("PUT", "/v1/node/pool/empty", {"Name": "empty"})
         stuck = job_of("stuck", shell_task("true"), Namespace="ml", NodePool="empty")
-        web = job_of("web", shell_task("exec sleep 600"))
+        web = job_of("web", shell_task("exec sleep 600"), Type="system")
+        del web["TaskGroups"][0]["ReschedulePolicy"]
         web["TaskGroups"][0]["Update"] = {"MaxParallel": 1, "HealthCheck": "manual"}
         for job in (stuck, web):
             await api.ok("PUT", "/v1/jobs", {"Job": job})
         await until(lambda: any(one.job_id == "web" for one in api.state.deployments()))
-        scaling = {"Target": {"Group": web["TaskGroups"][0]["Name"]}, "Count": 2}
+        scaling = {"Target": {"Group": web["TaskGroups"][0]["Name"]}, "Count": 0}
         for phrase, method, path, body in (
             ("failed to create result paginator", "GET", "jobs?filter=(", None),
             ("Enforcing job modify index", "PUT", "jobs", {"Job": web, "EnforceIndex": True}),

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from orch.model.alloc import COMPLETE, FAILED
+from orch.model.alloc import COMPLETE, FAILED, Allocation
 from orch.model.values import SECOND
-from tests.guarantees.scopes import JOB, MAX_COUNT, MAX_NODES, NODE_CPU, Scope
-from tests.guarantees.world import World, health_of
+from orch.sim.checkers import Violation
+from orch.sim.guarantees import stable_version
+from tests.guarantees.scopes import JOB, MAX_COUNT, MAX_NODES, RELEASES, Scope
+from tests.guarantees.world import World, health_of, release_in
 
 Actions = Iterator[tuple[str, Callable[[], None]]]
 URGENT = "urgent"
@@ -30,8 +32,11 @@ def play(world: World, *names: str) -> World:
         possible = dict(actions(world))
         if name not in possible:
             raise Impossible(f"{name!r} is not among: {', '.join(possible)}")
+        is_late = world.late is not None
         possible[name]()
         world.settle()
+        if is_late:
+            world.catch_up()
         world.is_busy = name == BUSY
     return world
 
@@ -46,6 +51,8 @@ def actions(world: World) -> Actions:
     yield "elect", world.elect
     if not world.is_busy:
         yield BUSY, world.settle
+    if not world.is_lagging and world.late is None:
+        yield "lag", partial(setattr, world, "is_lagging", True)
 
 
 def _wait(world: World) -> None:
@@ -56,20 +63,32 @@ def _wait(world: World) -> None:
 def _job_actions(world: World) -> Actions:
     job = world.job
     count = job.task_groups[0].count
-    for release in ("good", "bad", "large", "nowhere"):
+    for release in RELEASES:
         document = world.scope.job(f"{release}-{job.version + 1}", count)
         yield f"submit {release}", partial(world.ask, "job.register", Job=document)
-    if job.type != "system":
-        document = world.scope.job(f"good-{job.version + 1}", count % MAX_COUNT + 1)
-        yield "submit resized", partial(world.ask, "job.register", Job=document)
+    has_count = job.type in ("service", "batch")
+    if has_count:
+        for name, release in (("resized", f"good-{job.version + 1}"), ("recounted", release_in(job))):
+            document = world.scope.job(release, count % MAX_COUNT + 1)
+            yield f"submit {name}", partial(world.ask, "job.register", Job=document)
+    if count > 1:
+        document = world.scope.job(f"large-{job.version + 1}", 1)
+        yield "submit fewer", partial(world.ask, "job.register", Job=document)
     if len(world.state.job_versions("default", JOB)) > 1:
         yield "revert", partial(world.ask, "job.revert", JobID=JOB, JobVersion=job.version - 1)
+    if not job.stop:
+        yield "halt", partial(world.ask, "job.deregister", JobID=JOB)
     deployment = world.deployment
-    if deployment is None or not deployment.is_active:
-        for other in range(1, MAX_COUNT + 1) if job.type in ("service", "batch") else ():
-            if other != count:
-                yield f"scale {other}", partial(world.ask, "job.scale", JobID=JOB, Group="a", Count=other)
-        return
+    is_deploying = deployment is not None and deployment.is_active
+    if not is_deploying or (has_count and world.scope.level >= 5):
+        for other in range(MAX_COUNT + 1 if has_count else 2):
+            yield f"scale {other}", partial(world.ask, "job.scale", JobID=JOB, Group="a", Count=other)
+    if is_deploying:
+        yield from _deployment_actions(world)
+
+
+def _deployment_actions(world: World) -> Actions:
+    deployment = world.deployment
     tell = partial(world.ask, DeploymentID=deployment.id)
     is_paused = deployment.status == "paused"
     yield "resume" if is_paused else "pause", partial(tell, "deployment.pause", Pause=not is_paused)
@@ -91,10 +110,36 @@ def _alloc_actions(world: World) -> Actions:
         while label in labels:
             label += "'"
         labels.add(label)
-        yield f"stop {label}", partial(world.ask, "alloc.stop", AllocID=alloc.id)
+        yield f"stop {label}", partial(_stop, world, alloc)
         if alloc.id in running:
             yield f"crash {label}", partial(world.end, alloc, FAILED)
             yield f"finish {label}", partial(world.end, alloc, COMPLETE)
+
+
+def _stop(world: World, alloc: Allocation) -> None:
+    """A stable copy can always return to the place that it frees, so no update may take that place."""
+    must_return = _is_undisturbed_stable_copy(world, alloc)
+    before = _copies(world)
+    world.ask("alloc.stop", AllocID=alloc.id)
+    world.settle()
+    if must_return and _copies(world) < before:
+        raise Violation("guarantee 3", "an update has taken the capacity that a repair needs")
+
+
+def _is_undisturbed_stable_copy(world: World, alloc: Allocation) -> bool:
+    job = world.job
+    stable = stable_version(job, world.state, alloc.task_group)
+    if job.type != "service" or stable is None or stable.version != alloc.job_version:
+        return False
+    if world.is_busy or world.is_lagging or any(other.status == "pending" for other in world.state.evals()):
+        return False
+    if world.unreachable or world.state.job("default", URGENT) or world.scope.groups > 1:
+        return False
+    return all(node.is_ready for node in world.state.nodes()) and _copies(world) <= job.task_groups[0].count
+
+
+def _copies(world: World) -> int:
+    return sum(not alloc.is_terminal and not alloc.is_canary for alloc in world.allocs())
 
 
 def _node_actions(world: World) -> Actions:
@@ -138,7 +183,11 @@ def _lose(world: World, node_id: str, *, has_crashed: bool) -> None:
 
 def _preempt(world: World, node_id: str) -> None:
     """A job of higher priority takes the whole node, until `release`."""
-    task = {"Name": "t", "Driver": "mock_driver", "Resources": {"CPU": NODE_CPU}}
+    task = {
+        "Name": "t",
+        "Driver": "mock_driver",
+        "Resources": {"CPU": world.state.node(node_id).node_resources.cpu.cpu_shares},
+    }
     job = {
         "ID": URGENT,
         "Type": "batch",

@@ -18,7 +18,7 @@ def fingerprint(world: World) -> bytes:
     allocs = sorted(state.allocs(), key=lambda alloc: (alloc.name, alloc.create_index, alloc.node_name))
     numbers = {alloc.id: number for number, alloc in enumerate(allocs)}
     jobs = [
-        (job.version, release_in(job), job.task_groups[0].count, job.stable, job.status)
+        (job.version, release_in(job), job.task_groups[0].count, job.stable, job.stop, job.status)
         for job in state.job_versions("default", JOB)
     ]
     evaluations = {
@@ -35,7 +35,8 @@ def fingerprint(world: World) -> bytes:
         sorted(evaluations),
         sorted(world.unreachable),
         sorted(world.guarantees.finished.items()),
-        world.is_busy,
+        (world.is_busy, world.is_lagging, world.is_scaled, bool(world.guarantees.rejected)),
+        world.late and world.late[0].eval.triggered_by,
     )
     return blake2b(repr(parts).encode(), digest_size=16).digest()
 
@@ -55,6 +56,7 @@ def _alloc(alloc: Allocation, numbers: dict[str, int], world: World) -> object:
         alloc.next_allocation and numbers.get(alloc.next_allocation),
         deployment and deployment.job_version,
         followup and _left(followup.wait_until, world),
+        (alloc.awaits_quota, world.scope.attempts and tracker and len(tracker.events or ())),
         tracker and (tracker.last_reschedule, sorted({event.prev_node_id for event in tracker.events or ()})),
     )
 
@@ -68,7 +70,7 @@ def _deployment(deployment: Deployment, numbers: dict[str, int], world: World) -
         )
         for name, group in deployment.task_groups.items()
     }
-    return deployment.job_version, deployment.status, groups
+    return deployment.job_version, deployment.status, deployment.status_description, groups
 
 
 def _node(node: Node | None, world: World) -> object:

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 from orch.api.summaries.health import health_of as job_health
-from orch.model.alloc import COMPLETE, RUN, Allocation
+from orch.model.alloc import COMPLETE, FAILED, RUN, Allocation
+from orch.model.deployment import GroupDeployment
 from orch.model.job import TaskGroup
-from orch.model.node import Node
 from orch.sim.checkers import Violation
 from orch.sim.guarantees import allows_no_second_copy, stable_version
 from orch.sim.lone_leader import check_decisions_stay
 from tests.guarantees.actions import actions, play
+from tests.guarantees.capacity import fits, room, slot_of
 from tests.guarantees.fingerprint import fingerprint
-from tests.guarantees.scopes import JOB, NODE_CPU
+from tests.guarantees.scopes import JOB
 from tests.guarantees.world import World, release_in
 
-HEALING_TICKS = 12
+HEALING_TICKS = 16
 JOBS = [("default", JOB)]
 
 
@@ -24,7 +23,9 @@ def check_state(world: World) -> None:
     """Check copies of the world. Raises: Violation."""
     plain = world.copy()
     plain.is_busy = False
+    plain.catch_up()
     plain.settle()
+    _evaluate_sysbatch(plain)
     disturbed = plain.copy()
     if _awaits_system_retry(disturbed):
         disturbed.evaluate(JOBS)
@@ -46,12 +47,18 @@ def heal(world: World, phase: str = "once faults stop") -> None:
     for _ in range(HEALING_TICKS):
         world.tick()
         current = fingerprint(world)
-        if current == last:
+        if current == last and not _unexplained_wait(world):
             break
         last = current
     for group in world.job.task_groups:
         if problem := _problem(world, group):
             raise Violation("guarantee 1", f"{phase}, group {group.name} {problem}")
+
+
+def _evaluate_sysbatch(world: World) -> None:
+    """No change of a node evaluates a sysbatch job, so the guarantees hold from its next evaluation on."""
+    if world.scope.kind == "sysbatch":
+        world.evaluate(JOBS)
 
 
 def _awaits_system_retry(world: World) -> bool:
@@ -63,63 +70,121 @@ def _awaits_system_retry(world: World) -> bool:
 def _restore_nodes(world: World) -> bool:
     names = [name for name, _ in actions(world) if name.startswith(("reconnect", "open", "release"))]
     play(world, *names)
+    _evaluate_sysbatch(world)
     return bool(names)
 
 
-def _outcome(world: World) -> list[tuple[str, int]]:
-    return sorted((alloc.task_group, alloc.job_version) for alloc in world.running())
+def _outcome(world: World) -> list[tuple[str, str]]:
+    return sorted((alloc.task_group, world.release_of(alloc)) for alloc in world.running())
 
 
 def _problem(world: World, group: TaskGroup) -> str:
     """What is wrong with a group that has had time to heal."""
     job = world.job
-    stable = stable_version(job, world.state)
-    target = (stable or job).group(group.name)
+    if job.stop or not group.count:
+        return "still runs" if any(alloc.task_group == group.name for alloc in world.running()) else ""
     filled = [alloc for alloc in world.allocs() if alloc.task_group == group.name and _fills_slot(world, alloc)]
-    ready = [node for node in world.state.nodes() if node.is_ready]
-    if job.type == "system":
-        ready = [node for node in ready if all(alloc.node_id != node.id for alloc in filled)]
-        missing = len(ready)
-    else:
-        count = _count_in_force(world, group, target)
-        names = Counter(alloc.name for alloc in filled if not alloc.is_terminal)
-        if names.total() > max(
-            group.count, target.count, *(world.state.job_of(alloc).group(group.name).count for alloc in filled)
-        ):
-            return f"has {names.total()} allocations, and a count of {count}"
-        missing = count - len(filled)
-        if world.scope.array_limit:
-            missing = min(missing, world.scope.array_limit - sum(alloc.client_status != COMPLETE for alloc in filled))
-    if missing <= 0:
-        return _stuck_rollout(world)
-    if node := next((node for node in ready if _has_room(world, node, target)), None):
-        return f"lacks {missing} good allocation(s), and {node.name} has room"
+    if job.is_gang:
+        return _gang_problem(world, group)
+    if job.type in ("system", "sysbatch"):
+        return _system_problem(world, group, filled)
+    counts = _possible_counts(world, group)
+    if sum(not alloc.is_terminal and alloc.node_id not in world.unreachable for alloc in filled) > max(counts):
+        return "has more allocations than its count"
+    if world.scope.array_limit and sum(alloc.client_status != COMPLETE for alloc in filled) >= world.scope.array_limit:
+        return ""
+    targets = _targets(world, group)
+    demands = [(min(counts), targets)]
+    if _is_rolling_out(world, group):  # the release's own slots need room for the release
+        demands.append((group.count, [*targets, group]))
+    for count, groups in demands:
+        empty = set(range(count)) - set(map(slot_of, filled)) if len(filled) < count else ()
+        if any(all(fits(world, target, slot) for target in groups) for slot in empty):
+            return "has an empty slot, and a node has room"
+    return (_hidden_lack(world) if len(filled) < min(counts) else "") or _stuck_rollout(world, group)
+
+
+def _system_problem(world: World, group: TaskGroup, filled: list[Allocation]) -> str:
+    empty = [node for node in world.state.nodes() if node.is_ready and all(one.node_id != node.id for one in filled)]
+    targets = _targets(world, group)
+    if any(all(room(world, node, target, 0) for target in targets) for node in empty):
+        return "has an empty slot, and its node has room"
+    has_slots = not any(target.constraints for target in targets)
+    return _hidden_lack(world) if empty and has_slots else _stuck_rollout(world, group)
+
+
+def _gang_problem(world: World, group: TaskGroup) -> str:
+    running = world.running()
+    if running:
+        members = [alloc for alloc in world.allocs() if alloc.gang == running[0].gang]
+        is_whole = len(members) == group.count and all(alloc in members for alloc in running)
+        return "" if is_whole and all(alloc.desired_status == RUN for alloc in members) else "runs a part of a gang"
+    if world.job.status == "dead" or release_in(world.job).startswith("bad"):
+        return ""
+    if sum(room(world, node, group, 0) for node in world.state.nodes()) >= group.count:
+        return "does not run, and the nodes have room for the gang"
+    return _hidden_lack(world)
+
+
+def _hidden_lack(world: World) -> str:
     if not world.state.blocked_evals_by_job("default", JOB):
-        return f"lacks {missing} good allocation(s), and has no blocked evaluation"
-    if job.type != "batch" and (status := health(world)) != "degraded":
-        return f"lacks {missing} good allocation(s), and the job's health is {status}"
+        return "has an empty slot, and no blocked evaluation"
+    if "batch" not in world.job.type and (status := health(world)) != "degraded":
+        return f"has an empty slot, and the job's health is {status}"
     return ""
 
 
-def _count_in_force(world: World, group: TaskGroup, stable: TaskGroup) -> int:
-    """A version's higher count applies once the version is past its canaries and can run, and until it fails."""
-    progress = world.deployment.task_groups.get(group.name) if world.deployment else None
-    is_unpromoted = progress is not None and progress.desired_canaries and not progress.promoted
-    is_large = release_in(world.job, group.name).startswith(("large", "nowhere"))
-    if is_unpromoted or is_large:
-        return min(group.count, stable.count)
+def _progress(world: World, group: TaskGroup) -> GroupDeployment:
     deployment = world.deployment
-    if deployment is None or deployment.status != "failed" or deployment.job_version != world.job.version:
-        return group.count
-    own = [alloc for alloc in world.allocs() if alloc.task_group == group.name and not alloc.is_canary]
-    reached = [int(alloc.name[-2]) + 1 for alloc in own if alloc.create_index >= deployment.create_index]
-    return min(group.count, max([stable.count, *reached]))
+    groups = deployment.task_groups if deployment and world.guarantees.is_current(deployment) else {}
+    return groups.get(group.name, GroupDeployment())
+
+
+def _is_rolling_out(world: World, group: TaskGroup) -> bool:
+    """Whether nothing but capacity can keep the current release from any slot."""
+    progress = _progress(world, group)
+    if world.guarantees.rejected or progress.unhealthy_allocs or (progress.desired_canaries and not progress.promoted):
+        return False
+    return world.deployment is None or world.deployment.status != "paused"
+
+
+def _targets(world: World, group: TaskGroup) -> list[TaskGroup]:
+    """An empty slot must be filled if each of these fits."""
+    if "batch" in world.job.type:
+        return [group]
+    stable = stable_version(world.job, world.state, group.name)
+    if stable is None and _is_rolling_out(world, group):
+        return [group]
+    if stable is None:
+        return [group, *(world.state.job_of(alloc).group(group.name) for alloc in world.allocs())]
+    progress = _progress(world, group)
+    has_slots = progress.healthy_allocs and (progress.promoted or not progress.desired_canaries)
+    return [stable.group(group.name), *([group] if has_slots and not world.guarantees.rejected else [])]
+
+
+def _is_count_in_force(world: World, group: TaskGroup) -> bool:
+    return world.is_scaled or world.job.stable or world.job.type != "service" or group.name != "a"
+
+
+def _possible_counts(world: World, group: TaskGroup) -> list[int]:
+    """A count that came with new content may wait for that content, and meanwhile an earlier count applies."""
+    if _is_count_in_force(world, group):
+        return [group.count]
+    stable = stable_version(world.job, world.state, group.name)
+    versions = (*world.state.job_versions("default", JOB), *world.state.kept_versions("default", JOB))
+    return [version.group(group.name).count for version in versions if not stable or version.version >= stable.version]
 
 
 def _fills_slot(world: World, alloc: Allocation) -> bool:
     job = world.job
     if alloc.is_canary and job.type == "service":
         return False
+    if job.type == "sysbatch":
+        return True
+    if world.scope.attempts is not None and alloc.client_status == FAILED and alloc.desired_status == RUN:
+        attempts = len(alloc.reschedule_tracker.events or ()) if alloc.reschedule_tracker else 0
+        if attempts >= world.scope.attempts and not alloc.next_allocation:
+            return True
     if job.type == "batch" and alloc.client_status == COMPLETE:
         is_done = alloc.desired_status == RUN or bool(alloc.desired_transition.migrate_disable_placement)
         return is_done and alloc.job_version == job.version
@@ -130,27 +195,49 @@ def _fills_slot(world: World, alloc: Allocation) -> bool:
     if alloc.node_id in world.unreachable:
         return not alloc.is_terminal and allows_no_second_copy(alloc, world.state)
     if alloc.task_states and world.release_of(alloc).startswith("bad"):  # it keeps its slot until the deployment fails
-        return stable_version(job, world.state) is None or (world.deployment is not None and world.deployment.is_active)
+        stable = stable_version(job, world.state, alloc.task_group)
+        if stable is None or release_in(stable).startswith("bad"):  # a count of 0 lets any release become stable
+            return True
+        return world.deployment is not None and world.deployment.is_active
     if alloc.id in world.processes:
         return True
     stopping = (other for other in world.allocs() if other.is_server_terminal and not other.is_client_terminal)
     return not alloc.is_terminal and any(allows_no_second_copy(other, world.state) for other in stopping)
 
 
-def _stuck_rollout(world: World) -> str:
-    """On a sound cluster, a running deployment ends unless it waits for capacity or for a promotion."""
+def _stuck_rollout(world: World, group: TaskGroup) -> str:
+    """A deployment updates what fits. On a sound cluster it ends, unless it waits for capacity or for its user."""
     deployment = world.deployment
-    if deployment is None or deployment.status != "running" or world.state.blocked_evals_by_job("default", JOB):
+    if deployment is None or deployment.status in ("successful", "cancelled"):
+        return ""
+    is_reporting = all(
+        alloc.id in world.processes and alloc.node_id not in world.unreachable
+        for alloc in world.allocs()
+        if not alloc.is_terminal
+    )
+    if world.job.type == "service" and is_reporting and _is_rolling_out(world, group):
+        for alloc in world.running():
+            is_outdated = alloc.task_group == group.name and world.release_of(alloc) != release_in(
+                world.job, group.name
+            )
+            if is_outdated and slot_of(alloc) < group.count and fits(world, group, slot_of(alloc), alloc):
+                return "has an outdated allocation whose update fits"
+    if _unexplained_wait(world):
+        return "has a deployment that runs past its deadline, and states no reason"
+    if deployment.status != "running" or world.state.blocked_evals_by_job("default", JOB):
         return ""
     if world.unreachable or not all(node.is_ready for node in world.state.nodes()):
         return ""
-    return "" if "promote" in dict(actions(world)) else "has a deployment that neither ends nor can be promoted"
+    if "promote" in dict(actions(world)) or not world.job.task_groups[0].count:
+        return ""
+    return "has a deployment that neither ends nor can be promoted"
 
 
-def _has_room(world: World, node: Node, group: TaskGroup) -> bool:
-    live = [alloc for alloc in world.state.allocs_by_node(node.id) if not alloc.is_terminal]
-    used = sum(alloc.allocated_resources.tasks["t"].cpu.cpu_shares for alloc in live)
-    return not group.constraints and used + group.tasks[0].resources.cpu <= NODE_CPU
+def _unexplained_wait(world: World) -> bool:
+    deployment = world.deployment
+    return (
+        world.scope.level >= 5 and deployment is not None and deployment.status_description == "Deployment is running"
+    )
 
 
 def health(world: World) -> str:

@@ -1,9 +1,9 @@
-"""Breadth-first search over every order of actions, so the first failing sequence is a shortest sequence."""
+"""Two searches: every order of some actions, and long random walks that each use a few kinds of action."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from random import Random
 
@@ -14,56 +14,55 @@ from tests.guarantees.properties import check_state
 from tests.guarantees.scopes import Scope
 from tests.guarantees.world import World
 
+CHECK_EVERY = 8
+"""A walk's writes are all checked, but healing a state costs as much as many actions."""
+
 
 @dataclass
 class Result:
     states: int = 0
     transitions: int = 0
-    failures: dict[str, str] = field(default_factory=dict)
-    """The shortest failing sequence for each kind of violation."""
+    failures: dict[str, tuple[str, Violation]] = field(default_factory=dict)
+    """For each kind of violation, a sequence from which no action can be removed."""
 
-    def fail(self, path: tuple[str, ...], violation: Violation) -> None:
-        self.failures.setdefault(_kind(violation), f"{', '.join(path)}\n    {violation}")
+    def fail(self, root: World, path: Sequence[str], error: Exception) -> None:
+        violation = _as_violation(error)
+        if kind_of(violation) not in self.failures:
+            path, violation = shrunk(root, path, violation)
+            self.failures[kind_of(violation)] = (", ".join((*root.scope.start, *path)), violation)
 
     def __str__(self) -> str:
-        return "\n  ".join([f"{self.states} states, {self.transitions} transitions", *self.failures.values()])
+        failures = [f"{sequence}\n    {violation}" for sequence, violation in self.failures.values()]
+        return "\n  ".join([f"{self.states} states, {self.transitions} transitions", *failures])
 
 
-def explore(scope: Scope, depth: int) -> Result:
+def explore(scope: Scope, depth: int, only: Collection[str] | None = None) -> Result:
     """Check every state within `depth` actions of the scope's start. Only paths are kept, and replayed when due."""
     result = Result()
-    root = World(scope)
+    root = started(scope)
     seen: set[bytes] = set()
 
     def visit(parent: World, path: tuple[str, ...]) -> bool:
-        """Whether the path's last action leads to a new state."""
-        is_new = False
+        """Whether the path's last action leads to a new state without a violation."""
         try:
             world = play(parent.copy(), *path[-1:])
             key = fingerprint(world)
-            is_new = key not in seen
+            if key in seen:
+                return False
             seen.add(key)
-            if is_new:
-                check_state(world)
-        except Violation as violation:
-            result.fail((*scope.start, *path), violation)
+            check_state(world)
         except Exception as error:
-            error.add_note(f"after {', '.join((*scope.start, *path))}")
-            raise
-        return is_new
+            result.fail(root, path, error)
+            return False
+        return True
 
-    try:
-        play(root, *scope.start)
-    except Violation as violation:
-        result.fail(scope.start, violation)
-        return result
     visit(root, ())
     frontier: list[tuple[str, ...]] = [()]
     for _ in range(depth):
         following = []
         for path in frontier:
             parent = play(root.copy(), *path)
-            paths = [(*path, name) for name, _ in actions(parent)]
+            paths = [(*path, name) for name, _ in actions(parent) if only is None or name in only]
             result.transitions += len(paths)
             following += [longer for longer in paths if visit(parent, longer)]
         frontier = following
@@ -71,42 +70,91 @@ def explore(scope: Scope, depth: int) -> Result:
     return result
 
 
+def draw_actions(scope: Scope, seed: int, size: int) -> list[str]:
+    """A small set for `explore`. The actions come from a walk, so some can enable others."""
+    swarm = Swarm(seed)
+    world = started(scope)
+    chosen: list[str] = []
+    while len(chosen) < size:
+        chosen.append(swarm.choose(world, but=chosen))
+        try:
+            play(world, chosen[-1])
+        except Exception:  # `explore` takes this path too, and reports the failure
+            break
+    return chosen
+
+
+class Swarm:
+    """Chooses among a random subset of the kinds of action. With all kinds, one kind undoes what another builds up."""
+
+    def __init__(self, seed: int) -> None:
+        self._rng = Random(seed)
+        self._share = self._rng.choice((0.25, 0.4, 0.6))
+        self._is_enabled = {"tick": True}
+
+    def choose(self, world: World, but: Collection[str] = ()) -> str:
+        kinds: dict[str, list[str]] = {}
+        for name, _ in actions(world):
+            if name not in but:
+                kinds.setdefault(name if name.startswith("submit") else name.split()[0], []).append(name)
+        for kind in kinds:
+            if kind not in self._is_enabled:
+                self._is_enabled[kind] = self._rng.random() < self._share
+        enabled = [kind for kind in kinds if self._is_enabled[kind]] or list(kinds)
+        weights = [1 if kind.startswith("submit") else 3 for kind in enabled]  # a submission ends the rollout before it
+        return self._rng.choice(kinds[self._rng.choices(enabled, weights)[0]])
+
+
 def wander(scope: Scope, seeds: Iterable[int], depth: int) -> Result:
-    """Check the ends of random sequences that are too long for `explore`. A failing sequence is shortened."""
+    """Check one walk of `depth` actions for each seed."""
     result = Result()
     root = started(scope)
     for seed in seeds:
-        rng = Random(f"{scope}/{depth}/{seed}")
+        swarm = Swarm(seed)
         world = root.copy()
         path: list[str] = []
         try:
-            for _ in range(depth):
-                names = [name for name, _ in actions(world)]
-                verb = rng.choice([*sorted({name.split()[0] for name in names}), "submit", "submit", "tick"])
-                path.append(rng.choice([name for name in names if name.split()[0] == verb]))
+            while len(path) < depth:
+                path.append(swarm.choose(world))
                 play(world, path[-1])
-            check_state(world)
-        except Violation as violation:
-            if _kind(violation) not in result.failures:
-                shorter, violation = _shortened(root, path, violation)
-                result.fail((*scope.start, *shorter), violation)
-        result.states += 1
+                if len(path) == depth or len(path) % CHECK_EVERY == 0:
+                    result.states += 1
+                    check_state(world)
+        except Exception as error:
+            result.fail(root, path, error)
         result.transitions += len(path)
     return result
 
 
-def _shortened(root: World, path: list[str], violation: Violation) -> tuple[list[str], Violation]:
-    for position in reversed(range(len(path))):
-        shorter = path[:position] + path[position + 1 :]
-        try:
-            check_state(play(root.copy(), *shorter))
-        except Impossible:
-            continue
-        except Violation as other:
-            path = shorter
-            violation = other
+def shrunk(root: World, path: Sequence[str], violation: Violation) -> tuple[Sequence[str], Violation]:
+    """Remove runs of actions, and then single actions, as long as the same kind of violation remains."""
+    size = max(len(path) // 4, 1)
+    while size:
+        length = len(path)
+        for position in reversed(range(0, length, size)):
+            shorter = [*path[:position], *path[position + size :]]
+            other = _violation_after(root, shorter)
+            if other is not None and kind_of(other) == kind_of(violation):
+                path, violation = shorter, other
+        if size > 1 or len(path) == length:
+            size //= 2
     return path, violation
 
 
-def _kind(violation: Violation) -> str:
+def _violation_after(root: World, path: Sequence[str]) -> Violation | None:
+    try:
+        check_state(play(root.copy(), *path))
+    except Impossible:
+        return None
+    except Exception as error:
+        return _as_violation(error)
+    return None
+
+
+def _as_violation(error: Exception) -> Violation:
+    return error if isinstance(error, Violation) else Violation("unexpected error", repr(error))
+
+
+def kind_of(violation: Violation) -> str:
+    """The message without its lists and numbers."""
     return re.sub(r"\[.*\]|\d+(?!:)", "", str(violation))

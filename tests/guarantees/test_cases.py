@@ -223,7 +223,9 @@ def test_crashing_system_job_is_retried_with_backoff() -> None:
 
 
 def test_failed_version_keeps_the_slots_that_it_added_and_gains_none() -> None:
-    world = play(submit(started(Scope(nodes=1, count=1)), group={"Count": 3}), "wait", "join", "join", "wait")
+    world = play(
+        submit(started(Scope(nodes=1, count=1)), "good-1", group={"Count": 3}), "tick", "fail", "join", "join", "wait"
+    )
     assert (world.deployment.status, len(world.running()), health(world)) == ("failed", 2, "degraded")
     assert len(play(world, "down 1", "collect", "crash a[1]", "wait").running()) == 2
     check_state(world)
@@ -249,7 +251,7 @@ def test_version_is_not_stable_while_a_slot_is_unknown() -> None:
 
 
 def test_job_that_was_never_stable_reaches_its_count_after_a_failed_deployment() -> None:
-    world = run(SCOPES["first-version"], "submit resized, revert, wait, join, wait")
+    world = run(SCOPES["first-version"], "submit resized, revert, tick, fail, join, wait")
     assert (world.deployment.status, len(world.running())) == ("failed", 3)
 
 

@@ -14,7 +14,7 @@ ROLLOUTS = {
     "canary failed": (("submit bad", "wait"), "failed"),
     "paused": (("submit bad", "tick", "pause"), "paused"),
     "failed": (("submit bad", "wait"), "failed"),
-    "higher count failed": (("scale 3", "wait"), "failed"),
+    "higher count failed": (("scale 3", "wait"), "running"),  # the nodes that join resume the deployment
 }
 LOSSES = ("crash a[1]", "stop a[1]", "drain 1", "down 1", "disconnect 1", "preempt 1")
 

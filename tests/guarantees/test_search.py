@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
+
 import pytest
 
 from orch.reconcile import alloc_status, classify
 from orch.reconcile.admission import Admission
 from orch.reconcile.allocs import NOTHING
 from orch.scheduling.draft import PlanDraft
+from orch.sim.checkers import Violation
 from orch.watch import clients
 from orch.watch.retention import Retention
+from scripts.hunt import hunt
+from tests.guarantees.__main__ import replay
+from tests.guarantees.actions import play
+from tests.guarantees.properties import check_state
 from tests.guarantees.scopes import SCOPES, Scope
 from tests.guarantees.search import explore, wander
+from tests.guarantees.world import World
 
 
 @pytest.mark.parametrize("scope", SCOPES)
@@ -23,15 +32,57 @@ def test_every_single_action(scope: str) -> None:
 @pytest.mark.extended
 @pytest.mark.parametrize("scope", SCOPES)
 def test_every_sequence(scope: str) -> None:
-    result = explore(SCOPES[scope], 3 if scope == "rolling" else 2)
+    result = explore(SCOPES[scope], 2)
     print(f"{scope}: {result}")
     assert not result.failures, str(result)
 
 
-@pytest.mark.parametrize("sequences", [3, pytest.param(100, marks=pytest.mark.extended)])
+@pytest.mark.parametrize(
+    ("scope", "actions"),
+    [
+        ("single-copy", "partition 1, drain 1, down 2, reconnect 2"),
+        *(
+            pytest.param(*row, marks=pytest.mark.extended)
+            for row in (
+                ("single-copy", "partition 1, drain 1, submit good, down 2, reconnect 2"),
+                ("rolling", "submit sick, wait, fail, scale 1, scale 3"),
+                ("canary", "submit good, tick, promote, scale 0, scale 3"),
+                ("volumes", "down 1, down 2, reconnect 2, submit good, tick"),
+                ("one-node", "submit big, submit small, stop a[0], scale 3, wait"),
+                ("distinct-hosts", "submit resized, wait, join, down 1, crash a[0]"),
+            )
+        ),
+    ],
+)
+def test_five_steps_over_a_few_actions(scope: str, actions: str) -> None:
+    result = explore(SCOPES[scope], 5, actions.split(", "))
+    print(f"{scope}: {result}")
+    assert not result.failures, str(result)
+
+
+@pytest.mark.parametrize("line", Path(__file__).with_name("replays.txt").read_text(encoding="utf-8").splitlines())
+def test_sequence_that_once_failed(line: str) -> None:
+    scope, sequence = line.split(": ")
+    check_state(play(World(SCOPES[scope]), *sequence.split(", ")))
+
+
+def test_hunt_prints_a_shrunk_replay(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture) -> None:
+    monkeypatch.setattr(classify, "is_pinned", lambda *_: False)
+    seeds = range(list(SCOPES).index("single-copy"), 20 * len(SCOPES), len(SCOPES))
+    assert any(hunt(["walks"], 0.001, seed) for seed in seeds)
+    printed = capsys.readouterr().out
+    assert "s of CPU time from seed" in printed
+    sequence = re.search(r'--scope single-copy --replay "(.*)"', printed)[1]
+    assert sequence.count(",") <= 4
+    with pytest.raises(Violation, match="guarantee 4"):
+        replay(SCOPES["single-copy"], sequence)
+
+
+@pytest.mark.parametrize("sequences", [2, pytest.param(40, marks=pytest.mark.extended)])
 @pytest.mark.parametrize("scope", SCOPES)
 def test_long_random_sequences(scope: str, sequences: int) -> None:
-    result = wander(SCOPES[scope], range(sequences), 12)
+    first = 1000 * list(SCOPES).index(scope)
+    result = wander(SCOPES[scope], range(first, first + sequences), 24)
     assert not result.failures, str(result)
 
 
@@ -42,7 +93,7 @@ def test_long_random_sequences(scope: str, sequences: int) -> None:
         (3, SCOPES["system"], PlanDraft, "take_back_stop", None, "submit large"),
         (4, SCOPES["single-copy"], classify, "is_pinned", False, "down 1"),
         (5, Scope(kind="batch", start=("finish a[0]",)), alloc_status, "carried_over", NOTHING, "scale 3"),
-        (6, SCOPES["rolling-failed"], Retention, "keeps_deployment", False, "wait"),
+        (2, SCOPES["rolling-failed"], Retention, "keeps_deployment", False, "wait"),
         (6, SCOPES["rolling"], clients, "_leaves_slot_empty", False, "finish a[0]"),
     ],
 )
@@ -56,4 +107,4 @@ def test_planted_fault_is_found(
     action: str,
 ) -> None:
     monkeypatch.setattr(owner, function, lambda *_: answer)
-    assert f"{action}\n    guarantee {guarantee}:" in str(explore(scope, 1))
+    assert f"{action}\n    guarantee {guarantee}:" in str(explore(scope, 1, [action]))

@@ -5,16 +5,18 @@ from __future__ import annotations
 import pickle
 from collections.abc import Sequence
 
-from orch.lifecycle.fake_nodes import fake_node
 from orch.model.alloc import COMPLETE, FAILED, RUNNING, Allocation, AllocDeploymentStatus, TaskEvent, TaskState
-from orch.model.command import Event
+from orch.model.bundle import EvalBundle, ViewDelta
+from orch.model.command import ClusterMetadata, Event
 from orch.model.deployment import Deployment
+from orch.model.errors import UserError
+from orch.model.evaluation import Evaluation
 from orch.model.job import Job
 from orch.model.node import READY
 from orch.model.values import MILLISECOND
 from orch.scheduling.view import ClusterView
 from orch.sim.checkers import Violation
-from orch.sim.guarantees import Guarantees, allows_no_second_copy
+from orch.sim.guarantees import Guarantees, allows_no_second_copy, content
 from orch.sim.lone_leader import LoneLeader
 from orch.state.store import StateStore
 from orch.watch import clients, nodes
@@ -33,7 +35,16 @@ class World(LoneLeader):
         self.unreachable: set[str] = set()
         self.processes: set[str] = set()
         """The allocations whose tasks run, whatever the servers believe."""
+        self.is_scaled = False
+        """The first group's count was set after the current content was submitted."""
+        self.is_lagging = False
+        """The next evaluation goes to a second scheduler, whose plan arrives one action late."""
+        self.late: tuple[EvalBundle, ViewDelta] | None = None
         super().__init__(StateStore(), now=START)
+        self.write((ClusterMetadata(cluster_id="checker", level=scope.level),))
+        if scope.quota_cpu:
+            self.ask("quota.upsert", Quota={"Name": "team", "Limits": [{"RegionLimit": {"CPU": scope.quota_cpu}}]})
+            self.ask("namespace.upsert", Namespace={"Name": "default", "Quota": "team"})
         self.ask("scheduler.configure", Config={"PreemptionConfig": {"BatchSchedulerEnabled": True}})
         for _ in range(scope.nodes):
             self.join()
@@ -74,16 +85,52 @@ class World(LoneLeader):
 
     def _check_write(self, events: Sequence[Event]) -> None:
         self.guarantees.check(events, self.state)
+        for event in events:
+            job, before = event.payload, event.previous
+            if isinstance(job, Job) and job.id == JOB and before is not None and job.version != before.version:
+                self.is_scaled = content(job) == content(before)
+
+    def elect(self) -> None:
+        self.late = None  # the new leader rejects the plan's token
+        super().elect()
+
+    def _schedule(self, evaluation: Evaluation, token: str) -> None:
+        if self.is_lagging:
+            self.is_lagging = False
+            self.late = (self.queues.bundle(self.state, evaluation, token), self.store.view_delta(0))
+        else:
+            super()._schedule(evaluation, token)
+
+    def catch_up(self) -> None:
+        """The second scheduler submits the plan that it has made on an earlier state."""
+        self.is_lagging = False
+        if self.late is None:
+            return
+        bundle, delta = self.late
+        self.late = None
+        view = ClusterView()
+        view.apply(delta)
+        self.guarantees.is_concurrent = True
+        try:
+            self._process(bundle, view)
+        except UserError:  # the store rejects the whole plan, and the evaluation is delivered again
+            self._schedule(bundle.eval, bundle.token)
+        self.guarantees.is_concurrent = False
+        self.settle()
 
     def tick(self) -> None:
         """Let time pass: missed heartbeats are noticed, running tasks prove good or bad, and timers fire."""
         self.is_busy = False
+        self.catch_up()
         self.miss_heartbeats()
         for alloc in self.running():
-            if self.release_of(alloc).startswith("bad"):
+            release = self.release_of(alloc)
+            if alloc.is_server_terminal:
+                self.end(alloc, COMPLETE, event="Killed")
+            elif release.startswith("bad"):
                 self.end(alloc, FAILED)
-            elif health_of(alloc) is None and self.scope.kind != "batch":
-                self.report(alloc, RUNNING, healthy=True)
+            elif health_of(alloc) is None and "batch" not in self.scope.kind:
+                self.report(alloc, RUNNING, healthy=not release.startswith("sick"))
         end = self.now + TICK
         self.settle()
         while self.now < end:
@@ -94,14 +141,14 @@ class World(LoneLeader):
     # --- the nodes ------------------------------------------------------------------------------------------------
 
     def join(self) -> None:
-        self.node_ids.append(fake_node(len(self.node_ids) + 1).id)
+        self.node_ids.append(self.scope.node(len(self.node_ids) + 1).id)
         self.connect(self.node_ids[-1])
 
     def connect(self, node_id: str) -> None:
         """The node registers if necessary, heartbeats, reports its allocations and heartbeats again."""
         self.unreachable.discard(node_id)
         if self.state.node(node_id) is None:
-            node = fake_node(self.node_ids.index(node_id) + 1)
+            node = self.scope.node(self.node_ids.index(node_id) + 1)
             self.write(nodes.register(self.state, node, now=self.now, ids=self.ids))
         self.write(nodes.update_status(self.state, node_id, READY, now=self.now, ids=self.ids))
         for alloc in self.state.allocs_by_node(node_id):
@@ -121,13 +168,22 @@ class World(LoneLeader):
             if alloc.node_id in self.unreachable or alloc.is_client_terminal:
                 continue
             if alloc.is_server_terminal:
-                self.end(alloc, COMPLETE, event="Killed")
+                if not (self.scope.stops_slowly and alloc.job_id == JOB and alloc.id in self.processes):
+                    self.end(alloc, COMPLETE, event="Killed")
             elif alloc.id in self.processes:
                 continue
             elif alloc.task_states:
                 self.end(alloc, FAILED)
-            elif awaited(self.state, alloc) is None:
+            elif awaited(self.state, alloc) is None and not self._is_delayed_by_node(alloc):
                 self._start(alloc)
+
+    def _is_delayed_by_node(self, alloc: Allocation) -> bool:
+        """A node waits for the quota, and for a predecessor that the node itself is stopping."""
+        if alloc.previous_allocation in self.processes:
+            previous = self.state.alloc(alloc.previous_allocation)
+            if previous.node_id == alloc.node_id and previous.is_server_terminal:
+                return True
+        return alloc.awaits_quota
 
     def _start(self, alloc: Allocation) -> None:
         for other in map(self.state.alloc, self.processes):
@@ -139,7 +195,7 @@ class World(LoneLeader):
     def end(self, alloc: Allocation, status: str, *, event: str = "Terminated") -> None:
         """The allocation's task exits. As on a real node, only the first health result counts."""
         self.processes.discard(alloc.id)
-        is_unhealthy = status == FAILED and health_of(alloc) is None and self.scope.kind != "batch"
+        is_unhealthy = status == FAILED and health_of(alloc) is None and "batch" not in self.scope.kind
         self.report(alloc, status, healthy=False if is_unhealthy else None, event=event)
 
     def report(self, alloc: Allocation, status: str, *, healthy: bool | None = None, event: str = "Started") -> None:

@@ -47,6 +47,7 @@ def test_a_limit_keeps_the_changes_that_need_no_slot() -> None:
     changes.count_reschedules(now=2, later=3)
     group = changes.freeze()
     unset = {name for name in group.__struct_fields__ if not getattr(group, name)}
-    assert unset == {"places", "destructive_updates", "dropped", "decisions"}, "set the new field in this test"
+    placing = {"places", "destructive_updates", "standby", "dropped"}
+    assert unset == {*placing, "decisions"}, "set the new field in this test"
     result, _ = limited(merged({"work": group}), [], 1, frozenset())
     assert result.groups == {"work": group}

@@ -20,7 +20,7 @@ from orch.actors.messages import LeaveNode, NodeResponse, NodeWork, PollNode, Re
 from orch.actors.protocols import to_server
 from orch.actors.rpc.ordering import WriteOrder
 from orch.actors.watch_messages import HeardNodes
-from orch.model.alloc import PENDING, Allocation
+from orch.model.alloc import PENDING, UNKNOWN, Allocation
 from orch.model.bundle import NodeAllocs
 from orch.model.command import (
     AllocClientUpdate,
@@ -338,7 +338,7 @@ class NodeEndpoint:
             allocs = self._successors.to_send(snapshot, snapshot.allocs_by_node(node_id))
             return NodeAllocs(index=snapshot.index, full=True, allocs=allocs, jobs=self._jobs(allocs))
         present = snapshot.present_allocs(node_id)
-        pending = [one for one in present if one.client_status == PENDING and one.modify_index <= since]
+        pending = [one for one in present if one.client_status in (PENDING, UNKNOWN) and one.modify_index <= since]
         allocs = self._successors.to_send(snapshot, (*pending, *snapshot.changed_allocs(node_id, since)))
         changed = tuple(one for one in allocs if one.modify_index > since or self._successors.may_lack(one, since))
         return NodeAllocs(index=snapshot.index, allocs=changed, jobs=self._jobs(changed), removed=gone)

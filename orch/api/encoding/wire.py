@@ -15,7 +15,7 @@ import msgspec
 from orch.acl.redaction import REDACTED, redacted_mount_options
 from orch.api.encoding.large import unless_large
 from orch.model.alloc import Allocation, AllocDeploymentStatus, AllocMetric, DesiredTransition, TaskEvent, TaskState
-from orch.model.deployment import GroupDeployment
+from orch.model.deployment import Deployment, GroupDeployment
 from orch.model.document import Document
 from orch.model.evaluation import Evaluation, PlanAnnotations
 from orch.model.node import (
@@ -59,8 +59,9 @@ OMITTED: Final[Mapping[type, frozenset[str]]] = {
     Allocation: frozenset(
         {"DeploymentID", "DeploymentStatus", "DesiredDescription", "FollowupEvalID", "NextAllocation",
          "PreviousAllocation", "RescheduleTracker", "PreemptedAllocations", "PreemptedByAllocation", "AllocStates",
-         "Gang", "Checks", "AwaitsQuota", "Requeues"}
+         "Gang", "Checks", "AwaitsQuota", "Requeues", "HeldFor"}
     ),
+    Deployment: frozenset({"LacksCapacity"}),
     Evaluation: frozenset(
         {"BlockedEval", "ClassEligibility", "DeploymentID", "FailedTGAllocs", "JobModifyIndex", "NextEval", "NodeID",
          "NodeModifyIndex", "PlanAnnotations", "PreviousEval", "QueuedAllocations", "RelatedEvals", "SnapshotIndex",

@@ -219,6 +219,7 @@ class Allocation(TypedDict):
     Requeues: NotRequired[Extra[int]]
     Gang: NotRequired[Extra["blocks.GangAttempt | None"]]
     Checks: NotRequired[Extra["list[blocks.CheckState] | None"]]
+    HeldFor: NotRequired[Extra[list[str] | None]]
     Termination: NotRequired[Extra["blocks.Termination"]]
 
 

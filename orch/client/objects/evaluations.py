@@ -128,6 +128,7 @@ class Deployment(TypedDict):
     CreateTime: int
     ModifyTime: int
     EvalPriority: NotRequired[Extra[int]]
+    LacksCapacity: NotRequired[Extra[bool]]
 
 
 class QueuedJob(TypedDict):

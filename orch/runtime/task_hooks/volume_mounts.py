@@ -54,4 +54,4 @@ class VolumeMountHook(TaskHook):
 
 def source_of(request: VolumeRequest, alloc_name: str) -> str:
     """The source is not interpolated: the scheduler and the ACL check saw it as written."""
-    return request.source + (alloc_name[alloc_name.rfind("[") :] if request.per_alloc else "")
+    return request.source_for(alloc_name)

@@ -10,10 +10,18 @@ from typing import Final
 import numpy as np
 
 from orch.model.alloc import Allocation
-from orch.model.bundle import EvalBundle
+from orch.model.bundle import ANY_INDEX, EvalBundle
 from orch.model.job import TaskGroup
 from orch.model.node import Node
-from orch.model.volume import ClientHostVolume, CSIInfo, CSIVolume, HostVolume, HostVolumeClaim, VolumeRequest
+from orch.model.volume import (
+    ClientHostVolume,
+    CSIInfo,
+    CSIVolume,
+    HostVolume,
+    HostVolumeClaim,
+    VolumeRequest,
+    indexed_source,
+)
 from orch.scheduling.arrays import Bools, Ints
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.view import ClusterView
@@ -121,9 +129,8 @@ class VolumeCheck:
 
     def _named(self, alloc_name: str, kind: str) -> list[VolumeRequest]:
         """The volume requests of one type; with `per_alloc`, the allocation's index is appended to the source."""
-        suffix = alloc_name[alloc_name.rfind("[") :] if "[" in alloc_name else ""
         return [
-            request.changed(source=request.source + suffix) if request.per_alloc else request
+            request.changed(source=request.source_for(alloc_name)) if request.per_alloc else request
             for request in self.requests
             if request.type == kind
         ]
@@ -295,6 +302,12 @@ def _has_writer(overlay: Overlay, row: int, volume: str) -> bool:
     for alloc in overlay.allocs_on(row):
         facts = overlay.view.job_facts(alloc)
         if facts is None or (alloc.task_group, volume) in facts.volume_writes:
+            return True
+        source = volume.rpartition("[")[0]
+        if (
+            volume == indexed_source(source, alloc.name)
+            and (alloc.task_group, source + ANY_INDEX) in facts.volume_writes
+        ):
             return True
     return False
 

@@ -166,7 +166,7 @@ CLUSTER_MUTANTS: Final[tuple[Mutant, ...]] = (
     Mutant("followers confirm heartbeats that the leader lacks", PollRelay, "_send", instead(_confirm_unsent)),
     Mutant("polls outlast stop_on_client_after", DisconnectWatch, "poll_wait_ms", instead(lambda _, wanted: wanted)),
     Mutant("garbage collection deletes the history of slots", Retention, "keeps_alloc", always(False)),
-    Mutant("rolling updates ignore max_parallel", cluster, "replacement_limit", always(10**6)),
+    Mutant("rolling updates ignore max_parallel", cluster, "update_turns", always(10**6)),
     Mutant("drains ignore max_parallel", migration, "_allowance", always(10**6)),
     Mutant("drains ignore their deadline", Drainer, "_pass_deadlines", always(None)),
     Mutant("deployments ignore their deadline", rollout, "deadlines", always({})),

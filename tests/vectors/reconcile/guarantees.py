@@ -32,7 +32,7 @@ from orch.reconcile.admission import Admission
 from orch.reconcile.alloc_status import ClassifiedAllocs
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import Changes, Placement
-from orch.reconcile.facts import is_older
+from orch.reconcile.facts import in_order, is_older
 from orch.reconcile.rollout import is_held
 from orch.reconcile.surplus import Kept
 from tests.vectors.support import Case, StaleEntry
@@ -101,6 +101,13 @@ def held_version_gains_slots(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Admission, "admits_in_place", True)
 
 
+def good_copies_go_first(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 2: scaling down and updates go by name, and so stop good copies while bad copies stay."""
+    patch.setattr(surplus, "bad_copies", lambda allocs, admission: AllocSet())
+    patch.setattr(placements, "update_order", in_order)
+    patch.setattr(cluster, "unproven", lambda joining, admission: 0)
+
+
 def outdated_allocation_hides_update(patch: pytest.MonkeyPatch) -> None:
     """Guarantee 2: an outdated allocation on a draining node leaves a system job's update without a deployment."""
     patch.setattr(system_rollout, "shows_version_running", lambda alloc, view: alloc.client_status != UNKNOWN)
@@ -130,6 +137,7 @@ def second_evaluation_continues(patch: pytest.MonkeyPatch) -> None:
         repair, "ends_with_drain", lambda alloc, admission: alloc.desired_transition.migrate_disable_placement
     )
     patch.setattr(surplus, "first_stopped", lambda candidates, number: AllocSet(candidates[:number]))
+    patch.setattr(cluster, "joining_in_place", lambda in_place, admission: in_place)
     patch.setattr(cluster, "awaits_health", lambda admission, kept: False)
 
 
@@ -139,6 +147,7 @@ RULES = (
     lost_canary_is_forgotten,
     disconnect_is_tried_once,
     held_version_gains_slots,
+    good_copies_go_first,
     outdated_allocation_hides_update,
     outdated_stops_without_successor,
     unknown_gets_second_copy,

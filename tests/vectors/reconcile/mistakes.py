@@ -32,7 +32,7 @@ def nomads_mistakes() -> Iterator[None]:
     """Within this block, the cluster reconciler makes them."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(cluster, "stop_surplus", stop_highest_names)
-        patch.setattr(cluster, "until_promotion", lambda group, *_: group)  # a failed canary costs good allocations
+        patch.setattr(cluster, "with_count_in_force", lambda group, *_: group)  # a failed canary costs good copies
         patch.setattr(surplus, "FAILED", None)  # a running allocation is stopped while a failed allocation stays
         patch.setattr(cluster, "fill_slots", partial(stop_without_replacing, cluster.fill_slots))
         # More than the count may be replaced at once, and be waited for by a deployment (R-210/20, R-409).
@@ -59,6 +59,7 @@ def stop_highest_names(
     canaries: AllocSet,
     group: TaskGroup,
     view: GroupView,
+    admission: Admission,
     *,
     is_canarying: bool,
     into: Changes,
@@ -72,7 +73,7 @@ def stop_highest_names(
     names = NameIndex.of(view.job_id, group.name, group.count, holders)
     can_stop = holders.where(lambda alloc: not alloc.is_server_terminal) - classified.due - classified.lost
     if len(can_stop) == len(holders) == len(names.used):
-        return stop_surplus(classified, canaries, group, view, is_canarying=is_canarying, into=into)
+        return stop_surplus(classified, canaries, group, view, admission, is_canarying=is_canarying, into=into)
     into.stop(classified.lost, because=descriptions.NODE_DOWN, client_status=LOST, followups=classified.followup_of)
     standing = classified.untainted - canaries if is_canarying else classified.untainted
     surplus = (

@@ -1,0 +1,71 @@
+"""A deployment outlasts a change of the counts, and a lack of capacity. Both are settled before a reconciler runs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
+
+from orch.model.alloc import Allocation
+from orch.model.deployment import FAILED, RUNNING, Deployment
+from orch.model.job import SERVICE, Job
+from orch.model.job_releases import JobRelease
+
+
+def resumed(deployment: Deployment) -> Deployment:
+    """A deployment that only lacks capacity, as a running deployment. The store follows at the next placement."""
+    return replace(deployment, status=RUNNING) if deployment.lacks_capacity else deployment
+
+
+def continued(
+    deployment: Deployment | None, releases: Sequence[JobRelease], allocs: Iterable[Allocation]
+) -> Deployment | None:
+    """The job's latest deployment, moved to the current version if only counts have changed since."""
+    if deployment is None or not releases:
+        return deployment
+    release = releases[0]
+    job = release.newest
+    if job.stop or not release.includes(deployment.job_version, deployment.job_create_index):
+        return deployment
+    if deployment.job_version == job.version:
+        return resumed(deployment)
+    if not _decides_between_releases(deployment, releases, allocs):
+        return deployment
+    before = next(version for version in release.versions if version.version == deployment.job_version)
+    return _moved(resumed(deployment), before, job)
+
+
+def _decides_between_releases(
+    deployment: Deployment, releases: Sequence[JobRelease], allocs: Iterable[Allocation]
+) -> bool:
+    """False if every slot gets the current release anyway. The new counts then get a deployment of their own."""
+    release = releases[0]
+    if len(releases) == 1 or releases[1].newest.stop:
+        return False
+    if not release.is_stable:
+        return deployment.status == FAILED or deployment.is_active
+    live = (alloc for alloc in allocs if not alloc.is_terminal)
+    return deployment.is_undecided and not all(release.includes(one.job_version, one.job_create_index) for one in live)
+
+
+def _moved(deployment: Deployment, before: Job, job: Job) -> Deployment:
+    groups = dict(deployment.task_groups)
+    if deployment.is_active and job.type == SERVICE:
+        for old, new in zip(before.task_groups, job.task_groups, strict=True):
+            if new.name in groups and new.count != old.count:
+                groups[new.name] = replace(groups[new.name], desired_total=new.count)
+    return replace(
+        deployment,
+        job_version=job.version,
+        job_modify_index=job.modify_index,
+        job_spec_modify_index=job.job_modify_index,
+        task_groups=groups,
+    )
+
+
+def to_store(current: Deployment | None, stored: Deployment | None) -> Deployment | None:
+    """The deployment for the plan: `current`, if it is active and has changed, or has moved to another version."""
+    if current is None or stored is None or current.id != stored.id:
+        return current
+    has_moved = current.job_version != stored.job_version
+    return current if has_moved or (current.is_active and current != resumed(stored)) else None

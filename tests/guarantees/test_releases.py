@@ -1,0 +1,163 @@
+"""Exact outcomes of holds, of scaling, of a lack of capacity, and of slots that differ."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from tests.guarantees.actions import play, started
+from tests.guarantees.properties import check_state
+from tests.guarantees.scopes import JOB, SINGLE, WAITS, Scope
+from tests.guarantees.world import World, release_in
+
+THREE = Scope(count=3, cpu=900)
+CANARY = Scope(canary=1, cpu=900)
+SHARDS = Scope(nodes=3, count=3, needs=("volume",))
+APART = Scope(needs=("host",))
+SYSTEM = Scope(kind="system", nodes=3, count=1)
+
+
+def run(scope: Scope, sequence: str) -> World:
+    return play(started(scope), *sequence.split(", "))
+
+
+def releases(world: World) -> str:
+    return " ".join(sorted(world.release_of(alloc) for alloc in world.running() if alloc.task_group == "a"))
+
+
+def check(scope: Scope, sequence: str, expected: str, status: str | None) -> None:
+    world = run(scope, sequence)
+    assert (releases(world), world.deployment and world.deployment.status) == (expected, status)
+    check_state(world)
+
+
+@pytest.mark.parametrize("level", [4, 5])
+@pytest.mark.parametrize("disconnect", [SINGLE, SINGLE + WAITS])
+@pytest.mark.parametrize("end", ["reconnect 1", "stop a[0]"])
+def test_hold_outlasts_a_failure_of_the_successors_node(level: int, disconnect: tuple, end: str) -> None:
+    scope = Scope(nodes=1, count=1, disconnect=disconnect, level=level)
+    world = run(scope, "join, partition 1, drain 1, submit good, down 2, reconnect 2, collect, elect, wait")
+    first, successor = world.allocs()
+    assert world.processes == {first.id}
+    assert successor.held_for == ((first.id,) if level == 5 else ())
+    assert world.state.node(successor.node_id).is_ready
+    assert [alloc.node_name for alloc in play(world, end, "tick").running()] == ["fake-2"]
+
+
+@pytest.mark.parametrize("level", [4, 5])
+@pytest.mark.parametrize(
+    ("scope", "sequence", "expected"),
+    [
+        (THREE, "submit sick, wait, scale 2", "good good"),
+        (THREE, "submit sick, wait, scale 3, wait", "good good sick-1"),
+        (THREE, "submit sick, wait, scale 2, wait, scale 3, wait, scale 1, scale 3", "good good good"),
+        (THREE, "submit sick, wait, scale 0, collect, scale 2, wait", "good good"),
+        (THREE, "submit good, fail, tick, scale 2", "good good"),
+        (Scope(), "submit good, fail, scale 3, wait", "good good good-1"),
+        (Scope(), "submit sick, wait, submit recounted, wait", "good good sick-1"),
+        (CANARY, "submit bad, wait, scale 3", "good good good"),
+        (CANARY, "submit bad, wait, scale 1", "good"),
+        (SHARDS, "submit sick, wait, scale 2", "good sick-1"),
+        (SYSTEM, "submit sick, wait, scale 1, wait", "good good sick-1"),
+    ],
+)
+def test_scaling_does_not_spread_a_failed_release(scope: Scope, sequence: str, expected: str, level: int) -> None:
+    check(replace(scope, level=level), sequence, expected, "failed")
+
+
+@pytest.mark.parametrize(
+    ("scope", "sequence", "expected", "status"),
+    [
+        (CANARY, "submit good, tick, scale 3, wait", "good good good good-1", "running"),
+        (CANARY, "submit good, tick, scale 3, promote, wait", "good-1 good-1 good-1", "successful"),
+        (CANARY, "submit good, tick, scale 1, promote, wait", "good-1", "successful"),
+        (CANARY, "submit good, tick, scale 0, wait, scale 2, tick", "good good good-1", "running"),
+        (CANARY, "submit bad, wait, scale 1, submit good, tick", "good good-3", "running"),
+        (Scope(), "submit good, pause, scale 3, wait", "good good good-1", "paused"),
+        (Scope(), "submit good, scale 3, wait", "good-1 good-1 good-1", "successful"),
+        (Scope(), "scale 3, scale 1, tick", "good", "successful"),
+        (THREE, "submit sick, tick, scale 1, wait", "good", "failed"),
+        (Scope(is_automatic=True), "submit sick, scale 3, wait, wait", "good good good", "successful"),
+    ],
+)
+def test_scaling_during_a_deployment(scope: Scope, sequence: str, expected: str, status: str) -> None:
+    check(scope, sequence, expected, status)
+
+
+@pytest.mark.parametrize(("level", "expected"), [(4, {"good-2"}), (5, {"good", "good-1", "good-2"})])
+def test_scaling_keeps_the_last_releases_in_the_history(level: int, expected: set[str]) -> None:
+    world = run(Scope(level=level), "submit good, wait, submit good, wait" + ", scale 1, tick, scale 2, tick" * 5)
+    history = world.state.job_versions("default", JOB)
+    assert {release_in(version) for version in history} == expected
+    assert [version.version for version in history if release_in(version) == "good-2"] == [12, 11, 10, 9, 8, 7]
+
+
+def test_change_beside_an_unhealthy_release_costs_no_further_copy() -> None:
+    world = run(THREE, "submit sick, wait")
+    world.ask("job.register", Job=THREE.job("sick-1", 3) | {"Priority": 60})
+    assert releases(play(world, "wait")) == "good good sick-1"
+
+
+@pytest.mark.parametrize(
+    ("scope", "sequence", "expected", "status"),
+    [
+        (SHARDS, "down 1, down 2, down 3, reconnect 2, reconnect 3", "good good", "successful"),
+        (SHARDS, "down 1, stop a[1]", "good good", "successful"),
+        (SHARDS, "down 1, submit good, tick, tick", "good-1 good-1", "running"),
+        (replace(SHARDS, kind="batch", array_limit=1), "down 1", "good", None),
+        (replace(SHARDS, kind="batch", count=40), "down 1, down 3, reconnect 3", "good good", None),
+        (replace(SHARDS, node_cpus=(2000, 4000, 4000)), "submit big, tick, tick", "big-1 big-1 good", "running"),
+    ],
+)
+def test_slot_without_a_node_blocks_no_other_slot(scope: Scope, sequence: str, expected: str, status: str) -> None:
+    check(scope, sequence, expected, status)
+
+
+@pytest.mark.parametrize(
+    ("scope", "sequence", "expected", "status"),
+    [
+        (Scope(nodes=1), "submit big, stop a[0], wait", "good good", "running"),
+        (Scope(quota_cpu=3600, max_parallel=2), "submit big, stop a[0], wait", "good good", "running"),
+        (Scope(kind="system", count=1, quota_cpu=3600), "submit big, stop a[0], wait", "good good", "failed"),
+        (Scope(nodes=1, count=3), "wait, submit small, wait", "small-1 small-1 small-1", "successful"),
+        (replace(APART, nodes=3, count=3), "down 1, submit good", "good good-1", "running"),
+    ],
+)
+def test_repair_comes_before_updates(scope: Scope, sequence: str, expected: str, status: str) -> None:
+    check(scope, sequence, expected, status)
+
+
+@pytest.mark.parametrize(
+    ("scope", "sequence", "expected", "status"),
+    [
+        (APART, "submit resized, wait, wait", "good-1 good-1", "failed"),
+        (replace(APART, is_automatic=True), "submit resized, wait, wait", "good-1 good-1", "failed"),
+        (APART, "submit resized, wait, wait, stop a[0], crash a[1], wait, wait", "good-1 good-1", "failed"),
+        (APART, "submit resized, wait, wait, collect, elect, join, tick", "good-1 good-1 good-1", "successful"),
+        (APART, "submit resized, wait, wait, scale 2, tick", "good-1 good-1", "successful"),
+        (replace(APART, level=4), "submit recounted, wait, join", "good good good", "failed"),
+        (replace(APART, node_cpus=(4000, 2000, 2000)), "submit big, tick, join, down 1", "good", "running"),
+        (THREE, "submit fewer, wait, crash a[2], wait", "good good good", "running"),
+        (THREE, "submit fewer, fail", "good good good", "failed"),
+        (THREE, "submit fewer, scale 2", "good good", "running"),
+        (Scope(max_parallel=0), "submit large, submit large, stop a[0]", "good good", None),
+    ],
+)
+def test_lack_of_capacity_is_no_verdict(scope: Scope, sequence: str, expected: str, status: str) -> None:
+    check(scope, sequence, expected, status)
+
+
+@pytest.mark.parametrize(
+    ("scope", "sequence", "ending"),
+    [
+        (Scope(nodes=1), "submit big, wait", "waits for capacity"),
+        (Scope(nodes=1), "submit big, wait, join", "is running"),
+        (CANARY, "submit good, scale 0, wait", "count above 0"),
+        (Scope(nodes=1, count=1, disconnect=SINGLE), "disconnect 1, submit good, wait", "unreachable node"),
+    ],
+)
+def test_overdue_deployment_states_its_reason(scope: Scope, sequence: str, ending: str) -> None:
+    deployment = run(scope, sequence).deployment
+    assert deployment.status == "running"
+    assert deployment.status_description.endswith(ending)
