@@ -13,8 +13,9 @@ import json
 import linecache
 import logging
 import random
+import sys
 import types
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -133,6 +134,16 @@ class _Pickler(picklers.Pickler):
         return _by_value(code, copied, attributes, slots)
 
 
+def _submodules(values: Sequence[object], names: set[str]) -> Iterator[types.ModuleType]:
+    """The imported modules that these names reach from packages. cloudpickle misses the names of nested functions."""
+    for package in values:
+        if type(package) is types.ModuleType:
+            paths = (f"{package.__name__}.{name}" for name in sorted(names))
+            found = [sys.modules[path] for path in paths if by_name(path, "__name__") == path]
+            yield from (module for module in found if type(module) is types.ModuleType)
+            yield from _submodules(found, names)
+
+
 def _by_value(code: types.CodeType, namespace: object, attributes: object, slots: dict[str, Any]) -> tuple[Any, ...]:
     """Reduces the parts that cloudpickle has found in a function, so that a task builds it without cloudpickle."""
     slots = dict(slots)
@@ -140,10 +151,12 @@ def _by_value(code: types.CodeType, namespace: object, attributes: object, slots
     for name, cell in zip(code.co_freevars, slots.pop("__closure__") or (), strict=True):
         with suppress(ValueError):  # the variable has no value yet
             closure[name] = cell.cell_contents
+    used = [*slots["__globals__"].values(), *closure.values()]
+    submodules = [*slots.pop("_cloudpickle_submodules"), *_submodules(used, _names(code))]
     state = {
         "attributes": attributes,
         "closure": closure,
-        "submodules": slots.pop("_cloudpickle_submodules"),  # unpickling them imports them
+        "submodules": submodules,  # unpickling them imports them
         "globals": slots.pop("__globals__"),
         "slots": slots,
     }

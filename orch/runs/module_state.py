@@ -130,6 +130,9 @@ class ModuleState:
             if _is_input(self._graph.reads((module, node) for node in code)):
                 for node in code:
                     lines.setdefault(module, {}).setdefault(node.lineno, []).append(name)
+            for attribute, node in _class_attributes(statements):
+                if _is_input(self._graph.reads([(module, node)])):
+                    lines.setdefault(module, {}).setdefault(node.lineno, []).append(attribute)
         return lines
 
     def _is_lazy(self, key: Key) -> bool:
@@ -221,6 +224,16 @@ class ModuleState:
         for module, node in code:
             if isinstance(node, ast.stmt | ast.expr) and node.end_lineno:
                 yield module, range(node.lineno, node.end_lineno + 1)
+
+
+def _class_attributes(statements: Sequence[ast.stmt], prefix: str = "") -> Iterator[tuple[str, ast.stmt]]:
+    """The dotted name of each attribute that these classes set, with its statement."""
+    for statement in statements:
+        if isinstance(statement, ast.ClassDef):
+            yield from _class_attributes(statement.body, f"{prefix}{statement.name}.")
+        elif prefix:
+            for node in filter(is_store, in_scope(statement)):
+                yield prefix + dotted(node)[0], statement
 
 
 def _is_input(reads: Reads) -> bool:

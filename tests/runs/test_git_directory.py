@@ -45,7 +45,7 @@ def as_in_a_run(root, target, exclude=()):
     for name, content in files.items():  # a download, which `write_upload` uses, writes nothing into .git
         (target / name).parent.mkdir(parents=True, exist_ok=True)
         (target / name).write_bytes(content)
-    attach(str(target), is_array=False)
+    attach(str(target), has_items=False)
     return target / "code"
 
 

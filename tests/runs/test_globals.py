@@ -131,6 +131,19 @@ def test_a_global_behind_a_namespace_package_is_compared(tmp_path):
     assert call(tmp_path, modules, "from m import read").value == "0.5"
 
 
+def test_a_nested_function_finds_a_submodule(tmp_path):
+    assert call(tmp_path, {"a/b": "X = 1"}, "import a.b\ndef read(): return (lambda: a.b.X)()").value == 1
+
+
+def test_a_class_gets_an_attribute_that_the_node_cannot_compute(tmp_path):
+    source = (
+        "import dataclasses\n@dataclasses.dataclass\nclass C:\n  rate: str = os.environ['APP_RATE']\n"
+        "  twice = rate * 2\ndef read(): return C().rate, C.twice"
+    )
+    done = call(tmp_path, {"m": source}, "from m import read")
+    assert done.value == ["0.5", "0.50.5"] and "the caller's value of m.C.rate" in done.stderr
+
+
 def test_a_bad_value_of_the_run_is_an_error(tmp_path):
     done = call(tmp_path, {"m": "X = int(os.getenv('APP_MODE', 1))\ndef read(): return X"}, "from m import read")
     assert done.value is None and "ValueError: invalid literal" in done.stderr

@@ -1,4 +1,4 @@
-"""Imports a module with a context manager around some of its top-level statements."""
+"""Imports a module with a context manager around some statements of its top level and of its classes."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ if TYPE_CHECKING:
 
 
 class GuardingFinder:
-    """`lines` has the first lines of the statements, by module. `guard` gets a module and a statement's lines."""
+    """`lines` has the statements' first lines, by module. `guard` gets a statement's module, lines and namespace."""
 
-    def __init__(self, lines: Mapping[str, Collection[int]], guard: Callable[[str, int, int], object]) -> None:
+    def __init__(self, lines: Mapping[str, Collection[int]], guard: Callable[[str, int, int, Any], object]) -> None:
         self.lines = lines
         self.guard = guard
 
@@ -35,12 +35,17 @@ class _Loader(SourceFileLoader):
 
     def exec_module(self, module: types.ModuleType) -> None:
         tree = ast.parse(self.get_data(self.path), self.path)
-        for position, statement in enumerate(tree.body):
-            if statement.lineno in self._lines:
-                arguments = (self.name, statement.lineno, statement.end_lineno)
-                guarded: Any = ast.parse(f"with __loader__.guard{arguments!r}: pass").body[0]
+        self._add_guards(tree.body)
+        exec(compile(tree, self.path, "exec", dont_inherit=True), vars(module))
+
+    def _add_guards(self, body: list[ast.stmt]) -> None:
+        for position, statement in enumerate(body):
+            if isinstance(statement, ast.ClassDef):
+                self._add_guards(statement.body)
+            elif statement.lineno in self._lines:
+                arguments = f"{self.name!r}, {statement.lineno}, {statement.end_lineno}, locals()"
+                guarded: Any = ast.parse(f"with __loader__.guard({arguments}): pass").body[0]
                 for node in ast.walk(guarded):
                     ast.copy_location(node, statement)
                 guarded.body = [statement]
-                tree.body[position] = guarded
-        exec(compile(tree, self.path, "exec", dont_inherit=True), vars(module))
+                body[position] = guarded

@@ -6,13 +6,13 @@ DIRECTORY = "repository"
 """Below `local`."""
 
 
-def attach(local: str, *, is_array: bool) -> None:
+def attach(local: str, *, has_items: bool) -> None:
     """`.git` is a link, so a program that walks through its directory meets none of git's files.
 
-    An array has the repository inside the directory that is reset between items.
+    An array or a map has the repository inside the directory that is reset between items.
     """
     source = f"{local}/{DIRECTORY}"
     target = f"{local}/code/.git"
     if os.path.lexists(source) and not os.path.lexists(target):
-        connect = os.rename if is_array else os.symlink
+        connect = os.rename if has_items else os.symlink
         connect(source, target)

@@ -115,17 +115,24 @@ class Restorer:
             print(f"orch: {WARNINGS[-1]}", file=sys.stderr)
 
     @contextlib.contextmanager
-    def _guard(self, module: str, line: int, last_line: int) -> Iterator[None]:
-        """Surrounds a top-level statement that reads the caller's inputs, which the node may lack."""
+    def _guard(self, module: str, line: int, last_line: int, namespace: dict[str, object]) -> Iterator[None]:
+        """Surrounds a statement that reads the caller's inputs, which the node may lack."""
         lines = self._inputs[module]
-        namespace = vars(sys.modules[module])
         try:
             yield
         except (Exception, SystemExit) as error:
             kinds = self._reads.kinds([(module, range(line, last_line + 1))])
             if isinstance(error, ValueError) and PROVIDED in kinds and UNSET not in kinds:
                 raise  # nothing is missing: the run has provided a bad value
-            namespace.update({name: _Unavailable(f"{module}.{name}", error) for name in lines[line]})
+            for name in lines[line]:
+                variable = self._variables.get((module, tuple(name.split("."))))
+                if "." not in name:
+                    namespace[name] = _Unavailable(f"{module}.{name}", error)
+                elif variable and variable.pieces:  # a metaclass needs the real value of a class attribute
+                    namespace[variable.path[-1]] = self._callers_value(variable)
+                    self._note(variable, CALLER)
+                else:
+                    raise
         for name in lines[line]:
             is_final = not any(name in names for later, names in lines.items() if later > line)
             if is_final and (variable := self._variables.get((module, (name,)))):
@@ -141,8 +148,7 @@ class Restorer:
             self._sides[variable.name] = NODE
             self._remarks[variable.name] = " (computed from a secret, so not compared)"
             return
-        pieces = (os.fsencode(self._reads.given[part]) if isinstance(part, str) else part for part in variable.pieces)
-        value = loads(b"".join(pieces))
+        value = self._callers_value(variable)
         if is_same(present, value):
             return
         side = CALLER if is_missing else self._side(variable, present, value)
@@ -151,6 +157,13 @@ class Restorer:
             for module, name in variable.aliases:
                 if present is not ABSENT and look_up(module, [name]) is present:
                     setattr(sys.modules[module], name, value)
+        self._note(variable, side)
+
+    def _callers_value(self, variable: Variable) -> object:
+        pieces = (os.fsencode(self._reads.given[part]) if isinstance(part, str) else part for part in variable.pieces)
+        return loads(b"".join(pieces))
+
+    def _note(self, variable: Variable, side: str) -> None:
         if not variable.is_chosen:
             self._sides[variable.name] = side
 
