@@ -48,4 +48,7 @@ class _Loader(SourceFileLoader):
                 for node in ast.walk(guarded):
                     ast.copy_location(node, statement)
                 guarded.body = [statement]
+                if isinstance(statement, ast.AnnAssign) and statement.simple:  # a field outlasts its value's failure
+                    declaration = ast.AnnAssign(statement.target, statement.annotation, None, statement.simple)
+                    guarded.body.insert(0, ast.copy_location(declaration, statement))
                 body[position] = guarded
