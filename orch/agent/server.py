@@ -155,10 +155,11 @@ def _serve_from(
     store = load(snapshots.load(saved.snapshot.index), newest) if saved.snapshot.index > 1 else StateStore()
     state = StorageState(hard_state=saved.hard_state, snapshot=Snapshot(saved.snapshot), entries=saved.entries)
     core = RaftCore(RaftConfig(id=settings.id, election_ticks=ELECTION_TICKS), state, sources.rng.randrange)
+    cluster_id = identity.cluster_id or settings.cluster_id
     server = Server(
         settings.id,
         peers,
-        settings={**_shown(settings), "is_reader": identity.is_reader},
+        settings={**_shown(settings), "is_reader": identity.is_reader, "cluster_id": cluster_id},
         keyring=keyring,
         sources=sources,
     )

@@ -60,6 +60,11 @@ def warn_of_newer(call: Call, plan: RestorePreview) -> None:
         )
 
 
+def warn_of_store(call: Call, plan: RestorePreview) -> None:
+    if plan.store_problem:
+        call.warn(f"Warning: {plan.store_problem}")
+
+
 def _job(namespace: str, job_id: str) -> str:
     name = f"job {job_id!r}" if job_id else "job history"
     return f"{name} in namespace {namespace!r}"

@@ -259,6 +259,8 @@ COMMANDS: Final[dict[str, Entry]] = {
     "operator root keyring list": Entry("operator:root_keys", "Show the root keys and which is active"),
     "operator root keyring remove": Entry("operator:remove_key", "Delete a root key that is no longer in use"),
     "operator root keyring rotate": Entry("operator:rotate_keys", "Generate a root key and make it active"),
+    "operator run-data": _group("Manage the bucket or shared directory of run data"),
+    "operator run-data take-over": Entry("backups:take_over", "Make this cluster the owner of its run data store"),
     "operator scheduler": _group("Configure bin packing, preemption and the eval broker"),
     "operator scheduler get-config": Entry("scheduler_config:show", "Print the scheduler settings"),
     "operator scheduler set-config": Entry("scheduler_config:change", "Change scheduler settings"),

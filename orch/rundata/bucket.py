@@ -7,6 +7,7 @@ every request to GCS, so a bucket without a key gets an empty credential too.
 from __future__ import annotations
 
 import json
+import os
 import re
 import sys
 from collections.abc import Iterator
@@ -17,15 +18,16 @@ from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import urlsplit
 
 from orch.model.errors import Unavailable
+from orch.rundata.core import marker
 from orch.rundata.core.protocol import BucketSettings
+from orch.rundata.disk import DRAFT, MISWRITTEN
 from orch.rundata.shared_directory import SharedDirectory
 
 if TYPE_CHECKING:
     from obstore.store import ObjectStore
 
 RETRY: Final[Any] = {"max_retries": 2, "retry_timeout": timedelta(seconds=30)}
-MARKER: Final = "orch-run-data"
-"""An object that tells the store from an empty mount point, or from a mistyped bucket."""
+WRITES: Final = 2
 _STATUS: Final = re.compile(r"status code: (\d{3})")
 _ERROR_CODE: Final = re.compile(r"<Code>([A-Za-z.]{1,64})</Code>")
 
@@ -36,7 +38,7 @@ def is_cloud(url: str) -> bool:
 
 
 def open_cloud(settings: BucketSettings, *, read_timeout: str, is_verified: bool = False) -> ObjectStore:
-    """A bucket. If readers check the content (`is_verified`), S3 need not get a hash of each object as well.
+    """A bucket. If the writer reads objects back (`is_verified`), S3 need not get a hash of each object as well.
 
     Raises: ValueError, LookupError.
     """
@@ -52,7 +54,8 @@ def open_cloud(settings: BucketSettings, *, read_timeout: str, is_verified: bool
     if not settings.key:
         options["skip_signature"] = True
     if settings.endpoint:
-        options["base_url" if parts.scheme == "gs" else "endpoint"] = settings.endpoint
+        # A host's AWS_ENDPOINT_URL_S3 would take precedence over obstore's plain `endpoint`.
+        options["base_url" if parts.scheme == "gs" else "aws_endpoint_url_s3"] = settings.endpoint
     if parts.scheme == "gs":
         if settings.key:
             return GCSStore(parts.netloc, service_account_key=settings.key, **options)
@@ -94,22 +97,20 @@ class Bucket:
         self._directory = None if is_cloud(settings.url) else SharedDirectory(Path(settings.url))
         self._opened: ObjectStore | None = None
 
+    def owner(self) -> str | None:
+        """See `marker.owner_in`."""
+        return marker.owner_in(self._read(marker.NAME))
+
+    def claim(self) -> None:
+        """Make this cluster the owner, whoever the owner is now."""
+        self._write(marker.NAME, marker.encode(self.settings.owner))
+
     def put(self, name: str, stored: bytes) -> None:
-        if self._directory is not None:
-            if name != MARKER:
-                self._check_marker()
-            self._directory.put(name, stored)
-            return
-        with self._cloud() as store:
-            store.put(name, stored, use_multipart=False)
+        self._check_marker()
+        self._write(name, stored)
 
     def get(self, name: str) -> bytes:
-        stored = b""
-        if self._directory is not None:
-            stored = self._directory.get(name)
-        else:
-            with self._cloud() as store, suppress(FileNotFoundError):
-                stored = b"".join(store.get(name).stream(min_chunk_size=1 << 20))
+        stored = self._read(name)
         if not stored:
             self._check_marker()
         return stored
@@ -122,8 +123,8 @@ class Bucket:
         return False
 
     def delete(self, name: str) -> None:
+        self._check_marker()
         if self._directory is not None:
-            self._check_marker()
             self._directory.delete(name)
             return
         with self._cloud() as store, suppress(FileNotFoundError):
@@ -134,11 +135,46 @@ class Bucket:
         return sys.maxsize if self._directory is None else self._directory.room()
 
     def _check_marker(self) -> None:
-        if not self.has(MARKER):
-            raise Unavailable(
-                f"the run data store {self.settings.url} lacks its file {MARKER}: mount the store, or correct "
-                "run_data.url. If the data is gone for good, create that file with any text"
-            )
+        """Release 0.4.0 names no cluster, in its marker or its settings. `Ownership` decides about such a store."""
+        owner = self.owner()
+        cluster = self.settings.owner
+        if owner is None or (owner and cluster and owner != cluster):
+            raise Unavailable(marker.rejection(self.settings.url, owner, cluster))
+
+    def _read(self, name: str) -> bytes:
+        if self._directory is not None:
+            return self._directory.get(name)
+        with self._cloud() as store, suppress(FileNotFoundError):
+            return b"".join(store.get(name).stream(min_chunk_size=1 << 20))
+        return b""
+
+    def _write(self, name: str, stored: bytes) -> None:
+        """A bucket cannot rename a draft. But an object that reads badly may be intact, so that object is overwritten
+        only after a draft has shown that the content gets through.
+        """
+        if self._directory is not None:
+            self._directory.put(name, stored)
+            return
+        present = self._read(name)
+        if present == stored:
+            return
+        if present:
+            draft = f"{name}.{os.urandom(8).hex()}{DRAFT}"
+            try:
+                self._upload(draft, stored)
+            finally:
+                with suppress(Unavailable), self._cloud() as store:
+                    store.delete(draft)
+        self._upload(name, stored)
+
+    def _upload(self, name: str, stored: bytes) -> None:
+        """Reads the object back, because a compatible store may accept a checksum without checking it."""
+        with self._cloud() as store:
+            for _ in range(WRITES):
+                store.put(name, stored, use_multipart=False)
+                if self._read(name) == stored:
+                    return
+            raise OSError(MISWRITTEN)
 
     @contextmanager
     def _cloud(self) -> Iterator[ObjectStore]:

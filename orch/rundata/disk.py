@@ -12,19 +12,20 @@ from pathlib import Path
 from typing import Final, Protocol, final
 
 from orch.model.errors import DiskFull, StorageError
-from orch.platform import disk
+from orch.platform import disk, users
 
 RESERVED_BYTES = 1 << 30
 """Free space that chunks leave for the Raft log and snapshots."""
 DRAFT: Final = ".draft"
 DRAFT_SECONDS: Final = 3600.0
+MISWRITTEN: Final = "reading back gave other bytes than were written"
 
 
 class Objects(Protocol):
     """Stored forms by name. An object appears whole or not at all. Methods block, and raise SystemFailure."""
 
     def put(self, name: str, stored: bytes) -> None:
-        """Write an object durably."""
+        """Write an object durably, and verify it by reading it back."""
 
     def get(self, name: str) -> bytes:
         """An object; empty if it does not exist."""
@@ -106,6 +107,7 @@ def write_durably(path: Path, data: bytes) -> None:
             file.write(data)
             file.flush()
             disk.sync_data(file.fileno())
+        verify_draft(draft, data)
         draft.replace(path)
         disk.sync_directory(path.parent)
     except OSError:
@@ -114,11 +116,31 @@ def write_durably(path: Path, data: bytes) -> None:
         raise
 
 
-def make_private_directory(path: Path) -> None:
+def verify_draft(draft: Path, data: bytes) -> None:
+    """Call before a synced draft gets its name, which may be that of an intact file. Raises: OSError."""
+    if not _has_content(draft, data):
+        raise OSError(errno.EIO, MISWRITTEN)
+
+
+def _has_content(path: Path, data: bytes) -> bool:
+    return read_back(path) == data
+
+
+def read_back(path: Path) -> bytes:
+    """What the device has of a synced file. Raises: OSError."""
+    with path.open("rb", buffering=0) as file:
+        with suppress(OSError):  # not every file system takes the advice
+            disk.drop_cache(file.fileno())
+        return file.readall()
+
+
+def make_private_directory(path: Path, owner: tuple[int, int] | None = None) -> None:
     """Durably create a directory and its missing parents, for the owner only. Raises: OSError."""
     if not path.is_dir():
-        make_private_directory(path.parent)
+        make_private_directory(path.parent, owner)
         path.mkdir(mode=0o700, exist_ok=True)
+        with suppress(OSError):  # a file server may decide the owner itself
+            users.give(path, owner)
         disk.sync_directory(path.parent)
 
 

@@ -1,7 +1,7 @@
 """Chunks in a directory that the hosts share, through obstore.
 
 obstore neither syncs its files nor sets their modes. So obstore writes a draft into a private directory, and the draft
-gets its name only after it was restricted and synced.
+gets its name only after it was restricted, synced and verified.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Final, final
 
 from orch.model.errors import StorageError
-from orch.platform import disk
-from orch.rundata.disk import DRAFT, ChunkDirectory, make_private_directory
+from orch.platform import disk, users
+from orch.rundata.core import marker
+from orch.rundata.disk import DRAFT, ChunkDirectory, make_private_directory, verify_draft
 
 if TYPE_CHECKING:
     from obstore.store import LocalStore
@@ -35,11 +36,13 @@ class SharedDirectory:
         draft = str(PurePosixPath(name).with_name(os.urandom(8).hex() + DRAFT))
         directory = (self._root / name).parent
         with self._space.storing(len(stored)):
-            make_private_directory(directory)
+            owner = self._servers_user()
+            make_private_directory(directory, owner)
             try:
                 with self._store() as store:
                     store.put(draft, stored, use_multipart=False)
-                    _restrict_and_sync(self._root / draft)
+                    _restrict_and_sync(self._root / draft, owner)
+                    verify_draft(self._root / draft, stored)
                     store.rename(draft, name)
             except OSError:
                 with suppress(OSError):
@@ -60,8 +63,10 @@ class SharedDirectory:
         try:
             with self._store() as store:
                 return store.head(name)["size"] > 0
-        except OSError:
+        except FileNotFoundError:
             return False
+        except OSError as error:
+            raise StorageError(f"cannot read run data in {self._root}: {error.strerror}") from None
 
     def delete(self, name: str) -> None:
         try:
@@ -73,6 +78,14 @@ class SharedDirectory:
     def room(self) -> int:
         """The bytes that may still be written."""
         return self._space.room()
+
+    def _servers_user(self) -> tuple[int, int] | None:
+        """A server wrote the marker, and must be able to read the private files of a node that runs as root."""
+        try:
+            status = (self._root / marker.NAME).stat()
+        except FileNotFoundError:
+            return None
+        return (status.st_uid, status.st_gid) if status.st_uid else None
 
     @contextmanager
     def _store(self) -> Iterator[LocalStore]:
@@ -86,8 +99,10 @@ class SharedDirectory:
             raise _with_error_number(error) from None
 
 
-def _restrict_and_sync(path: Path) -> None:
+def _restrict_and_sync(path: Path, owner: tuple[int, int] | None) -> None:
     path.chmod(0o600)
+    with suppress(OSError):  # a file server may decide the owner itself
+        users.give(path, owner)
     descriptor = disk.open_file(path, os.O_WRONLY)
     try:
         disk.sync(descriptor)

@@ -78,7 +78,11 @@ def test_a_backup_moves_to_new_hosts_and_the_other_store(tmp_path, command, has_
         assert f"would send {amount}" in command(new, "operator backup restore", "-dry-run", backup).out
         assert not new.cluster.read(stored.chunks)
         assert "another cluster" in command(new, "operator backup save", backup, code=1).err
-        assert "missing" not in command(new, "operator backup restore", backup).err
+        if all(has_bucket):
+            assert "run-data take-over" in warnings
+            command(new, "operator run-data take-over")
+        warnings = command(new, "operator backup restore", backup).err
+        assert "missing" not in warnings and "take-over" not in warnings
         new.client = type(new.client)(new.address, token=old.token)
         assert read(new, "train", namespace="team") == data
         assert new.log(alloc).endswith(b"4999\n5000\n")

@@ -47,6 +47,7 @@ def test_a_run_depends_only_on_its_seed() -> None:
     [
         (short_run("flip_bits", "partition", "full_disk"), "bit flipped"),
         (short_run("lose_disk", "slow_disk", "transfer"), "disk lost"),
+        (short_run("bad_reads", "bad_writes", "transfer", "flip_bits", "unmount"), "bad read"),
         (short_run("replace_server", "pause"), "server removed"),
         (short_run("restore", "unmount", "crash_leader", is_shared=True), "snapshot restored"),
     ],

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import socket
+import zlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -24,7 +25,7 @@ from orch.agent.server import open_server
 from orch.agent.settings import NodeSettings, SchedulerSettings, ServerSettings
 from orch.api.server.http import serve
 from orch.model.errors import Conflict, NotFound, Timeout
-from orch.storage.data_dir import Identity
+from orch.storage.data_dir import Identity, read_identity
 from tests.support.ports import free_port
 from tests.support.wait import TIMEOUT
 
@@ -53,6 +54,8 @@ class LocalCluster:
         Background duties write to the log at times of their own, so a test that needs them calls `start_duties`.
         """
         settings_.setdefault("host", f"h{server_id}")
+        known = read_identity(Path(self.server_dir(server_id)))
+        settings_.setdefault("cluster_id", (known and known.cluster_id) or self.cluster_id)
         settings = ServerSettings(id=server_id, voters=voters, data_dir=self.server_dir(server_id), **settings_)
         self.start_broker(server_id)
         server = open_server(settings, self.peers.seen_from(f"server-{server_id}"), LocalLauncher(self), duties=())
@@ -65,6 +68,11 @@ class LocalCluster:
         broker = Broker()
         self.peers.add(broker_name(server_id), broker)
         return broker
+
+    @property
+    def cluster_id(self) -> str:
+        """The name under which the cluster owns a run data store."""
+        return f"{zlib.crc32(bytes(self.folder)):08x}"
 
     def server_dir(self, server_id: int) -> str:
         """A server's data directory."""

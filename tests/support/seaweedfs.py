@@ -40,7 +40,7 @@ class S3(NamedTuple):
         key = self.key_file.read_text()
         settings = BucketSettings(url=f"s3://{BUCKET}", endpoint=self.endpoint, region="us-east-1", key=key)
         try:
-            Bucket(settings).put("probe", bytes(1 << 16))
+            Bucket(settings)._upload("probe", bytes(1 << 16))
         except Unavailable:
             return False
         return True

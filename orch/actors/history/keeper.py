@@ -239,7 +239,9 @@ class HistoryKeeper:
             try:
                 await drop_checkpoints(self._backend, key)
                 result = HistoryUpdate(dropped_checkpoints=(key,))
-            except (DataLost, DiskFull, UserError):  # the outputs cannot be kept alone
+            except (DataLost, DiskFull, UserError) as error:  # the outputs cannot be kept alone
+                if isinstance(error, DataLost) and self._backend.run_data.copies.suspects.is_in_doubt:
+                    continue
                 result = HistoryUpdate(evicted_outputs=(key,))
             await self._backend.replica.propose(result)
 

@@ -183,6 +183,8 @@ class Uploader:
                 if not await job.put_generations() and row.output_bytes != NOTHING_STORED:
                     loss = "neither the servers nor a node still have the outputs"
             except DataLost:
+                if self._backend.run_data.copies.suspects.is_in_doubt:
+                    raise
                 loss = "the run data store has lost a part of the checkpoint or the outputs"
         return loss
 
@@ -190,6 +192,8 @@ class Uploader:
         try:
             data = await self._pieces.stored(row, piece)
         except DataLost:
+            if self._backend.run_data.copies.suspects.is_in_doubt:  # what counts as archived may be evicted
+                raise
             return "the run data store has lost logs or the final record"
         if data is None:
             return "neither the servers nor a node still have it"

@@ -21,7 +21,7 @@ from orch.api.server.downloads import download_turn, send_bytes
 from orch.api.server.query import Query
 from orch.api.server.routes import call, raw
 from orch.model.arrays import holds_items
-from orch.model.errors import BadRequest, Conflict, DataLost, NotFound
+from orch.model.errors import BadRequest, Conflict, DataLost, NotFound, Unavailable
 from orch.model.record import Record
 from orch.model.run_summary import shortened_command
 from orch.model.stored import DIGEST_BYTES, INPUT_NAME, Content, DataRecord, Generation
@@ -109,7 +109,19 @@ async def reserve(server: Server, query: Query) -> Any:
     given = _body(query, protocol.Reserve)
     scope = _scope(query)
     request = replace(given, scope=scope, replaces=False, pin=given.pin and bool(scope.space))
-    return msgspec.to_builtins(replace(await server.run_data.ask(protocol.RESERVE, request), objects=()))
+    try:
+        reserved = await server.run_data.ask(protocol.RESERVE, request)
+    except Unavailable:
+        if problem := await server.run_data.ownership.lasting_problem():  # a node waits, but a user should not
+            raise Conflict(problem) from None
+        raise
+    return msgspec.to_builtins(replace(reserved, objects=()))
+
+
+@call("/v1/operator/run-data/take-over", methods=("PUT",), needs=permissions.MANAGEMENT, gives=None)
+async def take_over_store(server: Server, query: Query) -> None:
+    """Make this cluster the owner of the store that `run_data.url` names. The previous owner can then only read."""
+    await server.run_data.ownership.take_over()
 
 
 class _Upload(Record):

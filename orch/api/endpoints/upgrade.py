@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 from orch.actors.protocols import to_server
@@ -10,6 +11,7 @@ from orch.api.server.permissions import MANAGEMENT, OPERATOR_READ
 from orch.api.server.query import Query
 from orch.api.server.routes import call
 from orch.client import objects
+from orch.model.errors import SystemFailure
 from orch.watch.upgrade import next_step
 
 
@@ -36,4 +38,6 @@ async def upgrade_status(server: Server, query: Query) -> Any:
 @call("/v1/operator/upgrade/finalize", needs=MANAGEMENT, gives=objects.FeatureLevel)
 async def finalize_upgrade(server: Server, query: Query) -> Any:
     """Raise the feature level to the newest level. All servers and all ready nodes must support that level."""
+    with suppress(SystemFailure):  # the last occasion to name the owner of an older store; the rounds report a failure
+        await server.run_data.ownership.confirm()
     return {"Level": await server.rpc.call(to_server.FINALIZE_UPGRADE, None)}

@@ -1,4 +1,4 @@
-"""`operator backup ...`: the cluster's state together with its run data."""
+"""`operator backup ...` and `operator run-data ...`: the cluster's state together with its run data."""
 
 from __future__ import annotations
 
@@ -99,6 +99,8 @@ def restore(call: Call) -> int:
             report.warn_of_stops(call, tables)
             report.warn_of_missing(call, tables, missing & damaged)
             report.warn_of_newer(call, plan)
+            if not (wanted and plan.is_store_unused):
+                report.warn_of_store(call, plan)
             if call.on("dry-run"):
                 call.say(f"A restore would send {size(_bytes(wanted))} of run data")
             else:
@@ -107,6 +109,18 @@ def restore(call: Call) -> int:
                 call.send(api.put_operator_snapshot(snapshot))
                 call.say(f"Restored the backup, and sent {size(_bytes(wanted))} of run data")
     return 2 if missing & damaged else 0
+
+
+@command("[options]")
+def take_over(call: Call) -> None:
+    """Make this cluster the owner of the store that run_data.url names.
+
+    Run this after a restore into a new cluster, once the original cluster is gone. This cluster then writes to the
+    store, and deletes what it no longer needs, even if the previous owner still needs that data.
+    """
+    with call.trying("Error: cannot take over the run data store"):
+        call.send(api.put_operator_run_data_take_over())
+    call.say("This cluster now owns its run data store")
 
 
 @contextmanager

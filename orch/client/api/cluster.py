@@ -210,6 +210,10 @@ def put_operator_raft_transfer_leadership(
     )
 
 
+def put_operator_run_data_take_over(**options: Unpack[Options]) -> Request[None]:
+    return Request("PUT", "/v1/operator/run-data/take-over", options)
+
+
 def get_operator_scheduler_configuration(**options: Unpack[Options]) -> Request[objects.SchedulerConfigurationResponse]:
     return Request("GET", "/v1/operator/scheduler/configuration", options, kind="SchedulerConfigurationResponse")
 

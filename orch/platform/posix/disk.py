@@ -53,6 +53,12 @@ def sync(descriptor: int) -> None:
     os.fsync(descriptor)
 
 
+def drop_cache(descriptor: int) -> None:
+    """Have the next read of a synced file come from the device or the file server, where the system offers that."""
+    if sys.platform == "linux" and LINUX:
+        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def sync_data(descriptor: int) -> None:
     """As `sync`, but timestamps need not be written."""
     if sys.platform == "linux" and LINUX:

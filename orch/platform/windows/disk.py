@@ -88,6 +88,10 @@ def sync(descriptor: int) -> None:
 sync_data: Final = sync
 
 
+def drop_cache(descriptor: int) -> None:
+    """Windows has no such call for an open file."""
+
+
 def sync_directory(path: StrPath) -> None:
     """Make the created, renamed and deleted entries of a directory durable."""
     try:

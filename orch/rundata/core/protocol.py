@@ -116,12 +116,13 @@ class CutOrder(Record):
 
 
 class BucketSettings(Record):
-    """An object store. `key` is the content of the credentials file."""
+    """An object store. `key` is the content of the credentials file, and `owner` is this cluster's name."""
 
     url: str = ""
     endpoint: str = ""
     region: str = ""
     key: str = ""
+    owner: str = ""
 
 
 class AskAccess(Record):
@@ -170,6 +171,8 @@ class Survey(Record):
 
     chunks: tuple[Chunk, ...]
     fetch: float = 0.0
+    counts_suspects: bool = False
+    """A copy that reads badly counts as present."""
 
 
 class LostRecord(Record):
@@ -191,6 +194,10 @@ class RestorePreview(Record):
     set_aside: tuple[tuple[Owner, int], ...] = ()
     rewound: tuple[Owner, ...] = ()
     kept_for: int = 0
+    store_problem: str = ""
+    """Why the restored cluster could not change its store."""
+    is_store_unused: bool = False
+    """Sending run data before the restore claims the store, and so ends that problem."""
 
 
 class CopyStatus(Record):
@@ -226,5 +233,7 @@ GET: Final = Method("store.get", Transfer, bytes, is_bulk=True)
 
 COPY: Final = Method("store.copy", Copy, bytes)
 SURVEY: Final = Method("store.survey", Survey, list[int])
+SUSPECT: Final = Method("store.suspect", Locate, Done, for_leader=True)
+"""These objects of the bucket read badly, so an upload of equal content must not rely on them."""
 STATUS: Final = Method("store.status", Done, CopyStatus)
 OLD_DIGESTS: Final = Method("store.old_digests", list[str], list[bytes])

@@ -36,12 +36,12 @@ from orch.model.stored import Chunk, ChunksReserve, DataCommit, DataRecord, Data
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.raft.membership import members
 from orch.raft.messages import Change, ChangeKind
-from orch.rundata.bucket import MARKER
 from orch.rundata.core import protocol, rules
 from orch.rundata.core.protocol import MAX_BATCH, Commit, Describe, Done, Reserve, Reserved
 from orch.rundata.core.rules import Lacking, Voters
 from orch.rundata.server.copies import Copies
 from orch.rundata.server.host import SURVEY_SECONDS, Host, Workers
+from orch.rundata.server.ownership import Ownership
 from orch.state import stored
 from orch.state.apply_stored import over_limit
 
@@ -60,12 +60,13 @@ SEEN_SECONDS: Final = 600.0
 class Commits:
     """Every method raises NoLeader unless this server leads."""
 
-    def __init__(self, host: Host, workers: Workers, copies: Copies) -> None:
+    def __init__(self, host: Host, workers: Workers, copies: Copies, ownership: Ownership) -> None:
         self._host = host
         self._workers = workers
         self._copies = copies
         self._next_groups: tuple[Voters, ...] = ()
-        self._has_marker = False
+        self._ownership = ownership
+        self._verified: set[str] = set()
         self._seen: set[str] = set()
         self._seen_until = 0.0
 
@@ -78,6 +79,8 @@ class Commits:
         """Raises: BadRequest, NotFound, SystemFailure."""
         self._term()
         rules.check_reservation(request)
+        if any(size for _, size in request.chunks):
+            await self._ownership.confirm(will_write=True)
         state = self._host.state()
         space = request.scope.space or stored.space_of(state, request.scope.namespace)
         rows = stored.chunks(state)
@@ -88,7 +91,6 @@ class Commits:
             await self._check_limit(request, sum(size for _, size in unused))
             await self._check_share(request, sum(size for _, size in unused))
         if renewed := request.chunks if request.pin else unused:
-            await self._mark_bucket()
             command = ChunksReserve(
                 space=space,
                 chunks=renewed,
@@ -136,18 +138,22 @@ class Commits:
         if not is_within_share(use, namespace, new_bytes, capacity, at_least=2):
             raise DiskFull(f"{why(Pool.RUN_DATA, namespace)}: purge finished jobs, or have disk space added")
 
-    async def _mark_bucket(self) -> None:
-        """Only a store that has no chunk yet gets the marker: a later absence means that the store is not there."""
-        if self._copies.has_bucket and not self._has_marker:
-            if not any(chunk.is_in_bucket for chunk in stored.chunks(self._host.state()).values()):
-                await self._copies.in_bucket(lambda bucket: bucket.put(MARKER, b"Run data of an orch cluster.\n"))
-            self._has_marker = True
+    async def _unverified(self, wanted: Sequence[Chunk]) -> list[Chunk]:
+        """An object in a cloud has its name before its writer has verified the object, and that writer may be gone."""
+        if not self._copies.is_in_cloud:
+            return []
+        uncommitted = [chunk for chunk in wanted if not chunk.references and chunk.hold == "upload"]
+        verified = self._verified
+        await self._copies.verify_in_bucket(uncommitted, into=verified)
+        return [chunk for chunk in uncommitted if chunk.name not in verified]
 
     async def absent(self, wanted: Sequence[Chunk]) -> list[Chunk]:
         """The chunks of which no copy is known. A single copy is enough, because the commit spreads that copy."""
         in_bucket = [chunk for chunk in wanted if chunk.is_in_bucket]
         self._seen.difference_update(chunk.name for chunk in in_bucket)
         absent = await self._absent_from_bucket(in_bucket)
+        absent_keys = {chunk.key for chunk in absent}
+        absent += await self._unverified([chunk for chunk in in_bucket if chunk.key not in absent_keys])
         if on_disks := [chunk for chunk in wanted if not chunk.is_in_bucket]:
             voters = tuple(self._host.conf().voters)
             committed = [position for position, chunk in enumerate(on_disks) if chunk.references]
@@ -163,8 +169,9 @@ class Commits:
         """Remembers what it has seen, so that a large commit that timed out gets further when it is repeated."""
         if (now := asyncio.get_running_loop().time()) > self._seen_until:
             self._seen = set()
+            self._verified = set()
             self._seen_until = now + SEEN_SECONDS
-        unseen = [chunk for chunk in wanted if chunk.name not in self._seen]
+        unseen = [chunk for chunk in wanted if chunk.name not in self._seen or chunk.name in self._copies.suspects]
         absent = await self._copies.absent_from_bucket(unseen)
         self._seen |= {chunk.name for chunk in unseen} - {chunk.name for chunk in absent}
         return absent
@@ -249,9 +256,15 @@ class Commits:
         return [wanted[at] for at in short if at not in absent], [wanted[at] for at in short if at in absent]
 
     async def _survey(
-        self, wanted: Sequence[Chunk], servers: Iterable[int], is_enough: Callable[[Lacking], bool], fetch: float = 0.0
+        self,
+        wanted: Sequence[Chunk],
+        servers: Iterable[int],
+        is_enough: Callable[[Lacking], bool],
+        fetch: float = 0.0,
+        *,
+        counts_suspects: bool = False,
     ) -> Lacking:
-        request = protocol.Survey(chunks=tuple(wanted), fetch=fetch)
+        request = protocol.Survey(chunks=tuple(wanted), fetch=fetch, counts_suspects=counts_suspects)
         asked = {
             server: self._workers.spawn(self._host.call(server, protocol.SURVEY, request, SURVEY_SECONDS))
             for server in servers
@@ -323,20 +336,33 @@ class Commits:
                 is_reachable = leaving in lacking
                 if is_reachable and len(lacking[leaving]) < len(unique):
                     raise CopiesPending(f"server {leaving} has the only copy of some run data, which is being copied")
-            if not is_reachable:
-                unknown += unique
+            unknown += await self._only_suspects(unique, leaving, staying) if is_reachable else unique
         if not unknown:
             return
         records = list(stored.records(self._host.state()).values())
         losses = await self._workers.on_thread(rules.lost_records, records, {chunk.key: 1 for chunk in unknown})
-        problem = f"server {leaving} is unreachable, and may have the only copy of {_size(unknown)} of run data"
+        condition = "cannot read some of its chunks" if is_reachable else "is unreachable"
+        remedy = "check that server's disk" if is_reachable else "start that server"
+        problem = f"server {leaving} {condition}, and may have the only copy of {_size(unknown)} of run data"
         problem += f" ({_owners(losses)})"
         if not accepts_loss:
             raise Conflict(
-                f"{problem}: start that server, and repeat the command. If its disk is gone for good, "
+                f"{problem}: {remedy}, and repeat the command. If its disk is gone for good, "
                 f"`orch operator raft remove-peer -force -peer-id={leaving}` gives up the data"
             )
         log.warning("%s, which is given up", problem)
+
+    async def _only_suspects(self, wanted: Sequence[Chunk], leaving: int, staying: Sequence[int]) -> list[Chunk]:
+        """The chunks of which only the leaving server has a file. The file may be intact, although it reads badly."""
+        if not wanted:
+            return []
+        own = await self._survey(wanted, [leaving], bool, counts_suspects=True)
+        if not (held := [at for at in range(len(wanted)) if at not in own.get(leaving, ())]):
+            return []
+        others = await self._survey(
+            wanted, staying, lambda lacking: not rules.nowhere(held, lacking), counts_suspects=True
+        )
+        return [wanted[at] for at in rules.nowhere(held, others)]
 
     async def _held_by_none(self, wanted: Sequence[Chunk], servers: Sequence[int]) -> list[Chunk]:
         positions = range(len(wanted))

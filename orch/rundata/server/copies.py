@@ -1,4 +1,4 @@
-"""Where the bytes of chunks are: on a quorum of the servers' disks, or in the bucket. Every read is verified."""
+"""Where the bytes of chunks are: on a quorum of the servers' disks, or in the bucket. No read deletes a copy."""
 
 from __future__ import annotations
 
@@ -17,17 +17,19 @@ from orch.model.errors import (
     DiskFull,
     NotFound,
     OrchError,
+    StorageError,
     SystemFailure,
     Unavailable,
 )
 from orch.model.stored import Chunk, ChunkKey
 from orch.options.server import RUN_DATA_ENDPOINT, RUN_DATA_KEY, RUN_DATA_REGION, RUN_DATA_URL
 from orch.raft.membership import members
-from orch.rundata.bucket import Bucket, read_key
+from orch.rundata.bucket import Bucket, is_cloud, read_key
 from orch.rundata.core import chunks, protocol, rules
 from orch.rundata.disk import ChunkDirectory, Objects
 from orch.rundata.server.fallback import Fallback
 from orch.rundata.server.host import SURVEY_SECONDS, Host, Workers
+from orch.rundata.server.suspects import Suspects
 from orch.rundata.wire import Header, Link, Unreachable
 from orch.state import stored
 
@@ -48,11 +50,11 @@ class Copies:
     def __init__(self, host: Host, workers: Workers, settings: Mapping[str, Any]) -> None:
         self.disk = ChunkDirectory(Path(settings.get("data_dir", "")) / "chunks")
         self.has_bucket = bool(RUN_DATA_URL.text(settings))
+        self.is_in_cloud = is_cloud(RUN_DATA_URL.text(settings))
         self.damaged = 0
         """The damaged copies that this server has found since its start."""
         self.lost: dict[ChunkKey, Chunk] = {}
-        self.unreadable: set[str] = set()
-        """The names of this server's copies that the disk could not read."""
+        self.suspects = Suspects(Path(settings.get("data_dir", "")) / "suspect-chunks", host.now)
         self.fallback = Fallback(host.now)
         self._host = host
         self._workers = workers
@@ -193,25 +195,38 @@ class Copies:
         if not _matches(chunk, data):
             raise Unavailable(f"chunk {chunk.digest.hex()[:16]} was damaged on its way to server {self._host.id}")
         self.disk.put(chunk.name, data)
-        self.unreadable.discard(chunk.name)
+        self.suspects.discard(chunk.name)
         return b""
 
     def _read_verified(self, objects: Objects, chunk: Chunk) -> bytes:
-        """A damaged copy is deleted, so that a repair or the next upload replaces the copy."""
+        """Empty for an absent copy, and for a copy that reads badly, which becomes a suspect."""
         for _ in range(2):  # the first read may have been damaged in transit
             data = objects.get(chunk.name)
             if not data or _matches(chunk, data):
+                self.suspects.discard(chunk.name)
                 return data
-        log.warning("a copy of the run data chunk %s is damaged, and is removed", chunk.name)
-        self.damaged += 1
-        objects.delete(chunk.name)
+        if chunk.name not in self.suspects:
+            log.warning("a copy of the run data chunk %s reads as damaged, and is kept until a repair", chunk.name)
+            self.damaged += 1
+            self.suspects.add(chunk.name)
         return b""
+
+    def _holds(self, objects: Objects, chunk: Chunk) -> bool:
+        """A suspect counts only if it reads well now. Blocks."""
+        if chunk.name not in self.suspects:
+            return objects.has(chunk.name)
+        with suppress(StorageError):
+            return bool(self._read_verified(objects, chunk))
+        return False
 
     async def lacking(self, request: protocol.Survey) -> list[int]:
         """The positions of the chunks that this server lacks."""
 
+        def has(chunk: Chunk) -> bool:
+            return self.disk.has(chunk.name) if request.counts_suspects else self._holds(self.disk, chunk)
+
         def look() -> list[int]:
-            return [position for position, chunk in enumerate(request.chunks) if not self.disk.has(chunk.name)]
+            return [position for position, chunk in enumerate(request.chunks) if not has(chunk)]
 
         positions = await self._workers.on_thread(look)
         if not request.fetch or not positions:
@@ -241,7 +256,7 @@ class Copies:
 
     async def _fetch_chunk(self, chunk: Chunk) -> None:
         try:
-            if chunk.name in self.unreadable or not await self._workers.on_thread(self.disk.has, chunk.name):
+            if not await self._workers.on_thread(self._holds, self.disk, chunk):
                 with suppress(NotFound, DataLost):
                     await self._workers.on_thread(self.own_copy, chunk, await self.get(chunk.key))
         finally:
@@ -262,6 +277,7 @@ class Copies:
             endpoint=RUN_DATA_ENDPOINT.text(self._settings),
             region=RUN_DATA_REGION.of(self._settings),
             key=key,
+            owner=self._settings.get("cluster_id") or "unnamed",
         )
         if self._bucket is None or self._bucket.settings != settings:
             self._bucket = Bucket(settings)
@@ -272,13 +288,37 @@ class Copies:
             return await self._workers.on_thread(lambda: work(self.bucket()))
 
     async def _read_bucket(self, chunk: Chunk) -> bytes:
-        return await self.in_bucket(lambda bucket: self._read_verified(bucket, chunk))
+        data = await self.in_bucket(lambda bucket: self._read_verified(bucket, chunk))
+        if chunk.name in self.suspects and not self._host.leading_term():
+            report = protocol.Locate(scope=protocol.Scope(space=chunk.space), digests=(chunk.digest,))
+            with suppress(OrchError):  # the rounds repeat the report, and an older leader does not know the message
+                await self._host.call_leader(protocol.SUSPECT, report)
+        return data
+
+    async def note_suspects(self, report: protocol.Locate) -> protocol.Done:
+        """See `protocol.SUSPECT`."""
+        for digest in report.digests:
+            chunk = stored.chunks(self._host.state()).get((report.scope.space, digest))
+            if chunk is not None and chunk.is_in_bucket:
+                await self._workers.on_thread(self.suspects.add, chunk.name)
+        return protocol.Done()
+
+    async def verify_in_bucket(self, wanted: Iterable[Chunk], *, into: set[str]) -> None:
+        """Read the objects that `into` does not name, and add the intact objects' names. Raises: SystemFailure."""
+        queue = (chunk for chunk in wanted if chunk.name not in into)
+
+        async def work() -> None:
+            for chunk in queue:
+                if await self._read_bucket(chunk):
+                    into.add(chunk.name)
+
+        await asyncio.gather(*(work() for _ in range(FETCHES)))
 
     async def absent_from_bucket(self, wanted: Sequence[Chunk]) -> list[Chunk]:
         """Raises: SystemFailure."""
 
         async def absent(share: Sequence[Chunk]) -> list[Chunk]:
-            return await self.in_bucket(lambda bucket: [chunk for chunk in share if not bucket.has(chunk.name)])
+            return await self.in_bucket(lambda bucket: [chunk for chunk in share if not self._holds(bucket, chunk)])
 
         count = min(len(wanted), BUCKET_REQUESTS // 2)
         shares = await asyncio.gather(*(absent(wanted[start::count]) for start in range(count)))

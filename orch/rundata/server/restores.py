@@ -15,6 +15,7 @@ from orch.rundata.core.protocol import MAX_BATCH, RestorePreview
 from orch.rundata.server.commits import Commits
 from orch.rundata.server.copies import Copies
 from orch.rundata.server.host import Host
+from orch.rundata.server.ownership import Ownership
 from orch.state import stored
 from orch.state.apply_stored import carried_records
 from orch.state.snapshot import Snapshot
@@ -24,10 +25,11 @@ from orch.state.snapshot import Snapshot
 class Restores:
     """Changes nothing. `saved` is the state in the snapshot. Methods raise SystemFailure."""
 
-    def __init__(self, host: Host, copies: Copies, commits: Commits) -> None:
+    def __init__(self, host: Host, copies: Copies, commits: Commits, ownership: Ownership) -> None:
         self._host = host
         self._copies = copies
         self._commits = commits
+        self._ownership = ownership
 
     async def preview(self, saved: Snapshot, kept_for: int) -> RestorePreview:
         rewound = await self.rewound(saved)
@@ -41,7 +43,17 @@ class Restores:
             if not is_kept and record.job_id != DIRECTORY:
                 newer[record.owner].append(record)
         set_aside = tuple((owner, stored.size_of(state, newer[owner])) for owner in sorted(newer))
-        return RestorePreview(missing=tuple(sorted(missing)), set_aside=set_aside, rewound=rewound, kept_for=kept_for)
+        uses_bucket = any(chunk.is_in_bucket for chunk in stored.chunks(saved).values())
+        problem = await self._ownership.problem(expects_marker=uses_bucket)
+        is_unused = bool(problem) and await self._ownership.is_unused()
+        return RestorePreview(
+            missing=tuple(sorted(missing)),
+            set_aside=set_aside,
+            rewound=rewound,
+            kept_for=kept_for,
+            store_problem=problem,
+            is_store_unused=is_unused,
+        )
 
     async def rewound(self, saved: Snapshot) -> tuple[Owner, ...]:
         """The jobs whose newer data is lost. Their newer records would hide the snapshot's intact records."""

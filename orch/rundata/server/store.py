@@ -28,6 +28,7 @@ from orch.rundata.server.copies import Copies
 from orch.rundata.server.gateway import PEERS, Gateway
 from orch.rundata.server.host import Host, Workers
 from orch.rundata.server.migration import Migration
+from orch.rundata.server.ownership import Ownership
 from orch.rundata.server.restores import Restores
 from orch.rundata.server.upkeep import Upkeep
 from orch.state import stored
@@ -49,9 +50,10 @@ class RunDataStore:
         self.contents = Contents(host, workers, self.copies)
         self.archives = Archives(host, workers, self.contents)
         self.gateway = Gateway(workers, self.copies, RUN_DATA_PORT.of(settings))
-        self.upkeep = Upkeep(host, workers, self.copies, settings)
-        self._commits = Commits(host, workers, self.copies)
-        self.restores = Restores(host, self.copies, self._commits)
+        self.ownership = Ownership(host, self.copies)
+        self.upkeep = Upkeep(host, workers, self.copies, self.ownership, settings)
+        self._commits = Commits(host, workers, self.copies, self.ownership)
+        self.restores = Restores(host, self.copies, self._commits, self.ownership)
         self._cuts = Coordinator()
         self._migration = Migration(host, workers, self.contents, settings.get("data_dir", ""))
         self.spawn = workers.spawn
@@ -74,6 +76,7 @@ class RunDataStore:
         yield protocol.GET.bind(lambda request: self._workers.from_any_loop(self._get(request)))
         yield protocol.COPY.bind(lambda request: self._workers.from_any_loop(self._copy(request)))
         yield protocol.SURVEY.bind(self.copies.lacking)
+        yield protocol.SUSPECT.bind(self.copies.note_suspects)
         yield protocol.STATUS.bind(self._status)
         yield protocol.OLD_DIGESTS.bind(self._migration.digests)
 

@@ -22,6 +22,7 @@ from orch.rundata.core import protocol, rules
 from orch.rundata.core.protocol import CopyStatus
 from orch.rundata.server.copies import Copies
 from orch.rundata.server.host import Host, Workers
+from orch.rundata.server.ownership import Ownership
 from orch.state import stored
 from orch.state.job_history import histories
 
@@ -42,10 +43,15 @@ MAX_LOSSES: Final = 1000
 class Upkeep:
     """Runs on every server. Only the leader deletes records, rows and objects of the bucket."""
 
-    def __init__(self, host: Host, workers: Workers, copies: Copies, settings: Mapping[str, Any]) -> None:
+    def __init__(
+        self, host: Host, workers: Workers, copies: Copies, ownership: Ownership, settings: Mapping[str, Any]
+    ) -> None:
         self._host = host
         self._workers = workers
         self._copies = copies
+        self._ownership = ownership
+        self._reread = b""
+        """The digest of the bucket's suspect that was read last."""
         self._is_reader = bool(settings.get("is_reader"))
         self._delay = RUN_DATA_DELETION_DELAY.of(settings) // SECOND
         self._lacking_bytes = 0
@@ -56,7 +62,7 @@ class Upkeep:
     async def round(self, seconds: int) -> None:
         """Do one round, `seconds` after the last."""
         errors = []
-        for step in (partial(self._sweep, seconds), self._tend_disk, self._tend_bucket):
+        for step in (partial(self._sweep, seconds), self._tend_disk, self._tend_bucket, self._tend_suspects):
             try:
                 await step()
             except OrchError as error:
@@ -167,34 +173,58 @@ class Upkeep:
                 if not self._copies.own_copy(chunk):
                     names.discard(chunk.name)
             except StorageError:
-                self._copies.unreadable.add(chunk.name)
+                self._copies.suspects.add(chunk.name)
                 names.discard(chunk.name)
             size += chunk.size
             if size >= SCRUB_BYTES:
                 break
-        return [chunk for name, chunk in known.items() if rules.is_replicated(chunk) and name not in names]
+        intact = {name for name in names if name not in self._copies.suspects}
+        return [chunk for name, chunk in known.items() if rules.is_replicated(chunk) and name not in intact]
 
     def _cursor(self, *, is_in_bucket: bool) -> bytes:
         """Starts anywhere, so that a server that restarts often still reaches every chunk."""
         return self._scrubbed.get(is_in_bucket) or bytes.fromhex(self._host.new_id()[:8])
 
     async def _tend_bucket(self) -> None:
-        suspects = [chunk for chunk in self._copies.lost.values() if chunk.is_in_bucket]
+        await self._ownership.confirm()
+        wanted = [chunk for chunk in self._copies.lost.values() if chunk.is_in_bucket]
         if self._host.leading_term():
             while names := tuple(self._host.state().rows(GARBAGE))[:DELETIONS]:
                 await asyncio.gather(*map(self._delete, names))
                 await self._host.propose(DataSweep(deleted=names))
             rows = stored.chunks(self._host.state()).values()
             if used := [chunk for chunk in rows if chunk.is_in_bucket and chunk.references]:
-                suspects += await self._workers.on_thread(_after, self._cursor(is_in_bucket=True), used)
-                self._scrubbed[True] = suspects[-1].digest
-        absent = {chunk.key for chunk in await self._copies.absent_from_bucket(suspects)}
-        for key in dict.fromkeys(chunk.key for chunk in suspects):
+                wanted += await self._workers.on_thread(_after, self._cursor(is_in_bucket=True), used)
+                self._scrubbed[True] = wanted[-1].digest
+        wanted = [chunk for chunk in wanted if chunk.name not in self._copies.suspects]
+        absent = {chunk.key for chunk in await self._copies.absent_from_bucket(wanted)}
+        for key in dict.fromkeys(chunk.key for chunk in wanted):
             with suppress(DataLost):
                 if key in absent:
                     with suppress(NotFound):
                         await self._copies.get(key)  # tells a loss from a deletion, and records the loss
                 self._copies.lost.pop(key, None)
+
+    async def _tend_suspects(self) -> None:
+        """Drop the marks of deleted chunks, and read some of the bucket's suspects again."""
+        suspects = self._copies.suspects
+        if not suspects:
+            return
+        await self._host.read_barrier()
+        used = []
+        for name, chunk in suspects.rows(stored.chunks(self._host.state())).items():
+            if chunk is None:
+                await self._workers.on_thread(suspects.discard, name)
+            elif chunk.is_in_bucket and chunk.references:
+                used.append(chunk)
+        size = 0
+        for chunk in _after(self._reread, used):
+            self._reread = chunk.digest
+            with suppress(DataLost, NotFound):
+                await self._copies.get(chunk.key)  # records the loss, or its end
+            size += chunk.size
+            if size >= SCRUB_BYTES:
+                break
 
     async def _delete(self, name: str) -> None:
         await self._copies.in_bucket(lambda bucket: bucket.delete(name))

@@ -11,8 +11,7 @@ from typing import Final, TypeAlias, final
 
 from orch.actors.server import Server
 from orch.model.stored import GARBAGE, Chunk, ChunkKey, Generation
-from orch.rundata.bucket import MARKER
-from orch.rundata.core import chunks
+from orch.rundata.core import chunks, marker
 from orch.sim.checkers import Violation
 from orch.sim.rundata.options import DELETION_DELAY
 from orch.sim.rundata.servers import Servers
@@ -61,6 +60,8 @@ class Checkers:
         """`acknowledged` as it was when the snapshot that is being restored was saved."""
         self.lost_disks: set[int] = set()
         self.flipped: set[Path] = set()
+        self.unspread: set[str] = set()
+        """The chunks that a membership change could not copy, because of bad reads. One copy must remain."""
         self.unpromised: set[ChunkKey] = set()
         """The chunks that an old snapshot needs, although the store was free to delete them."""
         self.index = 0
@@ -105,6 +106,7 @@ class Checkers:
         if self.voters != (voters := tuple(server.replica.core.status().conf.voters)):
             self._servers.trace(f"#{state.index} has the voters {voters}")
             self.voters = voters
+            self.unspread.update(self._servers.bad_io.misread)
             self.check_copies()
 
     def _follow_restore(self, needed: set[ChunkKey]) -> None:
@@ -132,7 +134,9 @@ class Checkers:
             if (chunk := stored.chunks(self.state()).get(key)) is None:
                 raise Violation("undo", f"chunk {key[1].hex()[:16]} was deleted too soon after a restore")
             copies = {voter: self._servers.copy_of(chunk, voter) for voter in self.voters}
-            holders = {voter for voter, path in copies.items() if path.exists() or path in self.flipped}
+            holders = {voter for voter, path in copies.items() if is_intact(path, chunk) or path in self.flipped}
+            if holders and chunk.name in self.unspread:
+                continue
             if 2 * len(holders | (self.lost_disks & copies.keys())) <= len(copies):
                 raise Violation("durability", f"of the voters {self.voters}, only {sorted(holders)} have {chunk.name}")
 
@@ -163,4 +167,4 @@ class Checkers:
         yield from (f"the deletion of {name} remains" for name in state.rows(GARBAGE))
         for voter in self.voters:
             names = sorted(name for _, _, names in os.walk(self._servers.store_of(voter)) for name in names)
-            yield from (f"the file {name} remains for server {voter}" for name in names if name != MARKER)
+            yield from (f"the file {name} remains for server {voter}" for name in names if name != marker.NAME)

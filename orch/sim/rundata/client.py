@@ -76,9 +76,12 @@ class Client:
         restored = checkers.restored
         if (record.space, digest) in checkers.unpromised:
             return
+        misread = self.servers.bad_io.misread.total()
         try:
             data = await self.ask(protocol.GET, Transfer(scope=SCOPE, digest=digest))
         except (DataLost, NotFound) as error:
+            if isinstance(error, DataLost) and misread != self.servers.bad_io.misread.total():
+                return
             if restored == checkers.restored and stored.records(checkers.state()).get(record.key) == record:
                 raise Violation("lost chunk", f"reading {record.name} of {record.job_id}: {error}") from None
             return

@@ -6,6 +6,7 @@ import asyncio
 import shutil
 from contextlib import suppress
 from itertools import count, permutations
+from pathlib import Path
 from random import Random
 from typing import Final, NamedTuple, final
 
@@ -136,6 +137,8 @@ class Nemesis:
         if self._is_changing or self._has_lost_disk() or len(self._checkers.voters) < 3:
             return False
         rows = stored.chunks(self._checkers.state()).values()
+        if any(chunk.name in self._checkers.unspread for chunk in rows):
+            return False
         copies = ((self._servers.copy_of(chunk, voter), chunk) for chunk in rows for voter in self._checkers.voters)
         return all(is_intact(path, chunk) for path, chunk in copies if path in self._checkers.flipped)
 
@@ -157,6 +160,19 @@ class Nemesis:
                 path.write_bytes(data)
                 self._checkers.flipped.add(path)
                 self._servers.probes["bit flipped"] += 1
+
+    async def _bad_reads(self, server_id: int, rng: Random) -> None:
+        await self._spoil(server_id, rng, into=self._servers.bad_io.reads)
+
+    async def _bad_writes(self, server_id: int, rng: Random) -> None:
+        await self._spoil(server_id, rng, into=self._servers.bad_io.writes)
+
+    async def _spoil(self, server_id: int, rng: Random, *, into: list[Path]) -> None:
+        """Affects one server's store, or all stores."""
+        directory = rng.choice((self._servers.store_of(server_id), self._servers.mount_point.parent))
+        into.append(directory)
+        await _last(rng)
+        into.remove(directory)
 
     async def _full_disk(self, server_id: int, rng: Random) -> None:
         store = self._servers.store_of(server_id)

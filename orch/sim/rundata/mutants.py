@@ -7,6 +7,8 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from orch.model.stored import Chunk
+from orch.rundata import disk
 from orch.rundata.bucket import Bucket
 from orch.rundata.core import cuts, rules
 from orch.rundata.core.protocol import Stage
@@ -28,11 +30,22 @@ def _with_first(**fields: Any) -> Callable[[Any], Any]:
     return lambda original: lambda first, *args, **kwargs: original(replace(first, **fields), *args, **kwargs)
 
 
+def _deleting(read: Callable[..., bytes]) -> Callable[..., bytes]:
+    def read_or_delete(self: copies.Copies, objects: disk.Objects, chunk: Chunk) -> bytes:
+        if not (data := read(self, objects, chunk)):
+            objects.delete(chunk.name)
+        return data
+
+    return read_or_delete
+
+
 RUN_DATA_MUTANTS: Final = (
     Mutant("one copy counts as a quorum", rules, "is_quorum", instead(lambda servers, _: bool(servers))),
     Mutant("a commit does not check the copies", Commits, "_check_durable", instead(_skip)),
     Mutant("a membership change does not wait for copies", rules, "groups_after", always(())),
     Mutant("copies are not verified", copies, "_matches", always(True)),
+    Mutant("a bad read deletes the copy", copies.Copies, "_read_verified", _deleting),
+    Mutant("writes are not verified", disk, "_has_content", altered(lambda _: True)),
     Mutant("missing copies are not repaired", Upkeep, "_check_disk", altered(lambda _: [])),
     Mutant("a missing mount passes for an empty store", Bucket, "_check_marker", always(None)),
     Mutant("objects stay in the bucket", Upkeep, "_delete", instead(_skip)),

@@ -19,6 +19,8 @@ FAULTS: Final = (
     "replace_server",
     "lose_disk",
     "flip_bits",
+    "bad_reads",
+    "bad_writes",
     "full_disk",
     "unmount",
     "restore",

@@ -41,6 +41,7 @@ def simulate_run_data(options: RunDataOptions, story: Story | None) -> dict[str,
         stack.enter_context(patch.dict(vars(rules), SHORT_TIMES))
         stack.enter_context(patch.object(store, "ROUND_SECONDS", options.round_seconds))
         stack.enter_context(patch.object(ChunkDirectory, "room", lambda directory: servers.room(directory)))
+        stack.enter_context(servers.bad_io.installed())
         complaints = Complaints()
         logging.getLogger("orch").addHandler(complaints)
         stack.callback(logging.getLogger("orch").removeHandler, complaints)

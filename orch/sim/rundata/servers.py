@@ -26,6 +26,7 @@ from orch.rundata.disk import ChunkDirectory
 from orch.sim.cluster.network import NOBODY, Network
 from orch.sim.cluster.world import SeededIds, VirtualClock, close_tasks
 from orch.sim.loop import Process, VirtualLoop
+from orch.sim.rundata.bad_io import BadIO
 from orch.sim.rundata.options import DELETION_DELAY, RunDataOptions
 from orch.sim.story import Story
 from orch.storage.data_dir import Identity
@@ -49,6 +50,7 @@ class Servers:
         self.processes: dict[int, Process] = {}
         self.running: dict[int, Server] = {}
         self.probes: Counter[str] = Counter()
+        self.bad_io = BadIO(self.probes)
         self.errors: list[BaseException] = []
         """What the simulator's own tasks have raised."""
         self.on_server: Callable[[Server], None] = lambda _: None
