@@ -47,6 +47,7 @@ def test_edited_and_new_files_are_named_after_ctrl_c(running, tmp_path):
     assert "no -output names them: c.ipynb\n" in errors
     advice = re.search(r"`orch (.*)` downloads: a.ipynb\n", errors)[1].split()
     assert (tmp_path / "a.ipynb").read_text() == "old"
+    assert cli(running, tmp_path, "job", "outputs", "-edits", "-list", advice[-1]).stdout.split() == ["4", "a.ipynb"]
     assert cli(running, tmp_path, *advice).returncode == 0
     assert (tmp_path / "a.ipynb").read_text() == "new\n"
     assert running.cluster.job(advice[-1]).download(tmp_path / "copy", edits=True) == [tmp_path / "copy/a.ipynb"]

@@ -342,12 +342,12 @@ class Commits:
         records = list(stored.records(self._host.state()).values())
         losses = await self._workers.on_thread(rules.lost_records, records, {chunk.key: 1 for chunk in unknown})
         condition = "cannot read some of its chunks" if is_reachable else "is unreachable"
-        remedy = "check that server's disk" if is_reachable else "start that server"
+        suggestion = "check that server's disk" if is_reachable else "start that server"
         problem = f"server {leaving} {condition}, and may have the only copy of {_size(unknown)} of run data"
         problem += f" ({_owners(losses)})"
         if not accepts_loss:
             raise Conflict(
-                f"{problem}: {remedy}, and repeat the command. If its disk is gone for good, "
+                f"{problem}: {suggestion}, and repeat the command. If its disk is gone for good, "
                 f"`orch operator raft remove-peer -force -peer-id={leaving}` gives up the data"
             )
         log.warning("%s, which is given up", problem)
