@@ -46,6 +46,9 @@ class ContainerDisk:
         """Containers share no writable layer."""
         return {}
 
+    def abandon(self, directory: Path) -> None:
+        """`shared` names no directory."""
+
     def free_space(self, is_low: Callable[[], bool]) -> None:
         """Remove unused images before their time while the disk `is_low`, those of the largest namespace first."""
         for name in eviction_order(self._images.removable(), self._owner, self._size, self._images.is_in_use):

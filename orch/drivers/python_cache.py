@@ -178,6 +178,12 @@ class PythonCaches:
                 growth[access] = until.growth_since(self._at_start.get(directory, until))
         return growth
 
+    def abandon(self, directory: Path) -> None:
+        """Retire a cache that an evicted allocation has filled. Overlapping tasks would keep that cache forever."""
+        with self._lock, suppress(OSError):  # the disk may be full
+            self._retire(self.root / directory.name)
+            log.warning("the Python cache %s has filled the disk: retired", directory.name)
+
     def free_space(self, is_low: Callable[[], bool]) -> None:
         """Remove caches without tasks while the disk `is_low`, those of the largest namespace first."""
         with self._trimming:

@@ -165,6 +165,7 @@ def test_of_those_who_share_a_directory_only_the_writer_is_stopped(site: Site, d
     writer = site.a.submit(disk_mb=20, **with_volume(f"cd {directory}; {script}"))
     assert site.a.outcome(writer).reason == "disk pressure"
     assert is_spared(site, bystander)
+    site.a.finish(**with_cache("! ls junk*"))  # a filled cache is retired
 
 
 def test_a_volume_that_another_program_fills_stops_nothing(site: Site) -> None:

@@ -64,6 +64,9 @@ class DriverFiles(Protocol):
     def shared(self) -> Mapping[Access, Use]:
         """The growth of directories whose writers the driver cannot tell. It counts only for an observed writer."""
 
+    def abandon(self, directory: Path) -> None:
+        """Give a directory of `shared` to no further task, so that the directory can go when its tasks have ended."""
+
     def free_space(self, is_low: Callable[[], bool]) -> None:
         """Remove what no task uses, while the disk `is_low`."""
 
@@ -230,6 +233,10 @@ class DiskWatch:
         self._evicted[victim] = disk
         victim.context.fills_disk = True
         giving_way.kill(victim, events.disk_pressure(text))
+        for driver in self._drivers_on(disk.directory).values():
+            for access, growth in driver.shared().items():
+                if access.alloc_id == victim.alloc.id and disk.amount(growth) > self._space(disk).margin // 2:
+                    driver.abandon(access.directory)
 
     def _reclaim(self, runner: AllocRunner, disk: Disk) -> None:
         """Scratch files go first, because the store may need their space to take the checkpoint and the outputs."""
