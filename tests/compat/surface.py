@@ -56,7 +56,7 @@ def members(name):
     for base in reversed(getattr(resolve(name), "__mro__", ())):
         if not base.__module__.startswith("orch"):
             continue
-        with suppress(OSError):  # a generated class has no source
+        with suppress(OSError, TypeError):  # a generated class has no source, or no module
             for node in ast.walk(ast.parse(textwrap.dedent(inspect.getsource(base)))):
                 is_assigned = isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store)
                 if is_assigned and getattr(node.value, "id", "") == "self":
