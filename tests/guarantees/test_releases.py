@@ -161,3 +161,8 @@ def test_overdue_deployment_states_its_reason(scope: Scope, sequence: str, endin
     deployment = run(scope, sequence).deployment
     assert deployment.status == "running"
     assert deployment.status_description.endswith(ending)
+
+
+def test_failed_canary_that_finds_no_node_hides_no_empty_slot() -> None:
+    sequence = "join, submit big, crash a[0]', drain 2, tick, finish a[1]"
+    check(Scope(nodes=1, canary=1), sequence, "good good", "running")
