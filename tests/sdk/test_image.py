@@ -131,3 +131,17 @@ def test_piped_and_redirected_bytes_are_unchanged(running, tmp_path):
     expected = b"".join(b"%09d" % number + b"\xff" * 990 + b"\n" for number in range(120_000)) + data
     is_same = done.stdout == expected  # pytest would take minutes for a diff
     assert is_same, (len(done.stdout), len(expected))
+
+
+def test_calls_in_an_image_share_no_files(running, tmp_path):
+    def append(number):
+        paths = [Path("data"), Path("/tmp/data"), Path("/dev/shm/data")]
+        found = [path.read_text() for path in paths if path.exists()]
+        for path in paths:
+            path.parent.mkdir(exist_ok=True)
+            path.write_text(str(number))
+        return found
+
+    (tmp_path / "data").write_text("uploaded")
+    function = orch.function(append, cluster=running.cluster, image=PYTHON_IMAGE, working_dir=tmp_path)
+    assert function.map(range(3), max_parallel=1).results(120) == [["uploaded"]] * 3

@@ -73,7 +73,10 @@ class ItemSpace:
         local = self._local
         paths = {self._code, self._checkpoint, *(f"{local}/{name}" for name in ("home", *modules))}
         if os.path.basename(local) == "local":
-            paths.add(os.path.join(os.path.dirname(local), "tmp"))
+            temporary = os.path.join(os.path.dirname(local), "tmp")
+            with suppress(OSError):
+                os.mkdir(temporary)  # an image may have none
+            paths.add(temporary)
         mounts = [point for point in kernel.mount_points() if point != "/" and not is_within(local, [point])]
         paths = {path for path in paths if os.path.isdir(path) and os.path.realpath(path) == path}
         return sorted(path for path in paths if not is_within(path, [*mounts, *paths - {path}]))

@@ -113,6 +113,8 @@ async def test_an_array_shows_its_items_and_their_files(page: Page, api: Secured
     await page.evaluate("document.querySelector('.outputs button').click()")
     assert await page.wait("window.saved") == "0\n"
     await page.audit("array")
+    await page.open("jobs")
+    await page.see("1 successful", "1 failed", "of 2 items", row=run.id)
     await purge(page, api, run.id)
 
 
