@@ -121,6 +121,35 @@ JOBS = {
           config { command = "/bin/true" }
           resources { memory = 9000000 }
         }""",
+    "crowded": """update {
+          min_healthy_time = "1ms"
+          healthy_deadline = "5s"
+          progress_deadline = "6s"
+        }
+        constraint { distinct_hosts = true }
+        group "g" {
+          count = 2
+          task "t" {
+            driver = "raw_exec"
+            config {
+              command = "/bin/sleep"
+              args = ["1000"]
+            }
+          }
+        }""",
+    "single": """group "g" {
+          disconnect {
+            replace = false
+            lost_after = "1h"
+          }
+          task "t" {
+            driver = "raw_exec"
+            config {
+              command = "/bin/sleep"
+              args = ["100VERSION"]
+            }
+          }
+        }""",
     "everywhere": """multiregion {
           region "global" {}
           region "eu" {}
@@ -204,6 +233,12 @@ async def fill(cluster, client):
     await cluster.server.replica._saver.want()
     for name in ("web", "nightly", "worker", "gang", "held", "everywhere", "overflow"):
         await run(name)
+    await run("crowded")
+    await until(lambda: any(one.lacks_capacity for one in state().deployments()))
+    await run("single", "0")
+    await until(lambda: [one.client_status for one in state().allocs_by_job("default", "single")] == ["running"])
+    await run("single", "1")
+    await until(lambda: any(one.held_for for one in state().allocs()))
     await client.put("/v1/webhook/team", {"URL": "http://127.0.0.1:1"})
     await run("watched")
     degraded = DegradedJob(namespace="default", job_id="watched", reason="missing", message="0 of 1 run")

@@ -44,6 +44,22 @@ PROJECT = {
         yes $index | head -c 3000000 > out/$index.bin
         ln -s $index.bin out/$index.link
     """,
+    "notes.txt": "as uploaded",
+    "model/config.json": "{}",
+    "edit.sh": """
+        echo edited > notes.txt
+        echo weights > model/weights
+        ln -s $PWD/model/weights model/latest
+    """,
+    "long_item.sh": """
+        echo $STAGE >> $ORCH_CHECKPOINT_DIR/stages
+        mkdir -p out
+        cp $ORCH_CHECKPOINT_DIR/stages out
+        case $ORCH_ARRAY_INDEX$STAGE in
+            0before) exit 3 ;;
+            1before) echo halfway; exec sleep 1000 ;;
+        esac
+    """,
     "resume.py": """
         import os, pathlib, time
 
@@ -117,6 +133,20 @@ class RunRecorder:
     def _finish(self, kind, lines):
         self._script(kind, "produce.py", kind, str(lines)).wait("complete", timeout=TIMEOUT)
 
+    def _shell(self, kind, script, **settings):
+        run = orch.run_command("sh", script, working_dir=self._project, **settings, **self._settings)
+        self.jobs[kind] = run.id
+        return run
+
+    def _start_long_items(self):
+        """Item 0 has failed with a checkpoint, item 1 is running, and item 2 is cancelled."""
+        settings = {"array": range(3), "max_parallel": 1, "outputs": ["out"], "item_directories": True}
+        run = self._shell("long items", "long_item.sh", **settings)
+        next(line for line in run.logs(follow=True) if "halfway" in line)
+        run.cancel_items(2)
+        wait_until(lambda: len(run.items()) == 2, "the failed item", timeout=TIMEOUT)
+        return run
+
     def _interrupt_runs(self):
         """Returns the IDs of the allocations that are stopping."""
 
@@ -131,15 +161,16 @@ class RunRecorder:
         large.result(TIMEOUT)
         training = self._script("interrupted", "resume.py", checkpoint="checkpoints")
         sweep = remote(square).map(range(6), max_parallel=1)
-        files = {"working_dir": self._project, "outputs": ["out"]}
-        array = orch.run_command("sh", "item.sh", array=range(6), max_parallel=1, **files, **self._settings)
-        self.jobs |= {"large result": large.id, "map": sweep.id, "array": array.id}
+        array = self._shell("array", "item.sh", array=range(6), max_parallel=1, outputs=["out"])
+        long_items = self._start_long_items()
+        self._shell("edits", "edit.sh", outputs=["model"]).wait("complete", timeout=TIMEOUT)
+        self.jobs |= {"large result": large.id, "map": sweep.id}
         wait_until(lambda: len(array.items()) == 3, "half of the array", timeout=TIMEOUT)
         next(line for line in training.logs(follow=True) if "halfway" in line)
         next(position for position, _ in sweep.as_completed() if position == 2)
         self._set_stage(None)
         self._script("queued", "produce.py", "queued", "3")
-        running = (training, sweep, array)
+        running = (training, sweep, array, long_items)
         stopped = [self._client.get(f"/v1/job/{run.id}/allocations").data[0]["ID"] for run in running]
         for alloc_id in stopped:
             self._client.put(f"/v1/allocation/{alloc_id}/stop")

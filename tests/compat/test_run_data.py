@@ -19,14 +19,18 @@ from tests.sdk.projects import cli
 from tests.support.cluster import LocalCluster, _listens, until
 from tests.support.marks import needs_isolation
 from tests.support.ports import free_port
-from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
 
 TIMEOUT = 90
 FOREVER = "876000h"
 WITH_RUN_DATA = [path for path in PINNED if "run_data" in read_expected(path)]
-WITH_ARRAY = [path for path in WITH_RUN_DATA if "array" in read_expected(path)["run_data"]["jobs"]]
+
+
+def with_run(kind):
+    """Runs a test for each fixture that has this kind of run."""
+    paths = [path for path in WITH_RUN_DATA if kind in read_expected(path)["run_data"]["jobs"]]
+    return pytest.mark.parametrize("pinned", paths, ids=lambda path: path.name)
 
 
 async def start_server(cluster, options):
@@ -188,7 +192,7 @@ def check_items(upgraded, directory, stages):
 
 
 @needs_isolation
-@pytest.mark.parametrize("pinned", WITH_ARRAY, ids=lambda path: path.name)
+@with_run("array")
 def test_a_half_finished_array_is_read_finished_and_retried(pinned, tmp_path):
     with opened(pinned, tmp_path, {}) as upgraded:
         array = upgraded.job("array")
@@ -201,8 +205,27 @@ def test_a_half_finished_array_is_read_finished_and_retried(pinned, tmp_path):
         stages |= {3: "after", 4: "after", 5: "after"}
         check_items(upgraded, tmp_path / "finished", stages)
 
-        client = upgraded.cluster.client
-        wait_until(lambda: client.get(f"/v1/job/{array.id}").data["Status"] == "dead", "the array's end")
         array.retry_failed()
         array.results(TIMEOUT)
         check_items(upgraded, tmp_path / "retried", stages | {1: "after"})
+
+
+@needs_isolation
+@with_run("long items")
+def test_items_continue_from_their_checkpoints(pinned, tmp_path):
+    with opened(pinned, tmp_path, {}) as upgraded:
+        array = upgraded.job("long items")
+        assert {item.index: item.exit_code for item in array.items()} == {0: 3, 2: 130}
+        upgraded.add_node()
+        array.retry_failed(TIMEOUT).download(tmp_path, timeout=TIMEOUT)
+    stages = [(tmp_path / f"item-{index}/out/stages").read_text().split() for index in range(3)]
+    assert stages == [["before", "after"], ["before", "after"], ["after"]]
+
+
+@with_run("edits")
+def test_edited_and_unchanged_uploads_are_downloaded(pinned, tmp_path):
+    with opened(pinned, tmp_path, {}) as upgraded:
+        upgraded.job("edits").download(tmp_path)
+        upgraded.job("edits").download(tmp_path, edits=True)
+    texts = [(tmp_path / name).read_text() for name in ("notes.txt", "model/config.json", "model/latest")]
+    assert texts == ["edited\n", "{}", "weights\n"]
