@@ -21,12 +21,12 @@ from orch.cli.failure import Failure
 from orch.model.errors import OrchError
 from orch.rundata.core.tree import is_within
 from orch.runs.outputs import describe
+from orch.runs.run_options import CODE
 from orch.runs.task.standard_input import unread_bytes
 from orch.sdk.handle import JobHandle
 from orch.sdk.item_results import Item
 from orch.sdk.progress import OVER
 from orch.sdk.results import RemoteError
-from orch.sdk.runs import CODE
 from orch.spec.run_settings import ProgramSettings
 
 MAX_NAMED: Final = 10

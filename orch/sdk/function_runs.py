@@ -14,11 +14,11 @@ from orch.runs.array_items import check_max_parallel
 from orch.runs.module_state import TaskEnvironment
 from orch.runs.run_checks import item_stop, timeout_seconds
 from orch.runs.run_inputs import Volume, secret_values
+from orch.runs.run_options import RunOptions
 from orch.runs.task.plan import Plan
 from orch.runs.task.standin import IN_CALL, nested_run_error
-from orch.sdk import cluster
+from orch.sdk import cluster, runs
 from orch.sdk.handle import JobHandle
-from orch.sdk.runs import RunOptions
 from orch.spec.run_settings import FunctionSettings
 
 
@@ -80,4 +80,4 @@ def _start(
     }
     if len(calls) > 1:
         plan["stop"] = item_stop(settings)
-    return run.start(getattr(function, "__name__", "function"), plan, entries)
+    return runs.start(run, getattr(function, "__name__", "function"), plan, entries)

@@ -1,244 +1,40 @@
-"""The batch job that runs a function, script or command."""
+"""Submits a function, script or command, and returns the run's handle."""
 
 from __future__ import annotations
 
-import logging
-import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final, Unpack
+from typing import Unpack
 
 from orch.client import api, run_data
 from orch.client.sync_client import Client
-from orch.model.calls import CALLS_KEY
 from orch.model.errors import BadRequest, Conflict, Forbidden, JobFileError, OrchError, SystemFailure
-from orch.model.run_data import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY, variable_path
-from orch.runs import arrays, git_state, run_inputs, upload
-from orch.runs.git_directory import git_directory
-from orch.runs.pins.run_environment import RunEnvironment
-from orch.runs.project_files import Tree, survey
+from orch.model.run_data import variable_path
+from orch.runs import arrays, upload
 from orch.runs.retries import patiently
-from orch.runs.run_checks import check_settings
-from orch.runs.run_devices import device_settings
-from orch.runs.run_inputs import SECRET_BLOCK, Volume, inside, output_name
-from orch.runs.run_names import command_line, new_job_id
-from orch.runs.task.entry import PACKAGE
-from orch.runs.task.environment import HAS_PACKAGES, has_packages
+from orch.runs.run_options import PreparedRun, RunOptions
 from orch.runs.task.plan import Plan
-from orch.runs.task.stopping import KILL_SIGNAL
 from orch.sdk.cluster import current
 from orch.sdk.handle import JobHandle, register
 from orch.spec import builders
-from orch.spec.run_settings import JobSettings, ProgramSettings, RunSettings, TaskSettings
-
-log: Final = logging.getLogger("orch.sdk")
-
-CODE: Final = "local/code"
-"""The working directory of a run, in its task directory."""
-CHECKPOINT: Final = "local/checkpoint"
-MEMORY_MIB: Final = 1024
-RAY_MEMORY_MIB: Final = 4096
+from orch.spec.run_settings import ProgramSettings
 
 
-class RunOptions:
-    """Checked settings. `job` and `task` are those that `orch.Job` and `orch.Task` receive."""
-
-    def __init__(self, settings: RunSettings, *, declared: type = RunSettings) -> None:
-        """Raises: TypeError for a wrong setting, so that it is reported where it is written."""
-        check_settings(settings, declared)
-        self.settings = settings
-        others = declared.__annotations__.keys() - TaskSettings.__annotations__.keys()
-        self.job: dict[str, Any] = {
-            name: value for name, value in settings.items() if name in JobSettings.__annotations__
-        }
-        self.task: dict[str, Any] = {name: value for name, value in settings.items() if name not in others}
-        self._volumes = [Volume.parse(text) for text in settings.get("volumes", ())]
-        self._job("check", 1, {})
-
-    @classmethod
-    def in_current_directory(cls, settings: RunSettings) -> RunOptions:
-        """For a script or a command, which uploads the current directory by default."""
-        return cls({"working_dir": Path.cwd(), **settings})
-
-    @property
-    def uploads_directory(self) -> bool:
-        return self.settings.get("working_dir") is not None or self.settings.get("project") is not None
-
-    @property
-    def gang_size(self) -> int:
-        """The number of nodes; 0 if the run is no gang."""
-        return self.settings.get("nodes") or int(self.settings.get("ray", False))
-
-    @property
-    def _network_mode(self) -> str:
-        """A container's own loopback can be forwarded only if the group has a network."""
-        needs_bridge = self.settings.get("image") and self.settings.get("ports", ()) and not self.gang_size
-        return self.settings.get("network") or ("bridge" if needs_bridge else "")
-
-    def _ports(self) -> list[builders.Port]:
-        """A number is the port that the program listens on, and its label. Any other label gets a dynamic port."""
-        numbers = {label: int(label) if label.isdecimal() else 0 for label in map(str, self.settings.get("ports", ()))}
-        if self._network_mode == "bridge":
-            return [builders.Port(label, to=number) for label, number in numbers.items()]
-        return [builders.Port(label, static=number) for label, number in numbers.items()]
-
-    @property
-    def root(self) -> Path:
-        """The directory that the run's paths are relative to."""
-        return Path(self.settings.get("working_dir") or ".").resolve()
-
-    def _job(
-        self,
-        job_id: str,
-        workers: int,
-        meta: Mapping[str, str],
-        volumes: Sequence[Mapping[str, object]] = (),
-        kept: Mapping[str, object] | None = None,
-    ) -> builders.Job:
-        """`volumes` has a block for each of the run's volumes; `kept` has the task's outputs and checkpoint."""
-        disk = builders.to_mib("disk", self.settings.get("disk"))
-        group = builders.Group(
-            "main",
-            self._task(job_id, len(volumes), kept or {}),
-            count=self.gang_size or workers,
-            ports=self._ports(),
-            network_mode=self._network_mode or None,
-            restart={"attempts": self.settings.get("retries", 0), "mode": "fail", "delay": "1s", "interval": "8760h"},
-            reschedule={"attempts": 0, "unlimited": False},
-            ephemeral_disk=None if disk is None else {"size": disk},
-            max_run_duration=self.settings.get("time_limit"),
-            volume={f"volume{at}": block for at, block in enumerate(volumes)} or None,
-        )
-        meta = {
-            **self.job.get("meta", {}),
-            **meta,
-            **({OWN_VARIABLE_KEY: "true"} if self.settings.get("secrets", ()) else {}),
-        }
-        settings = {**self.job, "meta": meta or None, "nodes": self.gang_size or None}
-        return builders.Job(job_id, group, type="batch", **settings)
-
-    def _task(self, job_id: str, volumes: int, kept: Mapping[str, object]) -> builders.Task:
-        arguments = [f"${{NOMAD_TASK_DIR}}/lib/{PACKAGE}/entry.py", "run"]
-        run = builders.Driver("python", args=arguments)
-        if image := self.settings.get("image"):
-            network = {"network_mode": "host"} if self.gang_size or self.settings.get("network") == "host" else {}
-            run = builders.docker(image, entrypoint=["python3"], args=arguments, **network)
-        settings: dict[str, Any] = {
-            "memory": RAY_MEMORY_MIB if self.settings.get("ray", False) else MEMORY_MIB,
-            "cpu": None if {"cpus", "cores"} & self.task.keys() else 500,
-            **self.task,
-            **device_settings(self.settings),
-        }
-        secret_env = {name: f"${{secret.{SECRET_BLOCK}.{name}}}" for name in self.settings.get("secrets", ())}
-        settings["env"] = {"PYTHONUNBUFFERED": "1", **(settings.get("env") or {}), **secret_env}
-        if kill_signal := settings.get("kill_signal"):
-            settings["env"][KILL_SIGNAL] = kill_signal
-        secret = builders.Block(Name=SECRET_BLOCK, Provider="nomad", Path=variable_path(job_id))
-        mounts = [
-            {"volume": f"volume{at}", "destination": volume.destination, "read_only": volume.read_only}
-            for at, volume in enumerate(self._volumes[:volumes])
-        ]
-        for name, blocks in (
-            ("secret", [secret] * bool(secret_env)),
-            ("volume_mount", mounts),
-        ):
-            given = settings.get(name) or ()
-            settings[name] = [*blocks, *([given] if isinstance(given, Mapping) else given)] or None
-        settings["orch"] = {**kept, **settings.get("orch", {})} or None
-        settings = {name: value for name, value in settings.items() if value is not None}
-        return builders.Task("main", run, identity={"env": True}, **settings)
-
-    def _kept(self, *, is_single: bool) -> dict[str, Any]:
-        """The task's outputs and checkpoint directory."""
-        outputs = self.settings.get("outputs", ())
-        checkpoint = self.settings.get("checkpoint")
-        if not is_single and (outputs or self.settings.get("resume") or checkpoint is not None):
-            raise BadRequest(
-                "a map has no outputs and no checkpoint setting: return each call's value, or write to a volume"
-            )
-        names = [output_name(self.root, one) for one in outputs]
-        own = None if checkpoint is None else inside(self.root, checkpoint, "the checkpoint directory")
-        if "." in (*names, own):
-            raise BadRequest("an output or a checkpoint is a path inside the working directory, such as out/")
-        if own and (self.root / own).is_file():
-            log.warning("%r is a file here, but a directory in the run: a checkpoint names a directory", own)
-        kept = {
-            "outputs": [f"{CODE}/{name}" for name in names],
-            "checkpoint": f"{CODE}/{own}" if own else CHECKPOINT * is_single,
-        }
-        return {name: value for name, value in kept.items() if value}
-
-    def _tree(self, needed: tuple[Path, ...]) -> Tree:
-        """Without a working directory or a project, only `include` and what the installation reads are uploaded."""
-        include = self.settings.get("include", ())
-        exclude = self.settings.get("exclude", ())
-        try:
-            tree = survey(self.root, needed, whole=self.uploads_directory, include=include, exclude=exclude)
-            notes = tree.notes()
-        except OSError as error:
-            raise BadRequest(f"cannot upload {self.root}: {error}; omit the file with -exclude or exclude=") from error
-        for note in notes:
-            log.warning("%s", note)
-        return tree
-
-    @property
-    def _earlier_id(self) -> str:
-        earlier = self.settings.get("resume")
-        return earlier.id if isinstance(earlier, JobHandle) else earlier or ""
-
-    def _resuming(self, client: Client, namespace: str, kept: Mapping[str, Any]) -> dict[str, Any]:
-        """`kept`, with the earlier run's checkpoint directory unless this run names a directory."""
-        from orch.runs.resuming import checkpoint_of
-
-        if self.job.get("regions"):
-            raise BadRequest("a checkpoint is stored in one region, so resume cannot be combined with regions")
-        inherited = checkpoint_of(client, (namespace, self._earlier_id), kept.get("outputs", ()))
-        if self.settings.get("checkpoint") is None and inherited.startswith(f"{CODE}/"):
-            return {**kept, "checkpoint": inherited}
-        return dict(kept)
-
-    def start(
-        self, name: str, plan: Plan, entries: upload.Files, needed: tuple[Path, ...] = (), *, shown_as: str = ""
-    ) -> JobHandle:
-        """Upload the input, and register the job that runs it. `needed`: files to upload even if they are ignored."""
-        environment = RunEnvironment(self.root, self.settings, plan, uploads_directory=self.uploads_directory)
-        secrets = run_inputs.secret_values(self.settings.get("secrets", ()))
-        kept = self._kept(is_single=plan.get("calls", 1) == 1)
-        if secrets and self.job.get("regions"):
-            raise BadRequest("a run's secrets are stored in one region, so they cannot be combined with regions")
-        client = (self.settings.get("cluster") or current()).client
-        namespace = self.job.get("namespace") or client.namespace or "default"
-        if self.settings.get("resume"):
-            kept = self._resuming(client, namespace, kept)
-        volumes = [run_inputs.volume_block(client, namespace, volume) for volume in self._volumes]
-        plan = {
-            **plan,
-            **environment.plan(client),
-            "retries": self.settings.get("retries", 0),
-            "python": "{}.{}".format(*sys.version_info),
-            "ray": self.settings.get("ray", False),
-            "writable": [one.destination for one in self._volumes if not one.read_only],
-        }
-        if self.gang_size:
-            plan["nodes"] = self.gang_size
-        tree = self._tree((*needed, *environment.packages.paths))
-        git = git_state.state_of(self.root) if self.uploads_directory else None
-        repository = git_directory(self.root, git, tree) if git else {}
-        entries = {**entries, **environment.packages.outside, **repository}
-        files_to_send = upload.Upload(plan, entries, tree, shown_as or command_line(plan, name))
-        job_id = new_job_id(self.settings.get("name"), name)
-        meta = {CALLS_KEY: str(plan["calls"])} if "calls" in plan else {}
-        if git:
-            meta[COMMIT_KEY] = git.label
-        job = self._job(job_id, plan.get("workers", 1), {**meta, INPUT_KEY: "manifest"}, volumes, kept)
-        document = {**job.to_json()["Job"], "Namespace": namespace, "Name": self.settings.get("name") or job_id}
-        if has_packages(plan):
-            document["TaskGroups"][0]["Tasks"][0]["Env"][HAS_PACKAGES] = "1"
-        if environment.constraints:
-            document["Constraints"] = [*(document.get("Constraints") or ()), *environment.constraints]
-        with _validating(job, is_early=files_to_send.is_large):
-            return _submit(client, (namespace, job_id), document, files_to_send, secrets, self._earlier_id)
+def start(
+    options: RunOptions,
+    name: str,
+    plan: Plan,
+    entries: upload.Files,
+    needed: tuple[Path, ...] = (),
+    *,
+    shown_as: str = "",
+) -> JobHandle:
+    """Upload the input, and register the job that runs it. `needed`: files to upload even if they are ignored."""
+    cluster = options.settings.get("cluster")
+    run = options.prepare(name, plan, entries, needed, shown_as=shown_as, connect=lambda: (cluster or current()).client)
+    with _validating(run.job, is_early=run.files.is_large):
+        return _submit(run)
 
 
 @contextmanager
@@ -260,15 +56,9 @@ def _validating(job: builders.Job, *, is_early: bool) -> Iterator[None]:
         raise
 
 
-def _submit(
-    client: Client,
-    job: tuple[str, str],
-    document: dict[str, object],
-    files: upload.Upload,
-    secrets: Mapping[str, str],
-    earlier_id: str,
-) -> JobHandle:
+def _submit(run: PreparedRun) -> JobHandle:
     """Store a run's input and secrets, and register its job. A run that does not start leaves neither behind."""
+    client, job, _, document, files, secrets, earlier_id = run
     path, is_sent = variable_path(job[1]), False
     try:
         files.store(client, job)
@@ -319,7 +109,7 @@ def start_script(settings: ProgramSettings, files: upload.Files, script: str | P
     if not path.is_relative_to(root):
         raise BadRequest(f"{script} is outside the working directory {root}, which is what is uploaded")
     plan: Plan = {**run.plan, "script": ["--", path.relative_to(root).as_posix(), *args]}
-    return options.start(path.stem, plan, {**files, **run.files}, (path,))
+    return start(options, path.stem, plan, {**files, **run.files}, (path,))
 
 
 def run_command(program: str, *args: str, **settings: Unpack[ProgramSettings]) -> JobHandle:
@@ -331,4 +121,4 @@ def start_command(settings: ProgramSettings, files: upload.Files, program: str, 
     """`run_command`, with further files in the upload."""
     run = arrays.prepare(settings, [program, *args])
     options = RunOptions.in_current_directory(run.settings)
-    return options.start(Path(program).stem, {**run.plan, "command": [program, *args]}, {**files, **run.files})
+    return start(options, Path(program).stem, {**run.plan, "command": [program, *args]}, {**files, **run.files})

@@ -14,7 +14,7 @@ import pytest
 import orch
 from orch.cli.gang_doctor import judge
 from orch.devices.gang_check import transport
-from orch.sdk.runs import RunOptions
+from orch.runs.run_options import RunOptions
 from tests.devices.nvml import FakeNvml
 from tests.sdk.conftest import Running
 from tests.sdk.projects import cli, package, wheel, write

@@ -8,7 +8,7 @@ import pytest
 
 from orch.model.errors import UserError
 from orch.model.security import Namespace, NamespaceCapabilities, NamespacePolicy
-from orch.sdk.runs import RunOptions
+from orch.runs.run_options import RunOptions
 from orch.spec.implied import BRIDGE, ISOLATED_PYTHON
 from orch.spec.prepare import PreparedJob, prepare
 from orch.spec.settings import ServerSettings

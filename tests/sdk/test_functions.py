@@ -11,7 +11,6 @@ import pytest
 
 import orch
 from orch.model.errors import Forbidden
-from orch.sdk import runs
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -71,7 +70,7 @@ def test_bad_input_is_rejected_before_a_job_exists(running, remote):
 
 
 def test_a_python_version_mismatch_is_reported(remote, monkeypatch):
-    monkeypatch.setattr(runs, "sys", type("sys", (), {"version_info": (3, 7)}))
+    monkeypatch.setattr("orch.runs.run_options.sys", type("sys", (), {"version_info": (3, 7)}))
     with pytest.raises(orch.OrchError, match=r"submitted from Python 3.7, but this task has Python 3\.1"):
         remote(int).submit().result(TIMEOUT)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import orch
-from orch.sdk.runs import RunOptions
+from orch.runs.run_options import RunOptions
 from orch.spec.run_settings import ArraySettings, FunctionSettings, TaskSettings, described
 from orch.spec.schema import SCHEMA
 from scripts.docs import python_reference

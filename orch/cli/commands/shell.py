@@ -55,7 +55,8 @@ def shell(call: Call) -> int:
     Example:
       $ orch shell -gpus 1 -time-limit 2h
     """
-    from orch.sdk.runs import RunOptions
+    from orch.runs.run_options import RunOptions
+    from orch.sdk.runs import start
 
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
     settings = settings_of(call)
@@ -64,7 +65,7 @@ def shell(call: Call) -> int:
         options = RunOptions.in_current_directory(settings)
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
-    job = options.start("shell", {"command": ["sh", "-c", HOLD]}, {}, shown_as="orch shell")
+    job = start(options, "shell", {"command": ["sh", "-c", HOLD]}, {}, shown_as="orch shell")
     call.warn(f"Starting job {job.id}, with a time limit of {settings['time_limit']}")
     try:
         with ExitStack() as stack:
