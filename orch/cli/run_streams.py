@@ -77,7 +77,8 @@ class RunStreams:
         """Wait for the end of the output. Returns an error if the input or a redirected stdout is incomplete."""
         for copier in self._copiers:
             join(copier)
-        if self._has_met_debugger and FILE not in self._piped.files and not self._piped.is_wanted:
+        has_input = self._piped.has_been_read() or FILE in self._piped.files
+        if self._has_met_debugger and not has_input:
             self._call.warn(DEBUGGER_ADVICE.format(self._call.program))
         if self._input_error:
             return self._input_error

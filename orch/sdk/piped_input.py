@@ -4,7 +4,7 @@ Input that the program does not read stays where it is, because it may belong to
 `while read x; do orch run ...; done`. So a file keeps its offset, and a pipe is first only peeked at.
 
 The rest of such an input may be the rest of a script, with its tokens. So only one byte, which the task needs to notice
-a read, leaves the machine before the program reads.
+a read, leaves the machine before the program of an attached run reads.
 """
 
 from __future__ import annotations
@@ -22,16 +22,15 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, nullcontext, suppress
 from pathlib import Path
-from threading import Event
-from typing import IO, Final, TypeVar, final
+from threading import Event, Lock
+from typing import IO, Final, final
 
 from orch.client import api
 from orch.model.errors import NotFound, SystemFailure
-from orch.runs.task.standard_input import FILE, RECEIPT, RECEIPT_EVERY, SEGMENT, STREAMED, pause, unread_bytes
+from orch.runs.retries import NO_DEADLINE, patiently
+from orch.runs.task.standard_input import FILE, RECEIPT, RECEIPT_EVERY, SEGMENT, STREAMED, poll_seconds, unread_bytes
 from orch.runs.upload import Files
 from orch.sdk.handle import JobHandle
-
-T = TypeVar("T")
 
 SEGMENT_BYTES: Final = 4 << 20
 GATHER_SECONDS: Final = 0.25
@@ -63,6 +62,8 @@ class PipedInput:
         """Since when `send` has been waiting for data."""
         self._rest: IO[bytes] | None = None
         """A copy of a complete input, which is sent only if the program reads."""
+        self._offering = Lock()
+        """Held from the sending of the first byte until `send` knows whether the program reads."""
         try:
             self._descriptor = sys.stdin.fileno()
             self._mode = os.fstat(self._descriptor).st_mode
@@ -89,20 +90,19 @@ class PipedInput:
         size = os.fstat(self._descriptor).st_size
         if offset and not reads_all:
             self._is_inherited = True
-            if offset != size:
-                self._hold_back(self._copy_rest, is_attached=is_attached)
+            if offset != size and is_attached:
+                self._hold_back(self._copy_rest())
+            elif offset != size:
+                self.warning = NOT_PASSED
         else:
             path = Path(f"/proc/self/fd/{self._descriptor}")
             self.files = {FILE: path if size and not offset and os.access(path, os.R_OK) else self._copy(into)}
             self.warning = INHERITED if size and self._is_inherited else ""
         os.lseek(self._descriptor, offset, os.SEEK_SET)
 
-    def _hold_back(self, rest: Callable[[], IO[bytes]], *, is_attached: bool) -> None:
-        if is_attached:
-            self._rest = rest()
-            self.files = {STREAMED: b""}
-        else:
-            self.warning = NOT_PASSED
+    def _hold_back(self, rest: IO[bytes]) -> None:
+        self._rest = rest
+        self.files = {STREAMED: b""}
 
     def _copy_rest(self) -> IO[bytes]:
         copy = tempfile.TemporaryFile()  # noqa: SIM115 - `send` closes the file
@@ -119,10 +119,11 @@ class PipedInput:
 
     def _take_pipe(self, *, is_attached: bool) -> None:
         whole = self._ended_content()
-        if whole and self._is_inherited:
-            self._hold_back(lambda: io.BytesIO(whole), is_attached=is_attached)
+        if whole and self._is_inherited and is_attached:
+            self._hold_back(io.BytesIO(whole))
         elif whole is not None:
             self.files = {FILE: whole} if whole else {}
+            self.warning = INHERITED if whole and self._is_inherited else ""
         elif is_attached and (self._can_peek or _is_typed_command()):
             self.files = {STREAMED: b""}
         else:
@@ -160,22 +161,28 @@ class PipedInput:
         """Send the input as the program reads it, until its end or until `over` is set. Raises: OrchError, OSError."""
         with suppress(_RunOver), self._rest or nullcontext():
             data = self._first_byte()
-            _put(job, 0, data, over)
-            if not data:
-                return
-            _await_receipt(job, 0, over)
-            self.is_wanted = True
-            if self._is_inherited:
-                warn(INHERITED + AS_PIPE * stat.S_ISREG(self._mode))
-            if self._can_peek and not self._rest:
-                os.read(self._descriptor, 1)
+            with self._offering:
+                _put(job, 0, data, over)
+                if not data:
+                    return
+                _await_receipt(job, 0, over)
+                self.is_wanted = True
+                if self._is_inherited:
+                    warn(INHERITED + AS_PIPE * stat.S_ISREG(self._mode))
+                if self._can_peek and not self._rest and self._is_readable(0):
+                    os.read(self._descriptor, 1)
             number = 0
-            while data:
+            while data and not over.is_set():
                 number += 1
                 if number > SEGMENTS_AHEAD and number % RECEIPT_EVERY == 0:
                     _await_receipt(job, number - SEGMENTS_AHEAD, over)
                 data = self._next_segment()
                 _put(job, number, data, over)
+
+    def has_been_read(self) -> bool:
+        """The final value of `is_wanted`, after the notice of `send`. Call when the run is over."""
+        with self._offering:
+            return self.is_wanted
 
     def _first_byte(self) -> bytes:
         if self._rest:
@@ -219,21 +226,29 @@ def _is_typed_command() -> bool:
 
 
 def _put(job: JobHandle, number: int, data: bytes, over: Event) -> None:
+    if over.is_set():
+        raise _RunOver
     request = api.put_blob(f"{SEGMENT}{number}", data, job=job.id, namespace=job.namespace)
-    _retry(lambda: request.send(job.client), (SystemFailure,), over)
+    _while_running(lambda: request.send(job.client), over)
 
 
 def _await_receipt(job: JobHandle, number: int, over: Event) -> None:
+    """Looks once more when the run is over."""
     from orch.client.run_data import blob_content
 
     key = job.namespace, job.id
-    _retry(lambda: blob_content(job.client, key, f"{RECEIPT}{number}"), (SystemFailure, NotFound), over)
-
-
-def _retry(request: Callable[[], T], passing: tuple[type[Exception], ...], over: Event) -> T:
     since = time.monotonic()
-    while not over.is_set():
-        with suppress(*passing):
-            return request()
-        pause(since)
-    raise _RunOver
+    while True:
+        is_last = over.is_set()
+        with suppress(NotFound):
+            return _while_running(lambda: blob_content(job.client, key, f"{RECEIPT}{number}"), over)
+        if is_last:
+            raise _RunOver
+        over.wait(poll_seconds(since))
+
+
+def _while_running(request: Callable[[], object], over: Event) -> None:
+    try:
+        patiently(request, NO_DEADLINE, over=over)
+    except SystemFailure:
+        raise _RunOver from None

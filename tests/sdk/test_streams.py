@@ -94,6 +94,23 @@ def test_the_rest_of_a_script_is_sent_only_on_request(running, shell, tmp_path, 
     assert bool(search.stdout) == (flag == "-stdin")
 
 
+@pytest.mark.parametrize("flag", ["", pytest.param("-nodes 1", marks=pytest.mark.extended)])
+def test_a_read_of_one_byte_just_before_the_exit_is_announced(shell, flag):
+    done = shell(f"echo abc | {{ run {flag} -- head -c 1; true; }}")
+    assert (done.stdout, done.stderr.count("has inherited")) == ("a", 1), done.stderr
+
+
+def test_a_detached_run_gets_an_inherited_pipe_that_has_ended(running, shell):
+    reader, writer = os.pipe()
+    os.write(writer, b"x")
+    os.close(writer)
+    with open(reader, "rb") as source:
+        done = shell("run -detach digest.py; true", stdin=source)
+    job = running.cluster.job(done.stdout.split()[0])
+    job.wait("complete", TIMEOUT)
+    assert digest(b"x").strip() in job.logs() and "has inherited" in done.stderr
+
+
 @pytest.mark.parametrize("content", [b"", b"the caller's"])
 def test_an_open_pipe_that_the_program_does_not_read_is_left_alone(shell, content):
     reader, writer = os.pipe()

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import IO
 
-from .standard_input import open_input
+from .standard_input import finish_input, open_input
 from .stopping import Stop, stop_signals
 
 POLL_SECONDS = 0.1
@@ -66,6 +66,7 @@ def run_all(command: Sequence[str], environments: Sequence[Mapping[str, str]], c
         _end(children, None)
         return cannot_start(command, error)
     code = _wait(children, signals, stops, check)
+    finish_input()
     for copier in copiers:
         copier.join(DRAIN_SECONDS)  # a process that was left behind may hold the pipe
     return code

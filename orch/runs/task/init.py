@@ -11,7 +11,7 @@ import signal
 import sys
 from contextlib import suppress
 
-from .standard_input import open_input
+from .standard_input import finish_input, open_input
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -26,7 +26,9 @@ def leave_process_one() -> None:
     if sys.platform == "linux":
         before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         if child := os.fork():
-            _exit_like(_wait_for(child))
+            code = _wait_for(child)
+            finish_input()
+            _exit_like(code)
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
     if stdin is not None:
         os.dup2(stdin, 0)

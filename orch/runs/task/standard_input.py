@@ -11,6 +11,11 @@ import signal
 import struct
 import sys
 import time
+from contextlib import suppress
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from socket import socket
 
 FILE = "stdin"
 """Below `local`: the whole input."""
@@ -23,11 +28,15 @@ RECEIPT = "stdin-read-"
 RECEIPT_EVERY = 4
 MIN_POLL_SECONDS = 0.02
 MAX_POLL_SECONDS = 2.0
+LAST_RECEIPT_SECONDS = 10.0
+
+_feeders: list[socket] = []
+"""A connection to each process that feeds a pipe. That process closes its end once it owes no first receipt."""
 
 
-def pause(since: float) -> None:
-    """Wait between two polls; longer, the longer nothing has happened."""
-    time.sleep(min(max((time.monotonic() - since) / 10, MIN_POLL_SECONDS), MAX_POLL_SECONDS))
+def poll_seconds(since: float) -> float:
+    """The time between two polls; longer, the longer nothing has happened."""
+    return min(max((time.monotonic() - since) / 10, MIN_POLL_SECONDS), MAX_POLL_SECONDS)
 
 
 def unread_bytes(pipe: int) -> int:
@@ -48,13 +57,21 @@ def open_input() -> int | None:
         return os.open(f"{local}/{FILE}", os.O_RDONLY)
     if not os.path.exists(f"{local}/{STREAMED}"):
         return None
+    from socket import socketpair
+
     reader, writer = os.pipe()
+    to_feeder, to_parent = socketpair()
     parent = os.getpid()
     if os.fork():
         os.close(writer)
+        to_parent.close()
+        _feeders.append(to_feeder)
         return reader
     try:
-        _feed(reader, writer)
+        with to_parent:  # `to_feeder` stays open here, so an exec of the parent does not look like an exit
+            is_wanted = _offer_first_byte(reader, writer, to_parent)
+        if is_wanted:
+            _feed(writer)
     except BaseException as error:  # the pipe stays open, or the program would take a part for the whole input
         print(f"cannot read the run's standard input: {error}", file=sys.stderr, flush=True)
         os.kill(parent, signal.SIGTERM)
@@ -64,22 +81,52 @@ def open_input() -> int | None:
         os._exit(0)
 
 
-def _feed(reader: int, writer: int) -> None:
+def finish_input() -> None:
+    """Call after the program's exit. A program may read the first byte and exit between two polls of its feeder."""
+    while _feeders:
+        with _feeders.pop() as feeder, suppress(OSError):
+            feeder.settimeout(LAST_RECEIPT_SECONDS)
+            feeder.send(b".")
+            feeder.recv(1)
+
+
+def _offer_first_byte(reader: int, writer: int, parent: socket) -> bool:
+    """Whether the program has read the byte."""
+    import select
+
     from . import node_api
 
-    number = 0
+    def has_exited(since: float) -> bool:
+        return bool(select.select([parent], [], [], poll_seconds(since))[0])
+
+    since = time.monotonic()
+    while (data := node_api.find(f"{SEGMENT}0")) is None:
+        if has_exited(since):
+            return False
+    if not data:
+        return False
+    os.write(writer, data)
+    since = time.monotonic()
+    while unread_bytes(reader):
+        if has_exited(since) and unread_bytes(reader):
+            return False
+    node_api.put(f"{RECEIPT}0", b"read")
+    return True
+
+
+def _feed(writer: int) -> None:
+    from . import node_api
+
+    number = 1
     while True:
         since = time.monotonic()
         while (data := node_api.find(f"{SEGMENT}{number}")) is None:
-            pause(since)
+            time.sleep(poll_seconds(since))
         if not data:
             return
         rest = memoryview(data)
         while rest:
             rest = rest[os.write(writer, rest) :]
-        since = time.monotonic()
-        while number == 0 and unread_bytes(reader):
-            pause(since)
         if number % RECEIPT_EVERY == 0:
             node_api.put(f"{RECEIPT}{number}", b"read")
         number += 1

@@ -72,7 +72,7 @@ def standard_input(random, form):
         feature.probes["input"] = f"probe.brief({read})"
     if is_sent:
         feature.settings["stdin"] = True
-    elif read and given.is_inherited:
+    elif read and (given.is_inherited or (given.offset and not given.is_pipe)):
         feature.notices.append(("input", "/dev/null"))
     elif not read and given.offset and (given.is_inherited or not given.is_pipe):
         feature.probes["unread input is on the node"] = f"probe.is_on_node({MARKER[::-1]!r})"
