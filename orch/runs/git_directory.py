@@ -16,9 +16,13 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import msgspec
+
+from orch.rundata.core.chunks import digest_of
+from orch.runs import user_cache
 from orch.runs.git_history import history_of
 from orch.runs.git_state import GitState, git_names, git_text, state_of
-from orch.runs.project_files import Tree
+from orch.runs.project_files import Tree, stamp_of
 from orch.runs.task.repository import DIRECTORY
 from orch.runs.transfers import listed
 
@@ -29,6 +33,8 @@ UNCHANGED_BYTES: Final = 8 << 20
 """The limits for the committed content of all changed and all unchanged files. The smallest files come first."""
 OTHER_CHANGES: Final = "changes-that-were-not-uploaded"
 """An entry of the index that keeps a subdirectory's repository dirty, if files outside the subdirectory differ."""
+_CACHE: Final = "repositories"
+_PACKS: Final = "objects/pack/"
 _SUBMODULE: Final = "160000"
 _LINK: Final = "120000"
 _TREE: Final = "040000"
@@ -46,6 +52,15 @@ class _Entry(NamedTuple):
     stage: str = "0"
 
 
+class _Built(NamedTuple):
+    """A directory's last repository, as the user's cache keeps it. `inputs` and `objects` are digests."""
+
+    inputs: bytes
+    objects: bytes
+    files: dict[str, bytes]
+    warnings: list[bytes]
+
+
 def git_directory(root: Path, state: GitState, uploaded: Tree) -> dict[str, bytes]:
     """The files of the repository and of its submodules, by their paths below the task's `local`."""
     if uploaded.excludes(".git") or ".git" in uploaded.unused_excludes:
@@ -61,7 +76,9 @@ def git_directory(root: Path, state: GitState, uploaded: Tree) -> dict[str, byte
             target = f"code/{prefix}.git" if prefix else DIRECTORY
             with tempfile.TemporaryDirectory(prefix="orch-") as directory:
                 built = _Repository(Path(directory), inner, uploaded, prefix).build()
-            files.update({f"{target}/{name}": content for name, content in built.items()})
+            files.update({f"{target}/{name}": content for name, content in built.files.items()})
+            for warning in built.warnings:
+                log.warning("%s", os.fsdecode(warning))
     except OSError as error:
         log.warning("Warning: the run gets no git repository: %s. -exclude .git omits the repository", error)
         return {}
@@ -77,43 +94,85 @@ class _Repository:
         self._uploaded = uploaded
         self._prefix = prefix
         self._root = uploaded.root / prefix
+        self._branch = git_text(self._root, "symbolic-ref", "--quiet", "HEAD")
+        self._warnings: list[str] = []
 
-    def build(self) -> dict[str, bytes]:
+    def build(self) -> _Built:
         """Raises: OSError."""
+        index = self._initialize()
+        inputs = self._inputs(index)
+        last = _cached(self._root)
+        if last.inputs == inputs:
+            return last
+        wanted = _lines(self._fill(index))
+        objects = digest_of(wanted.encode())
+        pack = {}
+        if last.objects == objects:
+            pack = {name: content for name, content in last.files.items() if name.startswith(_PACKS)}
+        else:
+            self._git("pack-objects", "--quiet", "--window=0", f"{self._directory}/{_PACKS}pack", given=wanted)
+        (self._directory / "objects/info/alternates").unlink()
+        built = _Built(inputs, objects, self._files() | pack, list(map(os.fsencode, self._warnings)))
+        user_cache.save(_CACHE, os.fsencode(self._root), msgspec.msgpack.encode(built))
+        return built
+
+    def _initialize(self) -> Path:
+        """Make a repository that borrows the user's objects. Returns the path of the user's index."""
         state = self._state
         paths = ("--git-path", "objects", "--git-path", "index", "--git-path", "shallow")
         facts = self._git("rev-parse", *paths, "--short", state.commit, in_original=True)
         objects, index, shallow, short_id = facts.removesuffix("\n").rsplit("\n", 3)
-        branch = git_text(self._root, "symbolic-ref", "--quiet", "HEAD")
-        self._write("HEAD", f"ref: {branch}\n" if branch else f"{state.commit}\n")
+        self._write("HEAD", f"ref: {self._branch}\n" if self._branch else f"{state.commit}\n")
         self._write("config", _configuration(self._root, state.commit, len(short_id)))
         self._write("refs/.keep", "")
         self._write("objects/info/alternates", f"{(self._root / objects).resolve().as_posix()}\n")
         if (self._root / shallow).exists():
             shutil.copy(self._root / shallow, self._directory)
+        return self._root / index
 
+    def _inputs(self, index: Path) -> bytes:
+        """A digest of all that the repository is made from. Untracked files play no part."""
+        uploaded = self._uploaded
+        changed = sorted(self._state.changed)
+        names = [self._prefix + name for name in (*self._state.tracked, *changed)]
+        facts = (
+            stamp_of(Path(__file__).stat()),
+            (self._state.commit, self._state.prefix, self._prefix),
+            sorted(self._files().items()),
+            digest_of(index.read_bytes()),
+            git_text(self._root, "show-ref", "--tags"),
+            [(name, os.path.lexists(self._root / name)) for name in changed],
+            [uploaded.files.get(name) or uploaded.links.get(name) or name in uploaded for name in names],
+            sorted(uploaded.excluded),
+        )
+        return digest_of(repr(facts).encode())
+
+    def _files(self) -> dict[str, bytes]:
+        files = filter(Path.is_file, self._directory.rglob("*"))
+        return {path.relative_to(self._directory).as_posix(): path.read_bytes() for path in files}
+
+    def _fill(self, index: Path) -> list[str]:
+        """Write the index and the references. Returns the objects to pack."""
+        state = self._state
         history = history_of(self._root, state.commit)
         if history.is_partial:
-            log.warning("Not uploaded (long git history): commits and tags before the newest %d", len(history.commits))
+            count = len(history.commits)
+            self._warnings.append(f"Not uploaded (long git history): commits and tags before the newest {count}")
         trees = dict(self._trees())
         committed, *earlier = [self._entries(tree) for tree in trees.values()]
         staged = list(self._staged())
         blobs = self._blobs([*committed, *staged])
-        self._write_index(self._root / index, staged, blobs)
+        self._write_index(index, staged, blobs)
         removed = _removed(committed, staged) + [entry for parent in earlier for entry in _removed(parent, committed)]
         if any(entry.id not in blobs for entry in removed):  # the search for renamed files would read that content
             self._write("config", "[diff]\nrenames = false\n")
 
         subtrees = [entry.id for entries in (committed, *earlier) for entry in entries if entry.mode == _TREE]
-        wanted = [*history.commits, *history.tags.values(), *trees.values(), *subtrees, *sorted(blobs)]
-        self._git("pack-objects", "--quiet", "--window=0", f"{self._directory}/objects/pack/pack", given=_lines(wanted))
         references = {f"refs/replace/{top}": tree for top, tree in trees.items() if top != tree} | history.tags
-        if branch:
-            references[branch] = state.commit
+        if self._branch:
+            references[self._branch] = state.commit
         self._write("packed-refs", _lines(f"{references[name]} {name}" for name in sorted(references)))
-        (self._directory / "objects/info/alternates").unlink()
-        files = filter(Path.is_file, self._directory.rglob("*"))
-        return {path.relative_to(self._directory).as_posix(): path.read_bytes() for path in files}
+        return [*history.commits, *history.tags.values(), *trees.values(), *subtrees, *sorted(blobs)]
 
     def _trees(self) -> Iterator[tuple[str, str]]:
         """The top tree and the uploaded directory's tree, of the commit and then of its parents, for `git show`."""
@@ -179,13 +238,22 @@ class _Repository:
         if added:
             rows = (f"{entry.mode} {entry.id} {entry.stage}\t{entry.name}\0" for entry in added)
             self._git("update-index", "-z", "--index-info", given="".join(rows))
-        if names := "".join(f"{name}\0" for name in skipped - changed):
-            self._git("update-index", "-z", "--skip-worktree", "--stdin", given=names)
+        self._skip(skipped - changed)
         refresh = ("update-index", "-q", "--unmerged", "--ignore-submodules", "--refresh")
         self._git(*refresh, in_original=not self._state.prefix, GIT_INDEX_FILE=f"{self._directory}/index")
+        if self._state.prefix:  # without the top's attributes and the index's flags, a clean file can seem changed
+            differing = self._git("diff-files", "--name-only", "--ignore-submodules", "-z").split("\0")[:-1]
+            self._skip(set(differing) - changed)
         absent = [name for name in skipped & changed if self._prefix + name not in self._uploaded]
         if withheld := sorted(self._prefix + name for name in absent if os.path.lexists(self._root / name)):
-            log.warning("Warning: changed but not uploaded, so git in the run reports as deleted: %s", listed(withheld))
+            self._warnings.append(
+                f"Warning: changed but not uploaded, so git in the run reports as deleted: {listed(withheld)}"
+            )
+
+    def _skip(self, names: set[str]) -> None:
+        """Git in the run takes these files as unchanged."""
+        if names:
+            self._git("update-index", "-z", "--skip-worktree", "--stdin", given="\0".join([*names, ""]))
 
     def _edited(self, staged: list[_Entry]) -> list[_Entry]:
         """Adding these entries again clears their times: the run compares only whole seconds."""
@@ -204,12 +272,13 @@ class _Repository:
         return target is not None and os.readlink(link) == os.path.relpath(target, link.parent)  # noqa: PTH115
 
     def _rest_of_repository(self) -> list[_Entry]:
-        """Tell the user what a subdirectory's repository lacks, and return the entry for changes in that part."""
-        note = f"Not uploaded (the rest of the repository): git in the run has {self._state.prefix} as its top"
+        """The entry for changes outside an uploaded subdirectory."""
         if not any(name.startswith("../") for name in self._state.changed):
-            log.warning("%s", note)
             return []
-        log.warning("%s, and shows the changes elsewhere as the file %s", note, OTHER_CHANGES)
+        self._warnings.append(
+            f"Not uploaded (the rest of the repository): git in the run has {self._state.prefix} as its top, "
+            f"and shows the changes elsewhere as the file {OTHER_CHANGES}"
+        )
         return [_Entry(OTHER_CHANGES, "100644", self._git("hash-object", "-w", "--stdin").strip())]
 
     def _write(self, name: str, text: str) -> None:
@@ -232,6 +301,13 @@ class _Repository:
         if done.returncode:
             raise OSError(f"git {words[0]} failed in {self._root}: {done.stderr.decode(errors='replace').strip()}")
         return os.fsdecode(done.stdout)
+
+
+def _cached(root: Path) -> _Built:
+    try:
+        return msgspec.msgpack.decode(user_cache.load(_CACHE, os.fsencode(root)), type=_Built)
+    except msgspec.DecodeError:
+        return _Built(b"", b"", {}, [])
 
 
 def _lines(texts: Iterable[str]) -> str:

@@ -38,6 +38,8 @@ class GitState(NamedTuple):
     commit: str
     prefix: str
     """The working directory's path in the repository: empty, or with a final slash."""
+    tracked: list[str]
+    """The names in the index. A submodule is one name."""
     changed: set[str]
     """Tracked files of the whole repository that differ from the commit. Untracked files do not count."""
 
@@ -49,7 +51,7 @@ class GitState(NamedTuple):
 def state_of(root: Path) -> GitState | None:
     """None if git tracks nothing in the directory, or if nothing is committed yet."""
     commit = git_text(root, "rev-parse", "--verify", "--quiet", "HEAD")
-    tracked = git_names(root, "ls-files", "-z", "--recurse-submodules") if commit else None
+    tracked = git_names(root, "ls-files", "-z") if commit else None
     if not tracked:
         return None
     status = git_names(root, "status", "--porcelain", "-z", "--untracked-files=no", "--no-renames")
@@ -58,4 +60,4 @@ def state_of(root: Path) -> GitState | None:
     prefix = os.fsdecode(git(root, "rev-parse", "--show-prefix") or b"").removesuffix("\n")
     paths = [os.fsdecode(line[3:]) for line in status]
     changed = {path.removeprefix(prefix) if path.startswith(prefix) else f"../{path}" for path in paths}
-    return GitState(commit, prefix, changed)
+    return GitState(commit, prefix, list(map(os.fsdecode, tracked)), changed)

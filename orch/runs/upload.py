@@ -27,13 +27,19 @@ from orch.runs import libraries, upload_index
 from orch.runs.project_files import Stamp, Tree, stamp_of
 from orch.runs.retries import RETRY_SECONDS
 from orch.runs.task import entry as task_entry
+from orch.runs.task import repository
 from orch.runs.transfers import BINARY, OUTAGE_SECONDS, Meter, listed, open_store, parents, shown
 
 TRIES: Final = 3
 MODE_BITS: Final = 0o755 if WINDOWS else 0o777
 _CODE: Final = b"local/code/"
-_LIBRARIES: Final = (f"lib/{task_entry.PACKAGE}", "lib/cloudpickle/")
-"""Each has a pack of its own, which is the same in every run, and so is stored once."""
+_STABLE: Final = (
+    f"lib/{task_entry.PACKAGE}",
+    "lib/cloudpickle/",
+    f"{repository.DIRECTORY}/objects/",
+    f"{repository.DIRECTORY}/",
+)
+"""Each has a pack of its own, which is the same in many runs, and so is stored once."""
 
 Files: TypeAlias = Mapping[str, bytes | Path]
 """Contents or local files, by their paths below the task's `local`."""
@@ -118,7 +124,7 @@ class Upload:
         packer = Packer(sender)
         remaining = dict(self._files)
         now = time.time_ns()
-        for prefix in (*_LIBRARIES, ""):
+        for prefix in (*_STABLE, ""):
             for name in sorted(name for name in remaining if name.startswith(prefix)):
                 path = os.fsencode(f"local/{name}")
                 content = remaining.pop(name)

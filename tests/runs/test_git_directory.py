@@ -1,6 +1,7 @@
 """A run's `.git` gives the responses of the submitter's repository, or an error."""
 
 import os
+import shutil
 import subprocess
 
 import pytest
@@ -50,7 +51,8 @@ def as_in_a_run(root, target, exclude=()):
 
 
 @pytest.fixture
-def repository(tmp_path, request):
+def repository(tmp_path, request, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     root = tmp_path / "repository"
     root.mkdir()
     git(root, "init", "-q", f"--object-format={getattr(request, 'param', 'sha1')}")
@@ -159,10 +161,24 @@ def test_a_subdirectory_is_the_top_and_has_nothing_of_the_rest(repository, tmp_p
     commit(repository, "second", {"new/x.py": "1", "new/y/z.py": "2"})
     write(repository, {"new/x.py": "edited"})
     run = as_in_a_run(repository / "new", tmp_path / "run")
-    assert "has new/ as its top" in caplog.text
+    assert caplog.text == ""
     queries = ("status -s", "diff --relative HEAD", "show HEAD:./x.py", "ls-files", "ls-tree -r HEAD", "show -s")
     assert_same(repository / "new", run, (*queries, "log --format=%H%T", "describe --always --dirty"))
     assert b"old content" not in stored(run)
+
+
+@pytest.mark.parametrize(
+    "setup",
+    [
+        "git config filter.f.clean rev; echo 'w filter=f' >.gitattributes; echo ab >a/w; git add -A; git commit -m w",
+        "echo '* text=auto' >.gitattributes; printf 'a\\r\\n' >a/w; git add -A; git commit -m w",
+        "git update-index --skip-worktree 'a/b c.py'; echo 1 >'a/b c.py'",
+    ],
+)
+def test_a_clean_subdirectory_stays_clean(repository, tmp_path, setup):
+    shell(repository, setup)
+    run = as_in_a_run(repository / "a", tmp_path / "run")
+    assert_same(repository / "a", run, ("status -s", "describe --always --dirty", "diff HEAD"))
 
 
 def test_a_submodule_has_its_own_commit(repository, tmp_path):
@@ -190,6 +206,33 @@ def test_only_a_real_change_makes_a_partial_upload_dirty(repository, tmp_path):
     assert git(as_in_a_run(repository / "a", tmp_path / "clean"), "status", "--porcelain") == ""
     (repository / "a0").unlink()
     assert git(as_in_a_run(repository / "a", tmp_path / "dirty"), "describe", "--always", "--dirty").endswith("-dirty")
+
+
+def test_a_cached_repository_follows_each_change(repository, tmp_path):
+    steps = (
+        "true", "git tag v1", "git tag -fam again v1", "git switch -c b", "echo 1 >a0", "git add a0", "echo 2 >a0",
+        "git commit -am next", "git config core.abbrev 12", "chmod +x a0", "git config core.filemode false",
+    )  # fmt: skip
+    for number, step in enumerate(steps):
+        shell(repository, step)
+        assert_same(repository, as_in_a_run(repository, tmp_path / str(number)))
+    assert b"old content" not in stored(as_in_a_run(repository, tmp_path / "excluded", ["a.py"]))
+
+
+def test_a_cached_repository_saves_work_and_repeats_its_warnings(repository, tmp_path, monkeypatch, caplog):
+    def commands_after(name, files):
+        write(repository, files)
+        monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.defpath}")
+        monkeypatch.setenv("COMMANDS", str(tmp_path / f"{name}.log"))
+        as_in_a_run(repository / "a", tmp_path / name)
+        return {"pack-objects", "update-index"} & set((tmp_path / f"{name}.log").read_text().split())
+
+    write(tmp_path, {"bin/git": f'#!/bin/sh\necho "$@" >>"$COMMANDS"\nexec {shutil.which("git")} "$@"'})
+    (tmp_path / "bin/git").chmod(0o755)
+    assert commands_after("first", {"a0": "edited"}) == {"pack-objects", "update-index"}
+    assert commands_after("output", {"a/result": "1"}) == set()
+    assert commands_after("edit", {"a/b c.py": "1"}) == {"update-index"}
+    assert caplog.text.count("has a/ as its top") == 3
 
 
 def test_an_untracked_directory_has_no_commit(repository):
