@@ -7,15 +7,17 @@ lists here, which stand for the rows of the manual's table, never decide in sile
 from __future__ import annotations
 
 import ast
+import enum
 import functools
 import io
 import linecache
+import os
 import re
 import sys
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import PurePath
-from types import CodeType, FunctionType, ModuleType
+from types import CodeType, FunctionType, MemberDescriptorType, ModuleType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from orch.model.errors import BadRequest
@@ -84,6 +86,7 @@ class ModuleState:
         self._pickled = pickled
         self._assignments = set(_assigned_by_program(modules))
         self._assigned = {(module, path[0]) for module, path in self._assignments}
+        self._own_targets = functools.cache(lambda module: list(_targets(vars(modules[module]))))
         self._importers: dict[Key, list[Key]] = {}
         for key in self._graph.imports:
             self._importers.setdefault(self._graph.origin(key), []).append(key)
@@ -158,15 +161,49 @@ class ModuleState:
         value = look_up(module, (name,))
         is_replaced = key in self._assigned and getattr(value, "__qualname__", name) != name
         if definitions and not is_replaced:
-            yield from _inner_slots(module, (name,), definitions[-1])
+            yield from self._member_slots(key, definitions[-1])
             if conditions := [node.test for node in code if isinstance(node, ast.If)]:
                 yield _Slot(module, (name, "__code__"), conditions)
-        elif not name.startswith("__") and not self._is_imported(key):
+        elif (name == "__version__" or not _is_special(name)) and not self._is_imported(key):
             yield _Slot(module, (name,), code)
             for importer in self._importers.get(key, ()):
                 is_outdated = look_up(importer[0], importer[1:]) is not value
                 if is_outdated and not definitions and importer not in self._graph.writers.keys() | self._assigned:
                     yield _Slot(importer[0], importer[1:], [self._graph.name(importer[1])])
+
+    def _member_slots(self, key: Key, definition: ast.stmt) -> Iterator[_Slot]:
+        """The slots of a class or a function, with the attributes that code outside its definition sets."""
+        module, name = key
+        code = {slot.path: list(slot.code) for slot in _inner_slots(module, (name,), definition)}
+        for statement in self._graph.writers[key]:
+            for node in filter(is_store, in_scope(statement)):
+                path = tuple(dotted(node)[:2])
+                if path[0] == name and _is_plain_attribute(module, path):
+                    code.setdefault(path, []).append(statement)
+        targets = [path for owner, path in self._assignments if owner == module and path[0] == name]
+        own_names = (name, "cls") if isinstance(definition, ast.ClassDef) else (name,)
+        targets += [(name, *rest) for root, *rest in self._own_targets(module) if root in own_names]
+        for path in sorted(targets):
+            if _is_plain_attribute(module, path[:2]):
+                code.setdefault(path[:2], [])
+        self._warn_of_hidden_attributes(module, definition)
+        return (_Slot(module, path, statements) for path, statements in code.items())
+
+    def _warn_of_hidden_attributes(self, module: str, definition: ast.stmt) -> None:
+        """A metaclass may move a value out of reach, as in an enumeration or a pydantic model."""
+        run = self._environment
+        for attribute, statement in _class_attributes([definition]):
+            *path, member = attribute.split(".")
+            name = f"{module}.{attribute}"
+            if not _is_hidden(look_up(module, path), member) or chosen_side(run.sides, name) == NODE:
+                continue
+            reads = self._graph.reads([(module, statement)])
+            unsent = reads.strings.intersection(os.environ).difference(run.names, run.secrets)
+            if _is_input(reads) and (names := sorted(text for text in unsent if not describes_process(text))):
+                log_once(
+                    f"calls use the node's value of {name}, because its class does not let orch replace the value. "
+                    f"Pass {', '.join(names)} in the setting env or secrets"
+                )
 
     def _is_imported(self, key: Key) -> bool:
         """An object that `from ... import` has bound is the state of the module that it comes from."""
@@ -196,7 +233,8 @@ class ModuleState:
         if _describes_node(reads) or type(value).__name__ in ("Random", "RandomState", "Generator"):
             variable = self._variable(slot, value, NODE, MAX_UNSURE_BYTES)
             if "__file__" in reads.words:
-                variable.location = location_of(value, slot.module)
+                variable.file = look_up(slot.module, ["__file__"])
+                variable.location = location_of(value, variable.file)
             return variable
         is_callers = _is_input(reads) or (slot.module, slot.path[0]) in self._assigned
         is_from_library = not is_callers and not reads.libraries <= sys.stdlib_module_names
@@ -234,6 +272,31 @@ def _class_attributes(statements: Sequence[ast.stmt], prefix: str = "") -> Itera
         elif prefix:
             for node in filter(is_store, in_scope(statement)):
                 yield prefix + dotted(node)[0], statement
+
+
+def _is_special(name: str) -> bool:
+    return name.startswith("__") and name.endswith("__")
+
+
+def _mangled(owner: type, name: str) -> str:
+    """The attribute that a name in the body of a class stands for."""
+    return f"_{owner.__name__.lstrip('_')}{name}" if name.startswith("__") and not _is_special(name) else name
+
+
+def _is_hidden(owner: object, name: str) -> bool:
+    """Whether a metaclass has taken a value out of the body of its class."""
+    if not isinstance(owner, type) or type(owner) is type:
+        return False
+    member = vars(owner).get(_mangled(owner, name), ABSENT)
+    return member is ABSENT or isinstance(member, MemberDescriptorType) or isinstance(owner, enum.EnumType)
+
+
+def _is_plain_attribute(module: str, path: tuple[str, ...]) -> bool:
+    """Whether `setattr` with the result of `getattr` restores this attribute of a class or a function."""
+    if len(path) < 2 or _is_special(path[-1]):
+        return False
+    member = getattr(look_up(module, path[:-1]), "__dict__", {}).get(path[-1], ABSENT)
+    return member is not ABSENT and (isinstance(member, FunctionType) or not hasattr(type(member), "__get__"))
 
 
 def _is_input(reads: Reads) -> bool:
@@ -289,9 +352,10 @@ def _inner_slots(module: str, path: tuple[str, ...], definition: ast.AST) -> Ite
         if isinstance(statement, (*FUNCTIONS, ast.ClassDef)):
             yield from _inner_slots(module, (*path, statement.name), statement)
         for node in filter(is_store, in_scope(statement)):
-            code.setdefault(dotted(node)[0], []).append(statement)
+            code.setdefault(_mangled(value, dotted(node)[0]), []).append(statement)
     for name, member in tuple(vars(value).items()):
-        is_data = not (callable(member) or hasattr(member, "__get__") or type(member) is value)
+        is_definition = callable(member) and name not in code
+        is_data = not (is_definition or hasattr(member, "__get__") or type(member) is value)
         if is_data and not name.startswith("__") and (name in code or not name.startswith("_")):
             yield _Slot(module, (*path, name), code.get(name, []))
     fields = [node for node in definition.body if isinstance(node, ast.AnnAssign) and node.value]
@@ -305,13 +369,14 @@ def _inner_slots(module: str, path: tuple[str, ...], definition: ast.AST) -> Ite
 def _assigned_by_program(modules: Mapping[str, ModuleType]) -> Iterator[tuple[str, tuple[str, ...]]]:
     """What the script, the notebook or another module assigns to, as in `config.RATE = 1`: a module and a path."""
     for namespace in (vars(sys.modules["__main__"]), *map(vars, modules.values())):
+        others = modules.keys() - {namespace.get("__name__")}
         for root, *path in _targets(namespace):
             owner = namespace.get(root, modules.get(root))
             while isinstance(owner, ModuleType) and path[1:] and isinstance(vars(owner).get(path[0]), ModuleType):
                 owner = vars(owner)[path.pop(0)]
             if isinstance(owner, ModuleType) and owner.__name__ in modules:
                 yield owner.__name__, tuple(path)
-            elif isinstance(owner, type) and owner.__module__ in modules.keys() - {namespace.get("__name__")}:
+            elif isinstance(owner, type | FunctionType) and owner.__module__ in others:
                 yield owner.__module__, (*owner.__qualname__.split("."), *path)
 
 

@@ -24,6 +24,7 @@ for name, content in {**made.entries, **libraries.task_package()}.items():
 CALL = "import json; from orch_task.program import Program; print(json.dumps(Program().function()))"
 SETTING = "def setting(name): return os.environ.get('APP_' + name.upper(), 'unset')\n"
 PREFIXED = "{k: v for k, v in os.environ.items() if k.startswith(%r)}"
+POOL = "from concurrent.futures import ThreadPoolExecutor as Pool\n"
 CASES = {
     # name: (the module, what the program does after the import, the value of X in a call, the named side)
     "glob": ("X = len(glob.glob(VOLUME + '/*.csv'))", "", 1, "node"),
@@ -32,6 +33,8 @@ CASES = {
     "size": ("try: X = os.path.getsize(VOLUME + '/a.csv')\nexcept OSError: X = 0", "", 3, "node"),
     "walk": ("X = []\nfor _, _, names in os.walk(VOLUME): X += names", "", ["a.csv"], "node"),
     "child": ("import subprocess as s\nX = s.run(['ls', VOLUME], capture_output=True).returncode", "", 0, "node"),
+    "shell": ("X = os.popen(f'ls {VOLUME} 2>&-').read()", "", "a.csv\n", "node"),
+    "thread": (POOL + "X = len(Pool().submit(glob.glob, VOLUME).result())", "", 1, "node"),
     "cached": ("@functools.cache\ndef f(): return glob.glob(VOLUME)\nA = f()\nX = len(f())", "", 1, "node"),
     "replaced": ("X = glob.glob(VOLUME + '/*')", "M.X = ['mine']", ["mine"], "caller"),
     "beside": ("X = len(glob.glob(VOLUME + '-other'))", "", 0, "caller"),
@@ -108,6 +111,47 @@ def test_a_plain_project_gives_no_warning_and_calls_are_not_watched(tmp_path):
     )
     done = call(tmp_path, {"m": source}, "import xml.dom\nfrom m import read")
     assert (done.value, done.stderr) == ([True, "%20", repr(os.stat), "os"], "")
+
+
+RATE = "os.getenv('APP_RATE')"
+OBJECT = "class P: pass\nA = P()\n"
+HOLDERS = {
+    # name: (the module, what the program does after the import, an expression, its value in a call, the named variable)
+    "function": (f"def f(): pass\nf.rate = {RATE}", "", "f.rate", "0.5", "f.rate"),
+    "function_set": ("def f(): pass", "from M import f\nf.rate = 2", "f.rate", 2, "f.rate"),
+    "counter": ("def f(): f.calls += 1\nf.calls = 0", "M.f()", "f.calls", 1, "f.calls"),
+    "private": ("class C:\n  @classmethod\n  def fit(cls): cls._r = 2", "M.C.fit()", "C._r", 2, "C._r"),
+    "mangled": (f"class C: __r = {RATE}", "", "C._C__r", "0.5", "C._C__r"),
+    "underscores": (f"__r = {RATE}", "", "__r", "0.5", "__r"),
+    "callable": (f"class C: act = min if {RATE} else max", "", "C.act(1, 2)", 1, "C.act"),
+    "method": ("class C:\n  def f(self): return 1", "M.C.f = lambda self: 2", "C().f()", 2, "C.f"),
+    "volume": ("class C: n = None\nC.n = len(glob.glob(VOLUME))", "", "C.n", 1, "C.n"),
+    "keyword": (f"def make(r): return lambda *, r=r: r\nX = make({RATE})", "", "X()", "0.5", "X"),
+    "enum": (f"import enum\nclass E(enum.Enum): A = {RATE}", "", "E.A.value", None, "E.A"),
+    "struct": (f"import msgspec\nclass S(msgspec.Struct): r: str = {RATE}", "", "S().r", None, "S.r"),
+    "equal_set": (OBJECT + "X = {A, 1}", "", "A in X", True, None),
+    "set": (OBJECT + "X = {A}", "M.X.add(1)", "X == {A, 1}", True, "X"),
+    "key": (OBJECT + "X = {A: 1}", "M.X[M.A] = 2", "X[A]", 2, "X"),
+    "list": (OBJECT + "X = [A]", "M.X.append(1)", "X == [A, 1]", True, "X"),
+    "paths": ("H = pathlib.Path(__file__).parent\nX = {1: H / 'a', 2: [str(H)]}", "", "len(X)", 2, None),
+    "environ": ("E = os.environ", "", "E['APP_MODE'] + os.environ['APP_MODE'] + E['APP_RATE']", "fullfull0.5", "E"),
+}
+
+
+@pytest.fixture(scope="module")
+def holders(tmp_path_factory):
+    modules = {f"in_{name}": f"{case[0]}\ndef read(): return {case[2]}" for name, case in HOLDERS.items()}
+    lines = [f"import in_{name}\n" + case[1].replace("M", f"in_{name}") for name, case in HOLDERS.items()]
+    readers = ", ".join(f"{name!r}: in_{name}.read()" for name in HOLDERS)
+    done = call(tmp_path_factory.mktemp("holders"), modules, "\n".join([*lines, f"def read(): return {{{readers}}}"]))
+    assert done.value, done.stderr
+    return done
+
+
+@pytest.mark.parametrize("name", HOLDERS)
+def test_a_value_is_found_wherever_the_module_keeps_it(holders, name):
+    named = re.search(rf"in_{name}\.([\w.]*\w)", holders.stderr)
+    assert (holders.value[name], named and named[1]) == HOLDERS[name][3:]
 
 
 def test_class_attributes_have_their_own_sides(tmp_path):

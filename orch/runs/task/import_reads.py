@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _thread
 import functools
 import os
 import sys
@@ -31,6 +32,7 @@ UNAUDITED = ("stat", "lstat", "access", "readlink", "statvfs")
 """The functions of `os` that read a path without an audit event."""
 ACCESSORS = (__name__, "os", "posixpath", "collections.abc", "_collections_abc")
 """The modules between `os.environ` and the code that asks for a variable."""
+SEPARATORS = dict.fromkeys(b"'\"=<>|;&()", " ")
 CO_OPTIMIZED = 1
 """The flag of a function's code. The bodies of modules and classes lack the flag."""
 
@@ -45,6 +47,7 @@ class ImportReads:
         self._volumes = tuple(os.path.realpath(path) + os.sep for path in volumes)
         self._reads: defaultdict[str, set[tuple[int | str, str]]] = defaultdict(set)
         self._watches_paths = False
+        self._importer = _thread.get_ident()
 
     def start(self, *, into: ExitStack) -> None:
         """Record until the stack closes."""
@@ -102,7 +105,7 @@ class ImportReads:
 
     def _note_variable(self, name: str) -> None:
         """A library's own settings do not count, such as the `LANG` that argparse reads."""
-        reader = next((module for module, _ in _stack() if module not in ACCESSORS), "")
+        reader = next((module for module, _ in _stack(sys._getframe()) if module not in ACCESSORS), "")
         is_own = reader in self._modules
         if name in self.given and (is_own or reader.partition(".")[0] not in sys.stdlib_module_names):
             self._note(PROVIDED)
@@ -115,8 +118,17 @@ class ImportReads:
         if event in PATH_EVENTS:
             self._note_path(arguments[0] or ".")
         elif event == "subprocess.Popen":
-            for word in arguments[1]:
-                self._note_path(word)
+            self._note_command([*arguments[1], arguments[2]])
+        elif event == "os.system":
+            self._note_command(arguments)
+
+    def _note_command(self, arguments: Iterable[Any]) -> None:
+        """An argument may be a path, an option with a path, or a line for a shell."""
+        for argument in arguments:
+            with suppress(TypeError):
+                text = os.fsdecode(argument)
+                for word in {text, *text.translate(SEPARATORS).split()}:
+                    self._note_path(word)
 
     def _call_with_path(self, function: Callable[..., Any], path: Any, *arguments: Any, **keywords: Any) -> Any:
         if self._watches_paths:
@@ -139,7 +151,7 @@ class ImportReads:
     def _positions(self) -> list[tuple[str, int | str]]:
         """The user's statement that is running, and the user's functions that the statement has called."""
         positions: list[tuple[str, int | str]] = []
-        for module, frame in _stack():
+        for module, frame in self._stack_of_import():
             code = frame.f_code
             if module in self._modules and not code.co_flags & CO_OPTIMIZED:
                 return [*positions, (module, frame.f_lineno)]
@@ -149,14 +161,19 @@ class ImportReads:
                 break  # the read belongs to the import of a library, or to this class
         return []
 
+    def _stack_of_import(self) -> Iterator[tuple[str, FrameType]]:
+        """Another thread, such as a pool's, works for the statement that the importing thread is running."""
+        yield from _stack(sys._getframe())
+        if _thread.get_ident() != self._importer:
+            yield from _stack(sys._current_frames().get(self._importer))
+
 
 def describes_process(name: str) -> bool:
     return name in NODE_NAMES or name.startswith(NODE_PREFIXES) or f"_{name}".endswith(NODE_SUFFIXES)
 
 
-def _stack() -> Iterator[tuple[str, FrameType]]:
-    """The frames of this thread with their modules, innermost first."""
-    frame: FrameType | None = sys._getframe(1)
+def _stack(frame: FrameType | None) -> Iterator[tuple[str, FrameType]]:
+    """A frame and its callers, with their modules."""
     while frame is not None:
         yield str(frame.f_globals.get("__name__")), frame
         frame = frame.f_back

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import copyreg
+import os
 import sys
 import types
-from collections.abc import Iterator, Sequence
+from collections import ChainMap
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
 TYPE_CHECKING = False
@@ -13,6 +15,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 ABSENT: Any = object()
+ENVIRONMENT: Any = type(os.environ)
 
 
 def look_up(module: str, path: Sequence[str]) -> Any:
@@ -23,22 +26,29 @@ def look_up(module: str, path: Sequence[str]) -> Any:
     return value
 
 
-def is_same(left: object, right: object) -> bool:
-    """Whether two values have equal content. `==` does not do for arrays, or for classes that do not define it."""
+def is_same(left: object, right: object, is_equivalent: Callable[[object, object], bool] | None = None) -> bool:
+    """Whether two values have equal content. `==` does not do for arrays, or for classes that do not define it.
+
+    `is_equivalent` accepts parts that differ.
+    """
     compared: dict[tuple[int, int], object] = {}
     pending: list[tuple[Any, Any]] = [(left, right)]
     try:
         while pending:
             first, second = pair = pending.pop()
-            if first is second or (id(first), id(second)) in compared:
+            if first is second or (id(first), id(second)) in compared or (is_equivalent and is_equivalent(*pair)):
                 continue
             if type(first) is not type(second) or first is ABSENT or isinstance(first, (type, types.ModuleType)):
                 return False
-            if type(first) in (str, bytes, bytearray, int, bool, float, complex, set, frozenset, types.CodeType):
+            if type(first) in (str, bytes, bytearray, int, bool, float, complex, types.CodeType):
                 if first != second and repr(first) != repr(second):  # NaN differs from itself
                     return False
                 continue
             compared[id(first), id(second)] = pair  # keeps the IDs in use
+            if type(first) in (set, frozenset):
+                if len(first) != len(second):
+                    return False
+                first, second = sorted(first - second, key=_outline), sorted(second - first, key=_outline)
             pending.extend(zip(_parts(first), _parts(second), strict=True))
     except Exception:  # any class may raise anything while it is taken apart
         return False
@@ -51,7 +61,8 @@ def _parts(value: Any) -> Sequence[Any]:
     if type(value) in (dict, types.MappingProxyType):
         return [*value, *value.values()]
     if isinstance(value, types.FunctionType):
-        return [value.__code__, value.__defaults__, *(cell.cell_contents for cell in value.__closure__ or ())]
+        closure = [cell.cell_contents for cell in value.__closure__ or ()]
+        return [value.__code__, value.__defaults__, value.__kwdefaults__, *closure]
     if type(value).__module__ == "torch.storage":  # its pickle contains its address
         storage = getattr(value, "_untyped_storage", value)  # `untyped()` prints a deprecation warning
         torch = sys.modules["torch"]
@@ -61,30 +72,60 @@ def _parts(value: Any) -> Sequence[Any]:
     return [list(part) if isinstance(part, Iterator) else part for part in reduced]
 
 
+def _outline(value: object) -> str:
+    """Pairs the members of two sets, which may be hashed by their addresses."""
+    parts = [value, *getattr(value, "__dict__", {}).values()]
+    return repr([type(value), *(part for part in parts if isinstance(part, (str, bytes, int, float)))])
+
+
 def merged(present: Any, value: Any) -> Any:
     """`value`, in the object `present` where possible, because other modules may have imported that object.
 
     Equal items stay the node's objects, since code may compare them by identity.
     """
     kind = type(value)
+    if kind is ENVIRONMENT:
+        return _kept(present, value)
     if type(present) is not kind:
         return value
     if isinstance(value, dict):
-        kept = {key: present[key] for key in value if key in present and is_same(present[key], value[key])}
+        pairs = zip(_kept_keys(present, value), value.values(), strict=True)
+        items = {key: _kept(present.get(key, ABSENT), item) for key, item in pairs}
         present.clear()
-        present.update({**value, **kept})
+        present.update(items)
     elif kind is list:
-        present[:] = value
+        present[:] = [*map(_kept, present, value), *value[len(present) :]]
     elif kind is set:
+        members = _kept_keys(present, value)
         present.clear()
-        present.update(value)
+        present.update(members)
     elif kind is tuple and len(present) == len(value):
-        return tuple(old if is_same(old, new) else new for old, new in zip(present, value, strict=True))
+        return tuple(map(_kept, present, value))
     elif _has_only_attributes(value):
         merged(vars(present), vars(value))
     else:
         return value
     return present
+
+
+def _kept(present: Any, value: Any) -> Any:
+    """The caller's copy of `os.environ` only adds to the task's variables."""
+    if type(value) is ENVIRONMENT:
+        return ChainMap(os.environ, dict(value))
+    return present if is_same(present, value) else value
+
+
+def _kept_keys(present: Any, value: Any) -> list[Any]:
+    """The keys of `value`. A key that is hashed by its address is replaced with the node's equal object."""
+    unmatched: dict[str, list[object]] = {}
+    for key in reversed(list(present)):
+        if key not in value:
+            unmatched.setdefault(_outline(key), []).append(key)
+    keys = []
+    for key in value:
+        candidates = unmatched.get(_outline(key)) if unmatched and key not in present else None
+        keys.append(_kept(candidates.pop(), key) if candidates else key)
+    return keys
 
 
 def _has_only_attributes(value: Any) -> bool:

@@ -36,6 +36,8 @@ class Variable:
     """The globals of other modules that `from ... import` has bound to the value."""
     location: str | None = None
     """The result of `location_of`."""
+    file = ""
+    """The module's file on the caller's machine, if the value may contain paths that are made from `__file__`."""
     names_task_variable = False
     """Whether the source names a variable of the task, which the code may look up in a copy of the environment."""
     is_chosen = False
@@ -52,12 +54,16 @@ class Variable:
     def name(self) -> str:
         return ".".join((self.module, *self.path))
 
+    def is_same_place(self, present: object, value: object) -> bool:
+        location = location_of(value, self.file)
+        return location is not None and location == location_of(present, look_up(self.module, ["__file__"]))
 
-def location_of(value: object, module: str) -> str | None:
+
+def location_of(value: object, file: str) -> str | None:
     """An absolute path as seen from a module's file, which is the same in a project and in its upload."""
     with contextlib.suppress(TypeError, ValueError):
         if isinstance(value, (str, os.PathLike)) and os.path.isabs(value):  # noqa: PTH117 - pathlib is slow to import
-            return os.path.relpath(value, look_up(module, ["__file__"])).replace(os.sep, "/")
+            return os.path.relpath(value, file).replace(os.sep, "/")
     return None
 
 
@@ -142,14 +148,15 @@ class Restorer:
     def _restore(self, variable: Variable) -> None:
         present = look_up(variable.module, variable.path)
         is_missing = present is ABSENT or type(present) is _Unavailable
-        if variable.location and not is_missing and variable.location == location_of(present, variable.module):
+        file = look_up(variable.module, ["__file__"])
+        if variable.location and not is_missing and variable.location == location_of(present, file):
             return
         if not variable.pieces:
             self._sides[variable.name] = NODE
             self._remarks[variable.name] = " (computed from a secret, so not compared)"
             return
         value = self._callers_value(variable)
-        if is_same(present, value):
+        if is_same(present, value, variable.is_same_place if variable.file else None):
             return
         side = CALLER if is_missing else self._side(variable, present, value)
         if side == CALLER and (value := merged(present, value)) is not present:
