@@ -11,6 +11,7 @@ from orch.model.alloc import Allocation
 from orch.model.bundle import EvalBundle
 from orch.model.glob import fits
 from orch.model.job import SYSBATCH, SYSTEM, Job, TaskGroup
+from orch.model.job_releases import releases_of
 from orch.model.resources import AllocatedResources
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.updates import tasks_updated
@@ -55,6 +56,7 @@ def decide_updates(
     is_system = job.type in (SYSTEM, SYSBATCH)
     in_place, destructive = [], []
     placers: dict[str, Placer] = {}
+    rescaled = _rescaled_versions(bundle, job)
     for alloc in (*outdated, *returning):
         old = _version(alloc, job, versions)
         group = job.group(alloc.task_group)
@@ -63,7 +65,7 @@ def decide_updates(
         elif alloc.is_terminal:
             if is_system:
                 in_place.append(alloc)
-        elif is_exempt(old, alloc):
+        elif is_exempt(old, alloc) or (alloc.job_version, alloc.job_create_index) in rescaled:
             in_place.append(_moved_on(alloc, job, bundle.eval.id, alloc.allocated_resources))
         else:
             if group.name not in placers:
@@ -74,6 +76,16 @@ def decide_updates(
             else:
                 in_place.append(_moved_on(alloc, job, bundle.eval.id, given))
     return UpdateDecisions(in_place=AllocSet(in_place), destructive=AllocSet(destructive))
+
+
+def _rescaled_versions(bundle: EvalBundle, job: Job) -> Container[VersionKey]:
+    """During a deployment, the earlier versions of the current release. A new count asks nothing new of a node.
+
+    The node may look full, because an allocation's predecessor is still stopping there.
+    """
+    if bundle.deployment is None or not bundle.deployment.is_undecided:
+        return ()
+    return versions_by_key(releases_of(job, bundle.versions)[0].versions[1:])
 
 
 def _version(alloc: Allocation, job: Job, versions: Mapping[VersionKey, Job]) -> Job:
