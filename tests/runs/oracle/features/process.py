@@ -60,9 +60,10 @@ def standard_input(random, form):
     read = random.choice(["sys.stdin.buffer.read()", "sys.stdin.buffer.readline()", "os.read(0, 3)", "", ""])
     text = f"first\n{MARKER}\n" + random.choice(["", "no newline", "ü\0\r\n" * 30000])
     given = Input(text, random.random() < 0.5, random.random() < 0.5, bool(read), random.choice([0, 6]))
-    if given.is_pipe:  # a single read of a pipe may be short
-        read = read.replace("os.read(0, 3)", "os.read(0, 1)")
     is_sent = random.random() < 0.2
+    becomes_pipe = given.offset and not given.is_pipe and not is_sent
+    if given.is_pipe or becomes_pipe:  # a single read of a pipe may be short
+        read = read.replace("os.read(0, 3)", "os.read(0, 1)")
     if given.is_pipe and read and random.random() < 0.04:
         given = given._replace(delay=SLOW_SECONDS)
     words = ["slow"] * bool(given.delay) + ["inherited"] * given.is_inherited + ["partly read"] * bool(given.offset)
@@ -72,7 +73,9 @@ def standard_input(random, form):
         feature.probes["input"] = f"probe.brief({read})"
     if is_sent:
         feature.settings["stdin"] = True
-    elif read and (given.is_inherited or (given.offset and not given.is_pipe)):
+    elif read and becomes_pipe:
+        feature.notices.append(("input", "/dev/null", "through a pipe", "-stdin"))
+    elif read and given.is_inherited:
         feature.notices.append(("input", "/dev/null"))
     elif not read and given.offset and (given.is_inherited or not given.is_pipe):
         feature.probes["unread input is on the node"] = f"probe.is_on_node({MARKER[::-1]!r})"
