@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections import Counter
 from random import Random
 from types import SimpleNamespace
@@ -31,10 +32,13 @@ from orch.watch import caches, nodes
 
 
 def count_calls(monkeypatch, owner, name):
+    """The calls on this thread: another test's cluster may still run on its own thread."""
     calls, original = [], getattr(owner, name)
+    thread = threading.get_ident()
 
     def counted(*args, **kwargs):
-        calls.append(args)
+        if threading.get_ident() == thread:
+            calls.append(args)
         return original(*args, **kwargs)
 
     monkeypatch.setattr(owner, name, counted)
