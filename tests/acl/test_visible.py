@@ -16,7 +16,7 @@ PLAIN = {
     "expire", "rows", "table_names", "table_index", "job_allocs_index", "node_allocs_index", "job_evals_index",
     "job_deployments_index", "waiting_alloc_count", "node", "node_by_secret", "scheduler_config", "cluster_id",
     "autopilot_config", "root_key", "root_keys", "one_time_tokens", "receipt", "namespaces_by_quota", "reserved",
-    "stopping", "purged_allocs", "node_count", "service_index",
+    "stopping", "purged_allocs", "node_count", "service_index", "has_generation",
 }  # fmt: skip
 """Methods that return no namespaced data, or are called only by routes that check their own permission."""
 
