@@ -140,7 +140,7 @@ class _Repository:
             (self._state.commit, self._state.prefix, self._prefix),
             sorted(self._files().items()),
             digest_of(index.read_bytes()),
-            git_text(self._root, "show-ref", "--tags"),
+            git_text(self._root, "for-each-ref", "refs/tags", "refs/replace"),
             [(name, os.path.lexists(self._root / name)) for name in changed],
             [uploaded.files.get(name) or uploaded.links.get(name) or name in uploaded for name in names],
             sorted(uploaded.excluded),
@@ -158,6 +158,8 @@ class _Repository:
         if history.is_partial:
             count = len(history.commits)
             self._warnings.append(f"Not uploaded (long git history): commits and tags before the newest {count}")
+        if git_text(self._root, "replace", "--list"):
+            self._warnings.append("Not uploaded (objects of `git replace`): git in the run shows the original history")
         trees = dict(self._trees())
         committed, *earlier = [self._entries(tree) for tree in trees.values()]
         staged = list(self._staged())
@@ -172,7 +174,13 @@ class _Repository:
         if self._branch:
             references[self._branch] = state.commit
         self._write("packed-refs", _lines(f"{references[name]} {name}" for name in sorted(references)))
-        return [*history.commits, *history.tags.values(), *trees.values(), *subtrees, *sorted(blobs)]
+        return [*history.commits, *self._tag_objects(history.tags.values()), *trees.values(), *subtrees, *sorted(blobs)]
+
+    def _tag_objects(self, tags: Iterable[str]) -> list[str]:
+        """With the tags that these tags point to."""
+        options = ("--objects", "--no-object-names", "--no-walk", "--filter=tree:0", "--stdin")
+        given = _lines(tags)
+        return self._git("rev-list", *options, given=given).split() if given else []
 
     def _trees(self) -> Iterator[tuple[str, str]]:
         """The top tree and the uploaded directory's tree, of the commit and then of its parents, for `git show`."""
@@ -238,6 +246,8 @@ class _Repository:
         if added:
             rows = (f"{entry.mode} {entry.id} {entry.stage}\t{entry.name}\0" for entry in added)
             self._git("update-index", "-z", "--index-info", given="".join(rows))
+        if self._state.prefix and changed:
+            self._announce()
         self._skip(skipped - changed)
         refresh = ("update-index", "-q", "--unmerged", "--ignore-submodules", "--refresh")
         self._git(*refresh, in_original=not self._state.prefix, GIT_INDEX_FILE=f"{self._directory}/index")
@@ -249,6 +259,13 @@ class _Repository:
             self._warnings.append(
                 f"Warning: changed but not uploaded, so git in the run reports as deleted: {listed(withheld)}"
             )
+
+    def _announce(self) -> None:
+        """Repeat `git add --intent-to-add`, whose flag a new index lacks."""
+        if names := self._git("diff-files", "--relative", "--name-only", "--diff-filter=A", "-z", in_original=True):
+            self._git("update-index", "-z", "--force-remove", "--stdin", given=names)
+            options = ("--intent-to-add", "--force", "--pathspec-from-file=-", "--pathspec-file-nul")
+            self._git("add", *options, given=names, GIT_LITERAL_PATHSPECS="1")
 
     def _skip(self, names: set[str]) -> None:
         """Git in the run takes these files as unchanged."""

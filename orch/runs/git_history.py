@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from orch.runs.git_state import git_text
 
 RECENT_COMMITS: Final = 5000
+_PEELED: Final = "^{}"
 _DESCRIPTIONS: Final = ((), ("--tags",), ("--tags", "--match", "*[0-9]*"), ("--tags", "--match", "v[0-9]*"))
 """The usual ways to ask `git describe` for the nearest tag."""
 
@@ -28,12 +29,10 @@ def history_of(root: Path, commit: str) -> History:
         commits = list(dict.fromkeys([*commits, *_since_nearest_tags(root, commit)]))
         is_partial = bool(_revisions(root, f"--skip={len(commits)}", "--max-count=1", commit))
     known = set(commits)
-    tags = {}
-    listing = git_text(root, "for-each-ref", "--format=%(refname) %(objectname) %(*objectname)", "refs/tags")
-    for line in filter(None, listing.split("\n")):
-        name, *objects = line.rstrip().split(" ")
-        if objects[-1] in known:
-            tags[name] = objects[0]
+    lines = filter(None, git_text(root, "show-ref", "--tags", "--dereference").split("\n"))
+    objects = {name: target for target, _, name in (line.partition(" ") for line in lines)}
+    names = [name for name in objects if not name.endswith(_PEELED)]
+    tags = {name: objects[name] for name in names if objects.get(name + _PEELED, objects[name]) in known}
     return History(commits, tags, is_partial)
 
 

@@ -254,3 +254,26 @@ def test_an_untracked_directory_has_no_commit(repository):
 )
 def test_a_remote_loses_its_credentials(url, expected):
     assert public_url(url) == expected
+
+
+def test_a_tag_of_a_tag_describes_the_commit(repository, tmp_path):
+    git(repository, "tag", "-am", "candidate", "rc")
+    git(repository, "tag", "-am", "release", "v1.0", "rc")
+    git(repository, "tag", "-d", "rc")
+    assert_same(repository, as_in_a_run(repository, tmp_path / "run"))
+
+
+def test_a_file_that_is_only_announced_stays_unstaged_in_a_subdirectory(repository, tmp_path):
+    write(repository, {"a/[new].py": "1"})
+    git(repository, "add", "-N", "a")
+    run = as_in_a_run(repository / "a", tmp_path / "run")
+    assert_same(repository / "a", run, ("status --short", "diff --relative", "diff --relative --cached"))
+
+
+def test_replaced_objects_are_named(repository, tmp_path, caplog):
+    commit(repository, "second", {"a.py": "2"})
+    as_in_a_run(repository, tmp_path / "before")
+    assert not caplog.text
+    git(repository, "replace", "--graft", "HEAD")
+    as_in_a_run(repository, tmp_path / "after")
+    assert "`git replace`" in caplog.text
