@@ -15,6 +15,7 @@ from orch.model.errors import BadRequest
 from orch.runs.pins import conda, poetry
 from orch.runs.pins.packages import UNREAD_LOCKS, packages_of
 from orch.runs.pins.run_environment import RunEnvironment
+from orch.runs.task.packages import _uv
 from tests.sdk.projects import git, package, write
 from tests.support.packages import launch, make_wheel, serving
 from tests.support.programs import program
@@ -208,6 +209,59 @@ def test_a_stale_poetry_lock_keeps_its_other_versions(root, url, run):
     output, messages = run(project=".")
     assert output == "lib 1.0 main, top 1.0 main"
     assert "poetry.lock does not decide the version of top" in messages
+
+
+def test_an_extra_that_the_lock_lacks_does_not_unlock_its_package(root, url, run):
+    write_project(root, url, 'lib = {version = "*", extras = ["toml"]}')
+    write(root, {"poetry.lock": lock_entry(root, url, "main", 'extras.toml = ["aux"]')})
+    output, messages = run(project=".")
+    assert output == "lib 1.0 main" and "does not decide the version of aux," in messages
+
+
+def test_pyproject_chooses_among_the_entries_of_poetry_1(root, url, run):
+    write_project(root, url, 'lib = [{version = "<3", platform = "!=win32"}, {version = "3.0", platform = "win32"}]')
+    entry = lock_entry(root, url, "main", "")
+    write(root, {"poetry.lock": entry + entry.replace('"1.0"', '"3.0"')})
+    output, messages = run(project=".")
+    assert output == "lib 1.0 main" and "warning" not in messages
+    spoil_hashes(root / "poetry.lock")
+    assert run(project=".")[0] is None
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_locked"),
+    [
+        ('git = "git@localhost:team/lib.git"', True),
+        ('git = "ssh://git@localhost/team/lib"', True),
+        ('git = "git@localhost:fork/lib.git"', False),
+        ('git = "git@localhost:team/lib.git", subdirectory = "next"', False),
+    ],
+)
+def test_a_lock_of_another_repository_is_stale(root, url, keys, is_locked):
+    write_project(root, url, f"lib = {{{keys}}}")
+    source = 'type = "git", url = "git@localhost:team/lib.git", reference = "HEAD", resolved_reference = "abc"'
+    write(root, {"poetry.lock": f'[[package]]\nname="lib"\nversion="1.0"\ngroups=["main"]\nsource={{{source}}}'})
+    packages = packages_of(root, {"project": "."}, None, {})
+    assert packages.pins["poetry"]["packages"][0]["url"].endswith("@abc") == is_locked
+    assert bool(packages.warnings) != is_locked
+
+
+def test_uv_settings_beside_a_poetry_lock_are_named(root, url):
+    write_project(root, url, 'lib = "*"\n[tool.uv]\nexclude-dependencies = ["lib"]')
+    write(root, {"poetry.lock": lock_entry(root, url, "main")})
+    [warning] = packages_of(root, {"project": "."}, None, {}).warnings
+    assert warning.endswith("uv settings: exclude-dependencies")
+
+
+@pytest.mark.parametrize("has_program", [True, False])
+def test_the_package_uv_need_not_have_its_program_on_the_path(tmp_path, monkeypatch, has_program):
+    monkeypatch.setattr("orch.runs.task.environment.uv", lambda: None)
+    monkeypatch.setenv("PIP_NO_INDEX", "1")
+    monkeypatch.setenv("PIP_FIND_LINKS", str(make_wheel(tmp_path / "wheels", "uv", "99.0").parent))
+    if not has_program:
+        pytest.importorskip("pip")
+        write(tmp_path, {"uv.py": "def find_uv_bin(): raise FileNotFoundError"})
+    assert (version("uv") if has_program else "99.0") in subprocess.check_output([_uv(tmp_path), "-V"], text=True)
 
 
 def test_what_only_poetry_could_honour_is_named(root, url):

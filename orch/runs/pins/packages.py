@@ -237,6 +237,11 @@ def _add_poetry(name: str, extras: list[str], groups: list[str], *, into: Packag
     into.pins["poetry"] = project
     into.paths.append(into.root / name / "pyproject.toml")
     into.warnings += warnings
+    uv_settings = load(into.root / "uv.toml") or table(load(into.root / "pyproject.toml"), "tool", "uv")
+    if uv_settings and (into.root / name / poetry.LOCK).is_file():
+        into.warnings.append(
+            f"the run installs poetry.lock with uv, which also reads the project's uv settings: {listed([*uv_settings])}"
+        )
 
 
 def _add_uv_project(name: str, env: Mapping[str, str], *, into: Packages) -> None:

@@ -79,14 +79,15 @@ class Selection:
 
     def project(self) -> PoetryProject:
         declared = self._declared()
-        stale = {dependency.name for dependency, _ in declared if self._lock and not self._is_locked(dependency)}
-        is_complete = bool(self._lock) and not stale and all("groups" in entry for entry in self._entries)
+        stale = {dependency.name for dependency, _ in declared if self._lock and not self._entries_for(dependency)}
+        absent = {name for dependency, _ in declared for name in self._absent_for_extras(dependency)}
+        is_complete = bool(self._lock) and not (stale or absent) and all("groups" in entry for entry in self._entries)
         if is_complete:
             packages = list(self._locked_packages(self._entries))
             constraints = [package for package in packages if package.get("hashes")]
         else:
             packages = [self._declared_package(*pair, is_stale=pair.dependency.name in stale) for pair in declared]
-            constraints = self._constraints({dependency.name for dependency, _ in declared}, stale)
+            constraints = self._constraints(packages, stale | absent)
         return {
             "directory": str(self._directory),
             "is_package": self._settings.get("package-mode") is not False,
@@ -115,21 +116,29 @@ class Selection:
                 return [pair for pair in selected if pair not in own]
             extras |= included
 
-    def _is_locked(self, dependency: Dependency) -> bool:
-        return any(self._satisfies(entry, dependency) for entry in self._by_name.get(dependency.name, ()))
+    def _entries_for(self, dependency: Dependency) -> list[Table]:
+        return [entry for entry in self._by_name.get(dependency.name, ()) if self._satisfies(entry, dependency)]
+
+    def _absent_for_extras(self, dependency: Dependency) -> Iterator[str]:
+        """What the dependency's extras name and the lock lacks. Older locks omit the markers of these lines."""
+        for entry in self._entries_for(dependency):
+            for extra in table(entry, "extras"):
+                if normalized(extra) in dependency.extras:
+                    needed = [normalized(line) for line in texts(entry, "extras", extra) if ";" not in line]
+                    yield from (name for name in needed if name not in self._by_name)
 
     def _satisfies(self, entry: Table, dependency: Dependency) -> bool:
         source = table(entry, "source")
         if self._marker(entry).is_empty():
             return False
-        for extra in table(entry, "extras"):
-            needed = [normalized(line) for line in texts(entry, "extras", extra) if ";" not in line]
-            if normalized(extra) in dependency.extras and not all(name in self._by_name for name in needed):
-                return False
+        if dependency.is_direct_origin() and text(source, "subdirectory") != (dependency.source_subdirectory or ""):
+            return False
         if isinstance(dependency, PathDependency):
             return (self._directory / text(source, "url")).resolve() == dependency.full_path.resolve()
         if isinstance(dependency, VCSDependency):
-            return bool(source) and source.get("reference", "HEAD") == dependency.source_reference
+            if text(source, "type") != "git" or source.get("reference", "HEAD") != dependency.source_reference:
+                return False
+            return _repository(text(source, "url")) == _repository(dependency.source)
         if isinstance(dependency, URLDependency):
             return text(source, "url") == dependency.url
         if dependency.source_name and dependency.source_name.lower() != (text(source, "reference").lower() or PYPI):
@@ -176,8 +185,7 @@ class Selection:
 
     def _declared_package(self, dependency: Dependency, marker: BaseMarker, *, is_stale: bool) -> PoetryPackage:
         name = dependency.name
-        entries = [] if is_stale else self._by_name.get(name, [])
-        entries = [entry for entry in entries if self._satisfies(entry, dependency)]
+        entries = [] if is_stale else self._entries_for(dependency)
         package: PoetryPackage = {"name": name, "marker": str(marker)}
         if len(entries) == 1:
             package = self._locked_package(entries[0], marker)
@@ -207,14 +215,17 @@ class Selection:
         elif name:
             raise ValueError(f'{dependency.name} names the source "{name}", which pyproject.toml does not declare')
 
-    def _constraints(self, direct: Collection[str], stale: Collection[str]) -> list[PoetryPackage]:
+    def _constraints(self, declared: Sequence[PoetryPackage], stale: Collection[str]) -> list[PoetryPackage]:
         """What a stale lock, or a lock of Poetry 1, says about the packages."""
         constraints = []
         undecided = set(stale)
         for name, entries in self._by_name.items():
             packages = list(self._locked_packages(entries))
+            direct = [package for package in declared if package["name"] == name]
+            if len(packages) > 1 and direct and all("hashes" in package for package in direct):
+                packages = [{**package, "extras": []} for package in direct]  # pyproject.toml has chosen the entries
             is_ambiguous = len(packages) > 1 and not all(package["marker"] for package in packages)
-            if is_ambiguous or (text(entries[0], "source", "type") == "git" and name not in direct):
+            if is_ambiguous or (text(entries[0], "source", "type") == "git" and not direct):
                 undecided.add(name)
             elif name not in stale:
                 constraints += [package for package in packages if "version" in package or package["hashes"]]
@@ -238,6 +249,11 @@ def _is_wanted(dependency: Dependency, extras: set[str]) -> bool:
 
 def _url(dependency: Dependency) -> str:
     return dependency.base_pep_508_name.partition(" @ ")[2]
+
+
+def _repository(address: str) -> str:
+    """One form for the spellings of a git repository's address."""
+    return _url(VCSDependency("any", "git", address)).rstrip("/").removesuffix(".git")
 
 
 def main() -> None:

@@ -198,8 +198,14 @@ def _install_own(packages: OwnPackages, target: Path, local: Path) -> None:
 
 
 def _uv(local: Path) -> str:
-    """In an image without uv, pip installs uv."""
-    return environment.uv() or str(_with_requirements(Base.of(sys.executable), ["uv"], (), local) / "bin/uv")
+    """In an image, the package uv may have its program outside `PATH`. Without the program, pip installs uv."""
+    if program := environment.uv():
+        return program
+    command = [sys.executable, "-c", "import uv; print(uv.find_uv_bin())"]
+    found = subprocess.run(command, cwd=local, capture_output=True, text=True, check=False)
+    if found.returncode == 0:
+        return found.stdout.splitlines()[-1]
+    return str(_with_requirements(Base.of(sys.executable), ["--ignore-installed", "uv"], (), local) / "bin/uv")
 
 
 def _uv_configuration(root: Path) -> list[Path]:
