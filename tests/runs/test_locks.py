@@ -246,6 +246,13 @@ def test_a_lock_of_another_repository_is_stale(root, url, keys, is_locked):
     assert bool(packages.warnings) != is_locked
 
 
+def test_an_empty_poetry_lock_is_named(root, url):
+    write_project(root, url, 'lib = "*"')
+    write(root, {"poetry.lock": ""})
+    [warning] = packages_of(root, {"project": "."}, None, {}).warnings
+    assert "poetry.lock is empty" in warning
+
+
 def test_uv_settings_beside_a_poetry_lock_are_named(root, url):
     write_project(root, url, 'lib = "*"\n[tool.uv]\nexclude-dependencies = ["lib"]')
     write(root, {"poetry.lock": lock_entry(root, url, "main")})

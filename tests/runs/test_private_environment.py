@@ -14,8 +14,10 @@ from orch.runs.task.package_reset import PackageReset, remove
 from orch.runs.task.private_environment import OVERLAY, UPPER, private_environment
 from orch.runtime.fs.mounts import mount_points
 from tests.sdk.conftest import Running
+from tests.sdk.projects import cli
 from tests.support.marks import needs_isolation, needs_root
 from tests.support.packages import launch, make_wheel
+from tests.support.wait import wait_until
 
 EDIT = """python -c 'import kit; open(kit.__file__, "a").write("V = 7")'"""
 CHANGES = {
@@ -145,6 +147,12 @@ def test_a_reset_undoes_any_change_and_keeps_the_projects_own_packages(tmp_path,
         assert [contents(root) for root in (private.path, original, outside)] == expected
 
 
+async def restart_agent(cluster, options):
+    [(name, node)] = cluster.nodes.items()
+    await node.close()
+    cluster.start_node(name, options=options)
+
+
 @pytest.mark.slow
 @needs_isolation
 @pytest.mark.parametrize("isolate", ["1", "0"])
@@ -157,6 +165,15 @@ def test_a_node_gives_each_run_an_overlay_and_removes_it(tmp_path, tmp_path_fact
             job = orch.run_command("sh", "-ec", f"kit; {EDIT}; kit; stat -fc %T $VIRTUAL_ENV", **settings)
             assert list(job.wait("complete", 120).logs()) == ["1.0", "7", "overlayfs"]
         assert not list(job.logs(stderr=True))
+        flags = ["-array=0-1%1", "-pip=kit==1.0", *(f"-env={name}={value}" for name, value in settings["env"].items())]
+        items = cli(running, tmp_path, "run", *flags, "--", "sh", "-ec", f"kit; {EDIT}; kit", stdin="")
+        assert items.stdout.split() == ["1.0", "7"] * 2, items.stderr
+        job = orch.run_command("sh", "-ec", f"{EDIT}; kit; sleep 600", **settings)
+        wait_until(lambda: job.status() == "running" and list(job.logs()) == ["7"])
+        [overlay] = running.directory.glob(f"*/*/{job._allocations()[0]['ID']}/.python-*")
+        running.do(restart_agent(running.local, running._options))
+        job.stop()
+        wait_until(lambda: not overlay.exists())
     finally:
         running.close()
     assert not [point for point in mount_points(running.directory) if ".python-" in point]

@@ -240,7 +240,7 @@ def _add_poetry(name: str, extras: list[str], groups: list[str], *, into: Packag
     uv_settings = load(into.root / "uv.toml") or table(load(into.root / "pyproject.toml"), "tool", "uv")
     if uv_settings and (into.root / name / poetry.LOCK).is_file():
         into.warnings.append(
-            f"the run installs poetry.lock with uv, which also reads the project's uv settings: {listed([*uv_settings])}"
+            f"uv installs poetry.lock, and also reads the project's uv settings: {listed([*uv_settings])}"
         )
 
 

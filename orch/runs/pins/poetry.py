@@ -36,6 +36,8 @@ def read(directory: Path, extras: Sequence[str], groups: Sequence[str]) -> tuple
     documents = {"document": load(directory / "pyproject.toml"), "lock": load(directory / LOCK)}
     request = {"directory": directory, "extras": extras, "groups": groups, **documents}
     project, warnings = _ask("poetry_project", request, f"the Poetry project in {directory}")
+    if not documents["lock"] and (directory / LOCK).is_file():
+        warnings.append(f"{LOCK} is empty, so the run takes the newest versions that fit")
     if unread := ", ".join(_unread_settings(directory, documents["document"], project)):
         warnings.append(f"the run installs the Poetry project with uv, and ignores {unread}")
     return project, warnings
