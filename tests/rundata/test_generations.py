@@ -6,6 +6,7 @@ import os
 import pytest
 
 from orch.client.run_data import resume
+from orch.model.levels import FORMAT_VERSION
 from orch.model.run_data import INPUT_KEY
 from orch.model.shares import Pool
 from orch.rundata.core.chunks import digest_of
@@ -78,6 +79,33 @@ def test_edits_outlast_an_attempt_and_those_past_the_limit_are_named(run, monkey
     manifest = run.manifest()
     assert [(entry.path[11:], entry.size) for entry in manifest.edited] == [(b"first", 1), (b"second", 3)]
     assert manifest.unstored == (b"local/code/gone", b"local/code/large")
+
+
+def test_an_edited_lock_is_stored(run):
+    run.start('write("uv.lock"), write(".cache/features")', {"uv.lock": b"old", ".cache/features": b"old"})
+    run.end()
+    assert {entry.path[11:] for entry in run.manifest().edited} == {b"uv.lock", b".cache/features"}
+
+
+def test_edits_are_only_named_while_a_server_may_not_hide_them(run, monkeypatch):
+    monkeypatch.setattr("orch.rundata.server.store.EDITS_FROM_LEVEL", FORMAT_VERSION + 1)
+    run.start('write("settings"), write("out/score")', {"settings": b"old"}, outputs=["out"])
+    run.end()
+    manifest = run.manifest()
+    assert (run.files(), manifest.edited, manifest.unstored) == ({"out/score": b"x"}, (), (b"local/code/settings",))
+
+
+def test_an_attempt_that_only_edits_keeps_the_checkpoint(run):
+    code = """
+        if not os.path.exists("c/step"):
+            write("c/step", "7"), signal.pause()
+        write("notes")
+    """
+    run.start(code, {"notes": b"old"})
+    wait_until(lambda: "c/step" in run.files())
+    run.move()
+    run.end()
+    assert (run.files(), len(run.manifest().edited)) == ({"c/step": b"7"}, 1)
 
 
 def test_edits_past_the_quota_do_not_cost_the_outputs(run):

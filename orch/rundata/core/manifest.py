@@ -17,6 +17,8 @@ from orch.model.errors import BadRequest
 from orch.model.stored import DIGEST_BYTES, split_digests
 from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
 
+EDITS_FROM_LEVEL: Final = 5
+"""A server of release 0.4.0 would show `Manifest.edited` to every token that may read the outputs."""
 VERSION: Final = 1
 PACKED_BYTES: Final = 1 << 20
 """Files below this size share chunks."""

@@ -77,6 +77,8 @@ class JobData(Record):
     """The generation of another job, from which this job starts."""
     is_final: bool = True
     """False while an earlier allocation of the successor may still commit."""
+    hides_edits: bool = False
+    """Whether every server hides a manifest's `edited` files from a token that may not read the upload."""
 
 
 class Stage(IntEnum):

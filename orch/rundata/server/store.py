@@ -20,6 +20,7 @@ from orch.options.server import RUN_DATA_PORT
 from orch.raft.messages import Change
 from orch.rundata.core import blobs, protocol, rules
 from orch.rundata.core.cuts import Coordinator
+from orch.rundata.core.manifest import EDITS_FROM_LEVEL
 from orch.rundata.core.protocol import Done, JobData, Scope
 from orch.rundata.server.archives import Archives
 from orch.rundata.server.commits import Commits
@@ -150,6 +151,7 @@ class RunDataStore:
             generations=(*stored.remains(state, owner), *stored.generations(state, owner)),
             resume=next(iter(stored.generations(state, owner, "resume")), ()),
             is_final=not has_stopping_namesake(state, request.successor),
+            hides_edits=state.level >= EDITS_FROM_LEVEL,
         )
 
     async def _cut(self, report: protocol.CutReport) -> protocol.CutOrder:

@@ -208,6 +208,8 @@ class Storer:
                 Snapshot(self._context.directory, files, self._activity.is_log) as snapshot,
             ):
                 try:
+                    if has_edits and not transfer.remote.describe().hides_edits:
+                        raise BadRequest("edits are stored only after the cluster's upgrade is finalized")
                     self._commit(transfer, snapshot, files, part, undeclared, ())
                     return
                 except (FileChanged, ChunksMissing) as error:

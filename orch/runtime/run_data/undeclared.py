@@ -19,9 +19,11 @@ NAMED_FILES: Final = 20
 EDITED_BYTES = 256 << 20
 """Nobody has asked for the edited files, so they must not delay the run's end for long."""
 _BY_PRODUCT: Final = re.compile(
-    rb"/(__pycache__|\.git|\.venv|\.cache|\.\w+_cache|\.ipynb_checkpoints|[^/]*\.egg-info"
-    rb"|uv\.lock|build/(lib|(lib|temp|bdist)\.[^/]*))(/|\Z)"
+    rb"/(__pycache__|\.git|\.venv|\.\w+_cache|\.ipynb_checkpoints|[^/]*\.egg-info"
+    rb"|build/(lib|(lib|temp|bdist)\.[^/]*))(/|\Z)"
 )
+_NEW_BY_PRODUCT: Final = re.compile(_BY_PRODUCT.pattern + rb"|/(\.cache|uv\.lock)(/|\Z)")
+"""Tools also create these paths, but a change of an uploaded `uv.lock`, as by `uv add`, is the user's work."""
 
 
 class Undeclared(NamedTuple):
@@ -60,7 +62,7 @@ def find_undeclared(root: Path, declared: Collection[bytes], baseline: tree.Base
     """Compare the working directory with the upload. Raises: OSError."""
     listing = {}
     with suppress(OSError):  # an unreadable directory elsewhere must not cost the outputs
-        for path, found in walk(root, [CODE], lambda path: path in declared or _BY_PRODUCT.search(path) is not None):
+        for path, found in walk(root, [CODE], lambda path: path in declared or bool(_NEW_BY_PRODUCT.search(path))):
             if found.kind is not Kind.DIRECTORY:
                 listing[path] = found
     directories = tree.ancestors(baseline.other_uploads)
