@@ -65,7 +65,7 @@ class Head(NamedTuple):
     @property
     def manifest(self) -> str:
         """The blob of the manifest with the item's outputs; empty if the item has a listing or no outputs."""
-        return self.listing_place[1:] if self.listing_place.startswith(IN_MANIFEST) else ""
+        return self.listing_place[1:].removesuffix(".0") if self.listing_place.startswith(IN_MANIFEST) else ""
 
     @property
     def listing(self) -> Span:

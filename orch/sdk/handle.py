@@ -110,10 +110,16 @@ class JobHandle(CallResults[R]):
     def health(self) -> dict[str, Any]:
         """`Status` (`healthy`, `degraded`, `pending`, `dead`), and the `Problems` of a degraded job.
 
-        For an array or a map, `progress` counts the items that have failed.
+        An array or a map of several calls also has `Items`, with the counts `Succeeded` and `Failed`.
         """
         self._locate()
-        return dict(api.get_health_job(self.id, namespace=self.namespace or None).send(self.client))
+        health = dict(api.get_health_job(self.id, namespace=self.namespace or None).send(self.client))
+        with suppress(OrchError):  # only a leader can count, and release 0.4.0 lacks the route
+            meta = self._get()["Meta"] or {}
+            if ARRAY_KEY in meta or meta.get(CALLS_KEY, "1") != "1":
+                counts = self.client.get("/v1/runs/counts", job=self.id, namespace=self.namespace or None).data
+                health["Items"] = {name: counts.get(name, 0) for name in ("Succeeded", "Failed")}
+        return health
 
     def _outcome(self) -> objects.Outcome:
         self._locate()

@@ -126,3 +126,15 @@ def test_a_stray_file_does_not_return_through_a_link(tmp_path):
     (tmp_path / "runs").symlink_to("volume")
     strays.put_back()
     assert not list((tmp_path / "volume").iterdir())
+
+
+def test_stray_files_do_not_fill_the_disk(tmp_path, capsys):
+    strays = StrayFiles(str(tmp_path / "strays"))
+    for name in "aaabcd":
+        with (tmp_path / name).open("w") as file:
+            file.truncate(200 << 20)
+        strays.hide(str(tmp_path / name))
+        (tmp_path / name).unlink(missing_ok=True)
+    strays.put_back()
+    assert sorted(path.name for path in tmp_path.glob("?")) == ["a", "b"]
+    assert capsys.readouterr().err.count("are deleted") == 1

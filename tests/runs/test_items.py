@@ -15,6 +15,7 @@ from orch.cli.commands import job_status
 from orch.cli.flags import parse
 from orch.cli.terminal import Output
 from orch.model.volume import ClientHostVolume
+from orch.rundata.core.pacing import Timing
 from orch.runtime.task_hooks.items import ItemsHook
 from tests.support.marks import needs_isolation
 from tests.support.packages import make_wheel
@@ -181,6 +182,60 @@ def test_the_files_of_an_interrupted_item_are_stored(array, tmp_path, caplog):
     assert downloaded(run, tmp_path / "got") == {"out": "final\n"}
 
 
+@pytest.fixture
+def quick_saves(monkeypatch):
+    monkeypatch.setattr("orch.runtime.run_data.storer.TIMING", Timing(poll=0.1, quick_poll=0.1, quiet=0.2))
+    monkeypatch.setattr("orch.rundata.core.saves.KILL_SECONDS", TIMEOUT)
+
+
+@pytest.mark.parametrize(
+    ("ending", "expected"),
+    [("kill -9 $$", "first"), ("kill -9 $PPID $$", "first"), ("exit 1", "second"), ("exit 0", "second")],
+)
+def test_a_running_item_is_stored_and_no_torn_save_is_restored(array, tmp_path, quick_saves, ending, expected):
+    script = f"""
+        cd $ORCH_CHECKPOINT_DIR; cat state && exit
+        trap 'printf second > state; {ending}' USR1; printf first > state; {FOREVER}
+    """
+    run = array(script, array="7")
+    wait_until(lambda: run.health()["Stored"], "the first generation", timeout=TIMEOUT)
+    assert downloaded(run, tmp_path / "early", checkpoint=True, wait=False) == {"checkpoint/item-7/state": "first"}
+    run.client.put(f"/v1/client/allocation/{run.allocations()[0]['ID']}/signal", {"Signal": "SIGUSR1"})
+    run.retry_failed(TIMEOUT)
+    assert downloaded(run, tmp_path / "got", checkpoint=True) == {"checkpoint/item-7/state": expected}
+
+
+def test_a_save_that_a_stop_interrupts_is_not_restored(array, quick_saves):
+    script = f"""
+        cd $ORCH_CHECKPOINT_DIR; cat state && exit
+        trap 'exec 3> state; echo saving' USR1; printf first > state; {FOREVER}
+    """
+    run = array(script, array="7")
+    wait_until(lambda: run.health()["Stored"], "the first generation", timeout=TIMEOUT)
+    run.client.put(f"/v1/client/allocation/{run.allocations()[0]['ID']}/signal", {"Signal": "SIGUSR1"})
+    wait_until(lambda: list(run.logs()), "the second save", timeout=TIMEOUT)
+    run.stop()
+    assert logs(run.retry_failed(TIMEOUT)) == ["first"]
+
+
+@needs_isolation
+@pytest.mark.parametrize(
+    ("place", "prepare"), [("/local/code/ckpt/v", "true"), ("/data", "ln -sfn /data ckpt/v")], ids=["mount", "link"]
+)
+def test_restoring_a_checkpoint_keeps_a_volume_inside_it(array, volume, tmp_path, place, prepare):
+    (tmp_path / "ckpt").mkdir()
+    (tmp_path / "ckpt/config").touch()
+    script = f"{prepare}; echo ran >> ckpt/v/{tmp_path.name}; cat ckpt/state || ! touch ckpt/state"
+    logs(array(script, array="0", checkpoint="ckpt", volumes=[f"data:{place}"]).retry_failed(TIMEOUT))
+    assert (volume / tmp_path.name).read_text() == "ran\n" * 2
+
+
+def test_a_client_that_reads_only_listings_gets_an_error(array):
+    [item] = array("touch out", array="0", outputs=["out"]).results(TIMEOUT)
+    with pytest.raises(orch.OrchError, match="upgrade orch"):
+        item._contents.files(item, ["out"])
+
+
 def test_running_and_waiting_items_are_cancelled(array, cli):
     run = array(f"trap 'echo saved; exit' INT; echo up; test $i != 20 || {FOREVER}", array="10-40:10")
     wait_until(lambda: "[item 20] up" in run.logs(), "the item's start", timeout=TIMEOUT)
@@ -222,6 +277,7 @@ def test_lists_count_items_and_one_worker_fails(array, monkeypatch):
     run = array("test $i -gt 2", array="0-19", max_parallel=5)
     wait_until(lambda: run.status() == "dead", "the array's end", timeout=TIMEOUT)
     assert (run.outcome()["Status"], run.outcome()["FailureCount"]) == ("failed", 1)
+    assert run.health()["Items"] == {"Succeeded": 17, "Failed": 3}
     printed = StringIO()
     monkeypatch.setattr(Call, "is_terminal", True)
     call = Call("status", parse((*COMMON, *job_status.status.flags), ()), stdout=Output(printed))

@@ -22,6 +22,7 @@ from orch.api.server.query import Query
 from orch.api.server.routes import call, raw
 from orch.model.arrays import holds_items
 from orch.model.errors import BadRequest, Conflict, DataLost, NotFound, Unavailable
+from orch.model.item_records import IN_MANIFEST
 from orch.model.record import Record
 from orch.model.run_summary import shortened_command
 from orch.model.stored import DIGEST_BYTES, INPUT_NAME, Content, DataRecord, Generation
@@ -92,7 +93,11 @@ async def _without_edits(server: Server, generation: Generation) -> Generation:
 @call("/v1/run-data/blob/{name}", methods=("GET",), needs=permissions.READ_BLOBS)
 async def locate_blob(server: Server, query: Query) -> Any:
     """The chunks of a blob. Of a garbage-collected array, history has the logs and outputs of the items."""
-    check_name(name := query.path["name"])
+    if (name := query.path["name"]).startswith(IN_MANIFEST):
+        raise BadRequest(
+            "this release of the CLI and the SDK cannot read the array's outputs: upgrade orch on this host"
+        )
+    check_name(name)
     row = collected_job(server.state(), *job_of(query)) if holds_items(name) else None
     record = server.run_data.record(await existing_job(server, query) if row is None else row.key, name)
     if record is None:

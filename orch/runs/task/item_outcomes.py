@@ -140,9 +140,9 @@ class ItemOutcomes:
             return
         self._spooled = set()
         try:
-            place = IN_MANIFEST + self._store_spool()
+            place = f"{IN_MANIFEST}{self._store_spool()}.0"
             for call in calls:
-                self._heads[call] = self._heads[call]._replace(listing_place=place)
+                self._heads[call] = self._heads[call]._replace(listing_bytes=1, listing_place=place)
         except Rejected as rejection:
             for call in calls:
                 self._fail(call, rejection)

@@ -92,6 +92,11 @@ class ItemProcess:
         for stop_signal in stop_signals() - {signal.SIGKILL, signal.SIGSTOP}:
             signal.signal(stop_signal, self._pass_on_stop)
 
+    @property
+    def was_killed(self) -> bool:
+        """Whether SIGKILL has ended the last item, or the program that its shell ran."""
+        return self._exit_code in (-signal.SIGKILL, 128 + signal.SIGKILL)
+
     def _pass_on_stop(self, number: int, _: object) -> None:
         self.stops.append(number)
         if self._pid or self._stop is not None:

@@ -118,8 +118,9 @@ class ItemSpace:
             self._is_checkpoint_restored = True
         os.pwrite(self._mark, MARK % (RUNNING, position, index, self._kills * (position in self.interrupted)), 0)
 
-    def _ask_about_checkpoint(self, action: str) -> None:
-        ask_node(action, position=self._item[0], index=self._item[1], paths=[self.for_node(self._checkpoint)])
+    def _ask_about_checkpoint(self, action: str, **details: object) -> None:
+        position, index = self._item
+        ask_node(action, position=position, index=index, paths=[self.for_node(self._checkpoint)], **details)
 
     def prepare_retry(self) -> None:
         """Like a restarted run, the next attempt finds the item's files. Outputs outside the checkpoint are reset."""
@@ -135,11 +136,13 @@ class ItemSpace:
         self._segments.remove_all()
         return self._files.changes()
 
-    def finish(self, take_outputs: Callable[[dict[str, os.stat_result]], None], *, has_failed: bool) -> None:
+    def finish(
+        self, take_outputs: Callable[[dict[str, os.stat_result]], None], *, has_failed: bool, was_killed: bool
+    ) -> None:
         """`take_outputs` gets what the item wrote below the outputs, by name, and may move the files away."""
         changes = self._end_attempt()
-        if changes and (has_failed or self._is_checkpoint_named or self._is_checkpoint_restored):
-            self._store_checkpoint(changes)
+        if changes:
+            self._store_checkpoint(changes, has_failed=has_failed, was_killed=was_killed)
         os.pwrite(self._mark, IDLE, 0)
         self._packages.undo()
         if changes is None:
@@ -152,14 +155,19 @@ class ItemSpace:
         take_outputs(outputs)
         self._reset(changes)
 
-    def _store_checkpoint(self, changes: Changes) -> None:
+    def _store_checkpoint(self, changes: Changes, *, has_failed: bool, was_killed: bool) -> None:
         is_changed = any(is_within(path, [self._checkpoint]) for path in (*changes.written, *changes.lost))
-        if not (is_changed or self._is_checkpoint_restored):
+        is_needed = self._is_checkpoint_restored or (is_changed and (has_failed or self._is_checkpoint_named))
+        may_be_stored = self.has_node and (is_changed or self._checkpoint in changes.opened)
+        if not (is_needed or may_be_stored):
             return
+        ending = "deliberate"
+        if has_failed:
+            ending = "killed" if was_killed else "failed"
         try:
             if not self.has_node:
                 raise Rejected("this node runs an earlier release of orch")
-            self._ask_about_checkpoint("store_checkpoint")
+            self._ask_about_checkpoint("store_checkpoint", ending=ending, is_optional=not is_needed)
         except Rejected as rejection:
             print(f"warning: the checkpoint of item {self._item[1]} is not stored: {rejection}", file=sys.stderr)
 

@@ -100,7 +100,7 @@ class ItemWorker:
         code, error = self._attempts(index)
         if not process.stops:
             add_outcome = functools.partial(self._add_outcome, position, index, code, error)
-            self._space.finish(add_outcome, has_failed=bool(error))
+            self._space.finish(add_outcome, has_failed=bool(error), was_killed=process.was_killed)
 
     def _attempts(self, index: int) -> tuple[int, str]:
         """The last attempt's exit code and error."""

@@ -21,6 +21,8 @@ POLL_SECONDS = 0.005
 EXIT_SECONDS = 0.25
 """A helper such as the resource tracker of `multiprocessing` cleans up after its parent has exited."""
 MAX_STRAY_FILES = 10_000
+MAX_STRAY_BYTES = 256 << 20
+"""The file that crosses this limit is still kept, so that a single large file is named too."""
 
 
 def end_descendants() -> None:
@@ -100,15 +102,23 @@ class StrayFiles:
     def __init__(self, directory: str) -> None:
         self._directory = directory
         self._places: dict[str, str] = {}
+        self._size = 0
+        self._has_warned = False
         shutil.rmtree(directory, ignore_errors=True)
         os.makedirs(directory, exist_ok=True)
 
     def hide(self, path: str) -> None:
+        """A file beyond the limits stays in place, and the reset deletes that file."""
         with suppress(OSError):
             if path in self._places:
+                self._size -= os.lstat(self._places[path]).st_size
                 os.unlink(self._places[path])  # ext4 would write a file to disk that replaces another file
-            elif len(self._places) >= MAX_STRAY_FILES:
+            elif len(self._places) >= MAX_STRAY_FILES or self._size >= MAX_STRAY_BYTES:
+                if not self._has_warned:
+                    print(f"warning: {path!r} and further files that no output names are deleted", file=sys.stderr)
+                    self._has_warned = True
                 return
+            self._size += os.lstat(path).st_size
             os.rename(path, self._places.setdefault(path, f"{self._directory}/{len(self._places)}"))
 
     def put_back(self) -> None:

@@ -297,6 +297,11 @@ class CallProcess:
                 self._is_cancelled = self._tick()
         return readable
 
+    @property
+    def was_killed(self) -> bool:
+        """Whether SIGKILL has ended the last process."""
+        return self._status == -signal.SIGKILL
+
     def close(self, timeout: float | None) -> None:
         """Let the process exit; after the timeout, kill it with its descendants."""
         if self._connection is not None:

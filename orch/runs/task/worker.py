@@ -88,7 +88,7 @@ class Worker:
             return ERROR, f"{rejection}\n".encode()
         kind, data = self._attempts(number)
         if kind != UNUSABLE or not self._process.stops:
-            space.finish(lambda _: None, has_failed=kind != RESULT)
+            space.finish(lambda _: None, has_failed=kind != RESULT, was_killed=self._process.was_killed)
         return kind, data
 
     def _attempts(self, number: int) -> tuple[bytes, bytes | bytearray]:

@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import final
+from typing import NamedTuple, final
 
 from msgspec.structs import replace
 
 from orch.model.calls import ITEM_WORK, VALUES_PREFIX, item_slot
 from orch.model.errors import BadRequest, DataLost
 from orch.model.item_records import CHECKPOINTS, INTERRUPTED
-from orch.model.stored import Part
+from orch.model.stored import Part, is_restorable
 from orch.rundata.core import manifest as manifests
 from orch.rundata.core import tree
 from orch.rundata.core.chunks import digest_of
@@ -28,6 +28,32 @@ from orch.runtime.run_data.scanner import Cursor, walk
 from orch.runtime.run_data.snapshot import Snapshot
 from orch.runtime.run_data.undeclared import CODE
 from orch.runtime.run_data.writer import Writer
+
+
+class Item(NamedTuple):
+    """`position` counts in the call log, and `number` is the index that the user sees."""
+
+    position: int
+    number: int
+    checkpoint: bytes
+
+
+def item_part(context: TaskContext, item: Item) -> Part:
+    """The item's part, without a number."""
+    return Part(
+        slot=item_slot(item.position),
+        attempt=context.alloc.alloc.create_index,
+        work=ITEM_WORK,
+        job_version=context.alloc.job.version,
+    )
+
+
+def item_generation(files: Manifest, item: Item, outputs: Collection[bytes]) -> Manifest:
+    """The worker's files under the paths that an item's generation has."""
+    entries = _moved(files.entries, item.checkpoint, CHECKPOINTS % item.number)
+    written = (entry for entry in files.entries if entry.path in outputs)
+    entries += _moved(written, CODE, INTERRUPTED + b"/%d" % item.number)
+    return replace(files, entries=tuple(entries), checkpoint=tree.parent_of(CHECKPOINTS))
 
 
 @final
@@ -51,14 +77,20 @@ class ItemData:
         upload, source = self.upload()
         self._write(source, [entry for entry in upload.entries if entry.path in paths])
 
-    def restore_checkpoint(self, position: int, index: int, directory: bytes) -> None:
-        for generation in self._remote.describe().generations:
-            if (part := generation[0].part) is not None and part.slot == item_slot(position):
+    def restore_checkpoint(self, item: Item) -> None:
+        for generation in filter(is_restorable, self._remote.describe().generations):
+            if (part := generation[0].part) is not None and part.slot == item_slot(item.position):
                 manifest = tree.relinked(read_generation(self._remote, generation), local_directories(self._context)[0])
-                if entries := _moved(manifest.entries, CHECKPOINTS % index, directory):
-                    self._context.files.remove(os.fsdecode(directory))
-                    self._write(self._remote, entries)
+                if entries := _moved(manifest.entries, CHECKPOINTS % item.number, item.checkpoint):
+                    self._replace_tree(item.checkpoint, entries)
                 return
+
+    def _replace_tree(self, directory: bytes, entries: Sequence[Entry]) -> None:
+        """The stored directories stay in place: removing a directory would detach a volume that the task has there."""
+        kept = {entry.path for entry in entries if entry.kind is Kind.DIRECTORY}
+        for path in sorted(self._list([directory]).keys() - kept, reverse=True):
+            self._context.files.remove(os.fsdecode(path))
+        self._write(self._remote, entries)
 
     def _write(self, source: Source, entries: Sequence[Entry]) -> None:
         ownership = ownership_of(self._context)
@@ -85,38 +117,25 @@ class ItemData:
         self._remote.commit(record, alloc_id=self._context.alloc.alloc.id)
         return name
 
-    def store_checkpoint(self, position: int, index: int, directory: bytes) -> None:
-        self._commit_generation(position, index, directory, self._list([directory]), {})
+    def store_checkpoint(self, item: Item, *, is_torn: bool) -> None:
+        self._commit_generation(item, self._list([item.checkpoint]), {}, is_torn=is_torn)
 
-    def store_interrupted(self, position: int, index: int, directory: bytes, outputs: Sequence[bytes]) -> None:
+    def store_interrupted(self, item: Item, outputs: Sequence[bytes], *, is_torn: bool) -> None:
         """Store the checkpoint and the outputs of an item whose worker has exited, if the item has written any."""
-        saved = self._list([directory])
+        saved = self._list([item.checkpoint])
         written = self._list(outputs)
         for entry in self.upload()[0].below(outputs) if written else ():
             if (status := written.get(entry.path)) and (status.size, status.mtime_ns) == (entry.size, entry.mtime_ns):
                 del written[entry.path]
         if any(status.kind is not Kind.DIRECTORY for status in (saved | written).values()):
-            self._commit_generation(position, index, directory, saved, written)
+            self._commit_generation(item, saved, written, is_torn=is_torn)
 
-    def _commit_generation(
-        self, position: int, index: int, directory: bytes, saved: tree.Listing, written: tree.Listing
-    ) -> None:
-        alloc = self._context.alloc.alloc
-        part = Part(
-            slot=item_slot(position),
-            attempt=alloc.create_index,
-            number=time.time_ns() // 1000,
-            work=ITEM_WORK,
-            job_version=self._context.alloc.job.version,
-            is_final=True,
-        )
+    def _commit_generation(self, item: Item, saved: tree.Listing, written: tree.Listing, *, is_torn: bool) -> None:
+        part = replace(item_part(self._context, item), number=time.time_ns() // 1000, is_final=True, is_torn=is_torn)
         with Sender(self._remote) as sender:
-            packed = self._pack(sender, {**saved, **written})
-            entries = _moved(packed, directory, CHECKPOINTS % index)
-            entries += _moved((entry for entry in packed if entry.path in written), CODE, INTERRUPTED + b"/%d" % index)
-            manifest = replace(self._manifest(entries), checkpoint=tree.parent_of(CHECKPOINTS))
-            record = sender.finish(manifest, "generation", part.name, part)
-        self._remote.commit(record, alloc_id=alloc.id)
+            files = self._manifest(self._pack(sender, {**saved, **written}))
+            record = sender.finish(item_generation(files, item, written), "generation", part.name, part)
+        self._remote.commit(record, alloc_id=self._context.alloc.alloc.id)
 
     def _list(self, paths: Iterable[bytes]) -> dict[bytes, tree.Status]:
         return dict(walk(self._context.directory, paths))

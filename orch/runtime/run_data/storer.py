@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -35,16 +35,27 @@ STORED: Final = "The checkpoint and outputs are stored"
 FINAL_TRIES: Final = 4
 
 
+class Subject(NamedTuple):
+    """The files of a task, or of one item. `as_stored` changes each manifest just before its commit."""
+
+    paths: tree.Paths
+    part: Part
+    baseline: tree.Baseline
+    as_stored: Callable[[Manifest], Manifest] = lambda manifest: manifest
+
+
 @final
 class Storer:
     """The generations of one task. One thread at a time calls `poll` or the methods for the exit."""
 
-    def __init__(self, context: TaskContext, notices: Notices) -> None:
+    def __init__(self, context: TaskContext, notices: Notices, subject: Subject | None = None) -> None:
+        subject = subject or Subject(paths_of(context.task), part_of(context), load_baseline(context))
         self._context = context
         self._notices = notices
-        self._paths = paths_of(context.task)
-        self._part = part_of(context)
-        self._baseline = baseline = load_baseline(context)
+        self._paths = subject.paths
+        self._part = subject.part
+        self._baseline = baseline = subject.baseline
+        self._as_stored = subject.as_stored
         self._scanner = Scanner(context.directory, self._paths.roots)
         self._activity = Activity(self._paths, baseline, self._part.rank, self._part.ranks)
         self._seen = Observation(baseline.listing, {}, 0)
@@ -296,7 +307,7 @@ class Storer:
             manifest = self._manifest(declared, undeclared, contents, carried)
             is_stopped = self._context.alloc.alloc.is_server_terminal
             part = replace(part, job_version=self._context.alloc.job.version, is_stopped=is_stopped)
-            record = sender.finish(manifest, "generation", part.name, part)
+            record = sender.finish(self._as_stored(manifest), "generation", part.name, part)
         transfer.remote.commit(record, *repeated, alloc_id=self._context.alloc.alloc.id)
         if not part.is_torn:
             self._activity.stored = self._seen.listing

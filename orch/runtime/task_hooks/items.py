@@ -8,7 +8,10 @@ from __future__ import annotations
 import json
 import os
 import socket
+import threading
+import time
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Final, Literal, TypeVar, final
 
@@ -18,15 +21,22 @@ from msgspec.structs import replace
 from orch.lifecycle.restart import ExitResult
 from orch.model.arrays import has_items
 from orch.model.errors import BadRequest, DataLost, OrchError
+from orch.rundata.core import tree
 from orch.rundata.core.manifest import Kind
+from orch.rundata.core.saves import Ending
 from orch.rundata.remote import Remote
 from orch.rundata.wire import receive_exactly
-from orch.runtime.run_data.item_data import ItemData
-from orch.runtime.run_data.scanner import Cursor
+from orch.runtime.context import TaskContext, TaskControl
+from orch.runtime.run_data import storer
+from orch.runtime.run_data.item_data import Item, ItemData
+from orch.runtime.run_data.item_saves import ItemSaves
+from orch.runtime.run_data.polls import StorePolls
+from orch.runtime.run_data.scanner import Cursor, walk
 from orch.runtime.run_data.snapshot import FileChanged
 from orch.runtime.run_data.transfers import Notices, Transfer
+from orch.runtime.task_hooks.base import Watch
 from orch.runtime.task_hooks.results import WorkerSocketHook
-from orch.runtime.task_hooks.run_data import gives_up_storing
+from orch.runtime.task_hooks.run_data import ending_of, gives_up_storing, open_files
 
 T = TypeVar("T")
 
@@ -42,6 +52,9 @@ class _Request(msgspec.Struct, frozen=True):
     paths: tuple[str, ...] = ()
     position: int = 0
     index: int = 0
+    ending: Ending = "deliberate"
+    is_optional: bool = False
+    """The checkpoint is stored only to replace a generation from the time when the item ran."""
 
 
 class _ItemPaths(msgspec.Struct, frozen=True):
@@ -71,6 +84,21 @@ class ItemsHook(WorkerSocketHook):
 
     SOCKET = "secrets/items.sock"
 
+    def __init__(self, context: TaskContext) -> None:
+        super().__init__(context)
+        self._lock = threading.Lock()
+        self._is_watching = False
+        self._open_at_stop: list[bytes] = []
+        self._saves: ItemSaves | None = None
+        self._finished: Item | None = None
+        """The worker's mark still names this item for a moment."""
+        self._uploaded: dict[bytes, tuple[int, int]] = {}
+        """The size and the modification time of each uploaded file."""
+
+    @cached_property
+    def _notices(self) -> Notices:
+        return Notices(self.context)
+
     @property
     def is_needed(self) -> bool:
         """Whether the task is such a worker."""
@@ -96,9 +124,9 @@ class ItemsHook(WorkerSocketHook):
             case "restore_upload", _:
                 data.restore_upload(set(paths))
             case "restore_checkpoint", [directory]:
-                data.restore_checkpoint(request.position, request.index, directory)
+                self._restore_checkpoint(Item(request.position, request.index, directory), data)
             case "store_checkpoint", [directory]:
-                data.store_checkpoint(request.position, request.index, directory)
+                self._store_checkpoint(Item(request.position, request.index, directory), request, data)
             case _:
                 raise BadRequest(f"{request.action} does not take {len(paths)} paths")
         return None
@@ -112,11 +140,72 @@ class ItemsHook(WorkerSocketHook):
         with suppress(OSError):
             ipc_namespace = str(Path("/proc/self/ns/ipc").readlink()) if is_private else ""
         files = (entry for entry in data.upload()[0].entries if entry.kind is Kind.FILE)
+        self._uploaded = {entry.path: (entry.size, entry.mtime_ns) for entry in files}
         return {
-            "uploaded": {os.fsdecode(entry.path): (entry.size, entry.mtime_ns) for entry in files},
+            "uploaded": {os.fsdecode(path): stamp for path, stamp in self._uploaded.items()},
             "owns_shared_memory": is_private and {"/dev", "/dev/shm"}.isdisjoint(map(os.path.normpath, mounts)),
             "ipc_namespace": ipc_namespace,
         }
+
+    def _restore_checkpoint(self, item: Item, data: ItemData) -> None:
+        with self._lock:
+            data.restore_checkpoint(item)
+            self._watch_saves(item, dict(walk(self.context.directory, [item.checkpoint])))
+
+    def _store_checkpoint(self, item: Item, request: _Request, data: ItemData) -> None:
+        exited_at = time.monotonic()
+        with self._lock:
+            saves = self._saves_of(item)
+            self._finished = item
+            if saves.has_stored or not request.is_optional:
+                data.store_checkpoint(item, is_torn=saves.is_torn(request.ending, (), exited_at))
+
+    def poststart(self, control: TaskControl, *, is_restored: bool) -> Watch | None:
+        """Store the running item's checkpoint from now on, so that the loss of the node costs little."""
+        self._is_watching = True
+        self._open_at_stop = []
+        return StorePolls(self.context, "item data", self._notices, self._lock, self._poll) if self.is_needed else None
+
+    def stopping(self) -> None:
+        """Note the files whose writing the signal may interrupt."""
+        if self.is_needed and not self.context.cancellation.is_set() and (item := self._running()[0]):
+            self._open_at_stop = open_files(self.context, [item.checkpoint])
+
+    def _poll(self, is_over: threading.Event) -> float:
+        item, _ = self._running()
+        if item is None or item == self._finished:
+            return storer.TIMING.poll
+        return self._saves_of(item).poll(is_over)
+
+    def _running(self) -> tuple[Item | None, list[bytes]]:
+        """The item that the worker has marked as running, with the paths of its outputs."""
+        with (
+            suppress(OSError, ValueError, BadRequest),
+            Cursor(self.context.directory) as cursor,
+            cursor.open(MARK_FILE) as file,
+        ):
+            line, _, rest = file.read(MAX_REQUEST_BYTES).partition(b"\n")
+            state, position, index, _ = line[:100].split()
+            if state == RUNNING:
+                paths = _decoded(rest, _ItemPaths)
+                checkpoint, *outputs = map(checked_path, (paths.checkpoint, *paths.outputs))
+                return Item(int(position), int(index), checkpoint), outputs
+        return None, []
+
+    def _saves_of(self, item: Item) -> ItemSaves:
+        """An item without a restored checkpoint has started with the uploaded files."""
+        if self._saves is not None and self._saves.item == item:
+            return self._saves
+        listing: tree.Listing = {}
+        with suppress(OSError):  # the polls report files that cannot be listed
+            listing = dict(walk(self.context.directory, [item.checkpoint]))
+        kept = {path for path, status in listing.items() if self._uploaded.get(path) == (status.size, status.mtime_ns)}
+        kept |= {item.checkpoint, *tree.ancestors(kept)}
+        return self._watch_saves(item, {path: listing[path] for path in listing.keys() & kept})
+
+    def _watch_saves(self, item: Item, initial: tree.Listing) -> ItemSaves:
+        self._saves = ItemSaves(self.context, self._notices, item, initial, lambda: self._running()[0] == item)
+        return self._saves
 
     @property
     def works_at_exit(self) -> bool:
@@ -125,31 +214,32 @@ class ItemsHook(WorkerSocketHook):
 
     def exited(self, result: ExitResult, *, was_stopped: bool) -> ExitResult:
         """Store what the running item has saved. A kill counts against that item, and not against the worker."""
+        exited_at = time.monotonic()
         is_killed = not was_stopped and bool(result.signal or result.exit_code > 128)
-        with (
-            suppress(OSError, ValueError, BadRequest),
-            Cursor(self.context.directory) as cursor,
-            cursor.open(MARK_FILE, os.O_RDWR) as file,
-        ):
-            line, _, paths = file.read(MAX_REQUEST_BYTES).partition(b"\n")
-            state, position, index, _ = line[:100].split()
-            if state == RUNNING:
-                self._store_interrupted(int(position), int(index), _decoded(paths, _ItemPaths))
-                file.seek(0)
-                file.write(KILLED if is_killed else IDLE)
-                return replace(result, is_charged_to_item=is_killed)
+        item, outputs = self._running()
+        with self._lock:
+            if item is not None:
+                self._store_interrupted(item, outputs, ending_of(result, is_watching=self._is_watching), exited_at)
+            self._saves = None
+            self._finished = None
+            self._uploaded = {}
+        if item is None:
+            return result
+        with suppress(OSError), Cursor(self.context.directory) as cursor, cursor.open(MARK_FILE, os.O_RDWR) as file:
+            file.write(KILLED if is_killed else IDLE)
+            return replace(result, is_charged_to_item=is_killed)
         return result
 
-    def _store_interrupted(self, position: int, index: int, paths: _ItemPaths) -> None:
+    def _store_interrupted(self, item: Item, outputs: list[bytes], ending: Ending, exited_at: float) -> None:
         context = self.context
-        notices = Notices(context)
-        waiting_text = f"The task has exited, and waits until the files of item {index} can be stored"
-        checkpoint, *outputs = map(checked_path, (paths.checkpoint, *paths.outputs))
+        notices = self._notices
+        waiting_text = f"The task has exited, and waits until the files of item {item.number} can be stored"
         try:
+            is_torn = self._saves_of(item).is_torn(ending, self._open_at_stop, exited_at)
             with Transfer(
                 context, notices, waiting_text, lambda seconds: gives_up_storing(context, seconds)
             ) as transfer:
-                ItemData(context, transfer.remote).store_interrupted(position, index, checkpoint, outputs)
-            notices.resolve(f"The files of item {index} are stored")
+                ItemData(context, transfer.remote).store_interrupted(item, outputs, is_torn=is_torn)
+            notices.resolve(f"The files of item {item.number} are stored")
         except (OrchError, OSError) as error:
-            notices.tell(f"Cannot store the checkpoint and outputs of item {index}: {error}")
+            notices.tell(f"Cannot store the checkpoint and outputs of item {item.number}: {error}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import threading
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import cached_property, partial
 from typing import Final, final
@@ -17,13 +18,13 @@ from orch.model.errors import BadRequest, DataLost, OrchError
 from orch.model.job import SYSTEM
 from orch.model.run_data import INPUT_KEY
 from orch.model.termination import Reason, reason_of
-from orch.model.values import SECOND
 from orch.rundata.core.saves import Ending
 from orch.rundata.core.tree import shown
 from orch.runtime.context import SetupFailed, TaskContext, TaskControl
 from orch.runtime.run_data import storer
 from orch.runtime.run_data.baseline import has_baseline
 from orch.runtime.run_data.declared import must_write_outputs, paths_of, state_file
+from orch.runtime.run_data.polls import StorePolls
 from orch.runtime.run_data.restore import Restore, recycle_upload
 from orch.runtime.run_data.scanner import Scanner
 from orch.runtime.run_data.transfers import Notices, Transfer
@@ -45,6 +46,20 @@ def gives_up_storing(context: TaskContext, seconds: float) -> bool:
         return False
     is_requested = reason_of(context.alloc.alloc) in (None, Reason.STOPPED) or context.alloc.fills_disk
     return seconds >= (STOPPED_SECONDS if is_requested else DISPLACED_SECONDS)
+
+
+def ending_of(result: ExitResult, *, is_watching: bool) -> Ending:
+    """`is_watching`: this agent has started or adopted the task."""
+    if result.error or KILLED in (result.signal, result.exit_code - 128):
+        return "killed" if is_watching else "unobserved"
+    return "signalled" if result.signal or result.exit_code > 128 else "failed"
+
+
+def open_files(context: TaskContext, roots: Iterable[bytes]) -> list[bytes]:
+    """The files that a process has open for writing."""
+    with suppress(OSError):
+        return [path for path, probe in Scanner(context.directory, roots).scan({}).probes.items() if probe.is_open]
+    return []
 
 
 @final
@@ -141,38 +156,15 @@ class RunDataHook(TaskHook):
         """Store changes from now on, so that the loss of the node costs little."""
         if not self.works_at_exit:
             return None
-        self._schedule(self.context.cancellation, storer.TIMING.poll)
-        return self
+        return StorePolls(self.context, "run data", self._notices, self._lock, self._poll)
 
-    def stop(self) -> None:
-        """The task has exited."""
-        self.context.shared.timers.set(self.context.timer("run data"), None, self.stop)
-
-    def _schedule(self, is_over: threading.Event, seconds: float) -> None:
-        def submit() -> None:
-            shared.workers.submit(self._poll, is_over)
-
-        shared = self.context.shared
-        shared.timers.set(self.context.timer("run data"), time.time_ns() + int(seconds * SECOND), submit)
-
-    def _poll(self, is_over: threading.Event) -> None:
-        with self._lock:
-            if is_over.is_set():
-                return
-            try:
-                delay = self._load_storer().poll(is_over)
-            except Exception as error:  # a bug must not end the storing silently
-                self._notices.problem(storer.CANNOT_STORE, f"{storer.CANNOT_STORE}: {error!r}")
-                self._schedule(is_over, storer.TIMING.interval)
-                raise
-            self._schedule(is_over, delay)
+    def _poll(self, is_over: threading.Event) -> float:
+        return self._load_storer().poll(is_over)
 
     def stopping(self) -> None:
         """Note the files whose writing the signal may interrupt."""
         if self.works_at_exit and not self.context.cancellation.is_set():
-            with suppress(OSError):
-                seen = Scanner(self.context.directory, paths_of(self.context.task).roots).scan({})
-                self._open_at_stop = [path for path, probe in seen.probes.items() if probe.is_open]
+            self._open_at_stop = open_files(self.context, paths_of(self.context.task).roots)
 
     # --- after the task --------------------------------------------------------------------------------------------
 
@@ -215,11 +207,9 @@ class RunDataHook(TaskHook):
 
     def _ending(self, result: ExitResult) -> Ending:
         options = self.context.alloc.job.orch
-        if result.error or KILLED in (result.signal, result.exit_code - 128):
-            return "killed" if self._is_watching else "unobserved"
-        if result.signal or result.exit_code > 128:
-            return "signalled"
-        return "deliberate" if options and result.exit_code in options.requeue_on_exit_codes else "failed"
+        is_deliberate = options is not None and result.exit_code in options.requeue_on_exit_codes
+        ending = ending_of(result, is_watching=self._is_watching)
+        return "deliberate" if ending == "failed" and is_deliberate else ending
 
     def close(self) -> None:
         """Free the listings, and give the upload's large files to later runs."""
