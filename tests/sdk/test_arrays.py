@@ -17,7 +17,6 @@ from orch.rundata.core.chunks import CHUNK_BYTES
 from orch.rundata.remote import Remote
 from orch.runs.task.item_outcomes import BLOB_BYTES
 from orch.watch.calls import CallQueue
-from tests.scale.test_growth import count_calls
 from tests.sdk.conftest import Running
 from tests.sdk.projects import cli, write
 from tests.support.wait import wait_until
@@ -188,7 +187,9 @@ def test_workers_without_capacity_are_neither_awaited_nor_started_afterwards(run
         run.wait("complete", 0.3)
     assert "is waiting" not in caplog.text
     assert running.cluster.client.get("/v1/ui/job", job=run.id).data["Status"] == "running"
-    exchanges = count_calls(monkeypatch, CallQueue, "decide")
+    exchanges = []
+    decide = CallQueue.decide
+    monkeypatch.setattr(CallQueue, "decide", lambda *args: exchanges.append(args) or decide(*args))
     for alloc in run.allocations():
         (next(running.directory.glob(f"*/alloc/{alloc['ID']}/main/local")) / "go").touch()
     assert [item.index for item in run.results(TIMEOUT)] == list(range(100))
