@@ -176,7 +176,10 @@ def rollback(snapshot: Snapshot, deployment: Deployment, because: str) -> tuple[
 
 def _with_scaled_counts(stable: Job, versions: Sequence[Job]) -> Job:
     """The stable version with the counts that scaling has set since, where its scaling policies allow them."""
-    later = [release for release in releases_of(versions[0], versions) if release.newest.version > stable.version]
+    releases = releases_of(versions[0], versions)
+    if releases[0].includes(stable.version, stable.create_index):  # the counts are all that there is to revert
+        return stable
+    later = [release for release in releases if release.newest.version > stable.version]
     groups = []
     for group in stable.task_groups:
         scaled = next((release.newest.group(group.name) for release in later if release.is_scaled(group.name)), None)

@@ -166,3 +166,14 @@ def test_overdue_deployment_states_its_reason(scope: Scope, sequence: str, endin
 def test_failed_canary_that_finds_no_node_hides_no_empty_slot() -> None:
     sequence = "join, submit big, crash a[0]', drain 2, tick, finish a[1]"
     check(Scope(nodes=1, canary=1), sequence, "good good", "running")
+
+
+@pytest.mark.parametrize(
+    ("scope", "sequence"),
+    [
+        (Scope(is_automatic=True), "submit recounted, fail, wait"),
+        (Scope(is_automatic=True, nodes=1, level=4), "submit recounted, wait, wait"),
+    ],
+)
+def test_automatic_revert_undoes_a_count_that_was_the_only_change(scope: Scope, sequence: str) -> None:
+    check(scope, sequence, "good good", "successful")
