@@ -123,7 +123,7 @@ class Overlay:
         scores = self._scored[2]
         if self._unscored:
             rows = np.fromiter(self._unscored, np.int64, len(self._unscored))
-            changes = np.array([self._changes[row] for row in self._unscored], np.int64).T
+            changes = np.array([self._changes.get(row, NO_CHANGE) for row in self._unscored], np.int64).T
             free = view.max_allocs[rows] - view.counts[rows] - changes[3]
             scores[rows] = score_capacity(view.capacity[:, rows], view.used[:, rows] + changes[:3], free, size)
             self._unscored = set()
@@ -177,6 +177,8 @@ class Overlay:
         known = None if row is None else self.removed.get(row, {}).pop(alloc.id, None)
         if row is not None and known is not None:
             self._count((row,), known, 1)
+            if not self.removed[row] and not self.placed.get(row):  # or each later search would visit the row
+                del self.removed[row], self._changes[row]
 
     def place(self, alloc: Allocation) -> None:
         """Add a new or updated allocation to its node in the overlay."""

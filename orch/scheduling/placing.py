@@ -95,6 +95,7 @@ class Placing:
         self._now, self._alloc_ids, self._draw = now, many_ids(seed), draw_from(seed)
         self._versions = Versions(job, deployment, admissions or {})
         self._exhausted: set[Hashable] = set()  # the `_need` of each placement that found no node
+        self._explained: set[Placer] = set()  # an explanation visits every node, so it is not repeated for each slot
         self.admitted: Counter[str] = Counter()
         """How many slots of each group got the current version."""
         self.from_standby: Counter[str] = Counter()
@@ -231,14 +232,17 @@ class Placing:
         leaving = missing.previous if stop_because else None
         if self._exhausted and _need(missing, job, group, leaving) in self._exhausted:
             return False
-        ask = self._placer(job, group).ask
+        placer = self._placer(job, group)
+        ask = placer.ask
         if leaving is not None:
             self.draft.stop(leaving, because=stop_because)
         admission = self._quota.choose(ask, leaving, partial(self._select, job, group, missing))
         choice = admission.choice
         if choice is None:
-            if group.name not in self.failed or leaving is None:
-                explain = partial(self._explain, self._placer(job, group), missing.name)
+            if admission.searched:
+                self.missing_resources.update(placer.volumes.missing(missing.name))
+            if group.name not in self.failed or (leaving is None and placer not in self._explained):
+                explain = partial(self._explain, placer, missing.name)
                 self.failed.setdefault(group.name, self._quota.failure(ask, admission, explain))
             elif self.failed_stable is not None:
                 self.eligibility.escaped = True  # the classes were judged for another version
@@ -358,7 +362,7 @@ class Placing:
 
     def _explain(self, placer: Placer, alloc_name: str) -> AllocMetric:
         rows = placer.candidates.nonzero()[0].tolist()
-        self.missing_resources.update(placer.volumes.missing(alloc_name))
+        self._explained.add(placer)
         repeated = self._settings(placer.ask.job).preempts or placer.ask.group.name in self._placed
         metric = failure(placer, rows, self.eligibility, alloc_name=alloc_name, repeated=repeated)
         job = placer.ask.job

@@ -69,6 +69,9 @@ class VolumeCheck:
 
     def allowed(self, overlay: Overlay, alloc_name: str, mask: Bools) -> Bools:
         """The rows in `mask` that have all volumes needed by the named allocation."""
+        own = [request.source for request in self._named(alloc_name, HOST) if request.per_alloc]
+        if own and not _host_volume_names(overlay.view).issuperset(own):
+            return np.zeros_like(mask)
         unmet = self._unmet_claims(overlay)
         classes, count = self._classes(overlay.view, alloc_name)
         users = self._rows_with_csi_volumes(overlay.view)
@@ -280,6 +283,15 @@ def volume_check(bundle: EvalBundle, group: TaskGroup) -> VolumeCheck:
         ),
         known={alloc.id: alloc for alloc in (*bundle.claim_holders, *bundle.allocs)},
     )
+
+
+def _host_volume_names(view: ClusterView) -> frozenset[str]:
+    """Of all nodes, so that a slot whose volume exists nowhere needs no pass over the nodes."""
+
+    def names() -> frozenset[str]:
+        return frozenset(name for node in view.nodes if node is not None for name in node.host_volumes)
+
+    return view.while_nodes_stay("host volume names", names)
 
 
 def _host_volume(source: str, node: Node) -> Hashable:
