@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
 from orch.model.deployment import FAILED, RUNNING, Deployment
+from orch.model.evaluation import JOB_REGISTER, JOB_SCALING, Evaluation
 from orch.model.job import SERVICE, Job
 from orch.model.job_releases import JobRelease
 
@@ -61,6 +62,18 @@ def _moved(deployment: Deployment, before: Job, job: Job) -> Deployment:
         job_spec_modify_index=job.job_modify_index,
         task_groups=groups,
     )
+
+
+def is_unrelated(deployment: Deployment | None, job: Job | None, evaluation: Evaluation) -> bool:
+    """Whether the deployment's end says nothing about this change of a count, so that the evaluation must not name it.
+
+    Clients follow the named deployment. They would report an earlier failure, or wait for a promotion or another count.
+    """
+    if deployment is None or job is None or not 0 < deployment.create_index < job.job_modify_index:
+        return False
+    if evaluation.triggered_by == JOB_REGISTER:
+        return any(not group.count and group.name in deployment.task_groups for group in job.task_groups)
+    return evaluation.triggered_by == JOB_SCALING
 
 
 def to_store(current: Deployment | None, stored: Deployment | None) -> Deployment | None:

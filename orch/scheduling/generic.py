@@ -9,8 +9,7 @@ from msgspec.structs import replace
 
 from orch.model.alloc import COMPLETE, LOST, Allocation
 from orch.model.bundle import EvalBundle
-from orch.model.deployment import FAILED
-from orch.model.evaluation import JOB_SCALING, Plan
+from orch.model.evaluation import Plan
 from orch.model.gang import is_on_node
 from orch.model.holds import array_limit
 from orch.model.job import BATCH, SERVICE, Job
@@ -19,7 +18,7 @@ from orch.model.node import DOWN
 from orch.model.slots import is_pinned, slots_differ
 from orch.reconcile import descriptions, reconcile_cluster
 from orch.reconcile.changes import ReconcileResult, Replacement
-from orch.reconcile.continuation import continued, to_store
+from orch.reconcile.continuation import continued, is_unrelated, to_store
 from orch.reconcile.gang import reconcile_gang
 from orch.reconcile.limit import limited
 from orch.reconcile.view import ClusterReconcileInput, VersionKey, ids_from, tainted_nodes, version_of, versions_by_key
@@ -91,12 +90,8 @@ def _attempt_once(
         return _attempt_once(bundle, view, now=now, seed=seed, shard=shard, explain=explain, unplaced=unplaced | more)
     for alloc in result.reconnect_updates:
         draft.put_unless_changed(alloc)
-    if (
-        evaluation.triggered_by == JOB_SCALING
-        and result.current_deployment
-        and result.current_deployment.status == FAILED
-    ):
-        deployment_id = ""  # clients would follow the deployment, and report that the scaling has failed
+    if is_unrelated(result.current_deployment, job, evaluation):
+        deployment_id = ""
     attempt = _attempt(bundle, result, draft, placing, deployment_id)
     if not deferred or attempt.failed:  # a blocked job asks for no more capacity than it may use
         return attempt

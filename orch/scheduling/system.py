@@ -31,7 +31,7 @@ from orch.model.job_releases import releases_of
 from orch.reconcile import descriptions, reconcile_nodes
 from orch.reconcile.allocs import AllocSet, by_group
 from orch.reconcile.changes import Placement, ReconcileResult
-from orch.reconcile.continuation import continued, to_store
+from orch.reconcile.continuation import continued, is_unrelated, to_store
 from orch.reconcile.facts import health_of, lost_after
 from orch.reconcile.node import without_needless_trial
 from orch.reconcile.rollout import is_held
@@ -474,6 +474,7 @@ class _Run:
             self.draft.deployment = to_store(self.draft.deployment or self.deployment, self.bundle.deployment)
         updates = {name: DesiredUpdates(**_positive(counts)) for name, counts in self.counts.items()}
         evaluation = self.bundle.eval
+        named = None if is_unrelated(self.deployment, self.job, evaluation) else self.deployment
         groups = () if self.job.stop else self.job.task_groups
         plan = self.draft.freeze(evaluation, self.bundle.token, self.bundle.index, updates)
         if not evaluation.annotate_plan:  # system jobs annotate preemptions only for `job plan`
@@ -485,7 +486,7 @@ class _Run:
             failed=self.failed,
             eligibility=self.eligibility,
             blocked=tuple(map(self._with_quota, self.blocked)),
-            deployment_id=self.deployment.id if self.deployment else "",
+            deployment_id=named.id if named else "",
             reasons=self.result.reasons,
         )
 

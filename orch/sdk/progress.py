@@ -45,6 +45,12 @@ def failing_task(alloc: objects.AllocationListStub) -> str:
     return next((name for key in ("Failed", "Restarts") for name, state in states.items() if state[key]), "")
 
 
+def _holds_slot(alloc: objects.AllocationListStub) -> bool:
+    status = alloc.get("DeploymentStatus")
+    is_canary = status is not None and status["Canary"]
+    return alloc["DesiredStatus"] == "run" and alloc["ClientStatus"] not in ("complete", "lost") and not is_canary
+
+
 def _failing_checks(alloc: objects.AllocationListStub) -> list[objects.CheckState]:
     return [check for check in alloc.get("Checks") or () if check["Status"] == "failure"]
 
@@ -91,6 +97,8 @@ class Progress:
         """Not scaled away, nor a system allocation whose node has left."""
         if self.job["Type"] == "system":
             return alloc["DesiredStatus"] == "run"
+        if self.job["Type"] == "service" and _holds_slot(alloc):  # scaling down can leave gaps in the indexes
+            return True
         return int(alloc["Name"].rpartition("[")[2][:-1]) < self._counts.get(alloc["TaskGroup"], 0)
 
     @cached_property
@@ -149,7 +157,7 @@ class Progress:
     def _own_deployment(self) -> objects.Deployment | None:
         found, job = self.deployment, self.job
         is_own = found and (found["JobVersion"], found["JobCreateIndex"]) == (job["Version"], job["CreateIndex"])
-        return found if is_own else None
+        return found if is_own and any(self._counts.values()) else None  # at a count of 0, a deployment only waits
 
     def has_reached(self, goal: str) -> bool:
         """Whether every allocation that the job asks for is at the goal."""

@@ -1,0 +1,65 @@
+"""What a client that waits for a job sees after a change of the count."""
+
+from __future__ import annotations
+
+import pytest
+
+from orch.sdk.progress import Progress
+from tests.guarantees.actions import play, started
+from tests.guarantees.scopes import Scope
+from tests.guarantees.world import World
+
+
+def followed_deployment(world: World) -> str:
+    requested = [evaluation for evaluation in world.state.evals() if evaluation.triggered_by.startswith("job-")]
+    return max(requested, key=lambda evaluation: evaluation.create_index).deployment_id
+
+
+def progress_of(world: World) -> Progress:
+    job, deployment = world.job, world.deployment
+    allocs = [
+        {
+            "Name": alloc.name,
+            "TaskGroup": alloc.task_group,
+            "JobVersion": alloc.job_version,
+            "CreateIndex": alloc.create_index,
+            "DesiredStatus": alloc.desired_status,
+            "ClientStatus": alloc.client_status,
+        }
+        for alloc in world.allocs()
+    ]
+    latest = {"JobVersion": deployment.job_version, "JobCreateIndex": job.create_index, "Status": deployment.status}
+    return Progress(job.model_dump(by_alias=True), (), allocs, latest)
+
+
+@pytest.mark.parametrize(
+    ("scope", "sequence", "is_followed"),
+    [
+        (Scope(), "scale 3", True),
+        (Scope(), "submit good, submit recounted", True),
+        (Scope(), "submit bad, wait, scale 3", False),
+        (Scope(), "submit good, scale 0", False),
+        (Scope(), "submit good, pause, scale 3", False),
+        (Scope(canary=1), "submit good, tick, scale 1", False),
+        (Scope(kind="system", count=1), "submit bad, wait, scale 1", False),
+    ],
+)
+def test_scaling_names_only_its_own_deployment(scope: Scope, sequence: str, is_followed: bool) -> None:
+    world = play(started(scope), *sequence.split(", "))
+    assert followed_deployment(world) == (world.deployment.id if is_followed else "")
+
+
+def test_no_client_waits_for_a_deployment_at_a_count_of_zero() -> None:
+    world = play(started(Scope()), "submit good")
+    world.ask("job.register", Job=world.scope.job("good-1", 0))
+    world.settle()
+    assert followed_deployment(world) == ""
+    assert progress_of(world).has_reached("healthy")
+
+
+def test_service_with_a_gap_in_its_indexes_is_running() -> None:
+    world = play(started(Scope(count=3, cpu=900)), "submit sick", "wait", "scale 2", "submit good")
+    assert not progress_of(world).has_reached("running")
+    play(world, "wait")
+    assert [alloc.name for alloc in world.running()] == ["app.a[1]", "app.a[2]"]
+    assert progress_of(world).has_reached("running")
