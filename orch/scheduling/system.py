@@ -34,7 +34,7 @@ from orch.reconcile.changes import Placement, ReconcileResult
 from orch.reconcile.continuation import continued, is_unrelated, to_store
 from orch.reconcile.facts import health_of, lost_after
 from orch.reconcile.node import without_needless_trial
-from orch.reconcile.rollout import is_held
+from orch.reconcile.rollout import is_held, is_rolling
 from orch.reconcile.view import Ids, NodeReconcileInput, ids_from, tainted_nodes, version_of, versions_by_key
 from orch.scheduling.arrays import Bools
 from orch.scheduling.ask import Ask
@@ -200,6 +200,7 @@ class _Run:
             if is_admitted and not alloc.is_terminal:
                 deployment_id = self.deployment.id if self.deployment else ""
                 if alloc.deployment_id != deployment_id:
+                    self.progress[name].unproven += bool(deployment_id and alloc.deployment_id) and not health_of(alloc)
                     alloc = replace(alloc, deployment_id=deployment_id, deployment_status=None)
                 self.draft.put(alloc)
         return by_group(decided.destructive)
@@ -221,6 +222,7 @@ class _Run:
         else:
             max_parallel = (group.update and group.update.max_parallel) or self.job.update.max_parallel or len(outdated)
             limit = replace(admission, is_canarying=False).update_limit(max_parallel, self._on_trial(name, own))
+            limit -= progress.unproven if is_rolling(group.update) else 0
         if self.bundle.quota is not None and awaits_repair(self.result.stops, self.view):
             limit = 0  # an update would take the quota that the repair needs
         may_exclude = has_nodes and not is_held(self.deployment) and not (is_canary and progress.desired_canaries)

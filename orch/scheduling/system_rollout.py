@@ -33,6 +33,8 @@ class GroupProgress:
 
     has_stable: bool = False
     """The group has run, so the version must be healthy somewhere before it takes the stable version's place."""
+    unproven: int = 0
+    """Allocations that join in place, and were not healthy in their own deployment. Each takes a turn."""
     unfinished: int = 0
     """The slots that the attempt changes, or that still wait for their update."""
     desired_canaries: int = 0

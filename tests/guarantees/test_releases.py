@@ -93,9 +93,10 @@ def test_scaling_keeps_the_last_releases_in_the_history(level: int, expected: se
     assert [version.version for version in history if release_in(version) == "good-2"] == [12, 11, 10, 9, 8, 7]
 
 
-def test_change_beside_an_unhealthy_release_costs_no_further_copy() -> None:
-    world = run(THREE, "submit sick, wait")
-    world.ask("job.register", Job=THREE.job("sick-1", 3) | {"Priority": 60})
+@pytest.mark.parametrize("scope", [THREE, SYSTEM])
+def test_change_beside_an_unhealthy_release_costs_no_further_copy(scope: Scope) -> None:
+    world = run(scope, "submit sick, wait")
+    world.ask("job.register", Job=scope.job("sick-1", scope.count) | {"Priority": 60})
     assert releases(play(world, "wait")) == "good good sick-1"
 
 
