@@ -55,7 +55,7 @@ from orch.scheduling.quota_wait import waiting_for_quota
 from orch.scheduling.ranking.select import BINPACK, Choice, Placer, Shard
 from orch.scheduling.settings import settings_for
 from orch.scheduling.system_nodes import awaits_repair, feasible_rows, is_excluded, scope_rows, slot_rows
-from orch.scheduling.system_rollout import GroupProgress, deployment_for, plan_canaries, roll_out
+from orch.scheduling.system_rollout import GroupProgress, deployment_for, has_run_stable, plan_canaries, roll_out
 from orch.scheduling.view import ClusterView
 
 STOP_ORDER: Final = ("stop", "migrate", "")
@@ -129,7 +129,7 @@ class _Run:
         self.known = versions_by_key((*bundle.versions, job))
         self.kept = result.ignores
         self.progress = {
-            name: GroupProgress(has_stable=bool(admission.stable and admission.holders))
+            name: GroupProgress(has_stable=has_run_stable(admission, bundle.versions))
             for name, admission in result.admissions.items()
         }
         counts = {name: Counter(asdict(update)) for name, update in result.desired_updates.items()}

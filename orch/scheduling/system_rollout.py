@@ -20,6 +20,7 @@ from orch.model.deployment import (
     GroupDeployment,
 )
 from orch.model.job import SYSTEM, Job
+from orch.model.job_releases import earlier_versions
 from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission
 from orch.reconcile.facts import is_older
@@ -39,6 +40,15 @@ class GroupProgress:
     """The slots that the attempt changes, or that still wait for their update."""
     desired_canaries: int = 0
     canaries: tuple[str, ...] = ()
+
+
+def has_run_stable(admission: Admission, versions: Iterable[Job]) -> bool:
+    """Whether the group has a stable version, and has had a slot since the job was last stopped."""
+    if admission.stable is None:
+        return False
+    stops = (version.version for version in earlier_versions(admission.job, versions) if version.stop)
+    last_stop = next(stops, -1)
+    return any(alloc.job_version > last_stop or not alloc.is_terminal for alloc in admission.holders.values())
 
 
 def deployment_for(job: Job, known: Deployment | None) -> Deployment | None:
