@@ -178,10 +178,11 @@ class CallLogs:
         if not has_items(job):
             return grant
         is_dismissed = bool(exchange.want) and not (grant.calls or grant.should_wait)
+        resumable = () if exchange.skips_checkpoints else grant.calls
         return replace(
             grant,
             has_errors=grant.has_errors and is_dismissed and self._fails_job(log, job, exchange.worker),
-            checkpointed=tuple(call for call in grant.calls if state.has_generation(log.owner, item_slot(call))),
+            checkpointed=tuple(call for call in resumable if state.has_generation(log.owner, item_slot(call))),
             level=state.level,
         )
 

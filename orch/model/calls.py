@@ -62,6 +62,8 @@ class Exchange(Record):
     want: int = 0
     only_asks: bool = False
     """The exchange changes nothing: the worker wants to know whether its running call was cancelled."""
+    skips_checkpoints: bool = False
+    """The worker's calls have no checkpoints, so the leader need not look for any."""
 
 
 class Grant(Record):

@@ -47,7 +47,8 @@ else:
 class Claims(Generic["U"]):
     """The worker adds each call's outcome to `outcomes` before it takes the next call."""
 
-    def __init__(self, new_outcomes: Callable[[], U]) -> None:
+    def __init__(self, new_outcomes: Callable[[], U], *, skips_checkpoints: bool = False) -> None:
+        self._skips_checkpoints = skips_checkpoints
         self.outcomes = new_outcomes()
         self.has_errors = False
         """Whether a call of the run has failed, on any worker."""
@@ -131,7 +132,7 @@ class Claims(Generic["U"]):
 
     def _body(self, want: int) -> bytes:
         body = {"Worker": os.environ["NOMAD_ALLOC_ID"], "Outcomes": self.outcomes.report(), "Holding": self._running}
-        return json.dumps({**body, "Want": want}).encode()
+        return json.dumps({**body, "Want": want, "SkipsCheckpoints": self._skips_checkpoints}).encode()
 
     def _exchange(self, want: int) -> dict[str, Any]:
         grant: dict[str, Any] = json.loads(request("PUT", "/v1/calls", self._body(want)))

@@ -28,7 +28,7 @@ class Worker:
         self._space = space
         self._retries, self._timeout, self._reuses = plan["retries"], plan["timeout"], plan["reuse"]
         self._process = CallProcess(self._tick, preloads=space is not None, stop=plan.get("stop"))
-        self._claims = Claims(Outcomes)
+        self._claims = Claims(Outcomes, skips_checkpoints=space is None)
         self._is_single = plan["calls"] == 1
 
     def run(self) -> int:
