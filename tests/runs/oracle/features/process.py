@@ -68,14 +68,15 @@ def standard_input(random, form):
         given = given._replace(delay=SLOW_SECONDS)
     words = ["slow"] * bool(given.delay) + ["inherited"] * given.is_inherited + ["partly read"] * bool(given.offset)
     label = " ".join(["input:", *words, "pipe" if given.is_pipe else "file", "with", read or "no read"])
-    feature = Feature(label, not (read and words), options={"input": given})
+    is_uploaded_at_once = given.is_inherited and not (given.is_pipe or given.offset)
+    feature = Feature(label, not (read and words) and not is_uploaded_at_once, options={"input": given})
     if read:
         feature.probes["input"] = f"probe.brief({read})"
     if is_sent:
         feature.settings["stdin"] = True
     elif read and becomes_pipe:
         feature.notices.append(("input", "/dev/null", "through a pipe", "-stdin"))
-    elif read and given.is_inherited:
+    elif is_uploaded_at_once or (read and given.is_inherited):
         feature.notices.append(("input", "/dev/null"))
     elif not read and given.offset and (given.is_inherited or not given.is_pipe):
         feature.probes["unread input is on the node"] = f"probe.is_on_node({MARKER[::-1]!r})"
