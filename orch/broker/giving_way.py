@@ -1,7 +1,8 @@
-"""When a worker that is between two items gives its capacity to the job at the head of the queue.
+"""When a worker that is between two items gives its capacity or quota to a job that is ahead in the queue.
 
 The worker is replaced as after a preemption, and no work is lost. Only a reservation keeps the replacement off the
-freed capacity, so only the workers on reserved nodes give way.
+freed capacity, so only the workers on reserved nodes give way. For a job that waits for quota, the job's scheduler
+chooses the workers (`scheduling/quota_workers.py`), and `kept_quota.py` holds back their replacements.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from orch.model.arrays import has_items
 from orch.model.fit import DevicesInUse, amounts_of, capacity_of
 from orch.model.job import Job
 from orch.model.values import MINUTE
-from orch.model.waiting import Claim
+from orch.model.waiting import WORKER_KEY, Claim
 from orch.state.quotas import share_of
 from orch.state.snapshot import Snapshot
 
@@ -23,11 +24,14 @@ MIN_TURN: Final = MINUTE
 
 
 def should_give_way(snapshot: Snapshot, job: Job, worker: Allocation, *, now: int) -> bool:
-    """Whether a job that is ahead has reserved capacity on the worker's node, and lacks what the worker holds."""
+    """Whether a job that is ahead lacks the worker's quota, or the worker's capacity on a reserved node."""
     if job.orch is not None and now < worker.create_time + job.orch.min_run_duration:
         return False
     group = job.group(worker.task_group)
-    proposed = filter(None, (waiting_job(snapshot, key) for key in snapshot.reserving_jobs()))
+    proposed = list(filter(None, (waiting_job(snapshot, key) for key in snapshot.reserving_jobs())))
+    for other, blocked in proposed:
+        if other.priority > job.priority and blocked.waiting and WORKER_KEY + worker.id in blocked.waiting.keys:
+            return True
     for pool, (head, evaluation) in heads_of(proposed).items():
         reservation = reservation_of(evaluation)
         if reservation is None or not share_nodes(pool, job.node_pool):

@@ -23,15 +23,16 @@ from typing import Final, NamedTuple, final
 
 from orch.broker.backlog import ALONE, NEVER, UNSEEN, Backlog, Codes, Mask
 from orch.broker.blocked_evals import JobKey, state_seen
+from orch.broker.kept_quota import KeptQuota
 from orch.broker.order import Share, Standing, heads_of, reservation_of, share_nodes, standing_of
-from orch.broker.similarity import Amounts, profile_of
+from orch.broker.similarity import Amounts, Profile, profile_of
 from orch.broker.vacancy import free_on, is_current
 from orch.broker.wake_conditions import Condition, WakeConditions, condition_of
 from orch.model.evaluation import Evaluation
 from orch.model.job import Job
 from orch.model.node import Node
 from orch.model.values import MINUTE, SECOND
-from orch.model.waiting import QUOTA, RESERVED, QueueTerms, Reservation
+from orch.model.waiting import QUOTA, QUOTA_KEY, RESERVED, QueueTerms, Reservation
 from orch.state.quotas import borrowers
 from orch.state.snapshot import Snapshot
 
@@ -83,6 +84,7 @@ class JobQueue:
         self._names: Codes[str] = Codes()  # of node pools and namespaces
         self._kinds: Codes[Hashable] = Codes()
         self._heads: dict[str, _Head] = {}
+        self._kept = KeptQuota()
         self._vacancies: dict[str, _Vacancy] = {}  # by node
         self._has_skipped = False  # whether there was a vacancy since all jobs were last due
         self._released: set[JobKey] = set()
@@ -180,6 +182,9 @@ class JobQueue:
 
     def _add(self, job: Job, evaluation: Evaluation, condition: Condition, snapshot: Snapshot) -> _Entry:
         standing, profile = standing_of(snapshot, job), profile_of(snapshot, job)
+        if evaluation.waiting is not None and evaluation.waiting.awaits_workers:
+            self._kept.add(_key(evaluation), evaluation, standing)
+            profile = Profile(None)  # never ruled out, because only the job's own evaluation releases the kept quota
         pool, space = self._names.take(job.node_pool), self._names.take(job.namespace)
         kind = ALONE if profile.kind is None else self._kinds.take(profile.kind)
         row = self._backlog.add(
@@ -200,6 +205,7 @@ class JobQueue:
         if entry is None:
             return
         del self._jobs_by_row[entry.row]
+        self._kept.remove(key)
         self._conditions.drop(self._backlog.remove(entry.row))
         self._names.drop(entry.pool)
         self._names.drop(entry.space)
@@ -215,7 +221,10 @@ class JobQueue:
     # --- reservations ---------------------------------------------------------------------------------------
 
     def terms(self, snapshot: Snapshot, evaluation: Evaluation) -> QueueTerms | None:
-        """The reservations that concern a service or batch evaluation; None if there are no reservations."""
+        """The reservations and the kept quota that concern a service or batch evaluation, if there are any."""
+        return self._kept.restrict(self._reserved(snapshot, evaluation), snapshot, _key(evaluation))
+
+    def _reserved(self, snapshot: Snapshot, evaluation: Evaluation) -> QueueTerms | None:
         job = snapshot.job(evaluation.namespace, evaluation.job_id) if self._heads else None
         if job is None:
             return None
@@ -381,6 +390,8 @@ class JobQueue:
         More are released at once after a run of placements and in a long pass, where throughput matters more than
         exact order.
         """
+        for quota in self._kept.take_released():
+            self.key_changed(QUOTA_KEY + quota, snapshot.index, now=now)
         released: list[Evaluation] = []
         if not self._is_in_pass:  # with the index of an earlier pass, jobs that failed since would lose their places
             self._pass_index = snapshot.index

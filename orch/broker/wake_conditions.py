@@ -8,7 +8,7 @@ from orch.broker.backlog import Codes
 from orch.broker.blocked_evals import CHANGE_MEMORY
 from orch.model.evaluation import MAX_PLAN_ATTEMPTS, Evaluation
 from orch.model.quota import waits_only_for_quota
-from orch.model.waiting import INFEASIBLE
+from orch.model.waiting import CAPACITY_KEY, INFEASIBLE
 
 ANY_VOLUME: Final = "csi-volume"
 """The key of the jobs that any CSI volume might help."""
@@ -38,7 +38,8 @@ def condition_of(evaluation: Evaluation) -> Condition:
         *(RETRY,) * (evaluation.triggered_by == MAX_PLAN_ATTEMPTS),
     )
     ineligible = () if escaped else (name for name, fits in evaluation.class_eligibility.items() if not fits)
-    return Condition(not waits_only_for_quota(evaluation), frozenset(ineligible), frozenset(keys))
+    needs_capacity = CAPACITY_KEY in keys or not waits_only_for_quota(evaluation)
+    return Condition(needs_capacity, frozenset(ineligible), frozenset(keys))
 
 
 @final

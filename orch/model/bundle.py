@@ -7,6 +7,7 @@ from typing import Final
 from zlib import crc32
 
 from orch.model.alloc import Allocation
+from orch.model.arrays import has_items
 from orch.model.deployment import Deployment
 from orch.model.evaluation import Evaluation, SchedulerConfig
 from orch.model.job import Job
@@ -93,6 +94,7 @@ class JobFacts(Record, gc=False):
     volume_writes: tuple[tuple[str, str], ...] = ()
     time_limits: tuple[tuple[str, int], ...] = ()
     min_run_duration: int = 0
+    has_items: bool = False
 
 
 class ViewDelta(Record):
@@ -159,6 +161,7 @@ def facts_of(job: Job) -> JobFacts:
         ),
         time_limits=tuple((group.name, group.max_run_duration) for group in job.task_groups if group.max_run_duration),
         min_run_duration=job.orch.min_run_duration if job.orch is not None else 0,
+        has_items=has_items(job),
         volume_writes=tuple(
             (group.name, request.source_for(ANY_INDEX))
             for group in job.task_groups

@@ -329,6 +329,12 @@ def exceeded(status: QuotaStatus, change: Amounts, earlier: Amounts | None = Non
     return tuple(broken) or cards_exceeded(status, change, earlier)
 
 
+def kept_for_others(dimensions: tuple[str, ...], change: Amounts) -> tuple[str, ...]:
+    """Like `exceeded`, for the dimensions that are kept for another job."""
+    grown = (name for name in dimensions if change.get(name, 0) > 0)
+    return tuple(f"{name}{_EXHAUSTED}(kept for a job ahead in the queue)" for name in grown)
+
+
 def _shown(dimension: str, amount: int) -> str:
     return f"{amount / WHOLE:g}" if dimension.startswith(DEVICE) else str(amount)
 

@@ -18,6 +18,10 @@ QUOTA: Final = "quota"
 
 QUOTA_KEY: Final = "quota:"
 """The prefix of a quota's name in `Waiting.keys`."""
+WORKER_KEY: Final = "worker:"
+"""The prefix in `Waiting.keys` of the allocation ID of a worker that is to give its quota to the job."""
+CAPACITY_KEY: Final = "capacity"
+"""In `Waiting.keys`: workers would give their quota to the job if the nodes had more free capacity."""
 
 
 class Claim(Record, gc=False):
@@ -55,7 +59,7 @@ class Headroom(Record):
 
 
 class Waiting(Record):
-    """Why an evaluation is blocked. `keys` name the quotas whose change may release the job.
+    """Why an evaluation is blocked. `keys` name the quotas and workers whose change may release the job.
 
     `retry_at` is when an allocation that the job might preempt loses the protection of its `min_run_duration`.
     """
@@ -68,6 +72,16 @@ class Waiting(Record):
     retry_at: int = 0
     lacks_only_capacity: bool = False
     """The scheduler knows no more specific cause."""
+
+    @property
+    def awaits_workers(self) -> bool:
+        """Whether workers are to give their quota to the job."""
+        return any(key.startswith(WORKER_KEY) for key in self.keys)
+
+    @property
+    def reserves(self) -> bool:
+        """Whether capacity or quota is to be kept for the job."""
+        return self.reservation is not None or self.awaits_workers
 
 
 NO_CAPACITY: Final = Waiting(reason=RESOURCES, message="waiting for free capacity", lacks_only_capacity=True)
@@ -84,3 +98,7 @@ class QueueTerms(Record):
     ahead: tuple[Reservation, ...] = ()
     may_reserve: bool = True
     own: Reservation | None = None
+    kept_quota: tuple[str, ...] = ()
+    """The dimensions of the quota in which the job must not grow, because workers give way to a job ahead."""
+    may_await_workers: bool = True
+    """If the job exceeds its quota, the scheduler chooses workers that give way."""

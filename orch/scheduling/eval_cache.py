@@ -48,7 +48,7 @@ def attempt_cached(
 ) -> Attempt:
     """Like `attempt_generic`, but faster for a new job that matches a cached evaluation."""
     job = bundle.job
-    if explain or job is None or job.stop or job.is_gang or not _is_new(bundle, job, view):
+    if explain or job is None or job.stop or job.is_gang or bundle.terms.kept_quota or not _is_new(bundle, job, view):
         return attempt_generic(bundle, view, now=now, seed=seed, shard=shard, explain=explain)
     known = view.while_nodes_stay("precedents", dict[int, CachedEval])
     cached = known.get(id(job.task_groups))

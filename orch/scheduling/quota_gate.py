@@ -27,6 +27,7 @@ from orch.model.quota import (
     charge_of,
     device_amount,
     exceeded,
+    kept_for_others,
     nodes_with_shares,
     scale_of,
 )
@@ -59,6 +60,9 @@ class QuotaGate:
 
     def __init__(self, bundle: EvalBundle, draft: PlanDraft) -> None:
         self._quota = bundle.quota or QuotaStatus()
+        self._kept = bundle.terms.kept_quota
+        if self._kept:
+            self._quota = replace(self._quota, borrow=False)
         self._view = draft.overlay.view
         self._change: dict[str, int] = {}
         self._least: dict[Ask, Amounts] = {}
@@ -182,7 +186,8 @@ class QuotaGate:
         )
 
     def _over(self, cost: Amounts, leaving: Allocation | None) -> tuple[str, ...]:
-        return exceeded(self._quota, self._net(cost, leaving), self._change)
+        net = self._net(cost, leaving)
+        return exceeded(self._quota, net, self._change) or kept_for_others(self._kept, net)
 
     def _net(self, cost: Amounts, leaving: Allocation | None) -> Amounts:
         if leaving is None:

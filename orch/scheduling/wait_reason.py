@@ -15,6 +15,7 @@ from orch.scheduling.explanation.holders import HELD_BY_RAY
 from orch.scheduling.gpu_choice import gang_cards
 from orch.scheduling.headroom import headroom_of
 from orch.scheduling.quota_wait import waiting_for_quota
+from orch.scheduling.quota_workers import with_workers
 from orch.scheduling.reservation import Need, fits_empty_cluster, has_given_up, reserve
 from orch.scheduling.view import ClusterView
 
@@ -41,7 +42,7 @@ def why_waiting(attempt: Attempt, bundle: EvalBundle, view: ClusterView, now: in
 
 def _reason(attempt: Attempt, bundle: EvalBundle, job: Job, view: ClusterView, now: int) -> Waiting:
     if known := waiting_for_quota(bundle.quota, attempt.failed) or attempt.waiting:
-        return known
+        return with_workers(known, attempt, bundle, view, now)
     if attempt.missing_resources:
         return Waiting(reason=RESOURCES, message=f"waiting for {', '.join(attempt.missing_resources)}")
     steps = _alternatives(job, attempt, view)

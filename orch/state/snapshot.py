@@ -217,7 +217,7 @@ class Snapshot:
         return self._tables.blocked_evals_by_job.values()
 
     def reserving_jobs(self) -> Iterator[tuple[str, str]]:
-        """The blocked jobs for which a scheduler proposed a reservation."""
+        """The blocked jobs for which a scheduler proposed a reservation, or chose workers that give way."""
         return self._tables.reserving_evals_by_job.values()
 
     def eval_count(self, namespace: str, job_id: str) -> int:

@@ -323,7 +323,7 @@ class Tables:
         self.live_evals_by_job = self.evals.tally(of_job, is_live)
         self.blocked_evals_by_job = self.evals.by(lambda r: (r.namespace, r.job_id) if r.status == BLOCKED else None)
         self.reserving_evals_by_job = self.evals.by(
-            lambda r: (r.namespace, r.job_id) if r.status == BLOCKED and r.waiting and r.waiting.reservation else None
+            lambda r: (r.namespace, r.job_id) if r.status == BLOCKED and r.waiting and r.waiting.reserves else None
         )
         self.allocs_by_job = self.allocs.by(of_job)
         self.job_progress = ProgressIndex(self.allocs_by_job, self.jobs.rows.get)

@@ -262,6 +262,30 @@ def test_one_worker_gives_way_to_a_job_that_is_ahead(array, cluster, priority, w
     other.wait("complete", TIMEOUT)
 
 
+@pytest.mark.parametrize("needed", [1, 2])
+def test_workers_give_their_quota_to_a_run_of_higher_priority(array, cluster, cli, tmp_path, needed):
+    name = f"team-{needed}"
+    (tmp_path / "quota.hcl").write_text(f'name = "{name}"\nlimit {{\n region_limit {{\n cpu = 300\n }}\n}}\n')
+    cli("quota", "apply", "quota.hcl").check_returncode()
+    cli("namespace", "apply", "-quota", name, name).check_returncode()
+    team = orch.Cluster(orch.Client(cluster.client.address, namespace=name))
+    run = array("echo ran; sleep 0.2", array="0-9999", max_parallel=3, priority=30, cluster=team)
+
+    def statuses():
+        return [alloc["ClientStatus"] for alloc in run.allocations()]
+
+    try:
+        wait_until(lambda: statuses().count("running") == 3, "all workers", timeout=TIMEOUT)
+        task = orch.Task("main", orch.raw_exec("/bin/true"), cpu=100 * needed, memory=16)
+        team.submit(orch.Job("urgent", task, type="batch", priority=50)).wait("complete", TIMEOUT)
+        wait_until(lambda: statuses().count("running") == 3, "the replacements", timeout=TIMEOUT)
+        assert len(run.allocations()) == 3 + needed
+        lines = list(run.logs())
+        assert len(lines) == len(set(lines))
+    finally:
+        run.stop()
+
+
 def test_an_urgent_array_takes_over_from_an_array_with_waiting_workers(array):
     run = array("sleep 0.1", array="0-9999", cpu=9000, max_parallel=10)
     wait_until(lambda: run.progress().succeeded, "the first item", timeout=TIMEOUT)

@@ -1,0 +1,90 @@
+"""Chooses the workers that give way to a job which waits for their quota.
+
+The job is tried as if workers of lower priority had ended, so no worker leaves for a job that would still not fit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from orch.model.alloc import Allocation
+from orch.model.arrays import gives_way
+from orch.model.bundle import EvalBundle, ViewDelta
+from orch.model.job import Job
+from orch.model.node import is_unreachable
+from orch.model.quota import QuotaStatus, add_amounts, held_on, with_more
+from orch.model.waiting import CAPACITY_KEY, QUOTA, WORKER_KEY, Waiting
+from orch.scheduling.attempt import Attempt
+from orch.scheduling.backfill import attempt_behind
+from orch.scheduling.generic import attempt_generic
+from orch.scheduling.view import ClusterView
+
+MAX_STEP: Final = 8
+"""Workers are chosen for at most this many allocations at once, or for a whole gang. Each worker costs trials."""
+
+
+def with_workers(waiting: Waiting, attempt: Attempt, bundle: EvalBundle, view: ClusterView, now: int) -> Waiting:
+    """Add a key for each worker that must end before the job can place more than `attempt` has placed."""
+    job, quota = bundle.job, bundle.quota
+    if job is None or quota is None or waiting.reason != QUOTA or not bundle.terms.may_await_workers:
+        return waiting
+    workers = _candidates(job, quota, view, now)
+    if not workers:
+        return waiting
+    trial = partial(_attempt_without, bundle, quota, view, now)
+    best = trial(workers)
+    goal = min(len(best.new_ids), len(attempt.new_ids) + MAX_STEP)
+    if goal <= len(attempt.new_ids):
+        lacks_capacity = any(metric.nodes_exhausted for metric in best.failed.values())
+        return replace(waiting, keys=(*waiting.keys, CAPACITY_KEY)) if lacks_capacity else waiting
+    needed = _needed(workers, [], lambda ended: len(trial(ended).new_ids) >= goal)
+    return replace(waiting, keys=(*waiting.keys, *(WORKER_KEY + worker.id for worker in needed)))
+
+
+def _candidates(job: Job, quota: QuotaStatus, view: ClusterView, now: int) -> list[Allocation]:
+    """The quota's workers of lower priority: leaving workers first, those that `min_run_duration` protects last."""
+    ranked = {}
+    for alloc in view.batch_allocs():
+        if alloc.namespace not in quota.namespaces or (alloc.namespace, alloc.job_id) == (job.namespace, job.id):
+            continue
+        facts = view.job_facts(alloc)
+        if facts is None or not facts.has_items or facts.priority >= job.priority:
+            continue
+        node = view.node(alloc.node_id)
+        if node is not None and not is_unreachable(node):
+            stays = not (alloc.is_server_terminal or gives_way(alloc))
+            protected_until = max(alloc.create_time + facts.min_run_duration, now)
+            ranked[stays, protected_until, facts.priority, alloc.create_time, alloc.id] = alloc
+    return [ranked[rank] for rank in sorted(ranked)]
+
+
+def _attempt_without(
+    bundle: EvalBundle, quota: QuotaStatus, view: ClusterView, now: int, workers: Sequence[Allocation]
+) -> Attempt:
+    freed: dict[str, int] = {}
+    for worker in workers:
+        add_amounts(held_on(worker.allocated_resources, view.node(worker.node_id)), into=freed)
+    others = tuple(borrower for borrower in bundle.borrowers if borrower.name != quota.name)
+    bundle = replace(bundle, quota=with_more(quota, freed, -1), borrowers=others)
+    view.apply(ViewDelta(index=view.index, allocs_deleted=tuple(worker.id for worker in workers)))
+    try:
+        return attempt_behind(partial(attempt_generic, bundle, view, now=now, seed=bundle.eval.id), bundle, view, now)
+    finally:
+        view.apply(ViewDelta(index=view.index, allocs=tuple(workers)))
+
+
+def _needed(
+    workers: list[Allocation], ended: list[Allocation], suffices: Callable[[list[Allocation]], bool]
+) -> list[Allocation]:
+    """The `workers` that must end besides `ended`, given that all together suffice. Earlier workers are preferred."""
+    if ended and suffices(ended):
+        return []
+    if len(workers) == 1:
+        return workers
+    middle = len(workers) // 2
+    later = _needed(workers[middle:], ended + workers[:middle], suffices)
+    return _needed(workers[:middle], ended + later, suffices) + later
