@@ -25,6 +25,8 @@ from orch.scheduling.view import ClusterView
 
 MAX_STEP: Final = 8
 """Workers are chosen for at most this many allocations at once, or for a whole gang. Each worker costs trials."""
+MANY_WORKERS: Final = 16
+"""A larger choice is kept while it suffices and its last worker is needed, because each exit evaluates the job."""
 
 
 def with_workers(waiting: Waiting, attempt: Attempt, bundle: EvalBundle, view: ClusterView, now: int) -> Waiting:
@@ -41,7 +43,14 @@ def with_workers(waiting: Waiting, attempt: Attempt, bundle: EvalBundle, view: C
     if goal <= len(attempt.new_ids):
         lacks_capacity = any(metric.nodes_exhausted for metric in best.failed.values())
         return replace(waiting, keys=(*waiting.keys, CAPACITY_KEY)) if lacks_capacity else waiting
-    needed = _needed(workers, [], lambda ended: len(trial(ended).new_ids) >= goal)
+
+    def suffices(ended: list[Allocation]) -> bool:
+        return len(trial(ended).new_ids) >= goal
+
+    chosen = set(bundle.eval.waiting.keys if bundle.eval.waiting else ())
+    needed = [worker for worker in workers if WORKER_KEY + worker.id in chosen]
+    if len(needed) <= MANY_WORKERS or not suffices(needed) or suffices(needed[:-1]):
+        needed = _needed(workers, [], suffices)
     return replace(waiting, keys=(*waiting.keys, *(WORKER_KEY + worker.id for worker in needed)))
 
 

@@ -102,3 +102,13 @@ def test_several_jobs_take_turns():
         submit(world, name)
     assert finish_items(world) == 3
     assert all(world.live(name) for name in "abc")
+
+
+def test_fewer_of_many_workers_leave_once_the_limit_is_raised():
+    world = filled(gpu_node(1, count=32), count=24)
+    world.limit("ml", device={"name": "gpu", "count": 24})
+    submit(world, "run", gpus=22)
+    finish_items(world, 2)
+    world.limit("ml", device={"name": "gpu", "count": 26})
+    assert finish_items(world, 24) == 18
+    assert world.live("run")
