@@ -44,7 +44,7 @@ LANES: Final = {
     "agents": Lane(("survival/test_agent.py", "survival/test_dedicated.py", "survival/test_group.py")),
     "survival": Lane(("survival/",)),
     "campaign": Lane(("campaign/",)),
-    "benchmarks": Lane(("test_benchmarks.py", "test_instructions.py"), ("stores", "valgrind")),
+    "benchmarks": Lane(("test_benchmarks.py", "test_instructions.py"), ("stores",)),
     "guarantees": Lane(("guarantees/", "sim/test_guarantees.py")),
     "simulations": Lane(("sim/",)),
     # scripts/versions.sh runs these.

@@ -183,7 +183,6 @@ case $tier in
 esac
 ! is_needed guest || packages+=$'\n'$GUEST_PACKAGES
 ! is_needed wine || packages+=$'\n'$WINE_PACKAGES
-! is_needed valgrind || packages+=$'\n'"valgrind valgrind"
 
 version=$("$python" -c 'import sys; print(f"{sys.version_info[0]}.{sys.version_info[1]}")')
 
