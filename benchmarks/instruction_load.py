@@ -1,4 +1,4 @@
-"""The work that `benchmarks.instructions` counts. It runs as a script, with the orch of any checkout since 0.3.0.
+"""The work that `benchmarks.instructions` counts. It runs as a script, with the orch of any checkout since 0.4.0.
 
     PYTHONPATH=CHECKOUT python -P benchmarks/instruction_load.py [--callgrind] [--scale 10]
 
@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import gc
 import importlib
-import inspect
 import itertools
 import json
 import math
@@ -122,10 +121,11 @@ class Map:
         self._handlers = {
             method: route.handler for route in routes if route.path == "/v1/calls" for method in route.methods
         }
-        package = shutil.copytree(Path(orch.__file__).parent / "runs/task", local / "lib/orch_task")
+        source = Path(orch.__file__).parent
+        self._package = "runs" if (source / "runs").exists() else "sdk"  # the latter in 0.4.0
+        shutil.copytree(source / self._package / "task", local / "lib/orch_task")
         sys.path.append(str(local / "lib"))
-        node_api = "node_api" if (package / "node_api.py").exists() else "runner"  # the latter in 0.3.0
-        importlib.import_module(f"orch_task.{node_api}").exchange = self._exchange
+        importlib.import_module("orch_task.node_api").exchange = self._exchange
         self._worker = importlib.import_module("orch_task.worker")
         self._worker.CallProcess = self._call_process
 
@@ -135,7 +135,7 @@ class Map:
         query = Query(values=values, body=body, method=method)
         return json.dumps(self._cluster.wait(self._handlers[method](self._cluster.server, query))).encode()
 
-    def _exchange(self, method: str, target: str, body: bytes) -> tuple[int, bytes]:
+    def _exchange(self, method: str, target: str, body: bytes, *_: float) -> tuple[int, bytes]:
         return 200, self._request(method, dict(parse_qsl(target.partition("?")[2])), body)
 
     def _get(self, _: str, **values: str) -> SimpleNamespace:
@@ -150,9 +150,9 @@ class Map:
 
     def run(self, job: dict[str, Any], calls: int) -> None:
         """Make the calls, and check their values."""
-        from orch.runs.bundle import pickle_calls
         from orch.sdk.results import OutcomeReader
 
+        pickle_calls = importlib.import_module(f"orch.{self._package}.bundle").pickle_calls
         entries, _ = pickle_calls(lambda number: number * number, [((number,), {}) for number in range(calls)])
         (self._local / "lib/orch_calls").mkdir(exist_ok=True)
         for name, content in entries.items():
@@ -161,9 +161,9 @@ class Map:
         self._cluster.place([{**job, "Meta": {"orch_calls": str(calls)}}])
         (alloc,) = self._cluster.server.state().allocs_by_job(NAMESPACE, job["ID"])
         os.environ.update(NOMAD_ALLOC_ID=alloc.id, NOMAD_JOB_ID=job["ID"], NOMAD_NAMESPACE=NAMESPACE)
-        assert self._worker.Worker({"calls": calls, "retries": 0, "timeout": None, "reuse": True}).run() == 0
-        deadline = {"deadline": math.inf} if "deadline" in inspect.signature(OutcomeReader).parameters else {}
-        reader = OutcomeReader(SimpleNamespace(get=self._get), NAMESPACE, job["ID"], **deadline)
+        space = {"space": None} if self._package == "runs" else {}
+        assert self._worker.Worker({"calls": calls, "retries": 0, "timeout": None, "reuse": True}, **space).run() == 0
+        reader = OutcomeReader(SimpleNamespace(get=self._get), NAMESPACE, job["ID"], math.inf)
         values = {}
         while len(values) < calls:
             outcomes = reader.read(0)

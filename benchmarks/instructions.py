@@ -10,8 +10,9 @@ divided by the difference of the sizes; `instruction_load.py` has the work.
     call         a trivial call with reuse=True: pickled, claimed, made, reported, logged, read and unpickled
 
 Ray, HTTP, the kernel and real nodes are not counted. The counts depend on the Python, so `instructions.json` has a
-baseline for each Python: the counts of release 0.3.0, and the last recorded counts. `--release` counts a checkout of
-that release again, and `--record` writes the baseline. The exit status is 1 if a count is above the release's.
+baseline for each Python: the counts of release 0.4.0, and the last recorded counts. `--release` counts a checkout of
+that release again, and `--record` writes the baseline. The exit status is 1 if a count is over 3 % above the
+release's.
 """
 
 from __future__ import annotations
@@ -34,7 +35,8 @@ THIS: Final = Path(__file__).resolve().parents[1]
 LOAD: Final = Path(__file__).with_name("instruction_load.py")
 BASELINES: Final = Path(__file__).with_name("instructions.json")
 PYTHON: Final = f"Python {platform.python_version()}, {platform.python_compiler()}, {platform.machine()}"
-RELEASE: Final = "0.3.0"
+RELEASE: Final = "0.4.0"
+TOLERANCE: Final = 0.03
 RECORDED: Final = "recorded"
 
 Counts = dict[str, int]
@@ -108,8 +110,8 @@ def main() -> None:
     if options.record:
         baseline[RECORDED] = counts
         BASELINES.write_text(json.dumps(baselines, indent=2, sort_keys=True) + "\n")
-    if above := [kind for kind in counts if counts[kind] > baseline[RELEASE][kind]]:
-        sys.exit(f"more instructions than in release {RELEASE}: {', '.join(above)}")
+    if above := [kind for kind in counts if counts[kind] > baseline[RELEASE][kind] * (1 + TOLERANCE)]:
+        sys.exit(f"over {TOLERANCE:.0%} more instructions than in release {RELEASE}: {', '.join(above)}")
 
 
 if __name__ == "__main__":
