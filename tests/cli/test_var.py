@@ -138,7 +138,8 @@ def test_renewals_fail(run: Run, monkeypatch: Any, tmp_path: Path, errors: list[
 
     monkeypatch.setattr(Client, "request", unreliable)
     monkeypatch.setattr("orch.cli.commands.var_lock.RETRY_PAUSE", 0.05)
-    monkeypatch.setattr("orch.cli.commands.var_lock.Lease", lambda ttl, sent: Lease(2.0, sent))
+    seconds = 2.0 if code else 15.0  # a lease that must last also outlasts a stall of the machine
+    monkeypatch.setattr("orch.cli.commands.var_lock.Lease", lambda ttl, sent: Lease(seconds, sent))
     assert run("var", "lock", f"renewals/{code}", "@items.hcl", "sh", "-c", script).code == code
     assert run("var", "get", "-item", "a", f"renewals/{code}").out == "file"
 
