@@ -15,8 +15,9 @@ from orch.model.job_policies import ScalingPolicy
 from orch.model.node import Node, NodePool
 from orch.model.quota import QuotaSpec
 from orch.model.security import Namespace, StoredVariable
+from orch.model.segments import Layout, Segment
 from orch.model.service import ServiceRegistration
-from orch.model.stored import Chunk
+from orch.model.stored import Chunk, namespace_of
 from orch.model.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
 from orch.state.progress import JobProgress
 from orch.state.snapshot import Snapshot
@@ -33,6 +34,7 @@ MANY: Final = (
     "services_by_node", "host_volumes", "host_volumes_by_node", "host_volume_claims", "csi_volumes", "csi_plugins",
     "namespaces", "variables", "node_pools", "nodes", "nodes_by_pool", "quotas", "daily_usage", "stopping_allocs",
     "data_records", "system_jobs", "present_allocs", "changed_allocs", "kept_histories", "unfinished_chunks",
+    "data_segments", "restored_segments",
 )  # fmt: skip
 """Methods that return several records."""
 OF_JOB: Final[Mapping[str, Any]] = {
@@ -110,8 +112,8 @@ class VisibleState(Snapshot):
             return special(self._acl, record)
         if isinstance(record, ScalingPolicy):
             return self.sees(record.target.get("Namespace", ""))
-        if isinstance(record, Chunk):
-            return self.sees(record.space.partition("-")[2])
+        if isinstance(record, Chunk | Segment | Layout):
+            return self.sees(namespace_of(record.space))
         namespace = getattr(record, "namespace", None)
         return namespace is not None and self.sees(namespace)
 

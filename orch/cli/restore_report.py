@@ -12,8 +12,8 @@ from orch.cli.command import Call
 from orch.cli.render import go_duration, size
 from orch.client import api
 from orch.model.named_data import OWNER_PREFIX
-from orch.model.stored import RECORDS, ChunkKey
-from orch.rundata.core.protocol import RestorePreview
+from orch.model.stored import CHUNKS, RECORDS
+from orch.rundata.core.protocol import LostRecord, RestorePreview
 from orch.rundata.core.rules import lost_records
 
 Rows = Mapping[str, list[Any]]
@@ -40,10 +40,17 @@ def warn_of_stops(call: Call, tables: Rows) -> None:
             call.warn(f"{alloc['Name']} ({alloc['ID'][:8]}) is not in the snapshot and will stop")
 
 
-def warn_of_missing(call: Call, tables: Rows, missing: Iterable[ChunkKey]) -> None:
-    """Name each job that needs any of these chunks."""
+def losses_in(tables: Rows, plan: RestorePreview) -> list[LostRecord]:
+    """What a restore of the snapshot alone would lack."""
+    missing = set(plan.missing)
+    rows = [row for row in tables.get(CHUNKS, ()) if row.key in missing]
+    return [*lost_records(tables.get(RECORDS, ()), rows), *plan.losses]
+
+
+def warn_of_missing(call: Call, losses: Iterable[LostRecord]) -> None:
+    """Name each job once."""
     kinds: defaultdict[str, set[str]] = defaultdict(set)
-    for loss in lost_records(tables.get(RECORDS, ()), dict.fromkeys(missing, 1)):
+    for loss in losses:
         kinds[_job(loss.namespace, loss.job_id)].add(
             "its files" if loss.job_id.startswith(OWNER_PREFIX) else KINDS[loss.kind]
         )

@@ -59,6 +59,7 @@ from orch.model.named_data import NAME_CODES
 from orch.model.node import DrainStrategy, Node, NodeEvent, NodePool
 from orch.model.record import Record
 from orch.model.security import Namespace
+from orch.model.segments import SEGMENT_CODES
 from orch.model.service import ServiceRegistration
 from orch.model.stored import DATA_CODES
 
@@ -453,6 +454,7 @@ CODES: Final[Mapping[int, type[Command]]] = {
     243: ReplicationStop,
     244: TokensRevoke,
     **DATA_CODES,
+    **SEGMENT_CODES,
     **HISTORY_CODES,
     **NAME_CODES,
 }

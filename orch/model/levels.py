@@ -18,7 +18,13 @@ FIRST_LEVEL: Final = 4
 ADDED: Final[frozenset[str]] = frozenset(
     {
         "Allocation.held_for",
+        "Chunk.address",
+        "ChunksReserve.layout",
+        "ChunksReserve.members",
+        "DataRecord.fingerprint",
+        "DataRecord.spans",
         "DataShareUpdate",
+        "DataSweep.members",
         "DataTagUpdate",
         "DataVersionCreate",
         "DataVersionsDelete",
@@ -47,6 +53,8 @@ ADDED: Final[frozenset[str]] = frozenset(
         "Part.uncaptured",
         "QuotaResources.disk_mb",
         "ResultKeep",
+        "SegmentCreate",
+        "SegmentsMark",
         "TaskOptions.inputs",
         "TaskOptions.publish",
         "TaskState.history",

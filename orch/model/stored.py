@@ -6,6 +6,7 @@ No wall clock therefore decides a deletion.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final, Literal, TypeAlias
 
@@ -43,6 +44,22 @@ Hold: TypeAlias = Literal["upload", "discarded", "collected"]
 def split_digests(digests: bytes) -> list[bytes]:
     """The digests of a concatenation."""
     return [digests[start : start + DIGEST_BYTES] for start in range(0, len(digests), DIGEST_BYTES)]
+
+
+def namespace_of(space: str) -> str:
+    return space.partition("-")[2]
+
+
+def name_prefix(key: ChunkKey) -> str:
+    """The name of a chunk's object, up to the incarnation."""
+    text = key[1].hex()
+    return f"{key[0]}/{text[:2]}/{text}-"
+
+
+def key_in(name: str) -> ChunkKey | None:
+    """The chunk that an object's name belongs to; None for any other name."""
+    match = re.match(r"([0-9]+-[^/]+)/[0-9a-f]{2}/([0-9a-f]{64})", name)
+    return (match[1], bytes.fromhex(match[2])) if match else None
 
 
 class Content(Record):
@@ -120,6 +137,10 @@ class DataRecord(Record):
     """Of a generation: the allocation that committed the record."""
     command: str = ""
     """Of an upload: the run's command line, which is as confidential as the upload's files."""
+    spans: bytes = b""
+    """Of a folded record: where its chunks are (`spans.py`). `needs` then has the chunks with rows."""
+    fingerprint: bytes = b""
+    """Of a folded record: a hash of its former `digests`."""
 
     @property
     def owner(self) -> Owner:
@@ -132,7 +153,17 @@ class DataRecord(Record):
     @property
     def digests(self) -> list[bytes]:
         """Every chunk that the record needs, each once."""
+        assert not self.spans, "only the index knows the digests of a folded record"
         return list(dict.fromkeys(split_digests(self.content.chunks + self.needs)))
+
+    @property
+    def row_digests(self) -> list[bytes]:
+        """The needed chunks that are no members of segments."""
+        return split_digests(self.needs) if self.spans else self.digests
+
+    @property
+    def has_chunks(self) -> bool:
+        return bool(self.content.chunks or self.needs or self.spans)
 
 
 Generation: TypeAlias = tuple[DataRecord, ...]
@@ -164,6 +195,8 @@ class Chunk(Record):
     """When a backup or a restore last asked to keep the chunk."""
     create_index: int = 0
     modify_index: int = 0
+    address: int = 0
+    """Set if this is no row, but describes a member of a segment."""
 
     @property
     def key(self) -> ChunkKey:
@@ -177,8 +210,7 @@ class Chunk(Record):
     @property
     def name(self) -> str:
         """The chunk's path in a store."""
-        text = self.digest.hex()
-        return f"{self.space}/{text[:2]}/{text}-{self.incarnation}"
+        return name_prefix(self.key) + self.incarnation
 
 
 class DataUsage(Record):
@@ -190,13 +222,18 @@ class DataUsage(Record):
 
 
 class ChunksReserve(Command):
-    """Name chunks before they are sent. A size of 0 only renews a known chunk."""
+    """Name chunks before they are sent. A size of 0 only renews a known chunk.
+
+    `members` are addresses to renew. In the space's `layout`, no segment had any of the `chunks`.
+    """
 
     space: str
     chunks: tuple[tuple[bytes, int], ...]
     incarnation: str
     is_in_bucket: bool = False
     pin: bool = False
+    members: tuple[int, ...] = ()
+    layout: int = 0
 
 
 class DataCommit(Command):
@@ -216,6 +253,7 @@ class DataSweep(Command):
     """Advance the store's clock, and delete records and unused chunks.
 
     Nothing that has changed since `decided_index` is deleted. `deleted` are the objects that have left the bucket.
+    `members` are addresses, each with the name of its object in the bucket, if any.
     """
 
     decided_index: int = 0
@@ -223,6 +261,7 @@ class DataSweep(Command):
     records: tuple[RecordKey, ...] = ()
     chunks: tuple[ChunkKey, ...] = ()
     deleted: tuple[str, ...] = ()
+    members: tuple[tuple[int, str], ...] = ()
 
 
 DATA_CODES: Final[Mapping[int, type[Command]]] = {220: ChunksReserve, 221: DataCommit, 222: DataSweep}

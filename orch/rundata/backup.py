@@ -2,7 +2,7 @@
 
     orch-backup                 marks the directory, and is locked while a command uses the backup
     state.snap                  replaced only when all of its chunks are on the disk
-    chunks/SPACE/XX/DIGEST      stored forms
+    chunks/SPACE/XX/DIGEST      stored forms, also of the segments' index objects
 
 Everything here blocks.
 """
@@ -12,11 +12,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Final, final
+from typing import Any, Final, NamedTuple, final
+
+from msgspec.structs import replace
 
 from orch.model.errors import DataLost, StorageError
-from orch.model.stored import Chunk
-from orch.rundata.core import chunks, protocol
+from orch.model.segments import SEGMENTS, Segment
+from orch.model.stored import CHUNKS, Chunk, key_in
+from orch.rundata.core import chunks, index_objects, protocol
 from orch.rundata.disk import ChunkDirectory
 from orch.rundata.remote import Remote
 from orch.rundata.transfer import THREADS
@@ -29,12 +32,41 @@ Remotes = Mapping[str, Remote]
 Progress = Callable[[int], None]
 
 
+class Needed(NamedTuple):
+    """The chunks that a snapshot's records need, and the segments in use whose index objects the backup lacks."""
+
+    chunks: list[Chunk]
+    unknown: list[Segment]
+
+
 @final
 class BackupChunks:
     """Methods raise OrchError."""
 
     def __init__(self, directory: Path) -> None:
         self._files = ChunkDirectory(directory / "chunks")
+
+    def needed(self, tables: Mapping[str, Sequence[Any]]) -> Needed:
+        """`tables` are those of a snapshot."""
+        rows = {row.key: row for row in tables.get(CHUNKS, ()) if row.references}
+        needed = Needed([], [])
+        for segment in tables.get(SEGMENTS, ()):
+            if content := self._read(rows[segment.index_key]):
+                needed.chunks.extend(chunk for chunk in index_objects.members(segment, content) if chunk.references)
+            elif segment.used_mask:
+                needed.unknown.append(segment)
+            else:
+                del rows[segment.index_key]
+        needed.chunks.extend(rows.values())
+        return needed
+
+    def strays(self, needed: Needed) -> list[Chunk]:
+        """The intact files that may belong to the unknown segments. With those, the cluster can rebuild its index."""
+        spaces = {segment.space for segment in needed.unknown}
+        known = {chunk.key for chunk in needed.chunks if chunk.space in spaces}
+        keys = (key for space in sorted(spaces) for key in map(key_in, self._files.names(prefix=f"{space}/")) if key)
+        strays = (Chunk(space=key[0], digest=key[1], size=0, incarnation="") for key in keys if key not in known)
+        return [replace(chunk, size=len(content)) for chunk in strays if (content := self._read(chunk))]
 
     def lacking(self, wanted: Sequence[Chunk], progress: Progress) -> list[Chunk]:
         """The chunks whose files are absent or damaged."""
@@ -67,7 +99,7 @@ class BackupChunks:
             _failing(copy, batch, progress)
 
     def keep_only(self, wanted: Iterable[Chunk]) -> None:
-        for name in self._files.names() - set(map(_name, wanted)):
+        for name in set(self._files.names()) - set(map(_name, wanted)):
             self._files.delete(name)
 
     def _read(self, chunk: Chunk) -> bytes | None:

@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 from orch.model.errors import Unavailable
 from orch.rundata.core import marker
-from orch.rundata.core.protocol import BucketSettings
+from orch.rundata.core.protocol import BucketSettings, Listed
 from orch.rundata.disk import DRAFT, MISWRITTEN
 from orch.rundata.shared_directory import SharedDirectory
 
@@ -136,6 +136,19 @@ class Bucket:
             return
         with self._cloud() as store, suppress(FileNotFoundError):
             store.delete(name)
+
+    def page(self, after: str, count: int) -> list[Listed]:
+        if self._directory is not None:
+            listed = self._directory.page(after, count)
+        else:
+            with self._cloud() as store:
+                found = next(iter(store.list(offset=after or None, chunk_size=count)), [])
+            listed = [
+                Listed(name=one["path"], size=one["size"], time=one["last_modified"].timestamp()) for one in found
+            ]
+        if not listed:
+            self._check_marker()
+        return listed
 
     def room(self) -> int:
         """The bytes that may still be written."""

@@ -4,21 +4,25 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from itertools import islice
 from pathlib import Path
 from typing import Final, Protocol, final
 
 from orch.model.errors import DiskFull, StorageError
 from orch.platform import disk, users
+from orch.rundata.core.protocol import Listed
 
 RESERVED_BYTES = 1 << 30
 """Free space that chunks leave for the Raft log and snapshots."""
 DRAFT: Final = ".draft"
 DRAFT_SECONDS: Final = 3600.0
 MISWRITTEN: Final = "reading back gave other bytes than were written"
+_CHUNK_DIRECTORY: Final = re.compile(r"[0-9]+-[^/]+/([0-9a-f]{2}/)?")
 
 
 class Objects(Protocol):
@@ -33,6 +37,9 @@ class Objects(Protocol):
     def has(self, name: str) -> bool: ...
 
     def delete(self, name: str) -> None: ...
+
+    def page(self, after: str, count: int) -> list[Listed]:
+        """The objects whose names follow `after`, in order."""
 
 
 @final
@@ -80,17 +87,36 @@ class ChunkDirectory:
         except OSError as error:
             raise StorageError(f"cannot delete run data in {self._root}: {error.strerror}") from None
 
-    def names(self) -> set[str]:
-        """Also removes the drafts that a crash has left."""
-        names = set()
-        for directory, _, files in os.walk(self._root):
-            prefix = Path(directory).relative_to(self._root).as_posix()
-            for file in files:
-                if file.endswith(DRAFT):
-                    _remove_if_old(Path(directory, file))
-                else:
-                    names.add(f"{prefix}/{file}")
-        return names
+    def page(self, after: str, count: int) -> list[Listed]:
+        listed = (self._listed(name) for name in self.names(after))
+        return list(islice(filter(None, listed), count))
+
+    def _listed(self, name: str) -> Listed | None:
+        with self._listing():
+            status = (self._root / name).stat()
+            return Listed(name=name, size=status.st_size, time=status.st_mtime)
+        return None
+
+    def names(self, after: str = "", prefix: str = "") -> Iterator[str]:
+        """The names that follow `after`, in order. Also removes the drafts that a crash has left among the chunks."""
+        names = []
+        with self._listing(), os.scandir(self._root / prefix) as entries:
+            names = [prefix + entry.name + "/" * entry.is_dir(follow_symlinks=False) for entry in entries]
+        for name in sorted(name for name in names if name > after or (name.endswith("/") and after.startswith(name))):
+            if name.endswith("/"):
+                yield from self.names(after, name) if _CHUNK_DIRECTORY.fullmatch(name) else ()
+            elif not name.endswith(DRAFT):
+                yield name
+            elif prefix:
+                _remove_if_old(self._root / name)
+
+    @contextmanager
+    def _listing(self) -> Iterator[None]:
+        try:
+            with suppress(FileNotFoundError, NotADirectoryError):
+                yield
+        except OSError as error:
+            raise StorageError(f"cannot read run data in {self._root}: {error.strerror}") from None
 
     def room(self) -> int:
         """The bytes that may still be written; negative below the reserve."""

@@ -82,6 +82,10 @@ class Remote:
         """The job's manifests, also if only history has the job."""
         return self.call(protocol.DESCRIBE, protocol.Describe(job=self._job, successor=successor))
 
+    def folded_records(self) -> list[DataRecord]:
+        """See `protocol.FOLDED`."""
+        return self.call(protocol.FOLDED, protocol.Describe(job=self._job))
+
     def commit(self, *records: DataRecord, alloc_id: str = "") -> None:
         """Raises: ChunksMissing; BadRequest past the quota; Conflict if a later attempt has taken over."""
         self.call(protocol.COMMIT, protocol.Commit(job=self._job, records=records, alloc_id=alloc_id))

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, final
 from orch.model.errors import StorageError
 from orch.platform import disk, users
 from orch.rundata.core import marker
+from orch.rundata.core.protocol import Listed
 from orch.rundata.disk import DRAFT, ChunkDirectory, make_private_directory, verify_draft
 
 if TYPE_CHECKING:
@@ -74,6 +75,9 @@ class SharedDirectory:
                 store.delete(name)
         except OSError as error:
             raise StorageError(f"cannot delete run data in {self._root}: {error.strerror}") from None
+
+    def page(self, after: str, count: int) -> list[Listed]:
+        return self._space.page(after, count)
 
     def room(self) -> int:
         """The bytes that may still be written."""

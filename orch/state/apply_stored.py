@@ -30,7 +30,7 @@ from orch.model.stored import (
     Part,
     is_restorable,
 )
-from orch.state import stored
+from orch.state import apply_segments, stored
 from orch.state.apply_multiregion import overflow_of
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
@@ -45,6 +45,7 @@ _ADVICE: Final = "purge finished jobs with `orch job stop -purge`, or have the l
 
 def reserve_chunks(command: ChunksReserve, view: Snapshot, *, into: Tables) -> None:
     """Add the new chunks, and restart the time until the deletion of the unused chunks."""
+    apply_segments.renew_members(command, view, into=into)
     now = stored.clock(view)
     for digest, size in command.chunks:
         chunk = into.data_chunks.rows.get((command.space, digest))
@@ -119,11 +120,13 @@ def _admit(record: DataRecord, command: DataCommit, view: Snapshot, *, into: Tab
         _drop([known], "discarded", view, into=into)  # a rank stores its last files again after a restart
     if record.kind == "generation" and record.part and _is_overtaken(record.owner, record.part, into):
         return None
-    for digest in record.digests:
+    for digest in record.row_digests:
         chunk = into.data_chunks.rows.get((record.space, digest))
         if chunk is None or chunk.create_index > command.checked_index:
             raise ChunksMissing(f"chunk {digest.hex()[:16]} was deleted before its commit: send the data again")
+    apply_segments.check_members(record, command.checked_index, view)
     _add(record, view, into=into)
+    apply_segments.note_checked(record, into=into)
     return record
 
 
@@ -173,8 +176,9 @@ def sweep(command: DataSweep, view: Snapshot, *, into: Tables) -> None:
         record = into.data_records.rows.get(record_key)
         if record is not None and record.index <= command.decided_index:
             _drop([record], "discarded", view, into=into)
+    apply_segments.sweep_members(command, view, into=into)
     for key in command.chunks:
-        chunk = into.data_chunks.rows.get(key)
+        chunk = None if into.may_have_twins(key[0]) else into.data_chunks.rows.get(key)
         if chunk is not None and not chunk.references and chunk.modify_index <= command.decided_index:
             into.data_chunks.delete(key)
             if chunk.is_in_bucket:
@@ -231,6 +235,9 @@ def carry_over(before: Snapshot, view: Snapshot, rewound: Collection[Owner] = ()
     the restore can be undone.
     """
     now = max(stored.clock(before), stored.clock(view))
+    shared_spaces = stored.spaces(before) & stored.spaces(view)
+    if stored.segments(before) or stored.segments(view):
+        now += 1  # of two twins, the newer pin then tells which object the cluster had
     if now:
         into.data_clock.put(now)
     for key, chunk in stored.chunks(before).items():
@@ -242,6 +249,7 @@ def carry_over(before: Snapshot, view: Snapshot, rewound: Collection[Owner] = ()
         elif before.cluster_id == view.cluster_id or not _may_be_unsent(chunk):
             located = replace(restored, incarnation=chunk.incarnation, is_in_bucket=chunk.is_in_bucket)
             into.data_chunks.put(replace(located, pin_clock=now, modify_index=view.index))
+    apply_segments.carry_segments(before, shared_spaces, view, into=into)
     needed = {chunk.name for chunk in into.data_chunks.rows.values() if chunk.is_in_bucket}
     for name in tuple(into.data_garbage.rows):
         into.data_garbage.delete(name)
@@ -326,10 +334,11 @@ def _count(record: DataRecord, step: int, hold: Hold, view: Snapshot, *, into: T
     """Add or remove a record's references, and the bytes that only this record needs."""
     live_step = 0 if record.is_history else step
     usage = _usage(record.namespace, into)
-    total = usage.total + step * len(record.content.inline)
-    live = usage.live + live_step * len(record.content.inline)
+    total, live = apply_segments.count_members(record, step, hold, view, into=into) if record.spans else (0, 0)
+    total += usage.total + step * len(record.content.inline)
+    live += usage.live + live_step * len(record.content.inline)
     now = stored.clock(view)
-    for digest in record.digests:
+    for digest in record.row_digests:
         old = into.data_chunks.rows[record.space, digest]
         new = replace(
             old,

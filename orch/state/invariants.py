@@ -8,7 +8,9 @@ from orch.model import alloc as allocs
 from orch.model.alloc import Allocation
 from orch.model.history import GroupSummary
 from orch.model.named_data import OWNER_PREFIX
-from orch.model.stored import GARBAGE, ChunkKey
+from orch.model.segments import LAYOUTS, STRIDE, Place, Use
+from orch.model.spans import places_of
+from orch.model.stored import GARBAGE, Chunk
 from orch.state import named_data, stored
 from orch.state.snapshot import Snapshot
 from orch.state.status import BIN, job_status
@@ -32,20 +34,30 @@ def check_state(tables: Tables, view: Snapshot) -> None:
 def check_run_data(view: Snapshot) -> None:
     """Assert that the reference counts and the namespaces' usage follow from the records."""
     chunks = stored.chunks(view)
+    segments = stored.segments(view).values()
+    uses: dict[tuple[str, Place], tuple[Chunk | Use, int]] = {key: (row, row.size) for key, row in chunks.items()}
+    assert {segment.space for segment in segments} == set(view.rows(LAYOUTS)), "each space with segments has a layout"
+    for segment in segments:
+        assert segment.cohorts and segment.index_key in chunks, f"segment {segment.id} is empty, or has no index object"
+        sizes = dict(enumerate(segment.sizes, segment.id * STRIDE))
+        for cohort in segment.cohorts:
+            addresses = segment.addresses(cohort.mask)
+            assert cohort.size == sum(map(sizes.__getitem__, addresses)), f"segment {segment.id} has a wrong size"
+            uses.update(((segment.space, address), (cohort.use, sizes.pop(address))) for address in addresses)
     for with_history in (True, False):
-        references: Counter[ChunkKey] = Counter()
+        references: Counter[tuple[str, Place]] = Counter(segment.index_key for segment in segments)
         usage: Counter[str] = Counter()
         for record in stored.records(view).values():
             if record.is_history and not with_history:
                 continue
             usage[record.namespace] += len(record.content.inline)
-            for key in ((record.space, digest) for digest in record.digests):
-                assert key in chunks, f"record {record.key} needs the deleted chunk {key[1].hex()}"
-                usage[record.namespace] += 0 if key in references else chunks[key].size
+            for key in ((record.space, place) for place in places_of(record)):
+                assert key in uses, f"record {record.key} needs the deleted chunk {key}"
+                usage[record.namespace] += 0 if key in references else uses[key][1]
                 references[key] += 1
-        for key, chunk in chunks.items():
-            counted = chunk.references if with_history else chunk.live_references
-            assert counted == references[key], f"{chunk.name} counts {counted} of {references[key]} references"
+        for key, (use, _) in uses.items():
+            counted = use.references if with_history else use.live_references
+            assert counted == references[key], f"{key} counts {counted} of {references[key]} references"
         shown = stored.usage(view, with_history=with_history)
         assert shown == usage, f"the usage is {dict(shown)}, and the records need {dict(usage)}"
     for chunk in chunks.values() if view.rows(GARBAGE) else ():

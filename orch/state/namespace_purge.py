@@ -17,6 +17,7 @@ from orch.model.errors import short_list
 from orch.model.job import DEAD
 from orch.model.job_history import HISTORY
 from orch.model.run_data import OWN_VARIABLE_KEY, variable_path
+from orch.model.segments import LAYOUTS, SEGMENTS
 from orch.model.usage import NONE
 from orch.state import apply_stored, job_history, named_data
 from orch.state.jobs import remove_job
@@ -33,7 +34,9 @@ EXEMPT: Final[Mapping[str, str]] = {
     "variables": "a run's own variable goes with its job, and a namespace that has others cannot be deleted",
     **dict.fromkeys(("host_volumes", "csi_volumes"), "a namespace that has any cannot be deleted"),
     **dict.fromkeys(("namespace_usage", "daily_usage"), "totals are kept, and renamed when a namesake is created"),
-    **dict.fromkeys((stored.RECORDS, stored.CHUNKS, stored.USAGE), "reference counts decide when the bytes go"),
+    **dict.fromkeys(
+        (stored.RECORDS, stored.CHUNKS, stored.USAGE, SEGMENTS, LAYOUTS), "reference counts decide when the bytes go"
+    ),
     HISTORY: "a row stays as an empty tombstone until its archived pieces are deleted",
     "purged_allocs": "they hold a node's capacity until their tasks have exited",
 }

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from orch.model import named_data, stored
+from orch.model import named_data, segments, stored
 from orch.model.alloc import Allocation
 from orch.model.codec import pack, unpack
 from orch.model.command_base import IdempotencyRecord
@@ -116,6 +116,8 @@ ROWS: Final[Mapping[str, Any]] = {
     stored.CHUNKS: tuple[stored.Chunk, ...],
     stored.USAGE: tuple[stored.DataUsage, ...],
     stored.GARBAGE: tuple[str, ...],
+    segments.SEGMENTS: tuple[segments.Segment, ...],
+    segments.LAYOUTS: tuple[segments.Layout, ...],
     stored.CLOCK: tuple[int, ...],
     "receipts": tuple[IdempotencyRecord, ...],
 }

@@ -28,6 +28,7 @@ from orch.model.security import (
     RootKey,
     StoredVariable,
 )
+from orch.model.segments import Segment
 from orch.model.service import ServiceRegistration
 from orch.model.stored import Chunk, DataRecord, Owner
 from orch.model.usage import DailyUsage, NamespaceUsage
@@ -452,7 +453,13 @@ class Snapshot(VolumeQueries):
         return self._tables.unfinished_chunks.find(space)
 
     def unfinished_bytes(self, space: str) -> int:
-        return self._tables.unfinished_bytes.total(space)
+        return self._tables.unfinished_bytes.total(space) + self._tables.unfinished_member_bytes.total(space)
+
+    def data_segments(self, space: str) -> tuple[Segment, ...]:
+        return self._tables.segments_by_space.find(space)
+
+    def restored_segments(self, space: str) -> tuple[Segment, ...]:
+        return self._tables.restored_segments.find(space)
 
     def kept_histories(self, namespace: str) -> tuple[JobHistory, ...]:
         return self._tables.kept_histories.find(namespace)

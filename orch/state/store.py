@@ -14,7 +14,7 @@ from orch.model import command_csi as csi
 from orch.model import command_history as history
 from orch.model import command_quota as quota
 from orch.model import command_restore as restore
-from orch.model import federation, multiregion, named_data, stored
+from orch.model import federation, multiregion, named_data, segments, stored
 from orch.model.bundle import ViewDelta
 from orch.model.codec import parts_of
 from orch.model.command import Command, Event, Together
@@ -37,6 +37,7 @@ from orch.state import (
     apply_plans,
     apply_quotas,
     apply_security,
+    apply_segments,
     apply_stored,
     job_history,
     notifications,
@@ -136,6 +137,8 @@ HANDLERS: Final[Mapping[type[Command], Callable[..., None]]] = {
     stored.ChunksReserve: apply_stored.reserve_chunks,
     stored.DataCommit: apply_stored.commit_records,
     stored.DataSweep: apply_stored.sweep,
+    segments.SegmentCreate: apply_segments.create_segment,
+    segments.SegmentsMark: apply_segments.mark_segments,
     named_data.DataVersionCreate: apply_named.create_version,
     named_data.DataVersionsDelete: apply_named.delete_versions,
     named_data.DataTagUpdate: apply_named.update_tag,

@@ -12,6 +12,8 @@ from orch.model.arrays import holds_items, is_array
 from orch.model.errors import NotFound
 from orch.model.generations import FROM_LEVEL, Room, by_preference, by_slot, kept
 from orch.model.job import DEAD
+from orch.model.segments import LAYOUTS, SEGMENTS, Segment
+from orch.model.spans import masks_in
 from orch.model.stored import (
     CHUNKS,
     CLOCK,
@@ -44,7 +46,27 @@ def records(state: Snapshot) -> Mapping[RecordKey, DataRecord]:
 
 
 def chunks(state: Snapshot) -> Mapping[ChunkKey, Chunk]:
+    """Only the chunks that have rows. A server's `ChunkIndex` finds all chunks."""
     return state.rows(CHUNKS)
+
+
+def segments(state: Snapshot) -> Mapping[int, Segment]:
+    return state.rows(SEGMENTS)
+
+
+def layout(state: Snapshot, space: str) -> int:
+    """See `Layout`; 0 for a space without segments."""
+    row = state.rows(LAYOUTS).get(space)
+    return 0 if row is None else int(row.index)
+
+
+def spaces(state: Snapshot) -> set[str]:
+    """The spaces that have chunks."""
+    return {space for space, _ in chunks(state)}.union(state.rows(LAYOUTS))
+
+
+def uses_bucket(state: Snapshot) -> bool:
+    return any(one.is_in_bucket for rows in (segments(state), chunks(state)) for one in rows.values())
 
 
 def clock(state: Snapshot) -> int:
@@ -175,8 +197,11 @@ def item_records(state: Snapshot, owner: Owner) -> list[DataRecord]:
 def size_of(state: Snapshot, job_records: Iterable[DataRecord]) -> int:
     """The bytes that these records need, each chunk counted once."""
     keys: set[ChunkKey] = set()
+    masks: dict[int, int] = {}
     size = 0
     for record in job_records:
-        keys.update((record.space, digest) for digest in record.digests)
+        keys.update((record.space, digest) for digest in record.row_digests)
+        masks.update((at, mask | masks.get(at, 0)) for at, mask in masks_in(record.spans).items())
         size += len(record.content.inline)
-    return size + sum(chunks(state)[key].size for key in keys)
+    size += sum(row.size for key in keys if (row := chunks(state).get(key)))
+    return size + sum(segment.size_of(mask) for at, mask in masks.items() if (segment := segments(state).get(at)))

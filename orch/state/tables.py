@@ -7,7 +7,7 @@ from itertools import repeat
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeVar, final
 
-from orch.model import named_data, stored
+from orch.model import named_data, segments, stored
 from orch.model.alloc import Allocation
 from orch.model.command_base import IdempotencyRecord
 from orch.model.deployment import Deployment
@@ -333,6 +333,17 @@ class Tables:
         self.data_usage: Table[str, stored.DataUsage] = Table(stored.USAGE, attrgetter("namespace"), journal)
         self.data_garbage: Table[str, str] = Table(stored.GARBAGE, str, journal)
         self.data_clock: Table[str, int] = Table(stored.CLOCK, lambda _: stored.CLOCK, journal)
+        space = attrgetter("space")
+        self.data_layouts: Table[str, segments.Layout] = Table(segments.LAYOUTS, space, journal)
+        self.data_segments: Table[int, segments.Segment] = Table(segments.SEGMENTS, attrgetter("id"), journal)
+        self.segments_by_space = self.data_segments.by(space)
+        self.restored_segments = self.data_segments.by(lambda one: one.space if one.condition == "restored" else None)
+        self.unfinished_member_bytes = ValueSum(self.data_segments, space, attrgetter("unfinished_bytes"))
+        self.data_segments.notify(self.unfinished_member_bytes)
+
+    def may_have_twins(self, space: str) -> bool:
+        """Then nothing is deleted in the space, because an unused chunk may hold the object of its used twin."""
+        return bool(self.restored_segments.count(space))
 
     def _add_indexes(self) -> None:
         of_job, is_live = attrgetter("namespace", "job_id"), lambda r: not r.is_terminal

@@ -250,7 +250,8 @@ def _over_quota(
     rows = histories(state)
     only_history: Counter[str] = stored.usage(state) - stored.usage(state, with_history=False)
     for namespace, queue in _by_namespace(item for item in items if not item.is_pending).items():
-        if limit := policy_of(state.namespace(namespace)).max_stored_bytes:
+        limit = policy_of(state.namespace(namespace)).max_stored_bytes
+        if limit and not state.restored_segments(stored.space_of(state, namespace)):  # twins count twice until merged
             shared = max(_total(queue) - only_history[namespace], 0)
             excess = _total(queue) - (limit - run_data.get(namespace, 0) + shared)
             movable = [item for item in queue if not rows[item.key].is_kept]

@@ -61,13 +61,10 @@ class ArchivedJob:
         await _recall_from_node(self._pieces, self._row)
         state = self._backend.state()
         needed = {record.key: record for ranks in stored.needed_generations(state, key) for record in ranks}
-        records = tuple(needed.values())
-        records += tuple(stored.item_records(state, key))
-        rows = stored.chunks(state)
-        sizes = {digest: rows[self._space, digest].size for record in records for digest in record.digests}
+        records, sizes = await self._store.index.unfold([*needed.values(), *stored.item_records(state, key)])
         if records:
             await self._put_chunks(sizes)
-            listing = _Generations(records=records, sizes=tuple(sizes.items()))
+            listing = _Generations(records=tuple(records), sizes=tuple(sizes.items()))
             await self._put_listing(f"{self._prefix}/generations", listing)
         return bool(records)
 

@@ -21,16 +21,15 @@ async def checkpoint_bytes(backend: Backend, key: HistoryKey) -> int:
     generations = stored.newest_generations(backend.state(), key)
     space = stored.space_of(backend.state(), key[0])
     store = backend.run_data.contents.blocking(space)
+    records, sizes = await backend.run_data.index.unfold([record for ranks in generations for record in ranks])
 
     def unneeded() -> set[bytes]:
-        digests = {digest for ranks in generations for record in ranks for digest in split_digests(record.needs)}
+        digests = {digest for record in records for digest in split_digests(record.needs)}
         return digests.difference(
             *(chunks_of(_outputs(store, generation).stored_entries) for generation in generations)
         )
 
-    digests = await asyncio.to_thread(unneeded)
-    rows = stored.chunks(backend.state())
-    return sum(rows[space, digest].size for digest in digests if (space, digest) in rows)
+    return sum(map(sizes.__getitem__, await asyncio.to_thread(unneeded)))
 
 
 async def drop_checkpoints(backend: Backend, key: HistoryKey) -> None:

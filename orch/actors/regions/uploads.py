@@ -20,7 +20,6 @@ from orch.rundata.core import protocol
 from orch.rundata.core.chunks import SMALL_BYTES
 from orch.rundata.server.store import RunDataStore
 from orch.rundata.wire import Address, Header, Link, Unreachable
-from orch.state import stored
 from orch.state.snapshot import Snapshot
 
 BLOB_NAMES: Final = "overflow.blobs"
@@ -31,6 +30,7 @@ RESERVE: Final = "overflow.reserve"
 CHUNK: Final = "overflow.chunk"
 COMMIT: Final = "overflow.commit"
 OPERATIONS: Final = frozenset({BLOB_NAMES, BLOB_PUT, BLOB_COMMIT, ACCESS, RESERVE, CHUNK, COMMIT})
+MANIFESTS: Final = ("input", "resume")
 MAX_BLOB_CHUNKS: Final = 2
 """A blob of an upload was the body of one request."""
 
@@ -43,11 +43,10 @@ async def copy_upload(
 ) -> None:
     """Send what the other region lacks. `ports` are the API ports of that region. Raises: OrchError."""
     owner = await store.owner(job)
-    records = state().data_records(owner)
-    manifests = [record for record in records if record.kind in ("input", "resume")]
+    uploaded = [one for one in state().data_records(owner) if one.kind in MANIFESTS or one.name.startswith("part-")]
+    records, sizes = await store.index.unfold(uploaded)
+    manifests = [record for record in records if record.kind in MANIFESTS]
     parts = [record for record in records if record.name.startswith("part-")]
-    rows = stored.chunks(state())
-    sizes = {digest: rows[record.space, digest].size for record in manifests + parts for digest in record.digests}
     with closing(_ChunkSender(store, sizes, send, ports)) as chunks:
         if parts:
             details = (await send(BLOB_NAMES, "", b"")).details
@@ -117,7 +116,7 @@ async def receive_upload(store: RunDataStore, operation: str, message: Message) 
         await store.ask(protocol.PUT, transfer)
     elif operation == COMMIT:
         records = tuple(replace(record, is_upload=True) for record in unpack(message.request, list[DataRecord]))
-        if any(record.kind not in ("input", "resume") for record in records):
+        if any(record.kind not in MANIFESTS or record.spans or record.fingerprint for record in records):
             raise NotFound("another region commits only the upload of a run")
         await store.ask(protocol.COMMIT, protocol.Commit(job=job, records=records))
     elif not message.goal.startswith("part-"):

@@ -18,6 +18,7 @@ SERVER: Final = {
     "nomad.orch.run_data.failing": "1 while this server cannot repair, verify or delete run data",
     "nomad.orch.run_data.damaged_copies": "damaged copies of run data that this server has found since its start",
     "nomad.orch.run_data.lost_records": "uploads, checkpoints and results of which this server has found no copy",
+    "nomad.orch.run_data.orphan_bytes": "bytes of objects in the bucket that this cluster does not know, on the leader",
     "nomad.orch.disk_full": "1 while this server rejects writes because its disk is full",
     "nomad.orch.loop_lag": "ms by which the server's event loop was late, sampled four times a second",
     "nomad.orch.overload.rejected": "requests that this server could not start in time, by class and namespace",

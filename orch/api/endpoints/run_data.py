@@ -27,7 +27,7 @@ from orch.model.generations import StoredGeneration, by_slot, listed
 from orch.model.item_records import IN_MANIFEST
 from orch.model.record import Record
 from orch.model.run_summary import shortened_command
-from orch.model.stored import DIGEST_BYTES, INPUT_NAME, Content, DataRecord, Generation, split_digests
+from orch.model.stored import DIGEST_BYTES, INPUT_NAME, Content, DataRecord, Generation
 from orch.model.work import WorkClass
 from orch.rundata.core import manifest as manifests
 from orch.rundata.core import protocol
@@ -91,11 +91,12 @@ async def list_generations(server: Server, query: Query) -> Any:
     state = server.state()
     if state.job(*job) is None and collected_job(state, *job) is None:
         raise NotFound("job not found")
-    rows = stored.chunks(state)
 
     def size_of(generation: Generation) -> int:
-        keys = {(record.space, digest) for record in generation for digest in split_digests(record.needs)}
-        return sum(chunk.size for key in keys if (chunk := rows.get(key)))
+        """Without the manifests."""
+        inline = sum(len(record.content.inline) for record in generation)
+        chunked = {record.content for record in generation if record.content.chunks}
+        return max(stored.size_of(state, generation) - inline - sum(content.size for content in chunked), 0)
 
     def listing() -> object:
         slots = by_slot(data.generations) or [[]]
@@ -117,7 +118,7 @@ async def _without_edits(server: Server, generation: Generation) -> Generation:
         content = record.content
         with suppress(DataLost, NotFound):  # the caller gets the same error, if it needs this generation
             content = await server.run_data.on_thread(hide, content, await server.run_data.contents.read(record))
-        records.append(replace(record, content=content, needs=b""))
+        records.append(replace(record, content=content, needs=b"", spans=b"", fingerprint=b""))
     return tuple(records)
 
 
@@ -234,7 +235,8 @@ async def get_chunk(server: Server, query: Query, request: web.Request) -> web.S
 class RunDataServer(Record):
     """One server's copies. `lacking_bytes` are being copied from other servers.
 
-    `fallback_bytes` took a slower path through the server in the last hour.
+    `fallback_bytes` took a slower path through the server in the last hour. The leader counts `orphan_bytes`:
+    objects in the bucket that no chunk has.
     """
 
     id: int
@@ -244,6 +246,7 @@ class RunDataServer(Record):
     is_migrating: bool
     error: str
     fallback_bytes: int
+    orphan_bytes: int
 
 
 class RunDataHealth(Record):
@@ -283,6 +286,7 @@ async def run_data_health(server: Server, query: Query) -> Any:
             is_migrating=status.is_migrating,
             error=status.error if acl.allows_level("operator", "read") else "",
             fallback_bytes=status.fallback_bytes,
+            orphan_bytes=status.orphan_bytes,
         )
         for status in statuses
     ]

@@ -111,11 +111,12 @@ async def _files_of(server: Server, job: Job, head: Head, reader: _Reader) -> li
         if record is None:
             raise _damaged(job)
         _check_size(record.content.size)
+        _, sizes = await server.run_data.index.unfold([record])
         data = await server.run_data.contents.read(record)
 
         def parse() -> dict[int, list[Entry]]:
             manifest = manifests.decode(data)
-            if not set(record.digests).issuperset(manifests.chunks_of(manifest.entries)):  # a task wrote this blob
+            if not set(sizes).issuperset(manifests.chunks_of(manifest.entries)):  # a task wrote this blob
                 raise _damaged(job)
             return outputs_by_item(manifest, declared_outputs(job.meta))
 

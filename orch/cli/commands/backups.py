@@ -14,9 +14,11 @@ from orch.cli.failure import Failure
 from orch.cli.render import size
 from orch.client import api
 from orch.model.errors import NotFound
-from orch.model.stored import CHUNKS, Chunk
+from orch.model.segments import INDEX_SPACE, SEGMENTS, STRIDE
+from orch.model.stored import CHUNKS, RECORDS, Chunk
 from orch.platform import disk
-from orch.rundata.backup import MARKER, SNAPSHOT, BackupChunks, Remotes, pin
+from orch.rundata.backup import MARKER, SNAPSHOT, BackupChunks, Needed, Remotes, pin
+from orch.rundata.core.rules import lost_records
 from orch.runs.transfers import OUTAGE_SECONDS, Meter, open_store
 
 
@@ -46,27 +48,36 @@ def _save(call: Call, directory: Path, *, is_pinned: bool) -> int:
     previous = read_snapshot(str(directory / SNAPSHOT))[1] if (directory / SNAPSHOT).exists() else tables
     if _cluster_ids(previous) - _cluster_ids(tables):
         raise Failure(f"Error: {directory} holds the backup of another cluster; name a new directory")
-    needed = _needed(tables)
-    with _remotes(call, needed) as remotes:
-        if is_pinned:
-            pin(remotes, needed)
-        with Meter("Verifying the backup", _bytes(needed)) as meter:
-            wanted = files.lacking(needed, meter.advance)
-        with Meter("Saving run data", _bytes(wanted)) as meter:
-            lost = files.download(remotes, wanted, meter.advance)
-    lost_keys = {chunk.key for chunk in lost}
-    report.warn_of_missing(call, tables, lost_keys)
-    if lost_keys - {chunk.key for chunk in _needed(previous)}:
+    index_objects = [row for row in tables.get(CHUNKS, ()) if row.references and row.space == INDEX_SPACE]
+    with _remotes(call, tables) as remotes:
+        if index_objects:
+            _copy(files, remotes, index_objects, "the index", is_pinned=is_pinned)
+        needed, unknown = files.needed(tables)
+        wanted, lost = _copy(files, remotes, needed, "run data", is_pinned=is_pinned)
+    report.warn_of_missing(call, lost_records(tables.get(RECORDS, ()), lost, unknown))
+    if lost and {chunk.key for chunk in lost} - {chunk.key for chunk in files.needed(previous).chunks}:
         raise Failure(
             f"Error: the cluster has lost run data, so the previous backup in {directory} is kept. "
             "Restore that backup, or save to a new directory"
         )
     draft.replace(directory / SNAPSHOT)
     disk.sync_directory(directory)
-    files.keep_only(needed)
+    files.keep_only([*needed, *files.strays(Needed(needed, unknown))])
     total = size(_bytes(needed) - _bytes(lost))
     call.say(f"Saved the backup in {directory}: {total} of run data, {size(_bytes(wanted) - _bytes(lost))} of it new")
     return 2 if lost else 0
+
+
+def _copy(
+    files: BackupChunks, remotes: Remotes, needed: Sequence[Chunk], what: str, *, is_pinned: bool
+) -> tuple[list[Chunk], list[Chunk]]:
+    """Returns the chunks that the backup lacked, and those of them that the cluster has lost."""
+    if is_pinned:
+        pin(remotes, needed)
+    with Meter("Verifying the backup", _bytes(needed)) as meter:
+        wanted = files.lacking(needed, meter.advance)
+    with Meter(f"Saving {what}", _bytes(wanted)) as meter:
+        return wanted, files.download(remotes, wanted, meter.advance)
 
 
 @command(
@@ -85,19 +96,28 @@ def restore(call: Call) -> int:
     with call.trying("Error: cannot restore the backup"), _locked(directory, may_create=False):
         _, tables = read_snapshot(str(directory / SNAPSHOT))
         snapshot = (directory / SNAPSHOT).read_bytes()
-        needed = _needed(tables)
+        needed, unknown = files.needed(tables)
         with Meter("Verifying the backup", _bytes(needed)) as meter:
             damaged = {chunk.key for chunk in files.lacking(needed, meter.advance)}
         if damaged:
             call.warn(f"Chunks that are missing or damaged in {directory}: {len(damaged)} of {len(needed)}")
-        with _remotes(call, needed) as remotes:
+        with _remotes(call, tables) as remotes:
             if not call.on("dry-run"):
                 pin(remotes, needed)
             plan = report.preview(call, snapshot)
             missing = set(plan.missing)
+            unseen = {segment.id for segment in tables.get(SEGMENTS, ()) if segment.index_key in missing}
+            missing.update(chunk.key for chunk in needed if chunk.address // STRIDE in unseen)
             wanted = [chunk for chunk in needed if chunk.key in missing and chunk.key not in damaged]
+            wanted += files.strays(Needed(needed, unknown))
+            lost = [chunk for chunk in needed if chunk.key in missing and chunk.key in damaged]
             report.warn_of_stops(call, tables)
-            report.warn_of_missing(call, tables, missing & damaged)
+            report.warn_of_missing(call, lost_records(tables.get(RECORDS, ()), lost))
+            if unknown:
+                call.warn(
+                    "The backup lacks a part of the index of run data. If the cluster lacks that part too, the servers "
+                    "rebuild it from the manifests; `orch status` then names any run data that is missing"
+                )
             report.warn_of_newer(call, plan)
             report.warn_of_regions(call, plan)
             if not (wanted and plan.is_store_unused):
@@ -109,7 +129,7 @@ def restore(call: Call) -> int:
                     files.upload(remotes, wanted, meter.advance)
                 call.send(api.put_operator_snapshot(snapshot))
                 call.say(f"Restored the backup, and sent {size(_bytes(wanted))} of run data")
-    return 2 if missing & damaged else 0
+    return 2 if lost else 0
 
 
 @command("[options]")
@@ -159,20 +179,16 @@ def _locked(directory: Path, *, may_create: bool) -> Iterator[None]:
 
 
 @contextmanager
-def _remotes(call: Call, needed: Sequence[Chunk]) -> Iterator[Remotes]:
+def _remotes(call: Call, tables: report.Rows) -> Iterator[Remotes]:
     with ExitStack() as stack:
         yield {
             space: stack.enter_context(open_store(call.client, ("", ""), OUTAGE_SECONDS, space=space))
-            for space in {chunk.space for chunk in needed}
+            for space in {row.space for table in (CHUNKS, SEGMENTS) for row in tables.get(table, ())}
         }
 
 
 def _cluster_ids(tables: report.Rows) -> set[str]:
     return {row.cluster_id for row in tables.get("cluster_meta", ())}
-
-
-def _needed(tables: report.Rows) -> list[Chunk]:
-    return [chunk for chunk in tables.get(CHUNKS, ()) if chunk.references]
 
 
 def _bytes(chunks: Sequence[Chunk]) -> int:

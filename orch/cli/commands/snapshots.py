@@ -173,7 +173,7 @@ def restore(call: Call) -> None:
         except OrchError as error:  # a store that fails must not prevent the restore of the state
             call.warn(f"Cannot check the run data of the snapshot: {error}")
         else:
-            report.warn_of_missing(call, tables, plan.missing)
+            report.warn_of_missing(call, report.losses_in(tables, plan))
             report.warn_of_newer(call, plan)
             report.warn_of_regions(call, plan)
             report.warn_of_store(call, plan)

@@ -25,6 +25,7 @@ class RunDataServer(TypedDict, total=False):
     IsMigrating: bool
     Error: str
     FallbackBytes: int
+    OrphanBytes: int
 
 
 class LostRecord(TypedDict, total=False):

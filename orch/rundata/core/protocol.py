@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from enum import IntEnum
-from typing import Final
+from typing import Final, TypeVar
 
 from orch.model.method import Method
 from orch.model.record import Record
@@ -14,6 +15,12 @@ MAX_BATCH: Final = 2048
 """The most chunks that one message asks about."""
 FULL_BYTES: Final = 8 << 20
 """With less room, a disk rejects chunks."""
+
+T = TypeVar("T")
+
+
+def batches(items: Sequence[T], size: int = MAX_BATCH) -> Iterator[Sequence[T]]:
+    return (items[start : start + size] for start in range(0, len(items), size))
 
 
 class Done(Record):
@@ -238,6 +245,14 @@ class Survey(Record):
     """A copy that reads badly counts as present."""
 
 
+class Listed(Record):
+    """An object in a store. `time` is that of its last write, in seconds."""
+
+    name: str
+    size: int
+    time: float
+
+
 class LostRecord(Record):
     """A committed record with chunks that no store has."""
 
@@ -263,6 +278,8 @@ class RestorePreview(Record):
     """Sending run data before the restore claims the store, and so ends that problem."""
     federation: tuple[str, ...] = ()
     """The effects on revoked tokens and on other regions, as lines for the operator."""
+    losses: tuple[LostRecord, ...] = ()
+    """The records that need missing members of segments."""
 
 
 class CopyStatus(Record):
@@ -280,6 +297,7 @@ class CopyStatus(Record):
     error: str = ""
     lost: tuple[LostRecord, ...] = ()
     fallback_bytes: int = 0
+    orphan_bytes: int = 0
 
 
 # --- from nodes and from the API -------------------------------------------------------------------------------------
@@ -288,6 +306,10 @@ DESCRIBE: Final = Method("store.describe", Describe, JobData)
 FIND_INPUTS: Final = Method("store.find_inputs", FindInputs, list[InputFiles])
 RESERVE: Final = Method("store.reserve", Reserve, Reserved, for_leader=True)
 COMMIT: Final = Method("store.commit", Commit, Done, for_leader=True)
+FOLDED: Final = Method("store.folded", Describe, list[DataRecord])
+"""The job's manifests that have spans."""
+DOUBTED: Final = Method("store.doubted", bytes, list[int], for_leader=True)
+"""For some spans, the segments in which the leader does not vouch for all of those members."""
 CUT: Final = Method("store.cut", CutReport, CutOrder, for_leader=True)
 DISCARD: Final = Method("store.discard", Describe, Done, for_leader=True)
 DROP_UNFINISHED: Final = Method("store.drop_unfinished", Done, Done, for_leader=True)
@@ -302,6 +324,8 @@ GET: Final = Method("store.get", Transfer, bytes, is_bulk=True)
 COPY: Final = Method("store.copy", Copy, bytes)
 SURVEY: Final = Method("store.survey", Survey, list[int])
 SUSPECT: Final = Method("store.suspect", Locate, Done, for_leader=True)
-"""These objects of the bucket read badly, so an upload of equal content must not rely on them."""
+"""These chunks read badly or are lost, so an upload of equal content must not rely on them."""
+LIST: Final = Method("store.list", Locate, list[Listed])
+"""The files on a server's disk that have these digests."""
 STATUS: Final = Method("store.status", Done, CopyStatus)
 OLD_DIGESTS: Final = Method("store.old_digests", list[str], list[bytes])

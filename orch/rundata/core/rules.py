@@ -9,6 +9,8 @@ from orch.model.alloc import LOST
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.job import SYSBATCH, SYSTEM
 from orch.model.job_history import DIRECTORY, JobHistory
+from orch.model.segments import STRIDE, Segment, Use
+from orch.model.spans import masks_in
 from orch.model.stored import DIGEST_BYTES, Chunk, ChunkKey, DataRecord, DataSweep, JobKey, split_digests
 from orch.raft.messages import Change, ChangeKind
 from orch.rundata.core.chunks import CHUNK_BYTES
@@ -116,7 +118,7 @@ def groups_after(voters: Voters, change: Change) -> tuple[Voters, ...]:
     return ()
 
 
-def expiry(chunk: Chunk, delay: int, *, is_full: bool) -> int:
+def expiry(chunk: Chunk | Use, delay: int, *, is_full: bool) -> int:
     """The clock at which an unused chunk is deleted. A pin holds even on a full disk."""
     if chunk.hold == "upload":
         seconds = UPLOAD_SECONDS if is_full else max(delay, UPLOAD_SECONDS)
@@ -162,11 +164,47 @@ def plan_sweep(
     )
 
 
-def lost_records(records: Iterable[DataRecord], lost: Mapping[ChunkKey, int]) -> list[LostRecord]:
-    """The records that need any of the `lost` chunks, whose sizes are given."""
+def plan_member_sweep(segments: Iterable[Segment], *, clock: int, delay: int, is_full: bool) -> dict[Segment, int]:
+    """For each segment with unused members, the mask of those that have expired at this clock."""
+    masks = {}
+    for segment in segments:
+        if unused := [cohort for cohort in segment.cohorts if not cohort.use.references]:
+            masks[segment] = sum(one.mask for one in unused if expiry(one.use, delay, is_full=is_full) <= clock)
+    return masks
+
+
+def sweep_of(chunks: Sequence[Chunk], decided_index: int) -> DataSweep:
+    """The deletion of these rows and members."""
+    return DataSweep(
+        decided_index=decided_index,
+        chunks=tuple(chunk.key for chunk in chunks if not chunk.address),
+        members=tuple((chunk.address, chunk.name if chunk.is_in_bucket else "") for chunk in chunks if chunk.address),
+    )
+
+
+def lost_records(
+    records: Iterable[DataRecord], chunks: Iterable[Chunk], segments: Iterable[Segment] = ()
+) -> list[LostRecord]:
+    """The records that need any of these chunks, or any member of these segments."""
+    whole = {segment.id: segment for segment in segments}
+    rows: dict[ChunkKey, int] = {}
+    members: dict[int, list[Chunk]] = {}
+    for chunk in chunks:
+        if chunk.address:
+            members.setdefault(chunk.address // STRIDE, []).append(chunk)
+        else:
+            rows[chunk.key] = chunk.size
+
+    def lost_bytes(segment_id: int, mask: int) -> int:
+        if segment_id in whole:
+            return whole[segment_id].size_of(mask)
+        return sum(chunk.size for chunk in members.get(segment_id, ()) if mask >> chunk.address % STRIDE & 1)
+
     losses = []
-    for record in records if lost else ():
-        if size := sum(lost.get((record.space, digest), 0) for digest in record.digests):
+    for record in records if whole or rows or members else ():
+        size = sum(rows.get((record.space, digest), 0) for digest in record.row_digests)
+        size += sum(lost_bytes(segment_id, mask) for segment_id, mask in masks_in(record.spans).items())
+        if size:
             is_piece = record.job_id == DIRECTORY
             job_id = "" if is_piece else record.job_id
             kind = "history" if is_piece else record.kind

@@ -21,6 +21,8 @@ from orch.model.errors import (
     SystemFailure,
     Unavailable,
 )
+from orch.model.segments import INDEX_SPACE
+from orch.model.spans import masks_in
 from orch.model.stored import Chunk, ChunkKey
 from orch.options.server import RUN_DATA_ENDPOINT, RUN_DATA_KEY, RUN_DATA_REGION, RUN_DATA_URL
 from orch.raft.membership import members
@@ -29,6 +31,7 @@ from orch.rundata.core import chunks, protocol, rules
 from orch.rundata.disk import ChunkDirectory, Objects
 from orch.rundata.server.fallback import Fallback
 from orch.rundata.server.host import SURVEY_SECONDS, Host, Workers
+from orch.rundata.server.index import ChunkIndex, index_lost
 from orch.rundata.server.suspects import Suspects
 from orch.rundata.wire import Header, Link, Unreachable
 from orch.state import stored
@@ -56,6 +59,7 @@ class Copies:
         self.lost: dict[ChunkKey, Chunk] = {}
         self.suspects = Suspects(Path(settings.get("data_dir", "")) / "suspect-chunks", host.now)
         self.fallback = Fallback(host.now)
+        self.index = ChunkIndex(host, workers, Path(settings.get("data_dir", "")) / "chunk-index", self.get)
         self._host = host
         self._workers = workers
         self._settings = settings
@@ -69,6 +73,7 @@ class Copies:
         self._failed_peer = 0
 
     def close(self) -> None:
+        self.index.close()
         for link in self._links.values():
             link.close()
 
@@ -77,10 +82,16 @@ class Copies:
         return self.bucket().room() if self.has_bucket else self.disk.room()
 
     async def find(self, key: ChunkKey) -> Chunk | None:
-        """A chunk's row, also if another server has just reserved the chunk."""
-        if key not in stored.chunks(self._host.state()):
-            await self._host.read_barrier()
-        return stored.chunks(self._host.state()).get(key)
+        """A chunk, also if another server has just reserved the chunk."""
+        twins = await self._known(key) or await self._newest(key)
+        return twins[0] if twins else None
+
+    async def _known(self, key: ChunkKey) -> list[Chunk]:
+        return (await self.index.peek(key[0], [key[1]])).get(key[1], [])
+
+    async def _newest(self, key: ChunkKey) -> list[Chunk]:
+        await self._host.read_barrier()
+        return (await self.index.search(key[0], [key[1]], is_careful=True)).get(key[1], [])
 
     # --- for nodes and clients ---------------------------------------------------------------------------------------
 
@@ -99,27 +110,44 @@ class Copies:
 
     async def get(self, key: ChunkKey) -> bytes:
         """A chunk's stored form. Raises: NotFound if it was deleted, DataLost, SystemFailure."""
-        while (chunk := await self.find(key)) is not None:
+        twins = await self._known(key) or await self._newest(key)
+        while twins:
             conf = self._host.conf()
-            if chunk.is_in_bucket:
-                data = await self._read_bucket(chunk)
-            else:
-                data = await self._read_servers(chunk)
-            if data:
-                self.lost.pop(key, None)
-                return data
-            await self._host.read_barrier()  # a stale state must not report a loss
-            current = stored.chunks(self._host.state()).get(key)
-            if current is None or not current.references:
+            for chunk in twins:
+                is_unreachable = chunk.is_in_bucket and not self.has_bucket and len(twins) > 1
+                if not is_unreachable and (data := await self.read(chunk)):
+                    self.lost.pop(key, None)
+                    return data
+            tried, twins = twins, await self._newest(key)  # a stale state must not report a loss
+            if not (used := [chunk for chunk in twins if chunk.references]):
                 break
-            if current.name == chunk.name and chunk.references and conf == self._host.conf():
-                self.lost[key] = chunk
-                place = "the store that run_data.url names" if chunk.is_in_bucket else "every server"
-                raise DataLost(
-                    f"stored run data is lost: chunk {chunk.digest.hex()[:16]} is missing or damaged on {place}. "
-                    "`orch status` names the affected jobs, and a backup with run data can restore them"
-                )
+            has_tried_all = {chunk.name for chunk in twins} <= {chunk.name for chunk in tried}
+            if has_tried_all and any(chunk.references for chunk in tried) and conf == self._host.conf():
+                raise await self._note_loss(used[0])
+        if self._is_lost_manifest(key):
+            raise index_lost()
+        self.lost.pop(key, None)
         raise NotFound(f"chunk {key[1].hex()[:16]} is not stored: its data was replaced or deleted")
+
+    async def read(self, chunk: Chunk) -> bytes:
+        """The stored form under this very name; empty if no copy reads well. Raises: SystemFailure."""
+        return await (self._read_bucket(chunk) if chunk.is_in_bucket else self._read_servers(chunk))
+
+    async def _note_loss(self, chunk: Chunk) -> DataLost:
+        self.lost[chunk.key] = chunk
+        if chunk.address or chunk.space == INDEX_SPACE:  # no commit looks for these objects
+            await self._tell_leader(chunk)
+        place = "the store that run_data.url names" if chunk.is_in_bucket else "every server"
+        return DataLost(
+            f"stored run data is lost: chunk {chunk.digest.hex()[:16]} is missing or damaged on {place}. "
+            "`orch status` names the affected jobs, and a backup with run data can restore them"
+        )
+
+    def _is_lost_manifest(self, key: ChunkKey) -> bool:
+        state = self._host.state()
+        lost = {segment.id for segment in state.data_segments(key[0]) if segment.condition == "lost"}
+        records = (record for record in stored.records(state).values() if key[1] in record.content.chunks)
+        return bool(lost) and any(not lost.isdisjoint(masks_in(record.spans)) for record in records)
 
     async def _replicate(self, chunk: Chunk, data: bytes) -> None:
         voters = tuple(self._host.conf().voters)
@@ -291,18 +319,23 @@ class Copies:
 
     async def _read_bucket(self, chunk: Chunk) -> bytes:
         data = await self.in_bucket(lambda bucket: self._read_verified(bucket, chunk))
-        if chunk.name in self.suspects and not self._host.leading_term():
+        if chunk.name in self.suspects:
+            await self._tell_leader(chunk)
+        return data
+
+    async def _tell_leader(self, chunk: Chunk) -> None:
+        if not self._host.leading_term():
             report = protocol.Locate(scope=protocol.Scope(space=chunk.space), digests=(chunk.digest,))
             with suppress(OrchError):  # the rounds repeat the report, and an older leader does not know the message
                 await self._host.call_leader(protocol.SUSPECT, report)
-        return data
 
     async def note_suspects(self, report: protocol.Locate) -> protocol.Done:
         """See `protocol.SUSPECT`."""
-        for digest in report.digests:
-            chunk = stored.chunks(self._host.state()).get((report.scope.space, digest))
-            if chunk is not None and chunk.is_in_bucket:
+        for chunk in (await self.index.find(report.scope.space, report.digests)).values():
+            if chunk.is_in_bucket:
                 await self._workers.on_thread(self.suspects.add, chunk.name)
+            if chunk.address or chunk.space == INDEX_SPACE:
+                self.lost[chunk.key] = chunk
         return protocol.Done()
 
     async def verify_in_bucket(self, wanted: Iterable[Chunk], *, into: set[str]) -> None:

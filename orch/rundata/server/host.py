@@ -11,6 +11,7 @@ from orch.model.command import Command
 from orch.model.errors import Unavailable
 from orch.model.method import Method, Q, R
 from orch.raft.messages import ConfState
+from orch.rundata.core.index_objects import INCARNATION_LENGTH
 from orch.state.snapshot import Snapshot
 
 T = TypeVar("T")
@@ -109,3 +110,8 @@ class Workers:
         for task in self._tasks:
             task.cancel()
         self._pool.shutdown(wait=False)
+
+
+def new_incarnation(host: Host) -> str:
+    """See `Chunk`."""
+    return host.new_id()[-INCARNATION_LENGTH:]

@@ -30,7 +30,7 @@ class Ownership:
     def __init__(self, host: Host, copies: Copies) -> None:
         self._host = host
         self._copies = copies
-        self._has_owned = False
+        self.has_owned = False
 
     async def confirm(self, *, will_write: bool = False) -> None:
         """Raises: Unavailable unless the store is this cluster's, or is still unused.
@@ -52,7 +52,7 @@ class Ownership:
                 owner = bucket.settings.owner
         if problem := marker.rejection(bucket.settings.url, owner, bucket.settings.owner):
             raise Unavailable(problem)
-        self._has_owned = True
+        self.has_owned = True
 
     async def problem(self, *, expects_marker: bool) -> str:
         """Why the cluster cannot change the store; empty if it can. Changes nothing."""
@@ -87,6 +87,6 @@ class Ownership:
 
     def _expects_marker(self) -> bool:
         state = self._host.state()
-        if self._has_owned or state.rows(GARBAGE):
+        if self.has_owned or state.rows(GARBAGE):
             return True
-        return any(chunk.is_in_bucket for chunk in stored.chunks(state).values())
+        return stored.uses_bucket(state)

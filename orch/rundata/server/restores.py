@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import final
 
 from msgspec.structs import replace
 
 from orch.model.errors import DataLost, NotFound
 from orch.model.job_history import DIRECTORY
+from orch.model.segments import Segment
 from orch.model.stored import GARBAGE, Chunk, ChunkKey, DataRecord, Owner
-from orch.rundata.core.protocol import MAX_BATCH, RestorePreview
-from orch.rundata.server.commits import Commits
+from orch.rundata.core import chunks, index_objects, rules
+from orch.rundata.core.protocol import RestorePreview, batches
 from orch.rundata.server.copies import Copies
-from orch.rundata.server.host import Host
+from orch.rundata.server.durability import Durability
+from orch.rundata.server.host import Host, Workers
 from orch.rundata.server.ownership import Ownership
 from orch.state import stored
 from orch.state.apply_stored import carried_records
@@ -25,15 +27,28 @@ from orch.state.snapshot import Snapshot
 class Restores:
     """Changes nothing. `saved` is the state in the snapshot. Methods raise SystemFailure."""
 
-    def __init__(self, host: Host, copies: Copies, commits: Commits, ownership: Ownership) -> None:
+    def __init__(
+        self, host: Host, workers: Workers, copies: Copies, durability: Durability, ownership: Ownership
+    ) -> None:
         self._host = host
         self._copies = copies
-        self._commits = commits
+        self._workers = workers
+        self._durability = durability
         self._ownership = ownership
 
     async def preview(self, saved: Snapshot, kept_for: int) -> RestorePreview:
         rewound = await self.rewound(saved)
         missing = await self._missing([chunk for chunk in stored.chunks(saved).values() if chunk.references])
+        unknown = []
+        for segment in stored.segments(saved).values():
+            if (members := await self._used_members(saved, segment)) is None:
+                unknown.append(segment)
+            else:
+                missing += await self._missing(members)
+        lost_members = [chunk for chunk in missing if chunk.address]
+        losses = await self._workers.on_thread(
+            rules.lost_records, stored.records(saved).values(), lost_members, unknown
+        )
         state = self._host.state()
         carried = {record.key for record in carried_records(state, saved)}
         newer: defaultdict[Owner, list[DataRecord]] = defaultdict(list)
@@ -43,11 +58,11 @@ class Restores:
             if not is_kept and record.job_id != DIRECTORY:
                 newer[record.owner].append(record)
         set_aside = tuple((owner, stored.size_of(state, newer[owner])) for owner in sorted(newer))
-        uses_bucket = any(chunk.is_in_bucket for chunk in stored.chunks(saved).values())
-        problem = await self._ownership.problem(expects_marker=uses_bucket)
+        problem = await self._ownership.problem(expects_marker=stored.uses_bucket(saved))
         is_unused = bool(problem) and await self._ownership.is_unused()
         return RestorePreview(
-            missing=tuple(sorted(missing)),
+            missing=tuple(sorted({chunk.key for chunk in missing} | {segment.index_key for segment in unknown})),
+            losses=tuple(losses),
             set_aside=set_aside,
             rewound=rewound,
             kept_for=kept_for,
@@ -59,18 +74,40 @@ class Restores:
         """The jobs whose newer data is lost. Their newer records would hide the snapshot's intact records."""
         await self._host.read_barrier()
         state = self._host.state()
-        owners: defaultdict[ChunkKey, set[Owner]] = defaultdict(set)
+        newer: defaultdict[Owner, list[DataRecord]] = defaultdict(list)
         for record in carried_records(state, saved):
             if record.job_id != DIRECTORY and saved.data_records(record.owner):
-                for digest in record.digests:
-                    owners[record.space, digest].add(record.owner)
-        rewound: set[Owner] = set()
-        for key in await self._missing(stored.chunks(state)[key] for key in owners):
-            restored = stored.chunks(saved).get(key)
-            is_newer = restored is None or not restored.references
-            if is_newer and not owners[key] <= rewound and await self._is_lost(key):
-                rewound |= owners[key]
-        return tuple(sorted(rewound))
+                newer[record.owner].append(record)
+        return tuple([owner for owner in sorted(newer) if await self._has_lost(newer[owner], saved)])
+
+    async def _has_lost(self, records: Sequence[DataRecord], saved: Snapshot) -> bool:
+        """Whether these records of one job need a lost chunk that the snapshot's data does not need."""
+        space = records[0].space
+        present = filter(None, (stored.records(self._host.state()).get(record.key) for record in records))
+        try:
+            _, sizes = await self._copies.index.unfold(list(present))
+        except DataLost:
+            return True
+        absent: set[ChunkKey] = set()
+        for batch in batches(list(sizes)):
+            needed = (await self._copies.index.find(space, batch)).values()
+            absent.update(chunk.key for chunk in await self._durability.absent(list(needed)))
+        absent -= {key for key in absent if (row := stored.chunks(saved).get(key)) and row.references}
+        for segment in saved.data_segments(space):
+            if absent:
+                absent -= {chunk.key for chunk in await self._used_members(saved, segment) or ()}
+        for key in sorted(absent):
+            if await self._is_lost(key):
+                return True
+        return False
+
+    async def _used_members(self, saved: Snapshot, segment: Segment) -> list[Chunk] | None:
+        """None if the store lacks the segment's index object."""
+        content = await self._copies.index.read(segment)
+        row = stored.chunks(saved)[segment.index_key]
+        if not content and self._may_be_in_bucket(row) and await self._copies.in_bucket(lambda one: one.has(row.name)):
+            content = chunks.decode(row.digest, await self._copies.read(row)) or b""
+        return [chunk for chunk in index_objects.members(segment, content) if chunk.references] if content else None
 
     async def _is_lost(self, key: ChunkKey) -> bool:
         try:
@@ -81,18 +118,21 @@ class Restores:
             return False
         return False
 
-    async def _missing(self, needed: Iterable[Chunk]) -> list[ChunkKey]:
+    def _may_be_in_bucket(self, chunk: Chunk) -> bool:
         """A bucket may have the objects of a lost cluster, which this cluster's state does not know."""
-        state = self._host.state()
-        missing = []
-        located = []
+        return chunk.is_in_bucket and self._copies.has_bucket and chunk.name not in self._host.state().rows(GARBAGE)
+
+    async def _missing(self, needed: Iterable[Chunk]) -> list[Chunk]:
+        """Those chunks of the snapshot that the store lacks."""
+        by_space: defaultdict[str, list[Chunk]] = defaultdict(list)
         for chunk in needed:
-            if (known := stored.chunks(state).get(chunk.key)) is not None:
-                located.append(replace(known, references=chunk.references))
-            elif chunk.is_in_bucket and self._copies.has_bucket and chunk.name not in state.rows(GARBAGE):
-                located.append(chunk)
-            else:
-                missing.append(chunk.key)
-        for start in range(0, len(located), MAX_BATCH):
-            missing += [chunk.key for chunk in await self._commits.absent(located[start : start + MAX_BATCH])]
+            by_space[chunk.space].append(chunk)
+        missing = []
+        for space, in_space in by_space.items():
+            for batch in batches(in_space):
+                known = await self._copies.index.search(space, [chunk.digest for chunk in batch])
+                located = [replace(twin, references=1) for twins in known.values() for twin in twins]
+                located += [chunk for chunk in batch if chunk.digest not in known and self._may_be_in_bucket(chunk)]
+                present = {chunk.digest for chunk in set(located).difference(await self._durability.absent(located))}
+                missing += [chunk for chunk in batch if chunk.digest not in present]
         return missing

@@ -17,6 +17,7 @@ from orch.model.generations import FROM_LEVEL, as_complete, by_preference, find_
 from orch.model.job_history import JobHistory, why_evicted
 from orch.model.method import Binding, Method, Q, R
 from orch.model.run_data import ARCHIVE_PREFIXES
+from orch.model.spans import masks_in
 from orch.model.stored import INPUT_NAME, ChunkKey, DataRecord, JobKey, Owner
 from orch.options.server import RUN_DATA_PORT
 from orch.raft.messages import Change
@@ -29,13 +30,18 @@ from orch.rundata.server.archives import Archives
 from orch.rundata.server.commits import Commits
 from orch.rundata.server.contents import Contents
 from orch.rundata.server.copies import Copies
+from orch.rundata.server.durability import Durability
+from orch.rundata.server.folding import Folding
 from orch.rundata.server.gateway import PEERS, Gateway
 from orch.rundata.server.host import Host, Workers
+from orch.rundata.server.index_repair import IndexRepair
 from orch.rundata.server.inputs import find_inputs
+from orch.rundata.server.listings import Listings
 from orch.rundata.server.migration import Migration
 from orch.rundata.server.ownership import Ownership
 from orch.rundata.server.restores import Restores
 from orch.rundata.server.upkeep import Upkeep
+from orch.rundata.server.voter_changes import VoterChanges
 from orch.state import stored
 from orch.state.job_history import collected_job
 from orch.watch.successors import has_stopping_namesake
@@ -55,10 +61,16 @@ class RunDataStore:
         self.contents = Contents(host, workers, self.copies)
         self.archives = Archives(host, workers, self.contents)
         self.ownership = Ownership(host, self.copies)
-        self.upkeep = Upkeep(host, workers, self.copies, self.ownership, settings)
-        self._commits = Commits(host, workers, self.copies, self.ownership)
+        self.index = self.copies.index
+        self._durability = durability = Durability(host, workers, self.copies)
+        self._listings = listings = Listings(host, workers, self.copies)
+        folding = Folding(host, workers, self.copies, durability, self.ownership)
+        repair = IndexRepair(host, workers, self.copies, durability, folding, listings)
+        self.upkeep = Upkeep(host, workers, self.copies, self.ownership, folding, repair, listings, settings)
+        self._commits = Commits(host, workers, self.copies, self.ownership, durability, folding, repair)
+        self._voter_changes = VoterChanges(host, workers, self.copies, durability)
         self.gateway = Gateway(workers, self.copies, self._commits.put, RUN_DATA_PORT.of(settings))
-        self.restores = Restores(host, self.copies, self._commits, self.ownership)
+        self.restores = Restores(host, workers, self.copies, durability, self.ownership)
         self._cuts = Coordinator()
         self._tracker = Tracker(os.urandom(32))
         self._migration = Migration(host, workers, self.contents, settings.get("data_dir", ""))
@@ -75,6 +87,8 @@ class RunDataStore:
         yield protocol.FIND_INPUTS.bind(partial(find_inputs, self._host))
         yield protocol.RESERVE.bind(self._commits.reserve)
         yield protocol.COMMIT.bind(self._commits.commit)
+        yield protocol.FOLDED.bind(self._folded)
+        yield protocol.DOUBTED.bind(self._doubted)
         yield protocol.CUT.bind(self._cut)
         yield protocol.DISCARD.bind(self._commits.discard)
         yield protocol.DROP_UNFINISHED.bind(self._drop_unfinished)
@@ -85,6 +99,7 @@ class RunDataStore:
         yield protocol.GET.bind(lambda request: self._workers.from_any_loop(self._get(request)))
         yield protocol.COPY.bind(lambda request: self._workers.from_any_loop(self._copy(request)))
         yield protocol.SURVEY.bind(self.copies.lacking)
+        yield protocol.LIST.bind(self._listings.own_objects)
         yield protocol.SUSPECT.bind(self.copies.note_suspects)
         yield protocol.STATUS.bind(self._status)
         yield protocol.OLD_DIGESTS.bind(self._migration.digests)
@@ -125,7 +140,7 @@ class RunDataStore:
                 await self._migration.wait()
         except Unavailable as error:
             raise CopiesPending(str(error)) from None
-        async with self._commits.changing(change, accepts_loss=accepts_loss):
+        async with self._voter_changes.changing(change, accepts_loss=accepts_loss):
             yield
 
     # --- jobs --------------------------------------------------------------------------------------------------------
@@ -163,6 +178,13 @@ class RunDataStore:
             takes_choices=state.level >= FROM_LEVEL,
         )
 
+    async def _folded(self, request: protocol.Describe) -> list[DataRecord]:
+        owner = await self.owner(request.job)
+        return [record for record in self._host.state().data_records(owner) if record.spans and record.kind != "blob"]
+
+    async def _doubted(self, spans: bytes) -> list[int]:
+        return list(self._durability.doubted(masks_in(spans)))
+
     async def _cut(self, report: protocol.CutReport) -> protocol.CutOrder:
         state = self._host.state()
         return self._cuts.report(report, state.data_records(stored.owner_of(state, report.job)), now=self._host.now())
@@ -190,6 +212,9 @@ class RunDataStore:
         try:
             await self._host.call_leader(protocol.COMMIT, protocol.Commit(job=job, records=records))
         except ChunksMissing:
+            if data != await self._describe(protocol.Describe(job=(job[0], source))):  # the chunks may only have moved
+                await self.resume(job, source, wanted)
+                return
             raise DataLost(f"the checkpoint of job {source!r} is lost; a backup with run data can restore it") from None
 
     # --- blobs -------------------------------------------------------------------------------------------------------
@@ -225,8 +250,8 @@ class RunDataStore:
     async def _key(self, request: protocol.Transfer) -> ChunkKey:
         """A stale state may lack the namespace, or have an earlier namesake."""
         with suppress(NotFound):
-            if (key := (self.space(request.scope), request.digest)) in stored.chunks(self._host.state()):
-                return key
+            if await self.index.peek(space := self.space(request.scope), [request.digest]):
+                return space, request.digest
         await self._host.read_barrier()
         return self.space(request.scope), request.digest
 
@@ -248,9 +273,7 @@ class RunDataStore:
 
     async def _locate(self, request: protocol.Locate) -> list[str]:
         await self._host.read_barrier()
-        space = self.space(request.scope)
-        rows = stored.chunks(self._host.state())
-        located = (rows.get((space, digest)) for digest in request.digests)
+        located = map((await self.index.find(self.space(request.scope), request.digests)).get, request.digests)
         return [chunk.name if chunk is not None and chunk.is_in_bucket else "" for chunk in located]
 
     async def _put(self, request: protocol.Transfer) -> Done:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
 from urllib.parse import quote, unquote
 
-from orch.model.stored import Chunk, ChunkKey
 from orch.model.values import SECOND
 
 DOUBT: Final = 3600 * SECOND
@@ -51,12 +50,5 @@ class Suspects:
             with suppress(OSError):
                 (self._directory / quote(name, safe="")).unlink()
 
-    def rows(self, chunks: Mapping[ChunkKey, Chunk]) -> dict[str, Chunk | None]:
-        """The row of each marked chunk; None for a chunk that was deleted."""
-        found: dict[str, Chunk | None] = dict.fromkeys(sorted(self._since))
-        for name in found:
-            with suppress(ValueError):
-                space, _, file = name.split("/")
-                chunk = chunks.get((space, bytes.fromhex(file.partition("-")[0])))
-                found[name] = chunk if chunk is not None and chunk.name == name else None
-        return found
+    def names(self) -> list[str]:
+        return sorted(self._since)

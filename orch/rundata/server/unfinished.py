@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from operator import attrgetter
 from typing import Final, final
 
-from orch.model.errors import BadRequest
-from orch.model.stored import Chunk, DataSweep
-from orch.rundata.core.rules import MAX_DELETIONS
+from orch.model.errors import BadRequest, PreconditionFailed
+from orch.model.stored import Chunk
+from orch.rundata.core.protocol import batches
+from orch.rundata.core.rules import sweep_of
 from orch.rundata.server.host import Host
+from orch.rundata.server.index import ChunkIndex
 from orch.state import stored
 
 IDLE_SECONDS: Final = 60
@@ -22,7 +24,8 @@ IDLE_SECONDS: Final = 60
 class Unfinished:
     """Methods raise OrchError."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, index: ChunkIndex) -> None:
+        self._index = index
         self._host = host
         self._proposed: Counter[str] = Counter()
         """The bytes of each space that have passed the checks, and that the state does not have yet."""
@@ -45,18 +48,24 @@ class Unfinished:
     async def check(self, namespace: str, space: str, limit: int, renewed: Collection[bytes]) -> None:
         """Within `reserving`: keep the space within its limit, if need be without its oldest idle chunks."""
         while (excess := self.of(space) - limit) > 0:
+            index = self._host.state().index
+            if self._host.state().restored_segments(space):
+                raise PreconditionFailed("a snapshot was restored meanwhile")
             dropped = []
-            for chunk in self._idle(space):
-                if excess > 0 and chunk.digest not in renewed:
-                    dropped.append(chunk)
-                    excess -= chunk.size
+            async for page in self._idle(space):
+                for chunk in page:
+                    if excess > 0 and chunk.digest not in renewed:
+                        dropped.append(chunk)
+                        excess -= chunk.size
+                if excess <= 0:
+                    break
             if excess > 0:
                 raise BadRequest(
                     f"namespace {namespace!r} has {self._host.state().unfinished_bytes(space)} bytes of unfinished "
                     f"uploads, and more would exceed its max_stored_bytes of {limit}; an upload that has stopped "
                     "makes way after two minutes, so try again then, or have the limit raised"
                 )
-            await self.drop(dropped)
+            await self.drop(dropped, index)
 
     async def drop_stopped(self) -> None:
         """Drop the unfinished chunks of each namespace in which no upload has continued lately."""
@@ -64,19 +73,25 @@ class Unfinished:
             state = self._host.state()
             if state.namespace(name) is not None:
                 space = stored.space_of(state, name)
-                if len(idle := self._idle(space)) == len(state.unfinished_chunks(space)):
-                    await self.drop(idle)
+                index = state.index
+                clocks = [row.idle_clock for row in state.unfinished_chunks(space)]
+                uses = (cohort.use for segment in state.data_segments(space) for cohort in segment.cohorts)
+                clocks += [use.idle_clock for use in uses if use.is_unfinished]
+                if clocks and max(clocks) <= stored.clock(state) - IDLE_SECONDS:
+                    async for page in self._idle(space):
+                        await self.drop(page, index)
 
-    async def drop(self, chunks: Sequence[Chunk], decided_index: int = 0) -> None:
-        """Delete the rows of unused chunks, unless they have changed since that index, or else since this call."""
-        index = decided_index or self._host.state().index
-        for start in range(0, len(chunks), MAX_DELETIONS):
-            keys = tuple(chunk.key for chunk in chunks[start : start + MAX_DELETIONS])
-            await self._host.propose(DataSweep(decided_index=index, chunks=keys))
+    async def drop(self, chunks: Sequence[Chunk], decided_index: int) -> None:
+        """Delete unused chunks, unless they have changed since that index."""
+        for batch in batches(chunks):
+            await self._host.propose(sweep_of(batch, decided_index))
 
-    def _idle(self, space: str) -> list[Chunk]:
-        """Oldest first."""
-        state = self._host.state()
-        before = stored.clock(state) - IDLE_SECONDS
-        idle = (chunk for chunk in state.unfinished_chunks(space) if chunk.idle_clock <= before)
-        return sorted(idle, key=attrgetter("modify_index"))
+    async def _idle(self, space: str) -> AsyncIterator[list[Chunk]]:
+        """Oldest first, as members are older than rows."""
+        before = stored.clock(self._host.state()) - IDLE_SECONDS
+        for segment in self._host.state().data_segments(space):
+            if segment.unfinished_bytes:
+                members = await self._index.members(segment.id)
+                yield [chunk for chunk in members if chunk.is_unfinished and chunk.idle_clock <= before]
+        idle = (chunk for chunk in self._host.state().unfinished_chunks(space) if chunk.idle_clock <= before)
+        yield sorted(idle, key=attrgetter("modify_index"))

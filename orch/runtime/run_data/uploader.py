@@ -15,6 +15,7 @@ from orch.rundata.core import tree
 from orch.rundata.core.lineage import Lineage, Moment
 from orch.rundata.core.manifest import PACKED_BYTES, Entry, Kind, Manifest, chunks_of
 from orch.rundata.core.saves import GoodFiles
+from orch.rundata.increments import Increments
 from orch.rundata.packing import Packer
 from orch.rundata.transfer import Sender
 from orch.runtime.context import TaskContext
@@ -67,6 +68,7 @@ class Uploader:
         }
         """The files whose chunks the store has, with the status that they had then."""
         self._unsettled: Collection[bytes] = ()
+        self._increments = Increments(subject.part.rank)
         self.final_manifest = Manifest()
         """What the task left at its last exit."""
 
@@ -110,7 +112,7 @@ class Uploader:
             if part.is_final or part.ranks > 1 or not part.repeats:
                 manifest = replace(manifest, declares=lineage.declares, awaited=lineage.awaited)
                 record = sender.finish(self._subject.as_stored(manifest), "generation", part.name, part)
-                transfer.remote.commit(record, *repeated, alloc_id=alloc.alloc.id)
+                transfer.remote.commit(self._increments.folded(record), *repeated, alloc_id=alloc.alloc.id)
         if part.is_final:
             self.final_manifest = manifest
         return part, lineages.after_commit(lineage, part, id_of(part), digest)
@@ -124,7 +126,7 @@ class Uploader:
         known = [self._contents[path][1] for path in files.keys() - unknown if files[path].kind is Kind.FILE]
         is_first = self._subject.part.rank == 0
         carried = [entry for entry in self._baseline.edited if is_first and entry.path not in files]
-        if missing := sender.keep(chunks_of([*known, *carried])):
+        if missing := self._increments.keep(transfer.remote, sender, chunks_of([*known, *carried])):
             unknown.update(entry.path for entry in known if not missing.isdisjoint(split_digests(entry.chunks)))
             carried = [entry for entry in carried if missing.isdisjoint(split_digests(entry.chunks))]
             files = {path: status for path, status in files.items() if not (path in earlier and path in unknown)}

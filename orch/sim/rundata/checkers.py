@@ -15,6 +15,7 @@ from orch.model.stored import GARBAGE, Chunk, ChunkKey, Generation, Owner
 from orch.rundata.core import chunks, marker
 from orch.sim.checkers import Violation
 from orch.sim.rundata.options import DELETION_DELAY
+from orch.sim.rundata.segments import digests_of, serial_of
 from orch.sim.rundata.servers import Servers
 from orch.state import stored
 from orch.state.invariants import check_run_data
@@ -29,7 +30,7 @@ NOTHING: Final[Age] = (0, 0.0)
 
 @dataclass(slots=True)
 class Shard:
-    """What one rank had on its disk from `saved` until `replaced`. A record's content is the shard's `serial`."""
+    """What one rank had on its disk from `saved` until `replaced`. A record's manifest has the shard's `serial`."""
 
     serial: int
     start: int
@@ -65,6 +66,9 @@ class Checkers:
         """The chunks that a membership change could not copy, because of bad reads. One copy must remain."""
         self.unpromised: set[ChunkKey] = set()
         """The chunks that an old snapshot needs, although the store was free to delete them."""
+        self.destroyed: set[ChunkKey] = set()
+        """The index objects of which a fault has deleted every copy."""
+        self.chunks: dict[ChunkKey, list[Chunk]] = {}
         self.index = 0
         self.restored = 0
         self.voters: tuple[int, ...] = ()
@@ -93,7 +97,10 @@ class Checkers:
             check_run_data(state)
         except AssertionError as error:
             raise Violation("accounting", str(error)) from None
-        needed = {key for key, chunk in stored.chunks(state).items() if chunk.references}
+        self.chunks = self._servers.members.chunks(state)
+        self._servers.members.check(state, self.chunks)
+        self._note_segments(state)
+        needed = {key for key, twins in self.chunks.items() if any(chunk.references for chunk in twins)}
         if server.replica.store.restored != self.restored:
             self.restored = server.replica.store.restored
             self._follow_restore(needed)
@@ -105,7 +112,7 @@ class Checkers:
         for record in stored.records(state).values():
             if record.index == state.index and not record.job_id.startswith(OWNER_PREFIX):  # a version only copies
                 self._servers.trace(f"#{state.index} commits {record.name} of {record.job_id}")
-                keys = {(record.space, digest) for digest in record.digests}
+                keys = {(record.space, digest) for digest in digests_of(record)}
                 self.unpromised -= keys
                 self._check_durable(keys)
         if self.voters != (voters := tuple(server.replica.core.status().conf.voters)):
@@ -113,6 +120,14 @@ class Checkers:
             self.voters = voters
             self.unspread.update(self._servers.bad_io.misread)
             self.check_copies()
+
+    def _note_segments(self, state: Snapshot) -> None:
+        for segment in stored.segments(state).values():
+            if segment.modify_index == state.index:
+                self._servers.probes[f"segment {segment.condition or 'used'}"] += 1
+        if self.destroyed:  # no manifest names the chunks that only the undoing of a restore needs
+            for key in self._servers.members.lost(state):
+                self._undoable.pop(key, None)
 
     def _check_good_generations(self, state: Snapshot) -> None:
         """Only a newer good generation, or the end of all of a job's generations, displaces a good generation."""
@@ -148,20 +163,28 @@ class Checkers:
         self._check_durable((self._needed - self.unpromised) | self._undoable.keys())
 
     def _check_durable(self, keys: set[ChunkKey]) -> None:
-        """A copy that a fault has destroyed still counts."""
-        for key in sorted(keys):
-            if (chunk := stored.chunks(self.state()).get(key)) is None:
+        for key in sorted(keys - self.destroyed):
+            if key not in self.chunks:
                 raise Violation("undo", f"chunk {key[1].hex()[:16]} was deleted too soon after a restore")
-            copies = {voter: self._servers.copy_of(chunk, voter) for voter in self.voters}
-            holders = {voter for voter, path in copies.items() if is_intact(path, chunk) or path in self.flipped}
-            if holders and chunk.name in self.unspread:
-                continue
-            if 2 * len(holders | (self.lost_disks & copies.keys())) <= len(copies):
-                raise Violation("durability", f"of the voters {self.voters}, only {sorted(holders)} have {chunk.name}")
+            if all(problems := [self._lack_of_copies(chunk) for chunk in self.chunks[key]]):
+                raise Violation("durability", problems[0])
+
+    def _lack_of_copies(self, chunk: Chunk) -> str:
+        """A copy that a fault has destroyed still counts."""
+        copies = {voter: self._servers.copy_of(chunk, voter) for voter in self.voters}
+        holders = {voter for voter, path in copies.items() if is_intact(path, chunk) or path in self.flipped}
+        if (holders and chunk.name in self.unspread) or 2 * len(holders | (self.lost_disks & copies.keys())) > len(
+            copies
+        ):
+            return ""
+        return f"of the voters {self.voters}, only {sorted(holders)} have {chunk.name}"
+
+    def all_chunks(self) -> list[Chunk]:
+        return [chunk for twins in self.chunks.values() for chunk in twins]
 
     def shards_of(self, generation: Generation) -> list[Shard]:
         """The shards of a generation, which must be whole and of one moment."""
-        shards = [self.shards[int(record.content.inline)] for record in generation]
+        shards = [self.shards[serial_of(record)] for record in generation]
         name = f"{generation[0].name} of {generation[0].job_id}"
         if any(record.part is None or record.part.ranks != len(shards) for record in generation):
             raise Violation("mixed generation", f"{name} has only {len(shards)} ranks")
@@ -172,8 +195,8 @@ class Checkers:
 
     def unrepaired(self) -> Iterator[str]:
         """The copies that voters lack."""
-        for key in sorted(self._needed - self.unpromised):
-            chunk = stored.chunks(self.state())[key]
+        for key in sorted(self._needed - self.unpromised - self.destroyed):
+            chunk = self.chunks[key][0]
             for voter in self.voters:
                 if voter not in self.lost_disks and not is_intact(self._servers.copy_of(chunk, voter), chunk):
                     yield f"server {voter} has no intact copy of {chunk.name}"

@@ -14,6 +14,7 @@ from orch.rundata.core import chunks, protocol
 from orch.rundata.core.protocol import Transfer
 from orch.sim.checkers import Violation
 from orch.sim.rundata.checkers import NAMESPACE, NOTHING, Checkers, age_of
+from orch.sim.rundata.segments import digests_of
 from orch.sim.rundata.servers import Servers
 from orch.state import stored
 
@@ -68,7 +69,7 @@ class Client:
             raise Violation("lost generation", f"{job_id} had the generation {promised}, and a reader got {newest}")
         checkers.acknowledge(job_id, newest)
         for record in generations[0] if generations else ():
-            for digest in record.digests:
+            for digest in digests_of(record):
                 await self._read_chunk(record, digest)
 
     async def _read_chunk(self, record: DataRecord, digest: bytes) -> None:

@@ -15,10 +15,10 @@ from orch.actors.protocols import to_server
 from orch.api.backup import pack_parts
 from orch.model.codec import pack
 from orch.model.errors import OrchError, SystemFailure
+from orch.model.segments import INDEX_SPACE
 from orch.requests.system import RestoreSnapshot, UploadSnapshotPart
 from orch.sim.rundata.checkers import Age, Checkers, is_intact
 from orch.sim.rundata.servers import Servers
-from orch.state import stored
 from orch.state.archive import dump
 
 MAX_SERVERS: Final = 5
@@ -136,7 +136,7 @@ class Nemesis:
     def _has_spare_copies(self) -> bool:
         if self._is_changing or self._has_lost_disk() or len(self._checkers.voters) < 3:
             return False
-        rows = stored.chunks(self._checkers.state()).values()
+        rows = self._checkers.all_chunks()
         if any(chunk.name in self._checkers.unspread for chunk in rows):
             return False
         copies = ((self._servers.copy_of(chunk, voter), chunk) for chunk in rows for voter in self._checkers.voters)
@@ -153,13 +153,29 @@ class Nemesis:
     async def _flip_bits(self, server_id: int, rng: Random) -> None:
         if self._servers.options.has_shared_directory or not self._has_spare_copies():
             return
-        for chunk in stored.chunks(self._checkers.state()).values():
+        for chunk in self._checkers.all_chunks():
             if (path := self._servers.copy_of(chunk, server_id)).exists() and rng.random() < 0.5:
                 data = bytearray(path.read_bytes())
                 data[rng.randrange(len(data))] ^= 1 << rng.randrange(8)
                 path.write_bytes(data)
                 self._checkers.flipped.add(path)
                 self._servers.probes["bit flipped"] += 1
+
+    async def _lose_index_file(self, server_id: int, rng: Random) -> None:
+        self._servers.kill(server_id)
+        if (path := self._servers.directory(server_id) / "chunk-index" / "index.sqlite").exists():
+            path.write_bytes(rng.randbytes(rng.choice((0, 4096))))
+        await self._crash(server_id, rng)
+
+    async def _lose_index_objects(self, server_id: int, rng: Random) -> None:
+        """Without the servers' files, only the manifests are left."""
+        hosts = tuple(self._servers.hosts)
+        for chunk in self._checkers.all_chunks():
+            if chunk.space == INDEX_SPACE and rng.random() < 0.7:
+                self._checkers.destroyed.add(chunk.key)
+                for host in hosts:
+                    self._servers.copy_of(chunk, host).unlink(missing_ok=True)
+        await asyncio.gather(*(self._lose_index_file(host, rng) for host in rng.choice((hosts, (server_id,)))))
 
     async def _bad_reads(self, server_id: int, rng: Random) -> None:
         await self._spoil(server_id, rng, into=self._servers.bad_io.reads)

@@ -25,13 +25,14 @@ from orch.model.command_restore import StateRestore
 from orch.model.errors import ChunksMissing, OrchError, SystemFailure
 from orch.model.job import BATCH, Job, TaskGroup
 from orch.model.job_history import HistoryPiece, JobHistory
-from orch.model.stored import INPUT_NAME, DataRecord
+from orch.model.stored import INPUT_NAME
 from orch.rundata.core import protocol
 from orch.sim.cluster.world import BEGIN
 from orch.sim.rundata.checkers import NAMESPACE
 from orch.sim.rundata.client import Client
 from orch.sim.rundata.names import JOB_PREFIX
 from orch.sim.rundata.ranks import Attempt
+from orch.sim.rundata.segments import new_record
 from orch.state.job_history import histories
 
 STEP_SECONDS: Final = 0.5
@@ -125,7 +126,7 @@ class Jobs:
             if len(self._gangs()) < self._servers.options.gangs:
                 job_id = f"job-{next(self._serials)}"
                 contents = self._client.draw_contents()
-                upload = DataRecord(name=INPUT_NAME, kind="input", needs=b"".join(contents), is_upload=True)
+                upload = new_record(0, contents, name=INPUT_NAME, kind="input", is_upload=True)
                 group = TaskGroup(name="g", count=self._rng.randint(2, 3))
                 with suppress(SystemFailure, ChunksMissing):
                     await self._client.send(contents)

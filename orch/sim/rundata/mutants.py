@@ -11,19 +11,26 @@ from orch.model import generations
 from orch.model.stored import Chunk
 from orch.rundata import disk
 from orch.rundata.bucket import Bucket
-from orch.rundata.core import cuts, rules, swarm, tracker
+from orch.rundata.core import cuts, index_objects, rules, swarm, tracker
 from orch.rundata.core.protocol import Stage
 from orch.rundata.server import copies
-from orch.rundata.server.commits import Commits
+from orch.rundata.server.durability import Durability
+from orch.rundata.server.index import ChunkIndex
+from orch.rundata.server.index_repair import IndexRepair
+from orch.rundata.server.scrubs import Scrubs
 from orch.rundata.server.store import RunDataStore
-from orch.rundata.server.upkeep import Upkeep
+from orch.rundata.server.sweeps import Sweeps
 from orch.sim.planted import Mutant, altered, always, called_with, instead
-from orch.state import apply_named, apply_stored, named_data, restoring, stored
+from orch.state import apply_named, apply_segments, apply_stored, named_data, restoring, stored
 from orch.state.undone_exits import UndoneExits
 
 
 async def _skip(*_: object) -> None:
     """Replaces a step that returns nothing."""
+
+
+async def _count_none(*_: object) -> int:
+    return 0
 
 
 def _with_first(**fields: Any) -> Callable[[Any], Any]:
@@ -46,14 +53,14 @@ def _asking_all(self: swarm.Swarm, digest: bytes, now: float) -> list[swarm.Ask]
 
 RUN_DATA_MUTANTS: Final = (
     Mutant("one copy counts as a quorum", rules, "is_quorum", instead(lambda servers, _: bool(servers))),
-    Mutant("a commit does not check the copies", Commits, "_check_durable", instead(_skip)),
+    Mutant("a commit does not check the copies", Durability, "count_absent", instead(_count_none)),
     Mutant("a membership change does not wait for copies", rules, "groups_after", always(())),
     Mutant("copies are not verified", copies, "_matches", always(True)),
     Mutant("a bad read deletes the copy", copies.Copies, "_read_verified", _deleting),
     Mutant("writes are not verified", disk, "_has_content", altered(lambda _: True)),
-    Mutant("missing copies are not repaired", Upkeep, "_check_disk", altered(lambda _: [])),
+    Mutant("missing copies are not repaired", Scrubs, "_lacking", altered(lambda _: [])),
     Mutant("a missing mount passes for an empty store", Bucket, "_check_marker", always(None)),
-    Mutant("objects stay in the bucket", Upkeep, "_delete", instead(_skip)),
+    Mutant("objects stay in the bucket", Sweeps, "_delete", instead(_skip)),
     Mutant("a reader gets a stale state", RunDataStore, "catch_up", instead(_skip)),
     Mutant("a lost attempt may still commit", rules, "writer_index", called_with(is_generation=False)),
     Mutant("a generation counts before all ranks have committed", stored, "is_complete", always(True)),
@@ -72,5 +79,10 @@ RUN_DATA_MUTANTS: Final = (
     Mutant("a peer that sends other content is asked again", swarm.Swarm, "shun", always(False)),
     Mutant("each node ranks its peers in another order", swarm.Swarm, "_asks", instead(_asking_all)),
     Mutant("one ticket opens every node", tracker.Tracker, "_secret_of", always(b"secret")),
+    Mutant("a reservation ignores a concurrent fold", apply_segments, "renew_members", always(None)),
+    Mutant("a restore drops newer segments", apply_segments, "carry_segments", always(None)),
+    Mutant("twins are not merged", IndexRepair, "_replace", instead(_skip)),
+    Mutant("a server trusts an incomplete index", ChunkIndex, "_not_among", always([])),
+    Mutant("a lost index object is not rebuilt", index_objects, "addresses_in", always({})),
     Mutant("pins do not delay a deletion", rules, "expiry", _with_first(pin_clock=None)),
 )

@@ -20,11 +20,12 @@ from orch.model.holds import dependencies_of
 from orch.model.job import BATCH, DEAD, Job, Task, TaskGroup
 from orch.model.job_options import JobOptions, TaskOptions
 from orch.model.named_data import UPLOAD_PREFIX, DataVersionCreate, DataVersionsDelete, candidate_name
-from orch.model.stored import INPUT_NAME, Content, DataRecord
+from orch.model.stored import INPUT_NAME, Content
 from orch.rundata.core import protocol
 from orch.sim.checkers import Violation
 from orch.sim.rundata.checkers import NAMESPACE
 from orch.sim.rundata.client import Client
+from orch.sim.rundata.segments import new_record
 from orch.state import named_data
 from orch.state.holds import failure_of
 from orch.state.input_pins import pin_inputs
@@ -84,9 +85,7 @@ class Names:
         """So few chunks exist that a deletion often drops the last reference between the reservation and the commit."""
         contents = self._client.draw_contents()
         await self._client.send(contents)
-        text = b"%d" % next(self._serials)
-        content = Content(size=len(text), inline=text)
-        record = DataRecord(name=name, kind="input", content=content, needs=b"".join(contents), file_bytes=1)
+        record = new_record(next(self._serials), contents, name=name, kind="input", file_bytes=1)
         request = protocol.Commit(job=(NAMESPACE, job_id), records=(record,), alloc_id=alloc_id)
         await self._client.ask(protocol.COMMIT, request)
 

@@ -24,6 +24,8 @@ FAULTS: Final = (
     "full_disk",
     "unmount",
     "restore",
+    "lose_index_file",
+    "lose_index_objects",
 )
 DELETION_DELAY: Final = 20
 """`run_data.deletion_delay`, in seconds."""
@@ -46,6 +48,8 @@ class RunDataOptions:
     has_names: bool = False
     peers: int = 0
     """Nodes that restore generations from each other."""
+    fold_rows: int = 256
+    """The rows that are worth a segment."""
     skipped: frozenset[int] = frozenset()
 
 
@@ -65,6 +69,7 @@ def draw_run_data_options(seed: int) -> RunDataOptions:
         loss=rng.choice((0.0, 0.0, 0.002, 0.02)),
         has_names=seed % 2 == 1,
         peers=rng.choice((0, 3, 6)),
+        fold_rows=rng.choice((2, 4, 256)),
     )
 
 

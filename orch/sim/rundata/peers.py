@@ -19,6 +19,7 @@ from orch.rundata.core.tracker import read_ticket, topic_of
 from orch.sim.checkers import Violation
 from orch.sim.rundata.checkers import NAMESPACE
 from orch.sim.rundata.client import SCOPE, Client
+from orch.sim.rundata.segments import digests_of
 
 BEHAVIOURS: Final = ("good", "good", "good", "wrong", "hung", "gone", "pending")
 SILENT_SECONDS: Final = 5.0
@@ -68,7 +69,7 @@ class Peers:
         if not data.generations or self.is_calm:
             return
         self._topic = topic_of(data.generations[0])
-        digests = list(dict.fromkeys(digest for record in data.generations[0] for digest in record.digests))
+        digests = list(dict.fromkeys(digest for record in data.generations[0] for digest in digests_of(record)))
         names = [f"node-{next(self._serials)}" for _ in range(self._servers.options.peers)]
         self._nodes = {name: _Node(name, self._rng.choice(BEHAVIOURS)) for name in names}
         await asyncio.gather(*(self._fetch(node, digests) for node in self._nodes.values()))

@@ -12,11 +12,12 @@ from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
 from orch.model.errors import ChunksMissing, Conflict, NotFound, SystemFailure
-from orch.model.stored import FINAL_NUMBER, Content, DataRecord, Origin, Part
+from orch.model.stored import FINAL_NUMBER, DataRecord, Origin, Part
 from orch.rundata.core import protocol
 from orch.rundata.core.protocol import CutOrder, CutReport, Stage
 from orch.sim.rundata.checkers import NAMESPACE, Shard, age_of
 from orch.sim.rundata.client import Client
+from orch.sim.rundata.segments import new_record, serial_of
 
 POLL_SECONDS: Final = 0.5
 
@@ -116,13 +117,11 @@ class Attempt:
         client = self._client
         await client.send(shard.contents)
         part = replace(part, is_stopped=self.is_stopping or self.is_lost)
-        text = b"%d" % shard.serial
-        content = Content(size=len(text), inline=text)
-        own = DataRecord(name=part.name, kind="generation", content=content, needs=b"".join(shard.contents), part=part)
+        own = new_record(shard.serial, shard.contents, name=part.name, kind="generation", part=part)
         request = protocol.Commit(job=self._job, records=(own, *repeated), alloc_id=self.allocs[part.rank].id)
         await client.ask(protocol.COMMIT, request)
         committed = self._committed[part.number]
-        committed.update(int(record.content.inline) for record in request.records)
+        committed.update(serial_of(record) for record in request.records)
         if len(committed) == part.ranks:
             age = age_of([client.checkers.shards[serial] for serial in committed])
             client.servers.trace(f"{part.name} of {self._job[1]} is acknowledged, as generation {age}")

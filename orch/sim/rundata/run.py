@@ -11,9 +11,9 @@ from typing import Final, final
 from unittest.mock import patch
 
 from orch.actors.server import Server
-from orch.rundata.core import rules
+from orch.rundata.core import folds, rules
 from orch.rundata.disk import ChunkDirectory
-from orch.rundata.server import store
+from orch.rundata.server import index_repair, store
 from orch.sim.checkers import Violation
 from orch.sim.cluster.checkers import Complaints
 from orch.sim.cluster.memory import shared_memory
@@ -44,6 +44,10 @@ def simulate_run_data(options: RunDataOptions, story: Story | None) -> dict[str,
         stack.enter_context(patch.object(store, "ROUND_SECONDS", options.round_seconds))
         stack.enter_context(patch.object(ChunkDirectory, "room", lambda directory: servers.room(directory)))
         stack.enter_context(servers.bad_io.installed())
+        stack.enter_context(servers.members.installed())
+        small = {"MIN_ROWS": options.fold_rows, "MIN_RECORD_ROWS": 1, "MAX_UNUSED_ROWS": options.fold_rows}
+        stack.enter_context(patch.dict(vars(folds), small))
+        stack.enter_context(patch.object(index_repair, "DOUBT_SECONDS", 40.0))
         complaints = Complaints()
         logging.getLogger("orch").addHandler(complaints)
         stack.callback(logging.getLogger("orch").removeHandler, complaints)

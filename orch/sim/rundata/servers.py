@@ -28,6 +28,7 @@ from orch.sim.cluster.world import SeededIds, VirtualClock, close_tasks
 from orch.sim.loop import Process, VirtualLoop
 from orch.sim.rundata.bad_io import BadIO
 from orch.sim.rundata.options import DELETION_DELAY, RunDataOptions
+from orch.sim.rundata.segments import Members
 from orch.sim.story import Story
 from orch.storage.data_dir import Identity
 
@@ -51,6 +52,7 @@ class Servers:
         self.running: dict[int, Server] = {}
         self.probes: Counter[str] = Counter()
         self.bad_io = BadIO(self.probes)
+        self.members = Members()
         self.errors: list[BaseException] = []
         """What the simulator's own tasks have raised."""
         self.on_server: Callable[[Server], None] = lambda _: None
@@ -67,6 +69,7 @@ class Servers:
         """Release all resources."""
         for server in self.running.values():
             server.replica._log.close()
+            server.run_data.index.close()
         close_tasks(self.loop)
 
     def trace(self, text: str) -> None:
@@ -130,6 +133,7 @@ class Servers:
             self.network.died(process.name)
         if (server := self.running.pop(server_id, None)) is not None:
             server.replica._log.close()  # unsynced writes are lost
+            server.run_data.index.close()
 
     def _mark(self, process: Process, state: str) -> None:
         self.trace(f"{process.name} is {state}")

@@ -1,0 +1,207 @@
+"""The leader repairs the index: it merges the twins of a restore, and rebuilds lost index objects from manifests."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from orch.model import spans
+from orch.model.errors import BadRequest, PreconditionFailed, Unavailable
+from orch.model.segments import STRIDE, Condition, Segment, SegmentsMark
+from orch.model.stored import Chunk, DataRecord, namespace_of, split_digests
+from orch.rundata.core import chunks, folds, index_objects
+from orch.rundata.core import manifest as manifests
+from orch.rundata.core.chunks import CHUNK_BYTES
+from orch.rundata.core.protocol import batches
+from orch.rundata.server.copies import Copies
+from orch.rundata.server.durability import Durability
+from orch.rundata.server.folding import Folding
+from orch.rundata.server.host import Host, Workers, new_incarnation
+from orch.rundata.server.index import WAIT_SECONDS, Unreadable
+from orch.rundata.server.listings import Listings
+from orch.state import stored
+
+log: Final = logging.getLogger("orch.rundata")
+
+DOUBT_SECONDS = 600.0
+"""How long an index object or a manifest must read badly before the leader does without that object."""
+
+
+@final
+class IndexRepair:
+    """Methods raise SystemFailure."""
+
+    def __init__(
+        self, host: Host, workers: Workers, copies: Copies, durability: Durability, folding: Folding, listings: Listings
+    ) -> None:
+        self._host = host
+        self._workers = workers
+        self._copies = copies
+        self._index = copies.index
+        self._durability = durability
+        self._folding = folding
+        self._listings = listings
+        self._running: dict[str, asyncio.Task[None]] = {}
+        self._doubted_since: dict[int, float] = {}
+
+    async def settle(self, space: str) -> None:
+        """Afterwards this server knows every chunk of the space, and no chunk has a twin."""
+        if not self._index.unloaded(space) and not self._host.state().restored_segments(space):
+            return
+        if space not in self._running:
+            self._running[space] = self._workers.spawn(self._settle(space))
+        task = self._running[space]
+        await asyncio.wait([task], timeout=WAIT_SECONDS)
+        if not task.done():
+            left = len(self._index.unloaded(space) or self._host.state().restored_segments(space))
+            raise Unavailable(
+                f"the leader is checking the index of run data in namespace {namespace_of(space)!r}: "
+                f"{left} segments are left"
+            )
+        task.result()
+
+    async def revive(self, space: str) -> None:
+        """A lost index object may come back, as when an operator copies the store's files after a restore."""
+        index = self._host.state().index
+        lost = [segment for segment in self._host.state().data_segments(space) if segment.condition == "lost"]
+        back = [one.id for one in lost if one.index_key not in self._copies.lost and await self._index.read(one)]
+        await self._mark(back, "restored", index)
+
+    async def _settle(self, space: str) -> None:
+        try:
+            while True:
+                with suppress(PreconditionFailed):
+                    await self._load(space)
+                    if not (restored := self._host.state().restored_segments(space)):
+                        return
+                    for batch in batches(restored, 64):
+                        await self._merge_twins(batch)
+        finally:
+            del self._running[space]
+
+    async def _mark(self, ids: Sequence[int], condition: Condition, index: int) -> None:
+        if ids:
+            await self._host.propose(SegmentsMark(ids=tuple(ids), condition=condition, checked_index=index))
+
+    # --- twins -------------------------------------------------------------------------------------------------------
+
+    async def _merge_twins(self, segments: Sequence[Segment]) -> None:
+        index = self._host.state().index
+        for segment in segments:
+            digests = [chunk.digest for chunk in await self._index.members(segment.id)]
+            found = await self._index.search(segment.space, digests)
+            await self._replace([found[digest] for digest in digests if len(found.get(digest, ())) > 1], index)
+        await self._mark([segment.id for segment in segments], "", index)
+
+    async def _replace(self, members: Sequence[Sequence[Chunk]], index: int, condition: Condition = "") -> None:
+        """Of twins, keep an object that exists. A restore pins what the cluster has, so the newest pin comes next."""
+        differing = [twin for twins in members if len({twin.name for twin in twins}) > 1 for twin in twins]
+        absent = {chunk.name for batch in batches(differing) for chunk in await self._durability.surely_absent(batch)}
+        ordered = [sorted(twins, key=lambda twin: (twin.name in absent, -(twin.pin_clock or 0))) for twins in members]
+        for is_in_bucket in (False, True):
+            if chosen := [twins for twins in ordered if twins[0].is_in_bucket == is_in_bucket]:
+                records = list(stored.records(self._host.state()).values())
+                sources = [twin for twins in chosen for twin in twins]
+                users = await self._workers.on_thread(folds.users_of, records, sources)
+                await self._folding.create(chosen, users, index, condition)
+
+    # --- lost index objects ------------------------------------------------------------------------------------------
+
+    async def _load(self, space: str) -> None:
+        try:
+            await self._index.load(space, None)
+        except Unreadable:
+            for segment_id in [segment.id for segment in self._index.unloaded(space)]:
+                await self._rebuild(segment_id)
+            await self._index.load(space, None)
+        if self._doubted_since:
+            for segment in self._host.state().data_segments(space):
+                self._doubted_since.pop(segment.id, None)
+
+    async def _rebuild(self, segment_id: int) -> None:
+        """Move the members that the manifests name to a new segment. What remains of the old segment is lost."""
+        state = self._host.state()
+        index = state.index
+        segment = stored.segments(state).get(segment_id)
+        records = list(stored.records(state).values())
+        if segment is None or await self._index.read(segment):
+            return
+        row = stored.chunks(self._host.state()).get(segment.index_key)
+        if row is not None and await self._listings.find(row.space, [row.digest], is_in_bucket=row.is_in_bucket):
+            self._doubt(segment)
+        digests = await self._digests(segment, records)
+        objects = await self._listings.find(segment.space, list(digests.values()), is_in_bucket=segment.is_in_bucket)
+        await self._replace([(chunk,) for chunk in self._named(segment, digests, objects)], index, "restored")
+        await self._mark([segment.id], "lost", index)
+        self._doubted_since.pop(segment.id, None)
+        log.warning(
+            "an index object of run data in namespace %r was lost; the manifests name %d of its %d used chunks",
+            namespace_of(segment.space),
+            len(digests),
+            segment.used_mask.bit_count(),
+        )
+
+    def _doubt(self, segment: Segment) -> None:
+        """An object exists, but reads badly. The fault may be in the read."""
+        now = asyncio.get_running_loop().time()
+        if (left := self._doubted_since.setdefault(segment.id, now) + DOUBT_SECONDS - now) > 0:
+            raise Unavailable(
+                f"a part of the index of run data in namespace {namespace_of(segment.space)!r} reads as damaged; "
+                f"if that lasts {left // 60 + 1:.0f} min longer, the leader rebuilds the part from the manifests"
+            )
+
+    def _named(self, segment: Segment, digests: Mapping[int, bytes], objects: Mapping[bytes, str]) -> list[Chunk]:
+        """A chunk without an object gets a new name, under which an upload or a backup can store the chunk again."""
+        sizes = segment.sizes
+        return [
+            Chunk(
+                space=segment.space,
+                digest=digest,
+                size=sizes[address % STRIDE],
+                incarnation=objects.get(digest) or new_incarnation(self._host),
+                is_in_bucket=segment.is_in_bucket,
+                address=address,
+            )
+            for address, digest in sorted(digests.items())
+        ]
+
+    async def _digests(self, segment: Segment, records: Collection[DataRecord]) -> dict[int, bytes]:
+        """The digests of the segment's used members, by address, as far as manifests are left."""
+
+        def users() -> list[tuple[DataRecord, int]]:
+            return [(one, mask) for one in records if (mask := spans.masks_in(one.spans).get(segment.id, 0))]
+
+        digests: dict[int, bytes] = {}
+        for record, mask in await self._workers.on_thread(users):
+            if not digests.keys() >= set(segment.addresses(mask)):
+                addresses = await self._addresses(record, segment)
+                digests.update((at, digest) for digest, at in addresses.items() if at // STRIDE == segment.id)
+        return digests
+
+    async def _addresses(self, record: DataRecord, segment: Segment) -> dict[bytes, int]:
+        if addresses := index_objects.addresses_in(record, manifests.Manifest()):  # a blob needs only its own content
+            return addresses
+        blocks = [await self._block(digest, segment) for digest in split_digests(record.content.chunks)]
+
+        def parse() -> dict[bytes, int]:
+            return index_objects.addresses_in(record, manifests.decode(b"".join(blocks) or record.content.inline))
+
+        with suppress(BadRequest):
+            return await self._workers.on_thread(parse) if all(blocks) else {}
+        return {}
+
+    async def _block(self, digest: bytes, segment: Segment) -> bytes:
+        """A chunk's content, found without the index; empty if the chunk is lost."""
+        for is_in_bucket in (True, False) if self._copies.has_bucket else (False,):
+            for incarnation in (await self._listings.find(segment.space, [digest], is_in_bucket=is_in_bucket)).values():
+                chunk = Chunk(space=segment.space, digest=digest, size=CHUNK_BYTES, incarnation=incarnation)
+                data = await self._copies.read(replace(chunk, is_in_bucket=is_in_bucket))
+                if content := await self._workers.on_thread(chunks.decode, digest, data):
+                    return content
+                self._doubt(segment)
+        return b""

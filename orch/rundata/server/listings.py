@@ -1,0 +1,94 @@
+"""What the stores really contain, whatever the index says."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
+from operator import attrgetter
+from typing import Final, final
+
+from orch.model.errors import SystemFailure
+from orch.model.stored import GARBAGE, key_in, name_prefix
+from orch.rundata.core import protocol
+from orch.rundata.core.protocol import Listed, batches
+from orch.rundata.disk import DRAFT, Objects
+from orch.rundata.server.copies import Copies
+from orch.rundata.server.host import Host, Workers
+
+log: Final = logging.getLogger("orch.rundata")
+
+PAGE: Final = 1000
+"""The objects of the bucket that one round lists."""
+MAX_INCARNATIONS: Final = 8
+
+
+@final
+class Listings:
+    """Methods raise SystemFailure."""
+
+    def __init__(self, host: Host, workers: Workers, copies: Copies) -> None:
+        self._host = host
+        self._workers = workers
+        self._copies = copies
+        self._cursor = ""
+        self._found_bytes = 0
+        """In the pass that is under way."""
+        self._problem = ""
+        self.orphan_bytes = 0
+        """The size of the bucket's objects that have a chunk's name, and that the index lacks."""
+
+    async def own_objects(self, request: protocol.Locate) -> list[Listed]:
+        """See `protocol.LIST`."""
+        return await self._workers.on_thread(_objects_of, self._copies.disk, request)
+
+    async def find(self, space: str, digests: Sequence[bytes], *, is_in_bucket: bool) -> dict[bytes, str]:
+        """The incarnation of each digest that has an object. Of several objects, the older wait for their deletion."""
+        listed: list[Listed] = []
+        for batch in batches(digests, 64):
+            listed += await self._list(
+                protocol.Locate(scope=protocol.Scope(space=space), digests=tuple(batch)), is_in_bucket
+            )
+        keyed = ((key_in(one.name), one.name) for one in sorted(listed, key=attrgetter("time")))
+        return {key[1]: name.rpartition("-")[2] for key, name in keyed if key is not None}
+
+    async def _list(self, request: protocol.Locate, is_in_bucket: bool) -> list[Listed]:
+        if is_in_bucket:
+            return await self._copies.in_bucket(lambda bucket: _objects_of(bucket, request))
+        calls = (self._host.call(server, protocol.LIST, request) for server in self._host.conf().voters)
+        return [one for response in await asyncio.gather(*calls) for one in response]
+
+    async def count_orphans(self) -> None:
+        """Check the next page of the bucket. Nothing is deleted, because a newer snapshot may need an orphan."""
+        try:
+            page = await self._copies.in_bucket(lambda bucket: bucket.page(self._cursor, PAGE))
+        except SystemFailure as error:  # the store works without the permission to list
+            if str(error) != self._problem:
+                log.warning("cannot look for orphans among the objects of run data: %s", error)
+            self._problem = str(error)
+            return
+        await self._host.read_barrier()  # a chunk is reserved before it is written
+        sizes = {one.name: one.size for one in page if key_in(one.name) is not None}
+        unknown = [name for names in by_space(sizes) for name in await self._copies.index.unknown(names)]
+        orphans = [name for name in unknown if name not in self._host.state().rows(GARBAGE)]
+        self._found_bytes += sum(map(sizes.__getitem__, orphans))
+        if self._found_bytes > self.orphan_bytes:
+            log.warning("no run data of this cluster needs these objects of the store: %s", " ".join(orphans))
+            self.orphan_bytes = self._found_bytes
+        self._cursor = page[-1].name if len(page) == PAGE else ""
+        if not self._cursor:
+            self.orphan_bytes, self._found_bytes = self._found_bytes, 0
+
+
+def by_space(names: Iterable[str]) -> Iterator[list[str]]:
+    """Object names in groups for `ChunkIndex.unknown`."""
+    return (list(group) for _, group in groupby(sorted(names), key=lambda name: name.partition("/")[0]))
+
+
+def _objects_of(objects: Objects, request: protocol.Locate) -> list[Listed]:
+    prefixes = (name_prefix((request.scope.space, digest)) for digest in request.digests)
+    listed = (
+        one for prefix in prefixes for one in objects.page(prefix, MAX_INCARNATIONS) if one.name.startswith(prefix)
+    )
+    return [one for one in listed if not one.name.endswith(DRAFT)]
