@@ -36,7 +36,7 @@ CLIENTS: Final = 16
 """Concurrent submitters in a burst."""
 
 
-def poll(condition: Callable[[], T], what: str, interval: float = 0.05) -> T | None:
+def poll(condition: Callable[[], T], what: str, interval: float = 0.05, timeout: float = TIMEOUT) -> T | None:
     """Wait until `condition` returns a truthy value. An error of the API counts as "not yet"."""
 
     def attempt() -> T | None:
@@ -44,7 +44,7 @@ def poll(condition: Callable[[], T], what: str, interval: float = 0.05) -> T | N
             return condition()
         return None
 
-    return wait_until(attempt, what, TIMEOUT, interval)
+    return wait_until(attempt, what, timeout, interval)
 
 
 @contextmanager

@@ -9,7 +9,7 @@ from __future__ import annotations
 import sqlite3
 import threading
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, final
 
@@ -83,8 +83,9 @@ class IndexFile:
 
     def close(self) -> None:
         self._is_closed = True
-        if (database := self._database) is not None:
-            database.interrupt()
+        if self._lock.locked() and (database := self._database) is not None:
+            with suppress(sqlite3.Error):
+                database.interrupt()
         with self._lock:
             self._disconnect()
 

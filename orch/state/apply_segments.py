@@ -164,7 +164,8 @@ def carry_segments(before: Snapshot, shared_spaces: set[str], view: Snapshot, *,
         into.data_segments.put(_regrouped(restored, parts))
     for segment in tuple(into.data_segments.rows.values()):
         unchecked = _changed(segment, segment.mask, lambda use: replace(use, is_checked=False))
-        condition = "restored" if segment.space in shared_spaces else segment.condition
+        may_be_deleted = not segment.is_in_bucket and segment.id not in stored.segments(before)
+        condition = "restored" if segment.space in shared_spaces or may_be_deleted else segment.condition
         _mark(replace(unchecked, condition=condition, restore_index=view.index), view, into=into)
         _hold_index(segment, 1, "collected", view, into=into)
 

@@ -1,17 +1,26 @@
 """Three hosts of the real previous release follow docs/upgrades.md to this checkout, with a step back."""
 
+import io
+from contextlib import suppress
+
+import psutil
 import pytest
 
 from orch.actors.installation import own_release
+from orch.model.errors import OrchError
 from orch.model.levels import FORMAT_VERSION
+from orch.state.backup import unpack_snapshot
+from orch.state.pieces import read_pieces
 from tests.cluster.hosts import fresh_hosts
 from tests.manual.examples import example
 from tests.support import upgrades
+from tests.support.many_chunks import queue_with_upload, shards, uploaded_files
 from tests.support.releases import build_previous_wheel
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
+SHARDS = shards(range(300))
 MODULE = """
 import orch
 
@@ -61,6 +70,22 @@ def make_leader(hosts, load, name):
     wait_until(lambda: server()["Leader"], f"{name} to lead")
 
 
+def segments(load):
+    with suppress(OrchError):
+        snapshot = unpack_snapshot(io.BytesIO(b"".join(load.client.read("/v1/operator/snapshot"))))
+        return read_pieces(snapshot.parts)[1].get("data_segments")
+    return None
+
+
+def interrupt_migration(hosts, leader):
+    """Kill the leader as soon as it begins to write an index object."""
+    (chunks,) = (hosts.root / leader).glob("**/server-*/chunks")
+    pids = set(hosts.net.pids(leader))
+    (server,) = (one for one in psutil.process_iter(["name"]) if one.pid in pids and "OrchServer" in one.info["name"])
+    wait_until((chunks / "0-index").exists, "the first index object", timeout=120, interval=0.002)
+    server.kill()
+
+
 def test_the_previous_release_upgrades_host_by_host():
     with fresh_hosts(*"abc") as hosts:
         build_previous_wheel(hosts.root / "old")
@@ -83,6 +108,7 @@ def upgrade(hosts, load):
     (old,) = set(upgrades.versions(load))
     new = own_release().version
     assert old != new
+    queue_with_upload(load.client, "sharded", SHARDS)
 
     upgrades.follow_page(hosts, "install new/", "a")
     assert set(upgrades.versions(load)) == {old, new}
@@ -99,7 +125,12 @@ def upgrade(hosts, load):
 
     upgrades.follow_page(hosts, "install new/", "abc")
     assert set(upgrades.versions(load)) == {new}
+    make_leader(hosts, load, "b")
+    assert not segments(load)
     assert f"level {FORMAT_VERSION}" in hosts.run("a", example("upgrades.md", "upgrade finalize"))
+    interrupt_migration(hosts, "b")
+    wait_until(lambda: segments(load), "the migration of the chunks' rows", timeout=180, interval=1)
+    assert uploaded_files(load.client, "sharded") == SHARDS
     run_program(hosts, client="c", node="c")
     for jobs in runs:
         check_outputs(hosts, "c", jobs)

@@ -22,6 +22,7 @@ import zstandard
 import orch
 from orch.agent.server import start_duties
 from orch.client.async_client import AsyncClient
+from orch.client.sync_client import Client
 from orch.model.codec import to_json
 from orch.model.command import ClusterMetadata
 from orch.model.command_history import DegradedJobsUpdate
@@ -32,6 +33,7 @@ from orch.state.job_history import history_of_job
 from tests.compat import surface
 from tests.compat.pin_run_data import RunRecorder
 from tests.support.cluster import until
+from tests.support.many_chunks import queue_with_upload, shards
 from tests.support.regions import local_regions
 
 HOME = Path("/tmp/orch-fixture")
@@ -362,6 +364,7 @@ async def record(out):
         await fill(cluster, client)
         await add_owned_job(cluster, client)
         await recorder.add_runs()
+        await asyncio.to_thread(queue_with_upload, Client(cluster.address, token), "sharded", shards(range(300)))
         runs = await asyncio.to_thread(run_python, cluster.address, token)
         publisher = await asyncio.to_thread(name_data, cluster.address, token)
         await until(lambda: history_of_job(cluster.server.state(), "default", publisher))

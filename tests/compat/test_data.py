@@ -19,6 +19,7 @@ from orch.api.server.http import serve
 from orch.client.async_client import AsyncClient
 from orch.watch.volumes import claims_of
 from tests.support.cluster import LocalCluster, _listens, local_cluster, until
+from tests.support.many_chunks import shards, uploaded_files
 from tests.support.ports import free_port
 
 PINNED = sorted(path.parent for path in Path(__file__).parent.glob("*/expected.json.gz"))
@@ -152,6 +153,15 @@ async def test_the_sdk_downloads_old_named_data(fixtures, expected, tmp_path):
         data = Cluster(Client(cluster.address, expected["token"])).data
         files = await asyncio.to_thread(data.get, "model@best", tmp_path / "model")
     assert {one.name: one.read_text() for one in files} == {"weights": "TO BE OR NOT TO BE"}
+
+
+@pytest.mark.parametrize(
+    "fixtures", [one for one in PINNED if read_expected(one)["tables"].get("data_segments")], ids=lambda one: one.name
+)
+async def test_the_members_of_old_segments_are_read(fixtures, expected, tmp_path):
+    async with upgraded(fixtures, tmp_path) as cluster:
+        files = await asyncio.to_thread(uploaded_files, Client(cluster.address, expected["token"]), "sharded")
+    assert files == shards(range(300))
 
 
 async def test_the_snapshot_is_restored_into_a_new_cluster(fixtures, expected, tmp_path):

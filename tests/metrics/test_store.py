@@ -24,6 +24,20 @@ async def test_a_full_disk_with_damaged_and_unreadable_copies(probe, monkeypatch
     await probe.sees({"orch.run_data.{full,failing,damaged_copies,lost_records}": 1})
 
 
+@moves("orch.run_data.orphan_bytes")
+async def test_an_object_that_no_chunk_has(probe, monkeypatch, tmp_path):
+    server = probe.cluster.server
+    monkeypatch.setitem(server.settings, "run_data.url", str(tmp_path / "shared"))
+    monkeypatch.setattr(server.run_data.copies, "has_bucket", True)
+    await server.run_data.write(("default", "run"), "first", bytes(5000))
+    await server.run_data.upkeep.round(0)
+    await probe.sees({"orch.run_data.orphan_bytes": 0})
+    (path,) = tmp_path.glob("shared/*/*/*")
+    path.with_name(path.name + "0").write_bytes(b"orphan")
+    await server.run_data.upkeep.round(0)
+    await probe.sees({"orch.run_data.orphan_bytes": 6})
+
+
 @moves("orch.run_data.fallback_bytes")
 async def test_an_upload_through_the_event_loop(probe, monkeypatch):
     monkeypatch.setattr("orch.api.server.lent_socket.WINDOWS", True)

@@ -31,6 +31,7 @@ def short_run(*faults: str, servers: int = 3, is_shared: bool = False) -> RunDat
         has_shared_directory=is_shared,
         gangs=2,
         peers=0,
+        fold_rows=256,
         faults=faults,
         fault_every=1.5,
         duration=20.0,
@@ -52,6 +53,8 @@ def test_a_run_depends_only_on_its_seed() -> None:
         (short_run("replace_server", "pause"), "server removed"),
         (short_run("restore", "unmount", "crash_leader", is_shared=True), "snapshot restored"),
         (replace(short_run("crash_leader", "transfer", servers=1), peers=6), "chunk from a peer"),
+        (replace(short_run("restore", "crash_leader"), fold_rows=2), "segment restored"),
+        (replace(short_run("lose_index_objects", "transfer", "pause", servers=1), fold_rows=2), "segment restored"),
     ],
 )
 def test_generations_survive(options: RunDataOptions, event: str) -> None:

@@ -132,6 +132,7 @@ class Durability:
             self._seen = set()
             self._verified = set()
             self._seen_until = now + SEEN_SECONDS
+        self._seen.difference_update(chunk.name for chunk in wanted if chunk.key in self._copies.lost)
         unseen = [chunk for chunk in wanted if chunk.name not in self._seen or chunk.name in self._copies.suspects]
         absent = await self._copies.absent_from_bucket(unseen)
         self._seen |= {chunk.name for chunk in unseen} - {chunk.name for chunk in absent}

@@ -8,6 +8,8 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Final, final
 
+from msgspec.structs import replace
+
 from orch.model.errors import ChunksMissing, DiskFull, PreconditionFailed
 from orch.model.segments import (
     INDEX_SPACE,
@@ -127,7 +129,8 @@ class Folding:
             await self._durability.checked(check)
         except ChunksMissing as error:
             raise PreconditionFailed(str(error)) from None
-        await self._host.propose(_command(segment, members, records, read_index))
+        command = _command(segment, members, records, read_index)
+        await self._host.propose(command if self._copies.has_bucket else replace(command, garbage=()))
 
     async def _store(self, segment: Segment, content: bytes) -> None:
         await self._ownership.confirm(will_write=True)

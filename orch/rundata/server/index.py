@@ -152,6 +152,10 @@ class ChunkIndex:
             return chunks.decode(segment.digest, await self._get(segment.index_key)) or b""
         except (DataLost, NotFound):
             return b""
+        except Unavailable:
+            if not segment.condition:
+                raise
+            return b""  # an old snapshot's object may be deleted, and a server that is down must not block the space
 
     def unloaded(self, space: str) -> list[Segment]:
         return self._not_among(space, self._file.ids)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, final
@@ -132,10 +133,10 @@ class IndexRepair:
         if segment is None or await self._index.read(segment):
             return
         row = stored.chunks(self._host.state()).get(segment.index_key)
-        if row is not None and await self._listings.find(row.space, [row.digest], is_in_bucket=row.is_in_bucket):
+        if row is not None and await self._find(segment, row.space, [row.digest], row.is_in_bucket):
             self._doubt(segment)
         digests = await self._digests(segment, records)
-        objects = await self._listings.find(segment.space, list(digests.values()), is_in_bucket=segment.is_in_bucket)
+        objects = await self._find(segment, segment.space, list(digests.values()), segment.is_in_bucket)
         await self._replace([(chunk,) for chunk in self._named(segment, digests, objects)], index, "restored")
         await self._mark([segment.id], "lost", index)
         self._doubted_since.pop(segment.id, None)
@@ -146,13 +147,19 @@ class IndexRepair:
             segment.used_mask.bit_count(),
         )
 
+    async def _find(self, segment: Segment, space: str, digests: list[bytes], is_in_bucket: bool) -> dict[bytes, str]:
+        """What a quorum lacks after a restore was deleted. Otherwise a server that is down may have the last copy."""
+        return await self._listings.find(
+            space, digests, is_in_bucket=is_in_bucket, needs_all_voters=not segment.condition
+        )
+
     def _doubt(self, segment: Segment) -> None:
         """An object exists, but reads badly. The fault may be in the read."""
         now = asyncio.get_running_loop().time()
         if (left := self._doubted_since.setdefault(segment.id, now) + DOUBT_SECONDS - now) > 0:
             raise Unavailable(
                 f"a part of the index of run data in namespace {namespace_of(segment.space)!r} reads as damaged; "
-                f"if that lasts {left // 60 + 1:.0f} min longer, the leader rebuilds the part from the manifests"
+                f"if that lasts {math.ceil(left / 60)} min longer, the leader rebuilds the part from the manifests"
             )
 
     def _named(self, segment: Segment, digests: Mapping[int, bytes], objects: Mapping[bytes, str]) -> list[Chunk]:
@@ -198,7 +205,7 @@ class IndexRepair:
     async def _block(self, digest: bytes, segment: Segment) -> bytes:
         """A chunk's content, found without the index; empty if the chunk is lost."""
         for is_in_bucket in (True, False) if self._copies.has_bucket else (False,):
-            for incarnation in (await self._listings.find(segment.space, [digest], is_in_bucket=is_in_bucket)).values():
+            for incarnation in (await self._find(segment, segment.space, [digest], is_in_bucket)).values():
                 chunk = Chunk(space=segment.space, digest=digest, size=CHUNK_BYTES, incarnation=incarnation)
                 data = await self._copies.read(replace(chunk, is_in_bucket=is_in_bucket))
                 if content := await self._workers.on_thread(chunks.decode, digest, data):

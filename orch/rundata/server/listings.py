@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
 from itertools import groupby
 from operator import attrgetter
 from typing import Final, final
 
-from orch.model.errors import SystemFailure
+from orch.model.errors import SystemFailure, Unavailable
 from orch.model.stored import GARBAGE, key_in, name_prefix
 from orch.rundata.core import protocol
 from orch.rundata.core.protocol import Listed, batches
+from orch.rundata.core.rules import is_quorum
 from orch.rundata.disk import DRAFT, Objects
 from orch.rundata.server.copies import Copies
-from orch.rundata.server.host import Host, Workers
+from orch.rundata.server.host import SURVEY_SECONDS, Host, Workers
 
 log: Final = logging.getLogger("orch.rundata")
 
@@ -43,21 +45,29 @@ class Listings:
         """See `protocol.LIST`."""
         return await self._workers.on_thread(_objects_of, self._copies.disk, request)
 
-    async def find(self, space: str, digests: Sequence[bytes], *, is_in_bucket: bool) -> dict[bytes, str]:
+    async def find(
+        self, space: str, digests: Sequence[bytes], *, is_in_bucket: bool, needs_all_voters: bool
+    ) -> dict[bytes, str]:
         """The incarnation of each digest that has an object. Of several objects, the older wait for their deletion."""
         listed: list[Listed] = []
         for batch in batches(digests, 64):
-            listed += await self._list(
-                protocol.Locate(scope=protocol.Scope(space=space), digests=tuple(batch)), is_in_bucket
-            )
+            request = protocol.Locate(scope=protocol.Scope(space=space), digests=tuple(batch))
+            if not is_in_bucket:
+                listed += await self._on_disks(request, needs_all_voters=needs_all_voters)
+            elif self._copies.has_bucket:  # otherwise a backup from a bucket was restored on disks
+                listed += await self._copies.in_bucket(partial(_objects_of, request=request))
         keyed = ((key_in(one.name), one.name) for one in sorted(listed, key=attrgetter("time")))
         return {key[1]: name.rpartition("-")[2] for key, name in keyed if key is not None}
 
-    async def _list(self, request: protocol.Locate, is_in_bucket: bool) -> list[Listed]:
-        if is_in_bucket:
-            return await self._copies.in_bucket(lambda bucket: _objects_of(bucket, request))
-        calls = (self._host.call(server, protocol.LIST, request) for server in self._host.conf().voters)
-        return [one for response in await asyncio.gather(*calls) for one in response]
+    async def _on_disks(self, request: protocol.Locate, *, needs_all_voters: bool) -> list[Listed]:
+        voters = tuple(self._host.conf().voters)
+        responses = {}
+        for server in voters:
+            with suppress(SystemFailure):
+                responses[server] = await self._host.call(server, protocol.LIST, request, SURVEY_SECONDS)
+        if len(responses) < len(voters) and (needs_all_voters or not is_quorum(responses, voters)):
+            raise Unavailable(f"server {min(set(voters) - responses.keys())} may have the only copy of some run data")
+        return [one for response in responses.values() for one in response]
 
     async def count_orphans(self) -> None:
         """Check the next page of the bucket. Nothing is deleted, because a newer snapshot may need an orphan."""

@@ -74,6 +74,8 @@ class Checkers:
         self.voters: tuple[int, ...] = ()
         self._servers = servers
         self.newest: Server
+        self._orphans: set[str] = set()
+        """The digests of unused members whose index object was destroyed. A bucket keeps their objects."""
         self._needed: set[ChunkKey] = set()
         self._undoable: dict[ChunkKey, int] = {}
         """Until which clock the chunks from before a restore must stay."""
@@ -128,6 +130,7 @@ class Checkers:
         if self.destroyed:  # no manifest names the chunks that only the undoing of a restore needs
             for key in self._servers.members.lost(state):
                 self._undoable.pop(key, None)
+                self._orphans.add(key[1].hex())
 
     def _check_good_generations(self, state: Snapshot) -> None:
         """Only a newer good generation, or the end of all of a job's generations, displaces a good generation."""
@@ -209,4 +212,6 @@ class Checkers:
         yield from (f"the deletion of {name} remains" for name in state.rows(GARBAGE))
         for voter in self.voters:
             names = sorted(name for _, _, names in os.walk(self._servers.store_of(voter)) for name in names)
+            if self._servers.options.has_shared_directory:
+                names = [name for name in names if name.partition("-")[0] not in self._orphans]
             yield from (f"the file {name} remains for server {voter}" for name in names if name != marker.NAME)

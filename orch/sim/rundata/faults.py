@@ -143,7 +143,7 @@ class Nemesis:
         return all(is_intact(path, chunk) for path, chunk in copies if path in self._checkers.flipped)
 
     async def _lose_disk(self, server_id: int, rng: Random) -> None:
-        if self._has_spare_copies() and server_id in self._checkers.voters:
+        if self._has_spare_copies() and server_id in self._checkers.voters and not self._checkers.destroyed:
             self._servers.probes["disk lost"] += 1
             self._checkers.lost_disks.add(server_id)
             self._servers.kill(server_id)
@@ -169,6 +169,8 @@ class Nemesis:
 
     async def _lose_index_objects(self, server_id: int, rng: Random) -> None:
         """Without the servers' files, only the manifests are left."""
+        if self._has_lost_disk():  # an operator would have to give up that server's copies
+            return
         hosts = tuple(self._servers.hosts)
         for chunk in self._checkers.all_chunks():
             if chunk.space == INDEX_SPACE and rng.random() < 0.7:

@@ -1,0 +1,264 @@
+"""The cost of the store's index at a platform's size, with synthetic chunks in a mock of S3.
+
+    python -m benchmarks.chunk_index [--gigabytes 100000] [--generation-gigabytes 1000] [--only records,generation]
+
+records     `orch dev` restores a snapshot with a generation of 64 ranks for each terabyte, and builds its SQLite file.
+            Then it does three rounds of upkeep, saves a snapshot, takes an upload of 32 GiB, and purges a job.
+            A pause is the response time of a request that is sent every 10 ms.
+generation  64 ranks have resumed from a save, so each rank lists all of its files. A log grows on one rank, and then on
+            all ranks. Counts the messages to the servers, apart from a cut's barriers, and the requests to the bucket.
+"""
+
+from __future__ import annotations
+
+import io
+import multiprocessing
+import os
+import tempfile
+import threading
+import time
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import contextmanager
+from http.server import ThreadingHTTPServer
+from pathlib import Path
+from typing import Any, Final
+from unittest.mock import patch
+
+import msgspec
+import psutil
+
+from benchmarks.clusters import orch_dev, poll
+from benchmarks.support import add_only, argument_parser, job, progress, report, seconds_of
+from orch.api.backup import pack_parts
+from orch.client.run_data import open_remote
+from orch.client.sync_client import Client
+from orch.model import segments, spans, stored
+from orch.model.codec import pack
+from orch.model.segments import INDEX_SPACE, MAX_MEMBERS, STRIDE, Cohort, Segment, Use
+from orch.model.stored import Chunk, DataRecord, Part, split_digests
+from orch.rundata.bucket import Bucket
+from orch.rundata.core import index_objects
+from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
+from orch.rundata.core.manifest import Entry, Manifest, chunks_of
+from orch.rundata.core.protocol import batches
+from orch.rundata.increments import Increments
+from orch.rundata.remote import Remote
+from orch.rundata.server.store import ROUND_SECONDS
+from orch.rundata.transfer import Sender
+from orch.runs.retries import patiently
+from orch.state.backup import unpack_snapshot
+from orch.state.pieces import Piece, read_pieces
+from tests.history import test_archive
+from tests.rundata.store.world import World, world_of
+
+RANKS: Final = 64
+MIB: Final = 1 << 20
+
+
+class SyntheticBucket(test_archive.Bucket):
+    """Says that every object exists, and counts the requests."""
+
+    def respond(self) -> None:
+        self.server.requests[self.command] += 1
+        if self.command == "HEAD":
+            self.reply(200, b"chunk")
+        elif "list-type" in self.path:
+            self.reply(200, b"<ListBucketResult></ListBucketResult>")
+        else:
+            super().respond()
+
+    disable_nagle_algorithm = True
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = respond
+
+
+@contextmanager
+def synthetic_bucket() -> Iterator[Any]:
+    server: Any
+    with ThreadingHTTPServer(("127.0.0.1", 0), SyntheticBucket) as server:
+        server.objects, server.logins, server.is_denied, server.requests = {}, set(), False, Counter()
+        server.options = {"run_data.url": "s3://ml/prod", "run_data.endpoint": f"http://127.0.0.1:{server.server_port}"}
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+def synthetic_file(remote: Remote, name: str, count: int) -> Entry:
+    """A file whose chunks are reserved as a sender reserves them, and are never sent."""
+    entry = Entry(name.encode(), size=count * CHUNK_BYTES, chunks=os.urandom(count * stored.DIGEST_BYTES))
+    for batch in batches(split_digests(entry.chunks), 256):
+        remote.reserve([(digest, CHUNK_BYTES) for digest in batch], 0)
+    return entry
+
+
+# --- the records of a large store ------------------------------------------------------------------------------------
+
+
+def add_segment(space: str, count: int, objects: dict[str, bytes], rows: dict[str, list[Any]]) -> tuple[int, int]:
+    """Returns the span of the new members."""
+    segment_id = int.from_bytes(os.urandom(6)) + 1
+    digests = split_digests(os.urandom(count * stored.DIGEST_BYTES))
+    content = index_objects.encode(
+        segment_id, (Chunk(space="", digest=one, size=0, incarnation="0") for one in digests)
+    )
+    used: dict[str, Any] = {"references": 1, "live_references": 1}
+    row = Chunk(
+        space=INDEX_SPACE, digest=digest_of(content), size=len(content), incarnation="0", is_in_bucket=True, **used
+    )
+    objects[f"prod/{row.name}"] = content
+    rows[stored.CHUNKS].append(row)
+    cohort = Cohort(use=Use(**used), bits=((1 << count) - 1).to_bytes(MAX_MEMBERS // 8), size=count * CHUNK_BYTES)
+    sizes = segments.pack_sizes([CHUNK_BYTES] * count)
+    rows[segments.SEGMENTS].append(
+        Segment(id=segment_id, space=space, digest=row.digest, packed_sizes=sizes, is_in_bucket=True, cohorts=(cohort,))
+    )
+    return segment_id * STRIDE, count
+
+
+def grown_snapshot(client: Client, gigabytes: int, objects: dict[str, bytes]) -> bytes:
+    """The cluster's snapshot, with the rows that commits of so many bytes leave."""
+    for number in range(-(-gigabytes // 1000)):
+        client.register_job(job(f"run-{number}", kind="batch", Datacenters=["nowhere"]))
+    parts = list(unpack_snapshot(io.BytesIO(b"".join(client.read("/v1/operator/snapshot")))).parts)
+    head, tables = read_pieces(parts)
+    space = f"{tables['namespaces'][0].create_index}-default"
+    jobs = client.get("/v1/jobs").data
+    count = -(-gigabytes * 10**9 // (CHUNK_BYTES * RANKS * len(jobs)))
+    total = count * CHUNK_BYTES * RANKS * len(jobs)
+    rows: dict[str, list[Any]] = {stored.CHUNKS: [], stored.RECORDS: [], segments.SEGMENTS: []}
+    rows[stored.USAGE] = [stored.DataUsage(namespace="default", total=total, live=total)]
+    rows[segments.LAYOUTS] = [segments.Layout(space=space, index=head.index)]
+    for number, owner in enumerate(jobs):
+        progress(f"making the records of job {number + 1} of {len(jobs)}")
+        place = {"namespace": "default", "job_id": owner["ID"], "job_index": owner["CreateIndex"], "space": space}
+        for part in (Part(number=1, rank=rank, ranks=RANKS) for rank in range(RANKS)):
+            added = [add_segment(space, len(some), objects, rows) for some in batches(range(count), MAX_MEMBERS)]
+            content = stored.Content(size=count * stored.DIGEST_BYTES, chunks=os.urandom(stored.DIGEST_BYTES))
+            folded = {"content": content, "spans": spans.pack_spans(added), "fingerprint": os.urandom(32)}
+            rows[stored.RECORDS].append(DataRecord(name=part.name, kind="generation", part=part, **folded, **place))
+    parts += [pack(Piece(name, msgspec.Raw(pack(some)))) for name in rows for some in batches(rows[name])]
+    with pack_parts(parts, index=head.index, term=1).file as file:
+        return file.read()
+
+
+def probe(address: str, pid: int, flag: Path) -> tuple[float, int]:
+    """The longest pause and the greatest RSS while the flag exists."""
+    client, process = Client(address), psutil.Process(pid)
+    client.get("/v1/status/leader")
+    flag.touch()
+    longest, memory = 0.0, 0
+    while flag.exists():
+        longest = max(longest, seconds_of(lambda: client.get("/v1/status/leader")))
+        memory = max(memory, process.memory_info().rss)
+        time.sleep(0.01)
+    return longest, memory
+
+
+def measure_records(gigabytes: int, directory: Path) -> None:
+    with (
+        synthetic_bucket() as bucket,
+        ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as prober,
+        orch_dev(
+            f"-data-dir={directory}/data", *(f"-server-option={'='.join(one)}" for one in bucket.options.items())
+        ) as dev,
+    ):
+        client = dev.client
+        server = next(one for one in dev.process.children(recursive=True) if "OrchServer" in one.name())
+        client.put("/v1/operator/run-data/take-over")
+        empty = server.memory_info().rss
+
+        @contextmanager
+        def phase(name: str) -> Iterator[None]:
+            progress(name)
+            probing = prober.submit(probe, client.url.geturl(), server.pid, directory / name)
+            poll((directory / name).exists, "the probe")
+            began = time.monotonic()
+            try:
+                yield
+            finally:
+                (directory / name).unlink()
+            pause, memory = probing.result()
+            config = {"gigabytes": gigabytes, "seconds": round(time.monotonic() - began)}
+            report(f"index.{name}.longest_pause", pause * 1e3, "ms", **config)
+            report(f"index.{name}.memory_growth", (memory - empty) / MIB, "MiB", **config)
+
+        snapshot = grown_snapshot(client, gigabytes, bucket.objects)
+        report("index.snapshot", len(snapshot) / MIB, "MiB", gigabytes=gigabytes)
+        with phase("restore"):
+            client.request("PUT", "/v1/operator/snapshot", snapshot, {})
+        with phase("load"), open_remote(client, ("default", "new"), lambda step: step()) as remote:
+            poll(lambda: remote.reserve([(bytes(32), 0)], 0), "the index", timeout=3600)
+        with phase("work"), open_remote(client, ("default", "new"), patiently) as remote, Sender(remote) as sender:
+            manifest = Manifest(entries=(synthetic_file(remote, "weights", 4096),))
+            remote.commit(sender.finish(manifest, "input", stored.INPUT_NAME))
+            client.delete("/v1/job/run-0", purge=True)
+            b"".join(client.read("/v1/operator/snapshot"))
+            time.sleep(3 * ROUND_SECONDS)
+        health = client.get("/v1/run-data/health").data
+        assert not health["LossCount"] and not health["Servers"][0]["Error"], health
+        size = sum(path.stat().st_size for path in directory.rglob("index.sqlite*"))
+        report("index.file", size / MIB, "MiB", gigabytes=gigabytes)
+
+
+# --- the requests of a generation ------------------------------------------------------------------------------------
+
+
+def store_part(world: World, increments: Increments, files: list[Entry], log: bytes, part: Part) -> int:
+    """Store unchanged files and a log, as a node's `Uploader` does. Returns the number of messages."""
+    messages = []
+
+    def control(method: Any, request: Any) -> Any:
+        messages.append(method.name)
+        return world.do(world.parts.server.run_data.ask(method, request))
+
+    progress(f"generation {part.number}, rank {part.rank}")
+    with Remote(control, ("default", "run"), is_node=True) as remote, Sender(remote) as sender:
+        assert not increments.keep(remote, sender, chunks_of(files))
+        logs = [Entry(b"log", size=len(log), chunks=sender.add(log))] if log else []
+        remote.commit(
+            increments.folded(sender.finish(Manifest(entries=(*files, *logs)), "generation", part.name, part))
+        )
+    return len(messages)
+
+
+def measure_generation(gigabytes: int, directory: Path) -> None:
+    count = -(-gigabytes * 10**9 // (CHUNK_BYTES * RANKS))
+    with (
+        patch("orch.rundata.server.store.ROUND_SECONDS", 86_400),
+        synthetic_bucket() as bucket,
+        world_of(directory, options=bucket.options) as world,
+    ):
+        world.register()
+        files = []
+        with patch.object(Bucket, "has", lambda *_: True), world.node() as remote:  # the save is not counted
+            for part in (Part(attempt=1, number=1, rank=rank, ranks=RANKS) for rank in range(RANKS)):
+                progress(f"the save of rank {part.rank}")
+                files.append(synthetic_file(remote, f"shard-{part.rank}", count))
+                with Sender(remote) as sender:
+                    remote.commit(sender.finish(Manifest(entries=(files[-1],)), "generation", part.name, part))
+        ranks = [Increments(rank) for rank in range(RANKS)]
+        for number, (case, logs) in enumerate((("first", 1), ("one_log", 1), ("all_logs", RANKS)), 2):
+            bucket.requests.clear()
+            messages = 0
+            for rank, increments in enumerate(ranks):
+                part = Part(attempt=2, number=number, rank=rank, ranks=RANKS)
+                messages += store_part(world, increments, files, os.urandom(100) if rank < logs else b"", part)
+            config = {"gigabytes": gigabytes, "ranks": RANKS}
+            report(f"generation.{case}.messages", messages / RANKS, "a rank", **config)
+            report(f"generation.{case}.bucket", bucket.requests.total() / RANKS, "a rank", **config, **bucket.requests)
+
+
+def main() -> None:
+    parser = argument_parser(__doc__, gigabytes=100_000, generation_gigabytes=1000)
+    add_only(parser, ("records", "generation"))
+    wanted = parser.parse_args()
+    with tempfile.TemporaryDirectory(prefix="orch-benchmark-") as directory:
+        if "records" in wanted.only:
+            measure_records(wanted.gigabytes, Path(directory))
+        if "generation" in wanted.only:
+            measure_generation(wanted.generation_gigabytes, Path(directory))
+
+
+if __name__ == "__main__":
+    main()
