@@ -31,7 +31,7 @@ class Increments:
                 self._learn(remote, set(digests), into=known)
         if known:
             kept = spans.pack_spans((address, 1) for address in sorted(known.values()))
-            doubted = set(remote.call(protocol.DOUBTED, kept))
+            doubted = {*remote.call(protocol.DOUBTED, kept)}
             known = {digest: address for digest, address in known.items() if address // STRIDE not in doubted}
         self._addresses = known
         return sender.keep([digest for digest in digests if digest not in known])

@@ -79,7 +79,7 @@ def segments(load):
 
 def interrupt_migration(hosts, leader):
     """Kill the leader as soon as it begins to write an index object."""
-    (chunks,) = (hosts.root / leader).glob("**/server-*/chunks")
+    (chunks,) = (hosts.root / leader / "lib").glob("**/server-*/chunks")
     pids = set(hosts.net.pids(leader))
     (server,) = (one for one in psutil.process_iter(["name"]) if one.pid in pids and "OrchServer" in one.info["name"])
     wait_until((chunks / "0-index").exists, "the first index object", timeout=120, interval=0.002)

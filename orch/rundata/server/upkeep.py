@@ -160,7 +160,7 @@ class Upkeep:
 
     async def _tend_bucket(self) -> None:
         await self._ownership.confirm()
-        if self._host.leading_term():
+        if self._host.leading_term() and self._copies.has_bucket:  # a restored backup may name another store's objects
             await self._sweeps.empty_garbage()
         await self._scrubs.tend_bucket()
         if self._host.leading_term() and self._ownership.has_owned:
