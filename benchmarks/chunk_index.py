@@ -238,12 +238,14 @@ def measure_generation(gigabytes: int, directory: Path) -> None:
                 with Sender(remote) as sender:
                     remote.commit(sender.finish(Manifest(entries=(files[-1],)), "generation", part.name, part))
         ranks = [Increments(rank) for rank in range(RANKS)]
-        for number, (case, logs) in enumerate((("first", 1), ("one_log", 1), ("all_logs", RANKS)), 2):
+        for number, (case, logs) in enumerate((("", 1), ("one_log", 1), ("all_logs", RANKS)), 2):
             bucket.requests.clear()
             messages = 0
             for rank, increments in enumerate(ranks):
                 part = Part(attempt=2, number=number, rank=rank, ranks=RANKS)
                 messages += store_part(world, increments, files, os.urandom(100) if rank < logs else b"", part)
+            if not case:  # after a resume, a rank first reads manifests to learn the addresses of its chunks
+                continue
             config = {"gigabytes": gigabytes, "ranks": RANKS}
             report(f"generation.{case}.messages", messages / RANKS, "a rank", **config)
             report(f"generation.{case}.bucket", bucket.requests.total() / RANKS, "a rank", **config, **bucket.requests)

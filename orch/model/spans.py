@@ -35,10 +35,10 @@ def pack_spans(spans: Iterable[tuple[int, int]]) -> bytes:
     return b"".join(_SPAN.pack(*span) for span in joined)
 
 
-def masks_in(spans: bytes) -> dict[int, int]:
+def masks_in(spans: bytes | None) -> dict[int, int]:
     """The mask of each segment that the spans touch."""
     masks: dict[int, int] = {}
-    for start, length in _SPAN.iter_unpack(spans):
+    for start, length in _SPAN.iter_unpack(spans or b""):
         if start:
             segment_id, position = divmod(start, STRIDE)
             masks[segment_id] = masks.get(segment_id, 0) | ((1 << length) - 1) << position
@@ -49,6 +49,7 @@ def _stretches(record: DataRecord) -> Iterator[range | list[bytes]]:
     digests = iter(record.row_digests)
     if not record.spans:
         yield list(digests)
+        return
     for start, length in _SPAN.iter_unpack(record.spans):
         yield range(start, start + length) if start else list(islice(digests, length))
 
@@ -93,4 +94,4 @@ def _spans_of_rows(digests: Sequence[bytes], rows: Mapping[bytes, int]) -> Itera
 def unfolded(record: DataRecord, digests: Sequence[bytes]) -> DataRecord:
     """The record as its writer made it, given the digest of each of its places."""
     own = len(set(split_digests(record.content.chunks)))
-    return replace(record, needs=b"".join(digests[own:]), spans=b"", fingerprint=b"")
+    return replace(record, needs=b"".join(digests[own:]), spans=None, fingerprint=None)

@@ -137,9 +137,9 @@ class DataRecord(Record):
     """Of a generation: the allocation that committed the record."""
     command: str = ""
     """Of an upload: the run's command line, which is as confidential as the upload's files."""
-    spans: bytes = b""
+    spans: bytes | None = None
     """Of a folded record: where its chunks are (`spans.py`). `needs` then has the chunks with rows."""
-    fingerprint: bytes = b""
+    fingerprint: bytes | None = None
     """Of a folded record: a hash of its former `digests`."""
 
     @property

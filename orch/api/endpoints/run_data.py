@@ -118,7 +118,7 @@ async def _without_edits(server: Server, generation: Generation) -> Generation:
         content = record.content
         with suppress(DataLost, NotFound):  # the caller gets the same error, if it needs this generation
             content = await server.run_data.on_thread(hide, content, await server.run_data.contents.read(record))
-        records.append(replace(record, content=content, needs=b"", spans=b"", fingerprint=b""))
+        records.append(replace(record, content=content, needs=b"", spans=None, fingerprint=None))
     return tuple(records)
 
 

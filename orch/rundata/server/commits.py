@@ -246,7 +246,7 @@ class Commits:
         digests: dict[bytes, None] = {}
         for record in request.records:
             digests |= await self._sized(record, lambda one: dict.fromkeys(one.row_digests))
-        masks = spans.masks_in(b"".join(record.spans for record in request.records))
+        masks = spans.masks_in(b"".join(record.spans or b"" for record in request.records))
         addresses: dict[bytes, int] = {}
         missing = 0
         for batch in batches(list(digests)):

@@ -280,7 +280,7 @@ def test_a_record_leaves_the_cluster_as_its_writer_made_it(world):
         record, size = send_apart(remote, FILES, Part(attempt=1, number=1))
         remote.commit(record)
         (unfolded,), sizes = world.do(world.parts.server.run_data.index.unfold(remote.folded_records()))
-    assert (unfolded.needs, unfolded.spans, sum(sizes.values())) == (record.needs, b"", size)
+    assert (unfolded.needs, unfolded.spans, sum(sizes.values())) == (record.needs, None, size)
 
 
 @pytest.mark.parametrize("world", ["bucket"], indirect=True)
