@@ -6,6 +6,7 @@ import contextlib
 import queue
 import re
 import signal
+import subprocess
 import sys
 import threading
 from collections.abc import Iterator
@@ -14,12 +15,13 @@ from typing import Any
 
 import pytest
 
-from orch.drivers.plugin.driver import PluginDriver
+from orch.drivers.plugin.driver import COLLECT, PluginDriver
 from orch.drivers.plugin.load import load_plugins
 from orch.drivers.plugin.process import PluginProcess
-from orch.interfaces import Driver, ExitResult
+from orch.interfaces import Driver, ExitResult, Mount, NetworkSpec
 from orch.interfaces.drivers import Described
 from orch.model.errors import DriverError
+from orch.plugin.testing import PluginTask
 from orch.runtime.executor import Supervisors
 from tests.drivers.contract import DriverContract
 from tests.support.node import TestNode, job
@@ -204,10 +206,40 @@ def test_a_driver_is_told_before_its_process_is_ended(supervisors: Supervisors, 
     assert (tmp_path / "shut-down").exists()
 
 
+BARE = {
+    "capabilities": {
+        "fs_isolation": 2,
+        "mount_configs": 1,
+        "must_create_network": True,
+        "network_isolation_modes": [0, 1],
+    }
+}
+"""Image isolation, without mounts, signals, exec or a network of the node."""
+
+
+def install_plugin(root: Path, name: str, response: str, fields: Any) -> Path:
+    """A plugin directory with the test plugin, which gives one response with other fields."""
+    message = response.title().replace("_", "")
+    (directory := root / "plugins").mkdir()
+    (directory / name).write_text(
+        f"#!{sys.executable}\nimport sys\nsys.path.insert(0, {str(Path(__file__).parents[2])!r})\n"
+        "from tests.support.plugin_driver import Shell, make, serve\n"
+        f"Shell.{response} = lambda *_: make({message!r}, **{fields!r})\nserve()\n"
+    )
+    (directory / name).chmod(0o755)
+    return directory
+
+
 @pytest.mark.parametrize(
     ("response", "fields", "reason"),
     [
         ("capabilities", {"capabilities": {"fs_isolation": 3, "dynamic_workload_users": True}}, "unveil .*; dynamic"),
+        ("capabilities", {"capabilities": {"fs_isolation": 1}}, "chroot isolation"),
+        (
+            "capabilities",
+            {"capabilities": {"must_create_network": True, "network_isolation_modes": [1]}},
+            "networks that the driver creates",
+        ),
         ("plugin_info", {"type": 2, "plugin_api_versions": ["v0.2.0"]}, "needs the plugin API v0.2.0"),
         ("plugin_info", {"type": 4}, "loads only drivers and devices"),
     ],
@@ -215,14 +247,7 @@ def test_a_driver_is_told_before_its_process_is_ended(supervisors: Supervisors, 
 def test_a_plugin_that_needs_what_orch_lacks_is_rejected_with_the_reason(
     supervisors: Supervisors, tmp_path: Path, caplog: pytest.LogCaptureFixture, response: str, fields: Any, reason: str
 ) -> None:
-    message = response.title().replace("_", "")
-    (directory := tmp_path / "plugins").mkdir()
-    (directory / "needy").write_text(
-        f"#!{sys.executable}\nimport sys\nsys.path.insert(0, {str(Path(__file__).parents[2])!r})\n"
-        "from tests.support.plugin_driver import Shell, make, serve\n"
-        f"Shell.{response} = lambda *_: make({message!r}, **{fields!r})\nserve()\n"
-    )
-    (directory / "needy").chmod(0o755)
+    directory = install_plugin(tmp_path, "needy", response, fields)
     assert load_plugins(directory, supervisors, tmp_path / "output") == ((), ())
     assert re.search(f"needy is skipped: .*{reason}", caplog.text)
     assert "plugin.needy" not in supervisors.known()
@@ -246,16 +271,33 @@ def test_a_copy_of_a_driver_does_not_replace_the_configured_program(
 
 
 def test_a_volume_fails_the_task_if_the_plugin_supports_no_mounts(tmp_path: Path) -> None:
-    (directory := tmp_path / "plugins").mkdir()
-    (directory / "vm").write_text(
-        f"#!{sys.executable}\nimport sys\nsys.path.insert(0, {str(Path(__file__).parents[2])!r})\n"
-        "from tests.support.plugin_driver import Shell, make, serve\n"
-        "able = {'fs_isolation': 2, 'mount_configs': 1}\n"
-        "Shell.capabilities = lambda *_: make('Capabilities', capabilities=able)\nserve()\n"
-    )
-    (directory / "vm").chmod(0o755)
+    directory = install_plugin(tmp_path, "vm", "capabilities", BARE)
     task = {"script": "true", "Driver": "shell", "VolumeMounts": [{"Volume": "data", "Destination": "/data"}]}
     volumes = {"data": {"Name": "data", "Type": "host", "Source": "data"}}
     with contextlib.closing(TestNode(tmp_path, options={"plugin_dir": str(directory)})) as node:
         failed = node.wait(node.submit(job(task, type="batch", Volumes=volumes)), "failed")
     assert "its plugin supports no mounts" in str(failed.task_states["main"].events)
+
+
+def test_a_capability_that_a_plugin_does_not_offer_is_an_error(supervisors: Supervisors, tmp_path: Path) -> None:
+    (driver,), _ = load_plugins(install_plugin(tmp_path, "bare", "capabilities", BARE), supervisors, tmp_path / "out")
+    config = {"command": "/bin/sh", "args": ["-c", "exec sleep 100"]}
+    with contextlib.ExitStack() as stack:
+        stack.callback(driver.shut_down)
+        with pytest.raises(DriverError, match="shell supports no mounts, and the task needs /inputs"):
+            PluginTask(driver, tmp_path, config, mounts=(Mount(host_path=str(tmp_path), task_path="/inputs"),))
+        with pytest.raises(DriverError, match="shell must create its own networks"):
+            PluginTask(driver, tmp_path, config, network=NetworkSpec(mode="bridge", namespace="/run/netns/none"))
+        handle = PluginTask(driver, tmp_path, config).handle
+        stack.callback(driver.destroy_task, handle)
+        with pytest.raises(DriverError, match="shell cannot send signals"):
+            driver.signal(handle, "SIGHUP")
+        with pytest.raises(DriverError, match="shell cannot run commands"):
+            driver.exec(handle, ["true"], 30)
+        with pytest.raises(DriverError, match="shell cannot run commands"):
+            driver.exec_session(handle, ["true"], False)
+
+
+def test_the_reader_of_a_tasks_output_ends_if_its_fifos_are_gone(tmp_path: Path) -> None:
+    command = ["timeout", "10", "sh", "-c", COLLECT, f"{tmp_path}/stdout", f"{tmp_path}/stderr"]
+    assert subprocess.run(command, stderr=subprocess.DEVNULL).returncode == 0

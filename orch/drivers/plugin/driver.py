@@ -39,12 +39,10 @@ from orch.runtime.supervisor.messages import Launch
 
 assert sys.platform == "linux"
 
-OWN_ROOTS: Final = (schema.CHROOT, schema.IMAGE)
-"""The file system isolation modes in which tasks see /alloc, /local and /secrets."""
 LAST_OUTPUT: Final = 5.0
 """Seconds to wait for the last output after a task's exit."""
 COLLECT: Final = """
-follow() { while [ ! -e "$1.end" ]; do cat "$1"; done; }
+follow() { while [ -p "$1" ] && [ ! -e "$1.end" ]; do cat "$1"; done; }
 follow "$0" & follow "$1" >&2; wait
 """
 """Reads two FIFOs until they are marked as finished, because a restarted plugin keeps writing to them."""
@@ -68,8 +66,7 @@ class PluginDriver:
         if lacking := list(_lacking(able)):
             raise DriverError(f"the driver {self.name} needs what orch does not provide: {'; '.join(lacking)}")
         self._capabilities = able
-        self.has_own_root = able.fs_isolation in OWN_ROOTS
-        self.is_isolated = able.fs_isolation != schema.NO_ISOLATION
+        self.has_own_root = self.is_isolated = able.fs_isolation == schema.IMAGE
         self.mounts_volumes = able.mount_configs != schema.NO_MOUNTS
 
     def shut_down(self) -> None:
@@ -101,6 +98,7 @@ class PluginDriver:
         if problems:
             raise DriverError("; ".join(problems))
         self._check_network(task)
+        self._check_mounts(task)
         pipes = self._collect_output(task)
         request = schema.make("StartTask", task=task_message(task, self._spec, pipes))
         try:
@@ -126,6 +124,18 @@ class PluginDriver:
         else:
             return
         raise DriverError(f'the driver {self.name} {reason}: use network {{ mode = "host" }}')
+
+    def _check_mounts(self, task: TaskConfig) -> None:
+        """The plugin would start the task without its inputs or its devices' files."""
+        if task.mounts and self.has_own_root and not self.mounts_volumes:
+            paths = ", ".join(mount.task_path for mount in task.mounts)
+            raise DriverError(
+                f"the driver {self.name} supports no mounts, and the task needs {paths}: use another driver"
+            )
+
+    def _check_exec(self) -> None:
+        if not self._capabilities.exec:
+            raise DriverError(f"the driver {self.name} cannot run commands in a task: its plugin does not offer exec")
 
     @contextlib.contextmanager
     def _reporting_events(self, task_id: str, report: Callable[[str], None]) -> Iterator[None]:
@@ -252,9 +262,12 @@ class PluginDriver:
 
     def signal(self, handle: TaskHandle, signal: str) -> None:
         signal_number(signal)
+        if not self._capabilities.send_signals:
+            raise DriverError(f"the driver {self.name} cannot send signals: restart or stop the task instead")
         self._ask("SignalTask", schema.make("SignalTask", task_id=handle.id, signal=signal))
 
     def exec(self, handle: TaskHandle, command: Sequence[str], timeout: float) -> ExecResult:
+        self._check_exec()
         request = schema.make("ExecTask", task_id=handle.id, command=list(command), timeout=_moment(timeout))
         deadline = time.monotonic() + timeout
         try:
@@ -266,6 +279,7 @@ class PluginDriver:
         return ExecResult(exit_code=done.result.exit_code, stdout=done.stdout, stderr=done.stderr)
 
     def exec_session(self, handle: TaskHandle, command: Sequence[str], tty: bool) -> ExecSession:
+        self._check_exec()
         setup = schema.make("ExecInput", setup={"task_id": handle.id, "command": list(command), "tty": tty})
         return PluginSession(self._plugin, setup)
 
@@ -274,8 +288,12 @@ def _lacking(capabilities: Any) -> Iterator[str]:
     """What a driver needs from its node for every task, and orch does not have."""
     if capabilities.fs_isolation == schema.UNVEIL:
         yield "unveil isolation, with a cgroup and log pipes that the node prepares"
-    elif capabilities.fs_isolation not in (schema.NO_ISOLATION, *OWN_ROOTS):
+    elif capabilities.fs_isolation == schema.CHROOT:
+        yield "chroot isolation, for which the node copies the host's programs into each task's directory"
+    elif capabilities.fs_isolation not in (schema.NO_ISOLATION, schema.IMAGE):
         yield f"the file system isolation mode {capabilities.fs_isolation}"
+    if capabilities.must_create_network and schema.HOST_NETWORK not in capabilities.network_isolation_modes:
+        yield "networks that the driver creates"
     if capabilities.dynamic_workload_users:
         yield "dynamic workload users"
     if capabilities.remote_tasks:
