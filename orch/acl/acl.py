@@ -119,8 +119,11 @@ class ACL:
         return self.is_management or capability in self._given("host_volume", name)
 
     def may_alter_volume(self, namespace: str, name: str) -> bool:
-        """False if the volume may be mounted only read-only, unless the caller may register any directory anyway."""
-        if self._given("host_volume", name) != {"mount-readonly"}:
+        """False if the volume is denied or read-only, unless the caller may register any directory anyway.
+
+        Without a rule for the volume, the namespace's capability decides alone, as in Nomad.
+        """
+        if not self._given("host_volume", name):
             return True
         return self.allows_volume(name, "mount-readwrite") or self.allows(namespace, "host-volume-register")
 

@@ -123,7 +123,7 @@ def volume_users(snapshot: Snapshot, volume: HostVolume) -> tuple[str, ...]:
         group = job.group(alloc.task_group) if job else None
         if alloc.is_client_terminal or group is None:
             continue
-        if any(one.type == "host" and one.source == volume.name for one in group.volumes.values()):
+        if any(one.type == "host" and one.source_for(alloc.name) == volume.name for one in group.volumes.values()):
             users.append(alloc.id)
     return tuple(users)
 

@@ -13,7 +13,7 @@ from orch.cli.teams.invitation import read_invitation
 from orch.cli.teams.plan import RULES
 from orch.client.contexts import Context
 from orch.client.sync_client import Client
-from orch.model.errors import Forbidden
+from orch.model.errors import Forbidden, OrchError
 from orch.model.run_data import OWN_VARIABLE_KEY
 from orch.options.drivers import MOCK_DRIVER
 from orch.rundata.core.pacing import Timing
@@ -314,6 +314,33 @@ def test_a_read_only_volume_cannot_be_changed_or_deleted(team: Run, root: Client
     actions(team, "reading", "-volume", "reference")
     member.delete(path)
     assert not Path(volume["HostPath"]).exists()
+
+
+@pytest.mark.parametrize("pattern", ["withheld", "with*"])
+def test_a_denied_volume_cannot_be_deleted(team: Run, root: Client, pattern: str) -> None:
+    root.put("/v1/acl/policy/team-barred", {"Name": "team-barred", "Rules": RULES % "barred"})
+    actions(team, "barred", "-volume", "withheld")
+    rules = RULES % "barred" + f'host_volume "{pattern}" {{ policy = "deny" }}'
+    root.put("/v1/acl/policy/team-barred", {"Name": "team-barred", "Rules": rules})
+    member = Client(root.address, invited(team, "barred", "m").token, "barred")
+    (stub,) = member.get("/v1/volumes", type="host").data
+    path = f"/v1/volume/host/{stub['ID']}"
+    with pytest.raises(Forbidden):
+        member.delete(path)
+    assert Path(member.get(path).data["HostPath"]).is_dir()
+
+
+@needs_isolation
+def test_a_volume_that_is_used_through_per_alloc_cannot_be_deleted(root: Client) -> None:
+    volume = root.put("/v1/volume/host/create", {"Volume": {"Name": "shard[0]", "PluginID": "mkdir"}}).data["Volume"]
+    group = {"Volumes": {"v": {"Type": "host", "Source": "shard", "PerAlloc": True}}}
+    task = shell_task("sleep 300", Driver="exec", VolumeMounts=[{"Volume": "v", "Destination": "/data"}])
+    root.put("/v1/jobs", {"Job": job_of("sharded", task, group=group)})
+    wait_until(lambda: any(one["ClientStatus"] == "running" for one in root.get("/v1/job/sharded/allocations").data))
+    with pytest.raises(OrchError, match="is still used"):
+        root.delete(f"/v1/volume/host/{volume['ID']}")
+    assert Path(volume["HostPath"]).is_dir()
+    root.delete("/v1/job/sharded", purge=True)
 
 
 def test_a_replaced_token_is_called_the_previous_token(team: Run) -> None:
