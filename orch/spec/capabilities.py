@@ -5,20 +5,36 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from orch.lang.quoting import quoted
-from orch.model.job import Job, TaskGroup
+from orch.model.isolation import is_isolated, isolation_attribute
+from orch.model.job import Constraint, Job, TaskGroup
 from orch.model.security import NamespaceCapabilities
 from orch.spec.faults import Faults
 from orch.spec.implied import ISOLATED_PYTHON, with_constraint
 from orch.spec.networks import BRIDGE, HOST, effective_modes, with_own_networks
 
 
-def with_isolated_python(group: TaskGroup, rules: NamespaceCapabilities | None) -> TaskGroup:
-    """In a namespace that may not use raw_exec, Python tasks run only on nodes that isolate them."""
-    if rules is None or all(task.driver != "python" for task in group.tasks):
+def with_isolated_drivers(group: TaskGroup, rules: NamespaceCapabilities | None) -> TaskGroup:
+    """In a namespace that may not use raw_exec, tasks run only on nodes that isolate them.
+
+    The constraints also cover a plugin or a node that is added after the namespace's rules were written.
+    """
+    if rules is None or not _denied(["raw_exec"], rules.enabled_task_drivers, rules.disabled_task_drivers):
         return group
-    if not _denied(["raw_exec"], rules.enabled_task_drivers, rules.disabled_task_drivers):
-        return group
-    return group.changed(constraints=with_constraint(group.constraints, ISOLATED_PYTHON, same_attribute=False))
+    constraints = group.constraints
+    for task in group.tasks:
+        if (added := _isolation_constraint(task.driver, rules)) is not None:
+            constraints = with_constraint(constraints, added, same_attribute=False)
+    return group if constraints is group.constraints else group.changed(constraints=constraints)
+
+
+def _isolation_constraint(driver: str, rules: NamespaceCapabilities) -> Constraint | None:
+    if driver == "python":
+        return ISOLATED_PYTHON
+    if is_isolated(driver, {}) or driver in (rules.enabled_task_drivers or ()):
+        return None
+    # Nodes of release 0.4.0 lack the attribute, and must keep their tasks during an upgrade.
+    target = f"${{attr.{isolation_attribute(driver)}}}"
+    return Constraint.model_construct(left_target=target, operand="!=", right_target="0")
 
 
 def with_allowed_network(job: Job, rules: NamespaceCapabilities | None) -> Job:

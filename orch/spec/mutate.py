@@ -11,7 +11,7 @@ from orch.model.job import Job, Task, TaskGroup
 from orch.model.security import policy_of
 from orch.model.service import Identity, Service
 from orch.model.values import DEFAULT_NODE_POOL
-from orch.spec.capabilities import with_allowed_network, with_isolated_python
+from orch.spec.capabilities import with_allowed_network, with_isolated_drivers
 from orch.spec.faults import Faults
 from orch.spec.gangs import with_gang_port, with_nodes
 from orch.spec.gpus import with_gpu_request
@@ -35,7 +35,7 @@ def mutate(job: Job, settings: ServerSettings, *, into: Faults) -> Job:
     job, groups = with_nodes(job), []
     for group in _with_proxies(job, into=into):
         group = _with_gpus(expose_checks(with_gang_port(group) if job.is_gang else group))
-        groups.append(_add_identities(with_isolated_python(add_implied_constraints(group), capabilities), settings))
+        groups.append(_add_identities(with_isolated_drivers(add_implied_constraints(group), capabilities), settings))
     job = job.changed(task_groups=tuple(groups), node_pool=job.node_pool or _default_pool(job, settings))
     return with_defaults(with_allowed_network(job, capabilities), policy)
 

@@ -18,7 +18,7 @@ from orch.model.mesh import is_default_proxy
 from orch.model.security import NO_POLICY, IdleGPURule, Namespace, NamespacePolicy, NamespacePools
 from orch.model.values import ALL_NODE_POOLS, DEFAULT_NODE_POOL
 from orch.spec.canonicalize import DEFAULT_PRIORITY
-from orch.spec.capabilities import check_capabilities, with_allowed_network, with_isolated_python
+from orch.spec.capabilities import check_capabilities, with_allowed_network, with_isolated_drivers
 from orch.spec.durations import format_duration
 from orch.spec.faults import Faults
 from orch.spec.gpus import has_whole_gpus
@@ -31,7 +31,7 @@ def admitted(job: Job, namespace: Namespace | None) -> Job:
         return job
     job, found = with_defaults(job, namespace.policy), Faults()
     if (rules := namespace.capabilities) is not None:
-        job = job.changed(task_groups=tuple(with_isolated_python(group, rules) for group in job.task_groups))
+        job = job.changed(task_groups=tuple(with_isolated_drivers(group, rules) for group in job.task_groups))
         job = with_allowed_network(job, rules)
         check_capabilities(job, rules, into=found)
     check_policy(job, namespace, into=found)

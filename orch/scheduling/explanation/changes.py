@@ -231,6 +231,9 @@ CHANGES: Final[Mapping[str, tuple[str, Apply]]] = {
 
 def change_for(obstacle: str) -> tuple[str, Apply, str] | None:
     """The suggestion for one filter reason, its change, and the change's `Place.detail`; None if there is none."""
+    if obstacle.startswith("constraint ${attr.driver.") and obstacle.endswith(".isolated} != 0"):
+        text = "use a driver that isolates its tasks, or list this driver in the namespace's enabled_task_drivers"
+        return text, _no_constraint, obstacle.removeprefix("constraint ")
     for prefix, (text, apply) in CHANGES.items():
         if obstacle.startswith(prefix):
             detail = obstacle.removeprefix(prefix)
