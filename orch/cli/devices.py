@@ -21,7 +21,7 @@ def device_rows(
             name,
             f"{group['Vendor']}/{group['Type']}/{group['Name']}",
             _users(device, jobs),
-            *(_measurement(device, key) for key in ("GPU utilization", "Memory state", "Temperature")),
+            *_measurements(device),
             "healthy" if device.get("Healthy", True) else device["HealthDescription"] or "unhealthy",
         )
         for group in groups or ()
@@ -37,9 +37,16 @@ def _users(device: objects.DeviceStats, jobs: Mapping[str, str]) -> str:
     return ", ".join(names) or ("Ray" if device.get("HeldByRay") else "-")
 
 
-def _measurement(device: objects.DeviceStats, key: str) -> str:
-    value = ((device.get("Stats") or {}).get("Attributes") or {}).get(key)
-    if not value:
-        return "-"
-    keys: Final = ("IntNumeratorVal", "FloatNumeratorVal", "IntDenominatorVal", "FloatDenominatorVal", "StringVal")
-    return f"{'/'.join(str(value[name]) for name in keys if value.get(name) is not None)} {value['Unit']}".rstrip()
+def _measurements(device: objects.DeviceStats) -> list[str]:
+    """A device without a GPU's utilization shows its summary instead, unless another column has that value."""
+    known = (device.get("Stats") or {}).get("Attributes") or {}
+    values = [known.get(key) for key in ("GPU utilization", "Memory state", "Temperature")]
+    if not values[0] and (summary := device.get("Summary")) not in values:
+        values[0] = summary
+    return [_measurement(value) if value else "-" for value in values]
+
+
+def _measurement(value: Mapping[str, object]) -> str:
+    keys = ("IntNumeratorVal", "FloatNumeratorVal", "IntDenominatorVal", "FloatDenominatorVal", "StringVal", "BoolVal")
+    text = "/".join(str(value[name]) for name in keys if value.get(name) is not None)
+    return " ".join(f"{text} {value.get('Unit') or ''}".split())

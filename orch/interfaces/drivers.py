@@ -299,6 +299,8 @@ class Described(Value):
 
 Measurements = Mapping[str, Mapping[str, bool | float | str | Described]]
 """By device ID and name. A fraction may be text, such as `"3 / 16 GiB"`."""
+NO_STATISTICS: Final = "no statistics: "
+"""Starts the summary of a device that could not be measured. The reason follows."""
 OWN_SUMMARY: Final = ""
 """The name of the measurement that a plugin has chosen as a device's summary."""
 

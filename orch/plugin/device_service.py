@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, final
 
 from orch.drivers.plugin.schema import make
+from orch.interfaces.drivers import NO_STATISTICS
 from orch.plugin.calls import FINGERPRINT_SECONDS, Call, ticks
 from orch.plugin.devices import DeviceGroup, DevicePlugin, Statistic
 from orch.plugin.values import attribute_message, now_message, seconds_of
@@ -63,19 +64,19 @@ def _group(group: DeviceGroup) -> dict[str, object]:
 def _group_stats(plugin: DevicePlugin, group: DeviceGroup) -> dict[str, object]:
     devices = {}
     for device in group.devices:
-        if values := {name: _stat(one) for name, one in _statistics(plugin, device.id).items()}:
+        if values := _statistics(plugin, device.id):
             summary = next(iter(values.values()))
             devices[device.id] = {"summary": summary, "stats": {"attributes": values}, "timestamp": now_message()}
     return {"vendor": group.vendor, "type": group.type, "name": group.name, "instance_stats": devices}
 
 
-def _statistics(plugin: DevicePlugin, device_id: str) -> Mapping[str, Statistic]:
+def _statistics(plugin: DevicePlugin, device_id: str) -> Mapping[str, object]:
     """A failed device must not take the statistics of the other devices with it."""
     try:
-        return plugin.statistics(device_id)
-    except Exception:
+        return {name: make("Stat", **_stat(one)) for name, one in plugin.statistics(device_id).items()}
+    except Exception as error:
         traceback.print_exc()
-        return {}
+        return {"Error": _stat(Statistic(f"{NO_STATISTICS}{type(error).__name__}: {error}"))}
 
 
 def _stat(stat: Statistic) -> dict[str, object]:

@@ -33,6 +33,7 @@ from orch.drivers.plugin.device import PluginDevice
 from orch.drivers.plugin.driver import PluginDriver
 from orch.drivers.plugin.process import PLUGIN_PREFIX, PluginProcess
 from orch.interfaces import Device, Driver
+from orch.interfaces.drivers import NO_STATISTICS
 from orch.model.errors import DriverError
 from orch.plugin.contract import TIMEOUT, DriverContract, Running, Start, wait_until
 from orch.runtime.executor import Supervisors
@@ -164,6 +165,12 @@ class DeviceTests(_PluginTests):
     def test_statistics_name_known_devices(self, device: Device) -> None:
         measured = device.stats()
         assert measured.keys() <= set(_ids(device)), measured
+
+    def test_statistics_of_healthy_devices_do_not_fail(self, device: Device) -> None:
+        measured = device.stats()
+        healthy = [one.id for group in device.fingerprint() for one in group.instances if one.healthy]
+        for device_id in healthy:
+            assert NO_STATISTICS not in str(measured.get(device_id)), measured[device_id]
 
 
 def _ids(device: Device) -> list[str]:

@@ -145,7 +145,9 @@ class OneDead(DevicePlugin):
 def test_a_device_that_cannot_be_measured_leaves_the_statistics_of_the_others(capsys):
     stats = DeviceService(OneDead).calls()["Stats"]
     [group] = next(stats.handle(make(stats.request), threading.Event())).groups
-    assert {name: one.summary.int_numerator_val.value for name, one in group.instance_stats.items()} == {"1": 97}
+    assert group.instance_stats["1"].summary.int_numerator_val.value == 97
+    assert group.instance_stats["0"].summary.string_val.value == "no statistics: OSError: no such device"
+    assert "GPU utilization" not in group.instance_stats["0"].stats.attributes
     assert "no such device" in capsys.readouterr().err
 
 

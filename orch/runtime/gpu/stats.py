@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Final, TypedDict, final
 
 from orch.interfaces import Device
-from orch.interfaces.drivers import OWN_SUMMARY, Described, Measurements
+from orch.interfaces.drivers import NO_STATISTICS, OWN_SUMMARY, Described, Measurements
 from orch.model.alloc import Allocation
 from orch.model.errors import OrchError
 from orch.model.fit import holders_by_device
@@ -53,7 +53,7 @@ class DeviceStats:
 
     def __init__(self, plugins: Sequence[Device]) -> None:
         self._plugins = plugins
-        self._cached: dict[Device, tuple[float, Measurements]] = {}
+        self._cached: dict[Device, tuple[float, Measurements | str]] = {}
 
     def of(self, node: Node, allocs: Iterable[Allocation], only: Collection[str] | None = None) -> list[GroupStats]:
         """One entry for each device group. `allocs` are unfinished allocations; `only` selects device IDs."""
@@ -65,6 +65,8 @@ class DeviceStats:
             if not instances:
                 continue
             measured = self._measure(group.vendor, group.type)
+            if isinstance(measured, str):
+                measured = {item.id: {OWN_SUMMARY: Described(value=NO_STATISTICS + measured)} for item in instances}
             stats = {}
             for item in instances:
                 values = {name: _stat_value(name, value) for name, value in measured.get(item.id, {}).items()}
@@ -82,7 +84,8 @@ class DeviceStats:
             groups.append({"Vendor": group.vendor, "Type": group.type, "Name": group.name, "InstanceStats": stats})
         return groups
 
-    def _measure(self, vendor: str, kind: str) -> Measurements:
+    def _measure(self, vendor: str, kind: str) -> Measurements | str:
+        """The statistics of a plugin's devices, or why the plugin gave none."""
         plugin = next((plugin for plugin in self._plugins if plugin.provides(vendor, kind)), None)
         if plugin is None:
             return {}
@@ -90,8 +93,8 @@ class DeviceStats:
         if time.monotonic() - measured_at >= MAX_AGE:
             try:
                 measured = plugin.stats()
-            except (OrchError, OSError):  # the health description has the reason
-                measured = {}
+            except (OrchError, OSError) as error:
+                measured = str(error)
             self._cached[plugin] = time.monotonic(), measured
         return measured
 
