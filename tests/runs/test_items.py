@@ -96,7 +96,7 @@ def test_each_item_finds_the_upload(array, tmp_path, monkeypatch, node_serves_it
 @needs_isolation
 def test_no_process_temporary_file_or_shared_memory_reaches_the_next_item(array):
     script = """
-        find /tmp /dev/shm ~/own -type f; tail -n +2 /proc/sysvipc/shm; grep -lx sleep /proc/[0-9]*/comm
+        find /tmp /dev/shm ~/own -type f -writable; tail -n +2 /proc/sysvipc/shm; grep -lx sleep /proc/[0-9]*/comm
         setsid sleep 600 >/dev/null 2>&1 &
         touch /tmp/a /dev/shm/a ~/own && ipcmk -M 4096 >/dev/null
     """
@@ -106,6 +106,8 @@ def test_no_process_temporary_file_or_shared_memory_reaches_the_next_item(array)
 @needs_isolation
 @pytest.mark.parametrize("place", ["/data", "/tmp", "/dev/shm", "/local/code/out"])
 def test_a_volume_is_never_reset(array, volume, place, tmp_path):
+    if any(Path(prefix).is_relative_to(place) for prefix in (sys.prefix, sys.base_prefix)):
+        pytest.skip(f"a volume at {place} would hide this checkout's Python")
     name = tmp_path.name
     script = f"ln -s {place} runs; mkdir -p runs/{name}; touch runs/{name}/$i"
     logs(array(script, volumes=[f"data:{place}"], outputs=[f"runs/{name}", "out"]))

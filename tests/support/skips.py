@@ -10,6 +10,8 @@ EXPECTED = (
     "no vectors at",
     # a shallow clone, or an archive of the source
     "this checkout lacks the history",
+    # the place of the checkout
+    "would hide this checkout's Python",
     # the kernel and the hardware
     "a kernel with Landlock 6 is needed",
     "crun cannot isolate tasks on this host",
