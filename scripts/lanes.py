@@ -32,7 +32,7 @@ LANES: Final = {
     "gangs": Lane(("cluster/test_gang_recovery.py",), ("frameworks",)),
     "real-size": Lane(("cluster/test_real_size.py", "named_data/test_real_pipeline.py"), ("frameworks", "stores")),
     "peers": Lane(("cli/test_migrate.py", "deploy/", "history/", "rundata/"), ("nomad", "stores", "tofu")),
-    "plugins": Lane(("plugin/",), ("nomad", "podman_plugin")),
+    "plugins": Lane(("plugin/",), ("nomad", "podman_plugin", "protocols")),
     "job-fields": Lane(("scenarios/test_documented.py",)),
     "scenarios": Lane(("scenarios/",)),
     "containers": Lane(("drivers/", "platform/", "runtime/", "scenarios/test_documented_containers.py")),

@@ -119,6 +119,18 @@ install_poetry() {
         .venv/bin/uv tool install --quiet --python "$python" --compile-bytecode "poetry>=2,<3"
 }
 
+install_csi_specification() {
+    # The last release with volume conditions, which plugins still report.
+    local module=github.com/container-storage-interface/spec@v1.12.0 download
+    [ ! -e .venv/protocols/csi.proto ] || return 0
+    say "downloading the specification of CSI"
+    download=$(mktemp -d)
+    { (cd "$download" && GOPATH=$download GOMODCACHE=$download/modules go mod download -modcacherw "$module") &&
+        install -D -m 644 "$download/modules/$module/csi.proto" .venv/protocols/csi.proto; } ||
+        say "the specification of CSI could not be downloaded: its tests are skipped"
+    rm -rf "$download"
+}
+
 is_needed() { [[ " $needs " == *" $1 "* ]]; }
 
 make_environment() {
@@ -166,6 +178,9 @@ ip iproute2
 /usr/lib/cni/bridge containernetworking-plugins
 ps procps"
 GUEST_PACKAGES="debootstrap debootstrap"
+PROTOCOL_PACKAGES="protoc protobuf-compiler
+/usr/include/google/protobuf/descriptor.proto libprotobuf-dev
+/usr/share/grpc-proto grpc-proto"
 WINE_PACKAGES="/usr/lib/wine/wine64 wine64
 /usr/lib/wine/wineapploader wine
 ld binutils"
@@ -182,6 +197,7 @@ case $tier in
     *) fail "usage: scripts/setup.sh [--fast | --test | --lane NAME | --extended]" ;;
 esac
 ! is_needed guest || packages+=$'\n'$GUEST_PACKAGES
+! is_needed protocols || packages+=$'\n'$PROTOCOL_PACKAGES
 ! is_needed wine || packages+=$'\n'$WINE_PACKAGES
 
 version=$("$python" -c 'import sys; print(f"{sys.version_info[0]}.{sys.version_info[1]}")')
@@ -223,6 +239,7 @@ if [ -n "$packages" ]; then
     ! is_needed poetry || install_poetry
     ! is_needed nomad || install_program nomad
     ! is_needed podman_plugin || install_program nomad-driver-podman
+    ! is_needed protocols || install_csi_specification
     ! is_needed stores || { install_program rclone; install_program weed seaweedfs; }
     ! is_needed tofu || install_program tofu opentofu
     if is_needed tofu && [ -z "$(find .venv/programs/ -name 'terraform-provider-aws_*')" ]; then

@@ -14,6 +14,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool
 
 from orch.drivers.plugin import schema
 from orch.integrations.messages import read_table
+from orch.plugin.driver_service import CPU_PERCENT, MEMORY_RSS, MEMORY_USAGE
 from orch.plugin.testing import DriverTests, PluginTask
 from tests.manual.examples import example
 from tests.scenarios.agents import configured_cluster
@@ -91,7 +92,35 @@ class TestPodmanPlugin(DriverTests):
         newer = "DriverCapabilities.dynamic_workload_users: DriverCapabilities has no field 9"  # Nomad checks it below
         assert sorted(found - {newer}) == []
 
+    def test_the_enumerations_have_the_numbers_that_the_plugin_serves(self, plugin_node):
+        pool = reflected(plugin_node.process, CALLS)
+        for name, ours in ENUMERATIONS.items():
+            real = pool.FindEnumTypeByName(f"hashicorp.nomad.plugins.{name}").values_by_name
+            assert {value: real[value].number for value in ours} == ours, name
 
+
+ENUMERATIONS = {
+    "base.proto.PluginType": {"DRIVER": schema.DRIVER_TYPE, "DEVICE": schema.DEVICE_TYPE},
+    "drivers.proto.FingerprintResponse.HealthState": {
+        "UNDETECTED": schema.UNDETECTED,
+        "UNHEALTHY": schema.UNHEALTHY,
+        "HEALTHY": schema.HEALTHY,
+    },
+    "drivers.proto.StartTaskResponse.Result": {"SUCCESS": schema.SUCCESS, "RETRY": schema.RETRY},
+    "drivers.proto.TaskState": {"RUNNING": schema.RUNNING, "EXITED": schema.EXITED},
+    "drivers.proto.DriverCapabilities.FSIsolation": {
+        "NONE": schema.NO_ISOLATION,
+        "CHROOT": schema.CHROOT,
+        "IMAGE": schema.IMAGE,
+    },
+    "drivers.proto.DriverCapabilities.MountConfigs": {"ANY_MOUNTS": schema.ANY_MOUNTS, "NO_MOUNTS": schema.NO_MOUNTS},
+    "drivers.proto.NetworkIsolationSpec.NetworkIsolationMode": {
+        "HOST": schema.HOST_NETWORK,
+        "GROUP": schema.GROUP_NETWORK,
+    },
+    "drivers.proto.CPUUsage.Fields": {"PERCENT": CPU_PERCENT},
+    "drivers.proto.MemoryUsage.Fields": {"RSS": MEMORY_RSS, "USAGE": MEMORY_USAGE},
+}
 CALLS = {
     schema.BASE: {
         "PluginInfo": ("Nothing", "PluginInfo"),
