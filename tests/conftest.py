@@ -106,7 +106,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = [item for item in items if _is_selected(config, item)]
     for item in items:
         if item.get_closest_marker("extended"):
-            item.add_marker(pytest.mark.timeout(config.getoption("timeout") or _EXTENDED_TIMEOUT), append=False)
+            longest = max([_EXTENDED_TIMEOUT, *(own.args[0] for own in item.iter_markers("timeout"))])
+            item.add_marker(pytest.mark.timeout(config.getoption("timeout") or longest), append=False)
     if not config.getoption("loadgroup", False):
         return
     ranks = {group: rank for rank, group in enumerate(_FIRST_GROUPS)}
