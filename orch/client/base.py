@@ -177,8 +177,13 @@ class Caller:
         return urllib.parse.quote(path, safe="/%:?=&~-._*@") + (mark + query if query else "")
 
     def headers(self) -> dict[str, str]:
-        """The headers of every request."""
+        """The headers of every request. Raises: BadRequest."""
         secrets = ",".join(f"{name}={value}" for name, value in self.plugin_secrets.items())
+        for subject, value in (("the ACL token", self.token), ("a CSI secret", secrets)):
+            if value and ("\r" in value or "\n" in value):  # the error of http.client would quote the value
+                raise BadRequest(
+                    f"{subject} has a line ending, perhaps from a file that was saved on Windows: remove it"
+                )
         headers = {"X-Nomad-Token": self.token, "X-Nomad-CSI-Secrets": secrets}
         return {name: value for name, value in headers.items() if value}
 

@@ -229,3 +229,10 @@ def test_a_thread_that_loses_the_last_idle_connection_opens_another(address: str
     client = orch.Client(address)
     client._pool = Taken()
     assert client.leader()
+
+
+@pytest.mark.parametrize("ending", ["\r", "\n", "\r\n"])
+def test_a_token_with_a_line_ending_is_rejected_without_being_quoted(connect: Connect, ending: str) -> None:
+    with pytest.raises(orch.BadRequest, match="token has a line ending") as caught:
+        connect(refusing_address(), token=f"SECRET{ending}").get("/v1/jobs")
+    assert "SECRET" not in str(caught.value)
