@@ -153,14 +153,14 @@ class DriverContract(ABC):
     def test_exec_with_a_terminal(self, start: Start) -> None:
         running = start("echo up; while :; do sleep 0.05; done")
         running.says("up")
-        command = ["/bin/sh", "-c", "while read x; do stty size; [ $x = end ] && exit 5; done"]
+        command = ["/bin/sh", "-c", "while read x; do echo size=$(stty size); [ $x = end ] && exit 5; done"]
         session = running.driver.exec_session(running.handle, command, True)
         session.resize(33, 99)
         session.write(b"go\n")
         seen, responses = b"", 0
         for _, data in session.output():
             seen += data
-            sizes = re.findall(rb"(\d+ \d+)\r?\n", seen)
+            sizes = re.findall(rb"size=([\d ]*)\r?\n", seen)  # busybox prints no size before the first resize
             if len(sizes) > responses:  # query once per response; the terminal gets its size a little later
                 responses = len(sizes)
                 session.write(b"end\n" if sizes[-1] == b"33 99" else b"go\n")
