@@ -27,6 +27,7 @@ def client(root):
         (root / directory).mkdir(parents=True)
     for name, file in {"nice": "nice_driver.py", "scratch": "scratch_device.py"}.items():
         source = (EXAMPLES / file).read_text().replace("self.root, device_id", 'self.root, device_id, "data"')
+        source = source.replace("path.is_dir()", "path.stat()")  # raises for a broken link
         (root / "programs" / name).write_text(f"#!{sys.executable}\n{source}")
         (root / "programs" / name).chmod(0o755)
     options = {"plugin_dir": f"{root}/programs", "plugin.scratch": json.dumps({"config": {"root": f"{root}/disks"}})}
@@ -41,9 +42,9 @@ def node_status(client, capsys):
 
 
 def test_the_nodes_status_says_why_a_plugin_gives_no_statistics(client, root, capsys):
-    (link := root / "disks/broken").symlink_to("x" * 300)  # the plugin cannot list its disks
+    (link := root / "disks/broken").symlink_to("missing")  # the plugin cannot list its disks
     try:
-        wait_until(lambda: re.search(r"good.*no statistics: .*too long", node_status(client, capsys)))
+        wait_until(lambda: re.search(r"good.*no statistics: .*broken", node_status(client, capsys)))
     finally:
         link.unlink()
     wait_until(lambda: re.search(r"good.* MiB", node_status(client, capsys)))
