@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from orch.lang.quoting import quoted
+from orch.model.constraint import Constraint
 from orch.model.isolation import is_isolated, isolation_attribute
-from orch.model.job import Constraint, Job, TaskGroup
+from orch.model.job import Job, TaskGroup
 from orch.model.security import NamespaceCapabilities
 from orch.spec.faults import Faults
 from orch.spec.implied import ISOLATED_PYTHON, with_constraint
