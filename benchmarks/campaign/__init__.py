@@ -8,6 +8,7 @@
 - `workload.py`    a service, dispatches, gangs under a quota and maps, with their checks
 - `churn.py`       a user who keeps changing the jobs of `churn_jobs.py`, with the checks of their final state
 - `checkpoints.py` gangs that run `trainer.py`, and downloads of their checkpoints; `generations.py` checks both
+- `names.py`       named data: racing puts, publications and deletions, and inputs that come from peers
 - `rounds.py`      one fault from injection to recovery
 - `report.py`      the counts, and the outage for each kind
 """

@@ -4,6 +4,7 @@
     python -m benchmarks.campaign --random 20 --seed 7                  faults drawn from a seed
     python -m benchmarks.campaign --random 20 --regions 2               with a fourth host as a second region
     python -m benchmarks.campaign --random 20 --dedicated               on dedicated hosts
+    python -m benchmarks.campaign --random 20 --deletion-delay 5s       chunks leave the disks while puts need them
     python -m benchmarks.campaign --summarize DIRECTORY...              one table for earlier runs
 
 A fault is KIND:TARGET:SECONDS, and kill-host+kill-server:head+plain:45 is two faults at once. TARGET is a host:
@@ -14,6 +15,7 @@ the second region's host, through which clients also use the first region.
     cut                   drop the packets between the host and Ray's head
     split                 drop the packets between all hosts
     loss                  drop a fifth of the host's packets
+    mute-peer             drop what the host's node sends to nodes that fetch run data from that node
     full, stall           fill the host's disk; make all writes to the disk wait
     slow, read-only       limit the disk to four writes a second; abort its file system, and then reboot
     hung                  ten tasks wait for a mount that never responds, and another task must run meanwhile
@@ -53,8 +55,9 @@ import msgspec
 from benchmarks.campaign.checkpoints import Checkpoints
 from benchmarks.campaign.churn import Churn
 from benchmarks.campaign.faults import DURATIONS, KINDS, Fault, draw, parse
-from benchmarks.campaign.hosts import HOSTS, Hosts, running_hosts, until
+from benchmarks.campaign.hosts import DELETION_DELAY, HOSTS, Hosts, running_hosts, until
 from benchmarks.campaign.linearizability import build_checker, history_violations
+from benchmarks.campaign.names import Names
 from benchmarks.campaign.report import REPORT_FILE, Outcome, Report, render
 from benchmarks.campaign.rounds import Load, cluster_problem, run_round
 from benchmarks.campaign.variables import HISTORY_FILE, Variables
@@ -113,6 +116,7 @@ def run_campaign(
     *,
     only_checkpoints: bool = False,
     is_dedicated: bool = False,
+    deletion_delay: str = DELETION_DELAY,
 ) -> Report:
     """One run, which keeps its files in `root`. That path must be short enough for Ray's sockets."""
     checker, done = build_checker(root), threading.Event()
@@ -121,21 +125,23 @@ def run_campaign(
         while not done.wait(pause):
             step()
 
-    with running_hosts(root, regions, is_dedicated=is_dedicated) as hosts:
+    with running_hosts(root, regions, is_dedicated=is_dedicated, deletion_delay=deletion_delay) as hosts:
         variables, workload, churn = Variables(hosts, done), Workload(hosts), Churn(hosts, Random(seed))
         _wait_until_whole(partial(cluster_problem, hosts))
         workload.register()
         checkpoints = Checkpoints(hosts)
         checkpoints.register()
+        names = Names(hosts, Random(seed))
+        names.register()
         _wait_until_whole(lambda: workload.service_problem() or checkpoints.problem())
-        load = Load(variables, workload, checkpoints, only_checkpoints)
+        load = Load(variables, workload, checkpoints, names, only_checkpoints)
         clients = [(checkpoints.download, 2.0)]
         audits = [checkpoints.audit]
         if only_checkpoints:  # these writes only measure the outages
             clients += [(partial(variables.add, host), 0.5) for host in HOSTS]
         else:
-            clients += [*_clients(hosts, variables, workload, seed, writers), (churn.step, 3.0)]
-            audits += [variables.audit, workload.audit, churn.audit]
+            clients += [*_clients(hosts, variables, workload, seed, writers), (churn.step, 3.0), (names.race, 2.0)]
+            audits += [variables.audit, names.audit, workload.audit, churn.audit]
         with ThreadPoolExecutor(len(clients)) as threads:
             running = [threads.submit(repeat, *client) for client in clients]
             try:
@@ -174,6 +180,7 @@ def _run_in_new_directory(faults: Sequence[Fault], options: argparse.Namespace) 
         options.writers,
         only_checkpoints=options.only_checkpoints,
         is_dedicated=options.dedicated,
+        deletion_delay=options.deletion_delay,
     )
 
 
@@ -193,6 +200,7 @@ def main() -> None:
     )
     parser.add_argument("--only-checkpoints", action="store_true", help="check only run data and the service")
     parser.add_argument("--dedicated", action="store_true", help="set ray.dedicated on all hosts")
+    parser.add_argument("--deletion-delay", default=DELETION_DELAY, help="set run_data.deletion_delay")
     parser.add_argument("--summarize", nargs="+", type=Path, default=[], metavar="DIRECTORY")
     parser.add_argument("--by-kind", action="store_true", help="one row for all targets of a kind")
     options = parser.parse_args()

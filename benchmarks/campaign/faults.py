@@ -14,11 +14,11 @@ from typing import Final, NamedTuple
 import psutil
 
 from benchmarks.campaign.data_faults import flip_bits, replace_server, restore_backup
-from benchmarks.campaign.hosts import HOSTS, PROGRAMS, Hosts, until
+from benchmarks.campaign.hosts import HOSTS, PEER_PORT, PROGRAMS, Hosts, until
 from benchmarks.campaign.sick_faults import abort_disk, flood, hang_mount, slow_down_disk
 from tests.support.network import run
 
-NETWORK_KINDS: Final = ("isolate", "mute", "deaf", "split", "cut", "loss")
+NETWORK_KINDS: Final = ("isolate", "mute", "deaf", "split", "cut", "loss", "mute-peer")
 SIGNAL_KINDS: Final = tuple(f"{how}-{what}" for how in ("stop", "kill") for what in (*PROGRAMS, "host", "all"))
 DATA_FAULTS: Final = {"flip": flip_bits, "replace": replace_server, "restore": restore_backup}
 DESTRUCTIVE_KINDS: Final = ("wipe", *DATA_FAULTS)
@@ -26,7 +26,11 @@ SICK_FAULTS: Final = {"flood": flood, "hung": hang_mount, "slow": slow_down_disk
 KINDS: Final = (*NETWORK_KINDS, *DESTRUCTIVE_KINDS, *SICK_FAULTS, "full", "stall", "takeover", *SIGNAL_KINDS)
 TARGETS: Final = ("head", "leader", "both", "plain")
 DURATIONS: Final = (5, 20, 45, 70)
-LOSS: Final = ("-m", "statistic", "--mode", "random", "--probability", "0.2")
+MATCHES: Final = {
+    "loss": ("-m", "statistic", "--mode", "random", "--probability", "0.2"),
+    "mute-peer": ("-p", "tcp", "--sport", str(PEER_PORT)),
+}
+"""The network faults that drop only some packets."""
 
 
 class Fault(NamedTuple):
@@ -51,7 +55,7 @@ class Fault(NamedTuple):
 
 def targets_of(kind: str, regions: int = 1) -> tuple[str, ...]:
     """The hosts on which a kind of fault can happen."""
-    needs_first_region = kind in ("split", *DESTRUCTIVE_KINDS, *SICK_FAULTS) or kind.endswith("-all")
+    needs_first_region = kind in ("split", "mute-peer", *DESTRUCTIVE_KINDS, *SICK_FAULTS) or kind.endswith("-all")
     far = ("far",) if regions > 1 and not needs_first_region else ()
     if kind == "takeover":
         return ("head", "both")
@@ -87,7 +91,7 @@ def inject(hosts: Hosts, kind: str, host: str) -> Callable[[], object]:
     """Start a fault on a host, and return the function that ends the fault."""
     if kind in NETWORK_KINDS:
         for sender, receiver in _links(hosts, kind, host):
-            rule = ("-s", hosts.net.address(sender), *(LOSS if kind == "loss" else ()), "-j", "DROP")
+            rule = ("-s", hosts.net.address(sender), *MATCHES.get(kind, ()), "-j", "DROP")
             run(*hosts.net.inside(receiver), "iptables", "-A", "INPUT", *rule)
         return hosts.net.heal
     if kind in DATA_FAULTS:
@@ -127,7 +131,8 @@ def _links(hosts: Hosts, kind: str, host: str) -> list[tuple[str, str]]:
     links, heads = list(permutations(hosts.net.hosts, 2)), hosts.heads()
     outgoing, incoming = [one for one in links if one[0] == host], [one for one in links if one[1] == host]
     to_head = [one for one in outgoing + incoming if set(one) & set(heads)]
-    return {"split": links, "mute": outgoing, "deaf": incoming, "cut": to_head}.get(kind, outgoing + incoming)
+    affected = {"split": links, "mute": outgoing, "mute-peer": outgoing, "deaf": incoming, "cut": to_head}
+    return affected.get(kind, outgoing + incoming)
 
 
 def _fill_disk(hosts: Hosts, host: str) -> Callable[[], object]:

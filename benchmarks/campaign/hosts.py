@@ -46,6 +46,8 @@ PROGRAMS: Final = {
 """How the names of a host's processes start."""
 TRACEBACK: Final = re.compile(r"^Traceback .*\n(?: .*\n)+.*", re.MULTILINE)
 DISK_BYTES: Final = 3 << 30
+DELETION_DELAY: Final = "24h"
+PEER_PORT: Final = 4650
 LOOP_MAJOR: Final = 7
 EXT4_IOC_SHUTDOWN: Final = 0x8004587D
 FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
@@ -58,11 +60,15 @@ server {{
   enabled          = true
   bootstrap_expect = {servers}
   server_join {{ retry_join = {peers} }}
+  "run_data.deletion_delay" = "{deletion_delay}"
 }}
 client {{
   enabled           = true
   network_interface = "eth0"
-  options {{ "cloud.metadata_url" = "off" }}
+  options {{
+    "cloud.metadata_url" = "off"
+    "run_data.peer_port" = "{peer_port}"
+  }}
   host_volume "records" {{ path = "{root}/records" }}
   host_volume "shared" {{ path = "{home}/shared" }}
 }}
@@ -129,7 +135,7 @@ class Hosts:
             urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.tls.context())
         )
 
-    def install(self, *, is_dedicated: bool = False) -> None:
+    def install(self, *, is_dedicated: bool = False, deletion_delay: str = DELETION_DELAY) -> None:
         """Format the disks and write the configuration."""
         (self.root / "token").write_text(secrets.token_hex(32))
         self.records.mkdir(exist_ok=True)
@@ -150,6 +156,7 @@ class Hosts:
             text = (CONFIG + TLS_CONFIG * self.has_far).format(
                 home=home, root=self.root, directory=self.root / "tls", address=self.net.address(host),
                 region=region, servers=len(servers), peers=json.dumps(peers), dedicated=json.dumps(is_dedicated),
+                peer_port=PEER_PORT, deletion_delay=deletion_delay,
             )  # fmt: skip
             (home / "agent.hcl").write_text(text)
 
@@ -321,13 +328,15 @@ class Hosts:
 
 
 @contextmanager
-def running_hosts(root: Path, regions: int = 1, *, is_dedicated: bool = False) -> Iterator[Hosts]:
+def running_hosts(
+    root: Path, regions: int = 1, *, is_dedicated: bool = False, deletion_delay: str = DELETION_DELAY
+) -> Iterator[Hosts]:
     """Booted hosts. Their processes, disks and namespaces are removed afterwards, and their logs stay in `root`."""
     net = Network(HOSTS if regions == 1 else (*HOSTS, FAR))
     hosts = Hosts(root, net)
     try:
         net.start()
-        hosts.install(is_dedicated=is_dedicated)
+        hosts.install(is_dedicated=is_dedicated, deletion_delay=deletion_delay)
         try:
             hosts.boot(*net.hosts)
             yield hosts

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from benchmarks.campaign.checkpoints import Checkpoints
 from benchmarks.campaign.faults import DESTRUCTIVE_KINDS, Fault, inject
 from benchmarks.campaign.hosts import FAR, FAR_REGION, HOSTS, REGION, Hosts, until
+from benchmarks.campaign.names import Names
 from benchmarks.campaign.report import Outcome
 from benchmarks.campaign.variables import Variables
 from benchmarks.campaign.workload import Workload
@@ -27,8 +28,9 @@ class Load(NamedTuple):
     variables: Variables
     workload: Workload
     checkpoints: Checkpoints
+    names: Names
     only_checkpoints: bool
-    """Then a round has no map, and ends as soon as the cluster is whole, so that faults hit more transfers."""
+    """Then a round has no map or input, and ends once the cluster is whole, so that faults hit more transfers."""
 
 
 def cluster_problem(hosts: Hosts) -> str:
@@ -112,7 +114,7 @@ def rejoined_after(acknowledged: Iterable[tuple[float, str]], start: float) -> f
 
 def run_round(hosts: Hosts, load: Load, fault: Fault, *, timeout: float) -> Outcome:
     """Inject a fault into a whole cluster, end the fault, and wait up to `timeout` for the recovery."""
-    variables, workload, checkpoints, only_checkpoints = load
+    variables, workload, checkpoints, names, only_checkpoints = load
     stable_seconds = 0.0 if only_checkpoints else STABLE_SECONDS
     if fault.kinds.intersection(DESTRUCTIVE_KINDS) and not until(lambda: not checkpoints.copy_problem(), timeout):
         raise TimeoutError(checkpoints.copy_problem())
@@ -123,6 +125,8 @@ def run_round(hosts: Hosts, load: Load, fault: Fault, *, timeout: float) -> Outc
     if not only_checkpoints:
         workload.start_map(min(HOSTS, key=victims.count), f"round {variables.round} ({fault})")
     tasks, raylets = workload.service_processes(), {host: hosts.processes(host, "raylet") for host in hosts.net.hosts}
+    if not only_checkpoints:
+        names.start_fetch()
     start = time.monotonic()
     repairs = [inject(hosts, kind, roles[target]) for kind, target in fault.parts]
     time.sleep(fault.seconds)

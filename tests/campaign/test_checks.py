@@ -13,6 +13,7 @@ import pytest
 from benchmarks.campaign.faults import KINDS, draw, parse
 from benchmarks.campaign.generations import Reading, attempts_of, generation_violations
 from benchmarks.campaign.linearizability import build_checker, history_violations
+from benchmarks.campaign.names import History
 from benchmarks.campaign.rounds import outages, rejoined_after
 from benchmarks.campaign.trainer import ABSENT, DAMAGED, shard, stamps_of
 from benchmarks.campaign.workload import dispatch_violations, gang_violations
@@ -144,3 +145,26 @@ def test_a_generation_is_of_one_moment_and_lasts(downloads: list[tuple[int, int]
 
 def test_a_shard_with_other_content_is_damaged() -> None:
     assert stamps_of({"0": shard(0, 7), "1": shard(1, 7)[:-1]}) == (7, DAMAGED, ABSENT)
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ({}, ""),
+        ({"puts": [("a@1", "x"), ("a@1", "z")]}, "a@1 does not have the files of its acknowledged put"),
+        ({"deletions": {}}, "a@1 is gone, although nobody has deleted it"),
+        ({"deletions": {"a@1": True, "b@1": True}}, "b@1 exists after its acknowledged deletion"),
+        ({"publications": {"train": "z"}}, "job train has published its files 0 times"),
+        ({"inputs": {"train": "z"}}, "job train has read other files than its input"),
+        ({"inputs": {"late": "x"}}, "job late never got its input"),
+    ],
+)
+def test_named_data_is_checked(change: dict[str, Any], message: str) -> None:
+    legal = {
+        "puts": [("a@1", "x")],
+        "downloads": {"a@1": "x", "b@1": "y"},
+        "deletions": {"a@1": False, "b@1": False},
+        "inputs": {"train": "x"},
+        "publications": {"train": "y"},
+    }
+    assert "".join(History(**legal | change).violations(["b@1"], [("train", "x")])) == message
