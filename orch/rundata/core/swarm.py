@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from enum import Enum, auto
 from hashlib import blake2b
+from math import inf
 from statistics import median
 from typing import Final, NamedTuple, final
 
@@ -29,6 +30,8 @@ MAX_SECONDS: Final = 30.0
 SLOWER: Final = 8
 """A transfer that takes this many times as long as usual is given up."""
 SAMPLES: Final = 16
+MAX_GONE: Final = 6
+"""After so many unreachable peers in a row, a firewall is likely, and the node fetches alone for a while."""
 
 
 class Ask(NamedTuple):
@@ -82,6 +85,8 @@ class Swarm:
         """How long a peer may take to send one chunk."""
         self._node_id = node_id
         self._shunned: dict[str, float] = {}
+        self._gone_in_a_row = 0
+        self._alone_until = -inf
         self._transfers: deque[float] = deque(maxlen=SAMPLES)
         self._loads: deque[float] = deque(maxlen=SAMPLES)
 
@@ -108,6 +113,8 @@ class Swarm:
             yield Ask(peer, awaits_turn=False)
 
     def _usable(self, now: float) -> list[Peer]:
+        if now < self._alone_until:
+            return [peer for peer in self.view if peer.node_id == self._node_id]
         return [peer for peer in self.view if self._shunned.get(peer.node_id, now) <= now]
 
     def fetchers(self, now: float) -> int:
@@ -126,10 +133,18 @@ class Swarm:
         if is_from_store:
             self._loads.append(seconds)
 
+    def note_response(self) -> None:
+        """A peer has responded."""
+        self._gone_in_a_row = 0
+
     def shun(self, node_id: str, failure: Failure, now: float) -> bool:
         """Returns whether the peer was in use until now."""
         until = self._shunned.get(node_id, now)
         self._shunned[node_id] = max(until, now + SHUNNED_SECONDS[failure])
+        if failure is Failure.GONE and until <= now:
+            self._gone_in_a_row += 1
+            if self._gone_in_a_row >= MAX_GONE:
+                self._alone_until = now + SHUNNED_SECONDS[failure]
         return until <= now
 
     @property

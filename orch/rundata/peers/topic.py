@@ -204,6 +204,7 @@ class Fetch:
                 self._shun(ask, Failure.SLOW if isinstance(error, TooSlow) else Failure.GONE, str(error))
                 return None
             with topic.changed:
+                topic.swarm.note_response()
                 if not response.is_pending or time.monotonic() - began > topic.swarm.pending_timeout:
                     break
         if not response.stored:

@@ -210,3 +210,21 @@ def test_hundreds_of_nodes_have_small_views_and_one_reader_of_the_store():
         assert name not in parents
     leader.announce(Announce(node_id="late", host="", port=1), 1000)
     assert not leader._nodes and not leader._topics
+
+
+def test_a_node_behind_a_firewall_soon_stops_trying_the_nodes_of_a_large_cluster():
+    leader, node = Tracker(b"secret"), Swarm("new")
+    topic = topic_of([DataRecord(name="")])
+    for number in range(200):
+        leader.announce(Announce(node_id=f"n{number}", host="", port=1, held=(topic,)), 0)
+
+    def next_ask(now):
+        (node.view,) = leader.announce(Announce(node_id="new", host="", port=1, fetching=(topic,)), now).views
+        return node.next_ask(b"chunk", (), now)
+
+    now = 0
+    while ask := next_ask(now):
+        now += wire.CONNECT_SECONDS
+        node.shun(ask.peer.node_id, swarm.Failure.GONE, now)
+    assert now <= 20
+    assert next_ask(now + swarm.SHUNNED_SECONDS[swarm.Failure.GONE])
