@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from orch.model.errors import BadRequest, NotFound
-from orch.rundata.core.manifest import Entry, Kind, Manifest, entries_below, merge
-from orch.rundata.core.tree import parent_of, shown
+from orch.rundata.core.manifest import Entry, Kind, Manifest, contested, entries_below, merge
+from orch.rundata.core.tree import listed, parent_of, shown
 
 
 def subtree(manifest: Manifest, root: bytes) -> Manifest:
@@ -58,6 +58,16 @@ def tree_entries(ranks: Sequence[Manifest], output: str = "") -> list[Entry]:
         manifest = subtree(manifest, root)
     by_path = {entry.path: entry for entry in (*manifest.unchanged, *manifest.entries)}
     return [by_path[path] for path in sorted(by_path)]
+
+
+def contest_warning(name: str, ranks: Sequence[Manifest]) -> str:
+    """Empty unless the merged tree lacks what some rank has written."""
+    if len(ranks) < 2 or not (paths := contested(ranks)):
+        return ""
+    return (
+        f"Warning: several allocations have written different versions of {listed(paths)}, and {name} has only one. "
+        "Let one allocation write each file, or put the rank into the file's name"
+    )
 
 
 def unpacked(entry: Entry) -> Entry:

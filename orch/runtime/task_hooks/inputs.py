@@ -6,7 +6,7 @@ import errno
 import os
 import posixpath
 import shutil
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import cached_property, partial
 from pathlib import Path
@@ -24,13 +24,14 @@ from orch.model.stored import DataRecord
 from orch.platform import users
 from orch.rundata.core import protocol
 from orch.rundata.core.chunks import digest_of
-from orch.rundata.core.data_trees import tree_entries
+from orch.rundata.core.data_trees import contest_warning, tree_entries
 from orch.rundata.core.manifest import Entry, Kind, Manifest
 from orch.rundata.core.tree import ancestors, check_depth, shown
 from orch.rundata.transfer import read_manifest
 from orch.runtime.context import SetupFailed, TaskContext
 from orch.runtime.fs.confined import Confined
 from orch.runtime.run_data.declared import state_file
+from orch.runtime.run_data.input_room import InputRoom
 from orch.runtime.run_data.input_trees import LEASE, TreeID
 from orch.runtime.run_data.restore import MAX_MANIFEST_BYTES, ownership_of
 from orch.runtime.run_data.scanner import MAX_PATH_BYTES, Cursor
@@ -39,6 +40,8 @@ from orch.runtime.run_data.writer import Ownership, Writer
 from orch.runtime.task_hooks.base import TaskHook
 
 WAITING: Final = "The task waits for its inputs"
+COPY: Final = "input-copy"
+"""The kind of the state file that is the draft of a private copy."""
 
 
 @final
@@ -120,6 +123,8 @@ class InputsHook(TaskHook):
         ranks = [read_manifest(transfer.remote, record) for record in records]
         output = given.source.output if isinstance(given.source, OutputRef) else ""
         entries = tree_entries(ranks, output)
+        if not output and (warning := contest_warning(str(given.source), ranks)):
+            self._notices.tell(warning)
         if long := next((entry.path for entry in entries if len(entry.path) > MAX_PATH_BYTES), None):
             raise UserError(f"the path {shown(long)} of {given.source} is longer than {MAX_PATH_BYTES} bytes")
         check_depth(Manifest(entries=tuple(entries)))
@@ -130,24 +135,24 @@ class InputsHook(TaskHook):
         with Cursor(draft) as cursor:
             written = sum(status.size for entry in files if (status := cursor.status(entry.path)))
             total = sum(entry.size for entry in files)
-            self._make_room(draft, total - written)
+            advance = self._with_room(transfer, draft, total, written)
             transfer.begin(f"Fetching the input {given.source}", total)
-            writer = Writer(Confined(draft, follow=False), cursor, transfer.advance)
+            writer = Writer(Confined(draft, follow=False), cursor, advance)
             writer.make_directories(directories, users.current())
             with transfer.sharing(records, files, draft, final, selection=output) as source:
                 writer.write(source, files, ownership, lambda _: False)
             for path in sorted(directories, reverse=True):
                 writer.finish_directory(Entry(path, Kind.DIRECTORY, 0o755, records[0].time), ownership)
 
-    def _make_room(self, directory: Path, size: int) -> None:
-        def is_low() -> bool:
-            return shutil.disk_usage(directory).free < size
+    def _with_room(self, transfer: Transfer, directory: Path, total: int, written: int = 0) -> Callable[[int], None]:
+        """Returns the function that counts the bytes that are done. Both raise OSError if the rest does not fit."""
+        room = InputRoom(self.context.shared, directory, total, written)
 
-        self.context.shared.uploads.free_space(is_low)
-        self._trees.free_space(is_low)
-        if is_low():
-            free = shutil.disk_usage(directory).free
-            raise OSError(f"they need {-(-size // MIB)} MiB more of the node's disk, which has {free // MIB} MiB free")
+        def advance(size: int) -> None:
+            transfer.advance(size)
+            room.advance(size)
+
+        return advance
 
     def _clear(self, given: Input) -> str:
         """Make the directories above the input, which stay the task's own. Returns the input's path."""
@@ -161,26 +166,33 @@ class InputsHook(TaskHook):
 
         def copy_file(source: str, target: str) -> None:
             status = Path(source).stat()
-            _clone(source, target, status.st_size, transfer)
+            _clone(source, target, status.st_size, advance)
             os.utime(target, ns=(status.st_mtime_ns, status.st_mtime_ns))
             Path(target).chmod(status.st_mode & 0o555)
 
-        draft = state_file(self.context, "input-copy")
+        draft = state_file(self.context, COPY)
         Confined(draft.parent).remove(draft.name)
         size = sum(os.lstat(Path(top, name)).st_size for top, _, names in os.walk(tree) for name in names)
-        self._make_room(draft.parent, size)
+        advance = self._with_room(transfer, draft.parent, size)
         transfer.begin(f"Copying the input to {path}", size)
         shutil.copytree(tree, draft, symlinks=True, copy_function=copy_file)
         self.context.files.move_in(draft, path)
 
     def close(self) -> None:
-        """End the lease, also that of an earlier agent."""
-        if self.may_block:
-            for tree in self._mounted:
-                self._trees.touch(tree)
-            self._mounted = []
+        """End the lease or delete the private copies, also those of an earlier agent."""
+        if not self.may_block:
+            return
+        for tree in self._mounted:
+            self._trees.touch(tree)
+        self._mounted = []
+        with suppress(OSError):
+            state_file(self.context, LEASE).unlink()
+        if not self.context.has_own_root:
             with suppress(OSError):
-                state_file(self.context, LEASE).unlink()
+                draft = state_file(self.context, COPY)
+                Confined(draft.parent).remove(draft.name)
+                for given in inputs_of(self.context.task):
+                    self.context.files.remove(posixpath.normpath(given.path))
 
 
 def _content_hash(records: Sequence[DataRecord]) -> str:
@@ -193,7 +205,7 @@ def _for_all_users(entry: Entry) -> Entry:
     return replace(entry, mode=0o755 if entry.mode & 0o111 else 0o644)
 
 
-def _clone(source: str, target: str, size: int, transfer: Transfer) -> None:
+def _clone(source: str, target: str, size: int, advance: Callable[[int], None]) -> None:
     """Copy a file. Where the file system can, as XFS and Btrfs do, the copy shares the blocks until they change."""
     with Path(source).open("rb", buffering=0) as original, Path(target).open("xb") as copy:
         done = 0
@@ -202,10 +214,10 @@ def _clone(source: str, target: str, size: int, transfer: Transfer) -> None:
                 if not (count := os.copy_file_range(original.fileno(), copy.fileno(), 256 * MIB)):
                     break
                 done += count
-                transfer.advance(count)
+                advance(count)
         except OSError as error:
             if error.errno not in (errno.EXDEV, errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP, errno.EPERM):
                 raise
         while block := original.read(8 * MIB):
             copy.write(block)
-            transfer.advance(len(block))
+            advance(len(block))

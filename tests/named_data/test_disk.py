@@ -1,0 +1,59 @@
+"""What inputs take of a node's disk."""
+
+import subprocess
+
+import pytest
+
+from orch.model.sizes import MIB
+from orch.rundata.remote import Remote
+from tests.named_data.conftest import failure, output
+from tests.rundata.runs import PINNED
+from tests.support.marks import needs_root
+from tests.support.wait import wait_until
+
+pytestmark = pytest.mark.slow
+
+
+def read(team, name):
+    return team.submit(name, "wc -c < in/weights", {"Inputs": [f"{name}:local/in"]}, **PINNED)
+
+
+@pytest.fixture
+def small_disk(world):
+    """100 MiB for the inputs of the first node, of which a tenth is the margin."""
+    directory = world.parts.nodes["n1"].client.data_dir / "inputs"
+    directory.mkdir(exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=100m", "tmpfs", directory], check=True)
+    yield directory
+    subprocess.run(["umount", "--lazy", directory], check=True)
+
+
+def test_a_private_copy_ends_with_its_allocation(team, world):
+    team.put("model", {"weights": "abc"})
+    assert output(read(team, "model")) == "3"
+    wait_until(lambda: not list(world.parts.nodes["n1"].client.data_dir.glob("alloc/**/weights")), timeout=10)
+
+
+@needs_root
+@pytest.mark.usefixtures("small_disk")
+def test_an_input_leaves_the_margin_free_and_evicts_only_if_it_can_fit(team):
+    for name, mib in (("first", 50), ("huge", 95), ("second", 45)):
+        team.put(name, {"weights": bytes(mib * MIB)})
+    read(team, "first").wait("complete")
+    (first,) = team.trees()
+    assert "95 MiB more of the node's disk" in failure(read(team, "huge"))
+    assert first.exists()
+    assert output(read(team, "second")) == str(45 * MIB)
+    assert not first.exists()
+
+
+@needs_root
+def test_a_fetch_stops_when_others_take_its_space(team, small_disk, monkeypatch):
+    def fill_and_get(remote, digest, get=Remote.get):
+        if not (ballast := small_disk / "ballast").exists():
+            ballast.write_bytes(bytes(40 * MIB))
+        return get(remote, digest)
+
+    team.put("model", {"weights": bytes(80 * MIB)})
+    monkeypatch.setattr(Remote, "get", fill_and_get)
+    assert "more of the node's disk" in failure(read(team, "model"))
