@@ -28,6 +28,7 @@ ONE: Final = (
 )  # fmt: skip
 """Methods that return one record, or None."""
 MANY: Final = (
+    "job_histories",
     "jobs", "jobs_by_parent", "job_versions", "kept_versions", "scaling_policies", "scaling_policies_by_job", "evals",
     "evals_by_job", "blocked_evals_by_job", "allocs", "allocs_by_job", "allocs_by_node", "allocs_by_eval",
     "allocs_by_deployment", "deployments", "deployments_by_job", "services", "services_by_name", "services_by_alloc",

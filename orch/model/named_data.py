@@ -97,6 +97,11 @@ def candidate_prefix(name: str, writer: str) -> str:
     return f"publish.{name}/{writer}/"
 
 
+def size_writer(alloc_id: str) -> str:
+    """Of a record without files, in which a rank states the size of the tree that the whole gang publishes."""
+    return f"size-{alloc_id}"
+
+
 def items_writer(job_version: int) -> str:
     return f"items-{job_version}"
 

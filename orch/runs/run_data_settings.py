@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -39,8 +39,14 @@ class DataSettings(NamedTuple):
             "publish": [str(one._replace(path=top + one.path)) for one in self.published],
         }
 
-    def hidden_paths(self, root: Path) -> list[str]:
-        """The local paths that the inputs replace in the run, which therefore need no upload."""
+    def hidden_paths(self, root: Path, needed: Collection[Path]) -> list[str]:
+        """The local paths that the inputs replace in the run, which therefore need no upload. Raises: BadRequest."""
+        for given in self.inputs:
+            if hidden := [path for path in needed if path.is_relative_to(root / given.path)]:
+                raise BadRequest(
+                    f"the input {given} would replace {hidden[0].relative_to(root).as_posix()}, which the run needs: "
+                    "give the input another directory"
+                )
         return [one.path for one in self.inputs if os.path.lexists(root / one.path)]
 
     def check_names(self, client: Client, namespace: str) -> None:

@@ -191,7 +191,7 @@ class RunOptions:
     def _tree(self, needed: tuple[Path, ...]) -> Tree:
         """Without a working directory or a project, only `include` and what the installation reads are uploaded."""
         include = self.settings.get("include", ())
-        exclude = [*self.settings.get("exclude", ()), *self._data.hidden_paths(self.root)]
+        exclude = [*self.settings.get("exclude", ()), *self._data.hidden_paths(self.root, needed)]
         try:
             tree = survey(self.root, needed, whole=self.uploads_directory, include=include, exclude=exclude)
             notes = tree.notes()

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import builtins
 import logging
+import posixpath
 import secrets
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, final
@@ -22,14 +23,14 @@ from orch.model.named_data import UPLOAD_PREFIX
 from orch.model.stored import Content
 from orch.rundata.core import manifest as manifests
 from orch.rundata.core.chunks import digest_of
-from orch.rundata.core.data_trees import tree_entries
+from orch.rundata.core.data_trees import contest_warning, tree_entries
 from orch.rundata.core.manifest import Entry, Kind
 from orch.rundata.transfer import Source, read_content
 from orch.runs.checkout import Checkout, decoded
 from orch.runs.data_upload import DataUpload
 from orch.runs.outputs import check_out
 from orch.runs.retries import patiently
-from orch.runs.transfers import OUTAGE_SECONDS, open_store
+from orch.runs.transfers import KEPT, OUTAGE_SECONDS, listed, open_store, parents
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -80,7 +81,10 @@ class NamedData:
         """Download a version into a directory, and return its files. A differing local file moves to `.orch-kept`."""
         with self._open(ref) as (source, entries):
             checkout = Checkout(Path(directory), DataRef.parse(ref).name)
-            names = check_out(checkout, source, {decoded(entry.path): entry for entry in entries}, {}, log.warning)
+            by_name = {decoded(entry.path): entry for entry in entries}
+            names = check_out(checkout, source, by_name, {}, log.warning)
+        if others := sorted(_other_files(Path(directory), by_name)):
+            log.warning("Warning: %s also has files that are not in %s: %s", directory, ref, listed(others))
         return [Path(directory) / name for name in names]
 
     def tag(self, ref: str, tag: str, *, delete: bool = False) -> None:
@@ -104,7 +108,18 @@ class NamedData:
         with open_store(client, (client.namespace or "default", UPLOAD_PREFIX), OUTAGE_SECONDS) as remote:
             contents = msgspec.convert(reply.data, builtins.list[Content])
             ranks = [manifests.decode(b"".join(read_content(remote, content))) for content in contents]
+            if warning := contest_warning(ref, ranks):
+                log.warning("%s", warning)
             yield _SharedBlocks(client, ref) if DataRef.parse(ref).namespace else remote, tree_entries(ranks)
+
+
+def _other_files(directory: Path, names: Collection[str]) -> Iterator[str]:
+    """What lies beside a version's files. A loader may prefer such a file, as from an earlier download."""
+    above = {parent for name in names for parent in parents(name)}
+    for parent in ("", *above):
+        with suppress(OSError):
+            found = (posixpath.join(parent, path.name) for path in (directory / parent).iterdir())
+            yield from (name for name in found if name not in names and name not in above and name != KEPT)
 
 
 @final

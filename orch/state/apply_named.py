@@ -6,9 +6,10 @@ in the log entry that releases those dependants.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from operator import attrgetter
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -32,6 +33,7 @@ from orch.model.named_data import (
     ReadingJob,
     candidate_prefix,
     items_writer,
+    size_writer,
 )
 from orch.model.run_data import COMMIT_KEY
 from orch.model.stored import INPUT_NAME, DataRecord
@@ -44,26 +46,32 @@ from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
 
 
+class _Files(NamedTuple):
+    """The manifests of a new version, and the size of their merged tree."""
+
+    records: Sequence[DataRecord]
+    size: int
+
+
 def create_version(command: DataVersionCreate, view: Snapshot, *, into: Tables) -> None:
     """Raises: NotFound if the upload has expired."""
     upload = stored.records(view).get((command.namespace, command.upload, 0, INPUT_NAME))
     if upload is None:
         raise NotFound(f'the servers have no upload for "{command.name}": put the files again')
     version = DataVersion(namespace=command.namespace, name=command.name, owner=command.owner, time=command.time)
-    _add_version(version, [upload], view, into=into)
+    _add_version(version, _Files([upload], upload.file_bytes), view, into=into)
     drop_records([upload], view, into=into)
 
 
-def _add_version(version: DataVersion, records: Sequence[DataRecord], view: Snapshot, *, into: Tables) -> int:
+def _add_version(version: DataVersion, files: _Files, view: Snapshot, *, into: Tables) -> int:
     """Returns the new number."""
     key = version.namespace, version.name
     name = into.data_names.rows.get(key) or DataName(namespace=key[0], name=key[1])
     number = name.last_number + 1
-    size = sum(record.file_bytes for record in records)
-    version = replace(version, number=number, create_index=view.index, size=size)
+    version = replace(version, number=number, create_index=view.index, size=files.size)
     into.data_names.put(replace(name, last_number=number, numbers=(*name.numbers, number)))
     into.data_versions.put(version)
-    for rank, record in enumerate(records):
+    for rank, record in enumerate(files.records):
         copy_record(record, version.records_owner, f"rank.{rank:06}", view, into=into)
     return number
 
@@ -77,7 +85,10 @@ def delete_versions(command: DataVersionsDelete, view: Snapshot, *, into: Tables
     for version in versions:
         if version.number in users:
             jobs = short_list(named_data.user_names(users[version.number], namespace))
-            raise Conflict(f"{version.label} is in use by {jobs}: wait for these jobs, or stop them")
+            advice = "wait for these jobs, or stop them"
+            if readers := {job.namespace for job in users[version.number]} - {namespace}:
+                advice += f"; another team's jobs count until `orch data share -revoke {name.name} {min(readers)}`"
+            raise Conflict(f"{version.label} is in use by {jobs}: {advice}")
     for version in versions:
         drop_records(named_data.records_of(view, version), view, into=into)
         into.data_versions.delete((namespace, name.name, version.number))
@@ -224,38 +235,44 @@ def _publish(job: Job, view: Snapshot, *, into: Tables) -> str:
     if not allocs or (known is not None and known.job_version == allocs[0].job_version):
         return ""
     run = view.job_of(allocs[0]) or job
-    files = {
+    by_name = {
         publish.name: _candidates(run, publish.name, [one for one in allocs if one.task_group == group.name], view)
         for group in run.task_groups
         for task in group.tasks
         for publish in published_by(task)
     }
-    if missing := [name for name, records in files.items() if not any(record.file_bytes for record in records)]:
+    if missing := [name for name, files in by_name.items() if not files.size]:
         return f'nothing was published, because the run has stored no complete files for "{missing[0]}"'
     numbers = {}
-    for name, records in files.items():
+    for name, files in by_name.items():
         version = DataVersion(
             namespace=job.namespace,
             name=name,
-            time=max(record.time for record in records),
+            time=max(record.time for record in files.records),
             owner=run.owner,
             job_id=job.id,
             commit=run.meta.get(COMMIT_KEY, ""),
             inputs=tuple(map(str, sources_of(run))),
         )
-        numbers[name] = _add_version(version, records, view, into=into)
+        numbers[name] = _add_version(version, files, view, into=into)
     row = Publication(namespace=job.namespace, job_id=job.id, job_version=run.version, versions=tuple(numbers.items()))
     into.data_publications.put(row)
     return ""
 
 
-def _candidates(job: Job, name: str, allocs: Sequence[Allocation], view: Snapshot) -> list[DataRecord]:
+def _candidates(job: Job, name: str, allocs: Sequence[Allocation], view: Snapshot) -> _Files:
     """The newest record of each writer; none if any writer lacks a record."""
     prefix = candidate_prefix(name, "").removesuffix("/")
     records = [
         one for one in view.data_records((job.namespace, job.id, job.create_index)) if one.name.startswith(prefix)
     ]
     newest = {one.name.rpartition("/")[0] + "/": one for one in sorted(records, key=attrgetter("index", "name"))}
+
+    def written_by(writers: Iterable[str]) -> list[DataRecord]:
+        return [newest[key] for writer in writers if (key := candidate_prefix(name, writer)) in newest]
+
     writers = [items_writer(job.version)] if is_array(job) else [alloc.id for alloc in allocs]
-    found = [newest[key] for writer in writers if (key := candidate_prefix(name, writer)) in newest]
-    return found if len(found) == len(writers) else []
+    if len(found := written_by(writers)) < len(writers):
+        return _Files([], 0)
+    counted = sorted(written_by(map(size_writer, writers)), key=attrgetter("index"))[-1:] or found
+    return _Files(found, sum(record.file_bytes for record in counted))

@@ -6,7 +6,7 @@ the job. What a dependency has yet to produce is pinned in the log entry in whic
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from orch.model.arrays import is_array
@@ -92,9 +92,14 @@ def _ancestors(state: Snapshot, job: Job) -> Iterator[list[_Ancestor]]:
         edges = {}
         for ancestor in level:
             hold = state.job_hold(job.namespace, ancestor.job_id)
-            for job_id in (job_id for job_id in dependencies_of(ancestor.job) if job_id not in seen):
+            for job_id in (job_id for job_id in _dependencies(state, job.namespace, ancestor) if job_id not in seen):
                 holds_back = ancestor.is_awaited and hold is not None and job_id in hold.waiting_for
                 edges[job_id] = edges.get(job_id, False) or holds_back
+
+
+def _dependencies(state: Snapshot, namespace: str, ancestor: _Ancestor) -> Sequence[str]:
+    row = collected_job(state, namespace, ancestor.job_id)
+    return dependencies_of(ancestor.job) if row is None else row.after
 
 
 def _succeeded(state: Snapshot, job: Job) -> bool:

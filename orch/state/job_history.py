@@ -229,8 +229,8 @@ def collected_job(state: Snapshot, namespace: str, job_id: str) -> JobHistory | 
     """The history of the newest job with this ID, if the state has no such job."""
     if state.job(namespace, job_id) is not None:
         return None
-    found = (row for row in reversed(list(histories(state).values())) if row.job_id == job_id)
-    return next((row for row in found if row.namespace == namespace and not row.is_purged), None)
+    found = (row for row in state.job_histories(namespace, job_id) if not row.is_purged)
+    return max(found, key=lambda row: row.job_index, default=None)
 
 
 def history_of_job(state: Snapshot, namespace: str, job_id: str) -> JobHistory | None:

@@ -100,7 +100,7 @@ def users_of(state: Snapshot, name: DataName) -> dict[int, list[Job]]:
     users: dict[int, list[Job]] = {}
     tags = dict(name.tags)
     for key in state.rows(READING_JOBS):
-        if (job := state.job(*key)) is None or job.status == DEAD:
+        if (job := state.job(*key)) is None or job.status == DEAD or not is_readable(state, name, job.namespace):
             continue
         refs = (source for version in _active_versions(state, job) for source in sources_of(version))
         own = (ref for ref in refs if isinstance(ref, DataRef) and ref.name == name.name)

@@ -461,6 +461,9 @@ class Snapshot(VolumeQueries):
     def restored_segments(self, space: str) -> tuple[Segment, ...]:
         return self._tables.restored_segments.find(space)
 
+    def job_histories(self, namespace: str, job_id: str) -> tuple[JobHistory, ...]:
+        return self._tables.history_by_job.find((namespace, job_id))
+
     def kept_histories(self, namespace: str) -> tuple[JobHistory, ...]:
         return self._tables.kept_histories.find(namespace)
 

@@ -46,6 +46,18 @@ def test_a_pipeline_is_submitted_at_once_and_its_model_outlasts_all_jobs(team):
     assert [one["Ref"] for one in lineage] == ["corpus@1", "model@2"]
 
 
+def test_a_pipeline_keeps_its_versions_after_its_first_jobs_were_collected(team):
+    team.submit("prepare", "mkdir out; echo own > out/text", {"Publish": ["corpus:local/out"]})
+    team.submit("tokenize", "true", {}, Orch={"After": ["prepare"]})
+    gate = team.directory.parent / "gate"
+    team.submit("train", f"while [ ! -e {gate} ]; do sleep 0.05; done", {}, Orch={"After": ["tokenize"]}).wait()
+    team.world.collect("tokenize", team.name)
+    team.put("corpus", {"text": "of another pipeline"})
+    evaluate = team.submit("evaluate", "cat in/text", {"Inputs": ["corpus:local/in"]}, Orch={"After": ["train"]})
+    gate.touch()
+    assert output(evaluate) == "own"
+
+
 def test_publishing_stores_no_second_copy_and_does_not_keep_the_checkpoint(team):
     script = "mkdir out; head -c 3000000 /dev/urandom > out/w; head -c 2000000 /dev/urandom > ckpt/state"
     job = team.submit("train", script, {"Publish": ["model:local/out"], "Checkpoint": "local/ckpt"}).wait("complete")
@@ -233,6 +245,7 @@ def test_the_commands(team):
     assert re.search(r"model +2 +11 B .* 2 +best", team.cli("data", "list"))
     assert re.search(rf"Run += {first}(.*\n)*Inputs += model@1", team.cli("data", "show", "model@2"))
     assert re.search(r"7 B +model.bin", team.cli("data", "show", "-files", "model@best"))
+    assert re.search(r"Published += model@2 \(11 B\)", team.cli("job", "status", first.strip()))
     team.cli("data", "get", "model@1")
     assert ((team.directory / "model/model.bin").read_text(), (team.directory / "model/same").is_symlink()) == (
         "weights",

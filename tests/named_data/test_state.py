@@ -193,6 +193,18 @@ def test_each_child_of_a_template_pins_the_name_again(log):
     assert (log.inputs("nightly"), log.inputs("nightly/dispatch-1")) == (["corpus"], ["corpus@2"])
 
 
+def test_another_team_prevents_a_deletion_only_while_the_name_is_shared(log):
+    log.put("corpus")
+    log.apply(NamespaceUpsert(namespaces=(Namespace(name="team"),)))
+    log.apply(DataShareUpdate(namespace="default", name="corpus", reader="team", is_shared=True))
+    log.apply(JobRegister(job=job_of("endless", inputs=["default/corpus"], Namespace="team")))
+    with pytest.raises(Conflict, match="`orch data share -revoke corpus team`"):
+        log.delete("corpus", 1)
+    log.apply(DataShareUpdate(namespace="default", name="corpus", reader="team"))
+    log.delete("corpus", 1)
+    assert log.numbers("corpus") == ()
+
+
 def test_a_namesake_of_a_reader_inherits_nothing_and_a_readers_jobs_are_not_named(log):
     team = NamespaceUpsert(namespaces=(Namespace(name="team"),))
     log.put("corpus")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from orch.cli import attention, regions
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
 from orch.cli.commands.job_keep import expiry_fields
+from orch.cli.commands.named_data import published_fields
 from orch.cli.commands.queue import show_entry
 from orch.cli.lookup import locate_job, read_or_none
 from orch.cli.outcome import finished_outcome, list_jobs
@@ -95,7 +96,7 @@ def _one(call: Call, prefix: str) -> None:
         if (owner := job.get("Owner")) and call.program != "nomad":
             fields.append(("Owner", owner))
         if job["Type"] in ("batch", "sysbatch") and call.program != "nomad":
-            fields += expiry_fields(call, job_id, namespace)
+            fields += published_fields(call, job) + expiry_fields(call, job_id, namespace)
         if (run := _run_summary(call, job)) is None:
             call.say(pairs(fields))
         else:

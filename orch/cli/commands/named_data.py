@@ -8,9 +8,12 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, switch
+from orch.cli.lookup import read_or_none
 from orch.cli.render import moment, pairs, size, table
+from orch.client import api
 
 if TYPE_CHECKING:
+    from orch.client import objects
     from orch.model.data_info import DataVersionInfo
     from orch.sdk.handle import JobHandle
     from orch.sdk.named_data import NamedData
@@ -29,6 +32,16 @@ def name_published(call: Call, job: JobHandle) -> None:
             job.wait("complete", timeout=math.inf)
         for name in _data(call).list(job=job.id):
             call.warn(f"Published {name.versions[0].ref} ({size(name.versions[0].size)})")
+
+
+def published_fields(call: Call, job: objects.Job) -> list[tuple[str, object]]:
+    """For `job status`: the job's versions, which do not expire with its result."""
+    tasks = (task for group in job["TaskGroups"] for task in group["Tasks"])
+    if not any((task.get("Orch") or {}).get("Publish") for task in tasks):
+        return []
+    names = read_or_none(call, api.get_data(job=job["ID"], namespace=job["Namespace"])) or ()
+    versions = [f"{version['Ref']} ({size(version['Size'])})" for name in names for version in name["Versions"]]
+    return [("Published", f"{', '.join(versions)}; versions never expire")] if versions else []
 
 
 @command("[options] <name> <path>", takes=(2, 2))

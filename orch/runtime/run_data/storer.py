@@ -320,7 +320,7 @@ class Storer:
         """Commit what the task publishes, after `store_final`. Raises: OrchError."""
         waiting_text = "The task has exited, and waits until its files can be published"
         with Transfer(self._context, self._notices, waiting_text, gives_up) as transfer:
-            commit_candidates(self._context, transfer, self._uploader.final_manifest)
+            commit_candidates(self._context, self._notices, transfer, self._uploader.final_manifest)
 
     def missing_outputs(self) -> list[bytes]:
         """The outputs that the last scan lacks. An uploaded file counts only if another rank may have written it."""

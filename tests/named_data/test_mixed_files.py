@@ -1,0 +1,52 @@
+"""Files of several origins meet in one directory: those of two ranks, of an upload and a run, or of two versions."""
+
+import pytest
+
+import orch
+from tests.named_data.conftest import failure
+from tests.rundata.runs import GANG
+
+pytestmark = pytest.mark.slow
+PUBLISH = {"Publish": ["model:local/out"]}
+
+
+def stderr(team, job):
+    allocs = job.wait("complete", 60).allocations()
+    return b"".join(team.world.log(alloc["ID"], "stderr", namespace=team.name) for alloc in allocs).decode()
+
+
+def test_a_gang_counts_a_file_once_and_names_the_files_on_which_its_ranks_differ(team):
+    job = team.submit("gang", "mkdir out; echo same > out/w; echo $NOMAD_ALLOC_INDEX > out/loss", PUBLISH, **GANG)
+    printed = stderr(team, job)
+    assert team.data.show("model").versions[0].size == sum(map(len, team.read("model").values())) == 7
+    assert "different versions of loss, and model has only one" in printed
+
+
+def test_readers_learn_that_a_version_has_the_file_of_only_one_allocation(team):
+    team.submit("shards", "mkdir out; echo $NOMAD_ALLOC_INDEX > out/part", PUBLISH, group={"Count": 2}).wait("complete")
+    warning = "different versions of part, and model@1 has only one"
+    assert warning in stderr(team, team.submit("read", "true", {"Inputs": ["model:local/in"]}))
+    assert warning in team.cli("data", "get", "model")
+
+
+@pytest.mark.parametrize("settings", [{}, {"nodes": 2}])
+def test_local_files_in_the_published_directory_are_named_and_are_not_enough(team, settings):
+    team.write({"out/old": "old"})
+    assert "wrote no data to out" in failure(team.run("true", publish=["model:out"], **settings))
+    printed = stderr(team, team.run("echo new > out/new", publish=["model:out"], **settings))
+    assert "model also gets uploaded files that the run did not write: old" in printed
+    assert [(version.ref, version.size) for version in team.data.show("model").versions] == [("model@1", 7)]
+
+
+def test_a_download_names_the_files_of_an_earlier_version(team):
+    team.put("model", {"config": "1", "sub/whole": "1"})
+    team.put("model", {"config": "2", "sub/shard": "2"})
+    assert "Warning" not in team.cli("data", "get", "model@1")
+    assert "model also has files that are not in model@2: sub/whole\n" in team.cli("data", "get", "model")
+
+
+def test_an_input_cannot_replace_the_script(team):
+    team.put("model", {"w": "1"})
+    script = team.write({"model/train.py": "pass"}) / "model/train.py"
+    with pytest.raises(orch.BadRequest, match=r"would replace model/train\.py"):
+        orch.run_script(script, inputs=["model:model"], cluster=team.cluster, working_dir=team.directory)
