@@ -12,16 +12,17 @@ from tests.ui.journeys.steps import JOURNEY, cells, sign_in
 from tests.ui.journeys.test_runs import purge
 
 pytestmark = JOURNEY
+BASE = "base-distilgpt2-pretrained"
 
 
 def pipeline(cluster: orch.Cluster, directory: Path) -> list[str]:
     (directory / "text").write_bytes(bytes(3 << 20))
-    for name in ("corpus", "base", "base"):
+    for name in ("corpus", BASE, BASE):
         cluster.data.put(name, directory / "text")
     (code := directory / "code").mkdir()
     settings = {"cluster": cluster, "working_dir": code, "cpu": 50, "memory": 100}
     copy = ("sh", "-c", "mkdir out; cat a/* b/* > out/file")
-    train = orch.run_command(*copy, name="train", inputs=["corpus:a", "base:b"], publish=["model:out"], **settings)
+    train = orch.run_command(*copy, name="train", inputs=["corpus:a", f"{BASE}:b"], publish=["model:out"], **settings)
     inputs = ["corpus:a", "model:b"]
     score = orch.run_command(*copy, name="score", inputs=inputs, publish=["scores:out"], after=train, **settings)
     score.wait("complete")
@@ -36,15 +37,15 @@ async def test_names_have_their_sizes_and_a_version_has_its_lineage(page: Page, 
     await page.see("scores")
     rows = await cells(page, "Named data")
     assert [(row[0], row[2], row[3], row[6], row[7]) for row in rows] == [
-        ("base", "2", "3 MiB", "6 MiB", ""),
+        (BASE, "2", "3 MiB", "6 MiB", ""),
         ("corpus", "1", "3 MiB", "3 MiB", ""),
         ("model", "1", "6 MiB", "6 MiB", "best"),
         ("scores", "1", "9 MiB", "9 MiB", ""),
     ]
     await page.audit("data")
     await page.click("model")
-    await page.see("Lineage of model@1", "scores@1")
+    await page.see("Lineage of model@1", "scores@1", "base-distilgpt2-pre…@2")
     titles = await page.evaluate("[...document.querySelectorAll('.graph title')].map((one) => one.textContent)")
-    assert sorted(title.partition(",")[0] for title in titles) == ["base@2", "corpus@1", "model@1", "scores@1"]
+    assert sorted(title.partition(",")[0] for title in titles) == [f"{BASE}@2", "corpus@1", "model@1", "scores@1"]
     await page.audit("data-lineage")
     await purge(page, api, *jobs)

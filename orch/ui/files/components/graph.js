@@ -38,7 +38,11 @@ function edge(from, to) {
   return html`<path d="M${x1} ${y1}${path}m-7 -5l7 5l-7 5" />`;
 }
 
-const shortened = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}…` : text);
+/** A version's number stays, because it may be all that tells two boxes apart. */
+function shortened(text, most) {
+  const version = /@\d+$/.exec(text)?.[0] ?? "";
+  return text.length > most ? `${text.slice(0, most - 1 - version.length)}…${version}` : text;
+}
 
 /** A node has an `id`, the IDs that it comes `after`, a `detail`, a `title`, a `tone`, and optionally a `name` and an `href`. */
 export function Graph({ label, nodes, current }) {
