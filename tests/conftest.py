@@ -59,7 +59,7 @@ logging.root.manager.loggerDict = _Loggers(logging.root.manager.loggerDict)
 _SHARED_GROUPS = {
     "ray": (
         "tests/actors/rpc/test_on_ray.py", "tests/campaign/", "tests/cluster/", "tests/ledger/", "tests/survival/",
-        "tests/procedures/", "tests/test_ray_tls.py", "tests/test_tls.py",
+        "tests/procedures/", "tests/test_ray_tls.py", "tests/test_tls.py", "tests/named_data/test_real_pipeline.py",
     ),
     "docker": (
         "tests/drivers/", "tests/hosts/test_forwarding.py", "tests/platform/", "tests/runtime/consul/test_mesh.py",
