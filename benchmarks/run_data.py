@@ -8,7 +8,7 @@
     files       --files files of 1 KiB go up and come back, beside `tar -c` and `tar -x` for each direction
     many        the same with --many-files, beside orch's time for each file in `files`
 
-Each turn has a new cluster and an empty store. A time runs from the start of `orch run` to the start of the program, or
+Each row has a new cluster and an empty store. A time runs from the start of `orch run` to the start of the program, or
 from the end of the program to the end of `orch run`. A ratio compares the medians of all rounds. `sent` counts all
 loopback traffic, including the hop inside SeaweedFS, so keep the machine idle. rclone has its default settings.
 
@@ -29,6 +29,7 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -39,11 +40,15 @@ from benchmarks.run_data_cluster import MeasuredCluster, loopback_bytes, measure
 from benchmarks.run_data_task import MIB, verify_shards, write_shards
 from benchmarks.support import add_only, argument_parser, report, seconds_of
 from orch import Cluster, run_script
+from orch.runtime.fs.disk_space import used_bytes
 from tests.support.programs import program
-from tests.support.seaweedfs import BUCKET, KEY_ID, seaweedfs
+from tests.support.seaweedfs import BUCKET, KEY_ID, S3, seaweedfs
 
 FILES_PER_DIRECTORY: Final = 100
 PEERS: Final = {"s3": "rclone", "disk": "rclone", "files": "tar"}
+RCLONE_REMOTE: Final = f":s3:{BUCKET}/rclone"
+INPUT: Final = "shards:data"
+INPUT_TURNS: Final = 3
 READERS: Final = 8
 
 
@@ -52,26 +57,29 @@ def _seconds_of_command(*command: str | Path, **settings: Any) -> float:
     return seconds_of(lambda: subprocess.run(command, check=True, **settings))
 
 
+def _rclone_copy(server: S3, source: str | Path, target: str | Path) -> float:
+    environment = {
+        "RCLONE_CONFIG": os.devnull,
+        "RCLONE_S3_PROVIDER": "SeaweedFS",
+        "RCLONE_S3_ENDPOINT": server.endpoint,
+        "RCLONE_S3_ACCESS_KEY_ID": KEY_ID,
+        "RCLONE_S3_SECRET_ACCESS_KEY": server.secret,
+        "AWS_EC2_METADATA_DISABLED": "true",
+        "HOME": str(server.key_file.parent),
+    }
+    return _seconds_of_command(program("rclone"), "copy", source, target, env=environment)
+
+
 def copy_with_rclone(scratch: Path, mib: int) -> dict[str, float]:
     """Copy a checkpoint into a bucket and back."""
     local = scratch / "rclone"
-    remote = f":s3:{BUCKET}/rclone"
     with seaweedfs(scratch / "s3") as server:
-        environment = {
-            "RCLONE_CONFIG": os.devnull,
-            "RCLONE_S3_PROVIDER": "SeaweedFS",
-            "RCLONE_S3_ENDPOINT": server.endpoint,
-            "RCLONE_S3_ACCESS_KEY_ID": KEY_ID,
-            "RCLONE_S3_SECRET_ACCESS_KEY": server.secret,
-            "AWS_EC2_METADATA_DISABLED": "true",
-            "HOME": str(scratch),
-        }
         write_shards(local, mib)
         bytes_before = loopback_bytes()
-        store = _seconds_of_command(program("rclone"), "copy", local, remote, env=environment)
+        store = _rclone_copy(server, local, RCLONE_REMOTE)
         report("rclone.store.sent", (loopback_bytes() - bytes_before) / MIB, "MiB", mib=mib)
         shutil.rmtree(local)
-        restore = _seconds_of_command(program("rclone"), "copy", remote, local, env=environment)
+        restore = _rclone_copy(server, RCLONE_REMOTE, local)
     verify_shards(local, mib)
     shutil.rmtree(local)
     return {"store": store, "restore": restore, "total": store + restore}
@@ -105,35 +113,44 @@ def run_twice(scratch: Path, mib: int) -> dict[str, float]:
     return {"first": first.seconds_before, "second": second.seconds_before}
 
 
-def read_input(scratch: Path, mib: int) -> dict[str, float]:
-    """`warm` and `without` are medians. `together` lasts until the last of the readers has started."""
+def read_input(scratch: Path, mib: int) -> Iterator[tuple[str, dict[str, float]]]:
+    """orch and rclone read from one server in turns. Each copy is deleted just before the next copy is made."""
     with seaweedfs(scratch / "s3") as server, measured_cluster(scratch, *server.flags) as cluster:
-        source = cluster.project.with_name("source")
-        write_shards(source, mib)
-        Cluster(cluster.client).data.put("shards", source)
-        shutil.rmtree(source)
-        cold = cluster.run("-input=shards:data", "task.py", "verify", "data", str(mib))
-        cluster.report_costs("inputs.cold", cold, mib=mib)
-        without, warm = (
-            statistics.median(cluster.run(*flags, "task.py").seconds_before for _ in range(READERS))
-            for flags in ((), ("-input=shards:data",))
-        )
-        together_without = _start_together(cluster)
-        together = _start_together(cluster, "shards:data")
         (data_dir,) = scratch.glob("*/data")
-        copies = {path.stat().st_ino: path.stat().st_blocks * 512 for path in data_dir.glob("**/shard-*")}
-        cached = sum(path.stat().st_blocks * 512 for path in data_dir.glob("**/uploads/*/*"))
-        report("inputs.copies_on_disk", (sum(copies.values()) + cached) / (mib * MIB), "x", mib=mib, readers=READERS)
-    times = {"warm": warm, "without": without, "together": together, "together_without": together_without}
-    return {"cold": cold.seconds_before, **times}
+        local = cluster.project.with_name("local")
+        write_shards(local, mib)
+        Cluster(cluster.client).data.put("shards", local)
+        _rclone_copy(server, local, RCLONE_REMOTE)
+        report("inputs.stored", mib, "MiB")
+        for _ in range(INPUT_TURNS):
+            shutil.rmtree(next(data_dir.glob("node-*/inputs/*/*"), local))
+            yield "rclone_input", {"cold": _rclone_copy(server, RCLONE_REMOTE, local)}
+            shutil.rmtree(local)
+            cold = cluster.run(f"-input={INPUT}", "task.py")
+            cluster.report_costs("inputs.cold", cold, mib=mib)
+            yield "inputs", {"cold": cold.seconds_before}
+        cluster.run(f"-input={INPUT}", "task.py", "verify", "data", str(mib))
+        for _ in range(INPUT_TURNS):
+            yield "inputs", {"without": cluster.run("task.py").seconds_before}
+            yield "inputs", {"warm": cluster.run(f"-input={INPUT}", "task.py").seconds_before}
+            with _readers(cluster) as seconds:
+                yield "inputs", {"together_without": seconds}
+            with _readers(cluster, INPUT) as seconds:
+                yield "inputs", {"together": seconds}
+                used = sum(used_bytes(str(node)) for node in data_dir.glob("node-*"))
+                report("inputs.copies_on_disk", used / (mib * MIB), "x", mib=mib, readers=READERS)
 
 
-def _start_together(cluster: MeasuredCluster, *inputs: str) -> float:
-    """The allocations stay on the node afterwards, with any copy that they have."""
+@contextmanager
+def _readers(cluster: MeasuredCluster, *inputs: str) -> Iterator[float]:
+    """Runs that last as long as the block, and the seconds from the first submission until all have started."""
     settings: Any = {"cluster": Cluster(cluster.client), "working_dir": cluster.project, "cpu": 50, "memory": 128}
     submitted = time.time()
-    jobs = [run_script(cluster.project / "task.py", inputs=inputs, **settings) for _ in range(READERS)]
-    return max(float(next(iter(job.wait("complete").logs()))) for job in jobs) - submitted
+    jobs = [run_script(cluster.project / "task.py", "wait", inputs=inputs, **settings) for _ in range(READERS)]
+    yield max(float(next(iter(job.wait().logs(follow=True)))) for job in jobs) - submitted
+    for job in jobs:
+        job.stop()
+    poll(lambda: all(one["ClientStatus"] != "running" for job in jobs for one in job.allocations()), "the readers' end")
 
 
 def _write_small_files(root: Path, count: int) -> None:
@@ -189,8 +206,7 @@ def turns(scratch: Path, options: argparse.Namespace) -> Iterator[tuple[str, dic
     if "dataset" in options.only:
         yield "dataset", run_twice(scratch, options.dataset_mib)
     if "inputs" in options.only:
-        yield "inputs", read_input(scratch, options.input_mib)
-        yield "rclone_input", {"cold": copy_with_rclone(scratch, options.input_mib)["restore"]}
+        yield from read_input(scratch, options.input_mib)
     if "many" in options.only:
         yield from round_trip("many", scratch, options.many_files)
 

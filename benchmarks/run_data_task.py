@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import sys
 import time
 from collections.abc import Iterator
@@ -41,8 +42,10 @@ def verify_shards(directory: Path, mib: int) -> None:
 
 def main() -> None:
     """Do what the arguments name."""
-    print(time.time())
+    print(time.time(), flush=True)
     match sys.argv[1:]:
+        case ["wait"]:
+            signal.pause()
         case ["save", mib]:
             write_shards(Path("draft"), int(mib))
             Path("draft").rename("checkpoint/save")
