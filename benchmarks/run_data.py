@@ -126,7 +126,7 @@ def read_input(scratch: Path, mib: int) -> Iterator[tuple[str, dict[str, float]]
             shutil.rmtree(next(data_dir.glob("node-*/inputs/*/*"), local))
             yield "rclone_input", {"cold": _rclone_copy(server, RCLONE_REMOTE, local)}
             shutil.rmtree(local)
-            cold = cluster.run(f"-input={INPUT}", "task.py")
+            cold = cluster.run(f"-input={INPUT}", "task.py", sample_seconds=0.5)  # samples take CPU time
             cluster.report_costs("inputs.cold", cold, mib=mib)
             yield "inputs", {"cold": cold.seconds_before}
         cluster.run(f"-input={INPUT}", "task.py", "verify", "data", str(mib))

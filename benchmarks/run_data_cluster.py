@@ -82,7 +82,7 @@ class MeasuredCluster:
         self._actors = {name: wait_until(partial(_actor, cluster, name), name, interval=0.2) for name in ACTORS}
         self._baseline = self.run("task.py").peak_rss
 
-    def run(self, *arguments: str) -> Run:
+    def run(self, *arguments: str, sample_seconds: float = SAMPLE_SECONDS) -> Run:
         """Sample the processes and the API until `orch run` returns."""
         os.sync()
         cpu_before = {name: _cpu_seconds(process) for name, process in self._actors.items()}
@@ -96,7 +96,7 @@ class MeasuredCluster:
                     run.peak_rss[name] = max(run.peak_rss.get(name, 0), process.memory_info().rss)
                     run.cpu_seconds[name] = _cpu_seconds(process) - cpu_before.get(name, 0)
                 run.latencies[time.time()] = seconds_of(lambda: self.client.get("/v1/jobs"))
-                time.sleep(SAMPLE_SECONDS)
+                time.sleep(sample_seconds)
             run.returned = time.time()
             stderr.seek(0)
             assert cli.returncode == 0, stderr.read()

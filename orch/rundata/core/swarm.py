@@ -70,9 +70,9 @@ class Progress:
         """Whether the chunk's turn is about to come."""
         return self._newest < self._positions.get(digest, -1) <= max(self._newest, WINDOW) + SLACK
 
-    def is_written(self, position: int) -> bool:
+    def is_written(self, position: int, window: int) -> bool:
         """Whether the window has moved past the chunk, which is then in its file."""
-        return position < self._newest - WINDOW
+        return position < self._newest - window
 
 
 @final

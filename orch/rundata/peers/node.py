@@ -74,7 +74,7 @@ class PeerNode:
             topic.is_whole = True
         finally:
             with self._changed, topic.changed:
-                fetch.is_over = True
+                fetch.end()
                 topic.fetches.remove(fetch)
                 self._fetching.pop(fetch, None)
                 if not topic.fetches:

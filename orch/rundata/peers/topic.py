@@ -105,6 +105,8 @@ class Fetch:
         self.unwritten: dict[bytes, tuple[int, bytes]] = {}
         """The position and the content of the chunks that the caller may not have written yet."""
         self.is_over = False
+        self._widest = THREADS
+        """The largest window so far."""
         self._topic = topic
         self._store = store
         self._check = check
@@ -123,7 +125,15 @@ class Fetch:
         self._store.prepare(digests)
         with topic.changed:
             topic.changed.wait_for(lambda: topic.has_view, VIEW_SECONDS)
-        return lambda: WINDOW if topic.swarm.fetchers(time.monotonic()) > 1 else THREADS
+        return self._window
+
+    def _window(self) -> int:
+        return WINDOW if self._topic.swarm.fetchers(time.monotonic()) > 1 else THREADS
+
+    def end(self) -> None:
+        """With the lock. The chunks must not wait for the cyclic collector, which an agent runs rarely."""
+        self.is_over = True
+        self.unwritten = {}
 
     def get(self, digest: bytes) -> bytes:
         """See `Source`."""
@@ -138,9 +148,12 @@ class Fetch:
             return content
         finally:
             with topic.changed:
-                if content:
+                if content and not self.is_over:
+                    self._widest = max(self._widest, self._window())
                     self.unwritten = {
-                        other: kept for other, kept in self.unwritten.items() if not self.progress.is_written(kept[0])
+                        other: kept
+                        for other, kept in self.unwritten.items()
+                        if not self.progress.is_written(kept[0], self._widest)
                     }
                     self.unwritten[digest] = position, content
                 topic.loading.discard(digest)

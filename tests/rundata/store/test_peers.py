@@ -21,7 +21,7 @@ from orch.rundata.core.tracker import Tracker, topic_of
 from orch.rundata.packing import unpack
 from orch.rundata.peers import requests
 from orch.rundata.peers.node import PeerNode
-from orch.rundata.transfer import read_generation
+from orch.rundata.transfer import THREADS, read_generation
 from orch.runtime.run_data.shared_tree import SharedTree
 from tests.rundata.store.world import MIB, noise
 from tests.support.wait import wait_until
@@ -107,6 +107,13 @@ def test_a_later_node_reads_only_changed_files_from_the_store(hosts):
     (files / "shard2").symlink_to(hosts.root / "outside")
     hosts.fetch("second")
     assert hosts.from_store == {digest_of(FILES["shard1"]): 1, digest_of(FILES["shard2"]): 1}
+
+
+def test_a_lone_fetch_keeps_few_chunks_in_memory_and_none_afterwards(hosts):
+    node = hosts.stack.enter_context(closing(PeerNode("alone", hosts.call, ("127.0.0.1", 0))))
+    with node.sharing(hosts.topic, SharedTree(hosts.entries), hosts, lambda: None) as source:
+        most = max(len(source.unwritten) for _ in unpack(source, hosts.entries))
+    assert (most <= THREADS + 1, len(source.unwritten)) == (True, 0)
 
 
 def test_each_chunk_of_a_large_file_is_read_from_its_place(tmp_path):
