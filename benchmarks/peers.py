@@ -200,7 +200,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--hosts", type=int, default=8)
     parser.add_argument("--mib", type=int, default=256)
-    parser.add_argument("--mbits", type=int, default=100, help="the rate of each link, in Mbit/s")
+    parser.add_argument("--mbits", type=int, default=200, help="the rate of each link, in Mbit/s")
     parser.add_argument("--no-rclone", action="store_true", help="measure only orch")
     options = parser.parse_args()
     with network(*(f"h{number}" for number in range(options.hosts))) as net, tempfile.TemporaryDirectory() as scratch:

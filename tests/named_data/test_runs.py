@@ -58,6 +58,14 @@ def test_a_pipeline_keeps_its_versions_after_its_first_jobs_were_collected(team)
     assert output(evaluate) == "own"
 
 
+def test_the_lineage_of_a_version_has_the_other_inputs_of_its_descendants(team):
+    inputs = [f"{team.put(name, {'file': name})}:local/{name}" for name in ("corpus", "base", "gone")]
+    team.submit("train", "echo 1 > w", {"Inputs": inputs, "Publish": ["model:local/w"]}).wait("complete")
+    team.data.delete("gone@1")
+    lineage = team.cluster.client.get("/v1/data/lineage/corpus").data
+    assert [one["Ref"] for one in lineage] == ["corpus@1", "model@1", "base@1"]
+
+
 def test_publishing_stores_no_second_copy_and_does_not_keep_the_checkpoint(team):
     script = "mkdir out; head -c 3000000 /dev/urandom > out/w; head -c 2000000 /dev/urandom > ckpt/state"
     job = team.submit("train", script, {"Publish": ["model:local/out"], "Checkpoint": "local/ckpt"}).wait("complete")

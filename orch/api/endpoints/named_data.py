@@ -129,7 +129,10 @@ async def show_data(server: Server, query: Query) -> Any:
 
 @call("/v1/data/lineage/{ref:.*}", methods=("GET",), needs=LIST, gives=list[DataVersionInfo])
 async def data_lineage(server: Server, query: Query) -> Any:
-    """A version, followed by up to 100 of the nearest versions that it was made from, and that were made from it."""
+    """A version, followed by up to 100 of the nearest versions that it was made from, and that were made from it.
+
+    The other inputs of these versions come last, without their own inputs.
+    """
     state, reader = await _state(server), query.namespace
     start = named_data.find_version(state, reader, DataRef.parse(query.path["ref"]))
     names = named_data.names(state)
@@ -145,7 +148,9 @@ async def data_lineage(server: Server, query: Query) -> Any:
             children[source].append(ref)
     first = str(named_data.reference_to(start, reader, start.number))
     related = dict.fromkeys([*_reachable(first, parents), *_reachable(first, children)])
-    versions = (readable[ref] for ref in related if ref in readable)
+    versions = [readable[ref] for ref in related if ref in readable]
+    others = dict.fromkeys(source for ref in related for source in parents.get(ref, ()) if source not in related)
+    versions += [msgspec.structs.replace(readable[ref], inputs=()) for ref in others if ref in readable]
     return msgspec.to_builtins([_version_info(names[one.namespace, one.name], one, reader) for one in versions])
 
 

@@ -33,10 +33,10 @@ export function DataNames() {
     <//>`;
 }
 
-/** An input that is not among the versions: the output of a job, or a version that is gone or too far away. */
+/** An input that is not among the versions: the output of a job, or a version that is gone. */
 function outsider(id, reader) {
   const [, job, output] = /^job:(.*)@\d+:(.*)$/.exec(id) ?? [];
-  if (!job) return { id, after: [], detail: "deleted, or not shown", title: id, tone: "done" };
+  if (!job) return { id, after: [], detail: "deleted, or not shared", title: id, tone: "done" };
   return { id, name: job, after: [], detail: `output ${output}`, title: id, tone: "done", href: jobHref(job, reader) };
 }
 
