@@ -9,6 +9,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
+from orch.model.calls import ITEM_OUTPUTS_KEY
 from orch.model.command import Command, JobDeregister, NamespaceDelete
 from orch.model.command_history import HistoryUpdate, ResultKeep
 from orch.model.errors import NotFound
@@ -206,6 +207,16 @@ def has_generations(job: Job) -> bool:
     """Whether a task of the job names a checkpoint or outputs."""
     tasks = (task for group in job.task_groups for task in group.tasks)
     return has_checkpoint(job) or any(task.orch and task.orch.outputs for task in tasks)
+
+
+def has_unrecorded_result(state: Snapshot, job: Job) -> bool:
+    """Whether collecting the job now would delete its outputs, because history has not yet followed the job's end."""
+    if not (has_history(job) and (has_generations(job) or ITEM_OUTPUTS_KEY in (job.meta or ()))):
+        return False
+    key = job.namespace, job.id, job.create_index
+    row = histories(state).get(key)
+    is_recorded = row is not None and bool(row.output_bytes or row.record or row.is_purged)
+    return not is_recorded and bool(state.table_index(HISTORY) and state.data_records(key))
 
 
 def has_logs(state: Snapshot, alloc: Allocation) -> bool:

@@ -26,6 +26,7 @@ from orch.model.node import DOWN, Node
 from orch.model.security import ACLToken
 from orch.model.values import MILLISECOND, SECOND
 from orch.options.server import BATCH_EVAL_GC, DEPLOYMENT_GC, EVAL_GC, GC_INTERVAL, JOB_GC, NODE_GC, TOKEN_GC
+from orch.state.job_history import has_unrecorded_result
 from orch.state.snapshot import Snapshot
 from orch.watch.nodes import deregister
 from orch.watch.retention import Retention
@@ -109,7 +110,9 @@ def is_old_job(snapshot: Snapshot, job: Job, *, cutoff: int) -> bool:
         return False
     if (job.periodic is not None and job.periodic.enabled) or job.is_parameterized:
         return job.stop
-    return job.status == DEAD and (job.stop or job.type in (BATCH, SYSBATCH))
+    return (
+        job.status == DEAD and (job.stop or job.type in (BATCH, SYSBATCH)) and not has_unrecorded_result(snapshot, job)
+    )
 
 
 def is_old_deployment(snapshot: Snapshot, deployment: Deployment, *, cutoff: int) -> bool:

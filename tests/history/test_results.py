@@ -60,6 +60,22 @@ def test_a_result_shows_its_expiry_and_one_command_keeps_it(world):
         world.client.put("/v1/history/keep", job="model")
 
 
+def test_a_collection_spares_a_result_that_history_does_not_have_yet(world, monkeypatch):
+    async def postpone(keeper, key):
+        keeper._postponed.add(key)
+
+    collect(world, "earlier")
+    with monkeypatch.context() as patch:
+        patch.setattr(type(world.keeper()), "_record", postpone)
+        world.submit(batch("model", MODEL, task=OUTPUT))
+        wait_until(lambda: world.client.get("/v1/job/model").data["Status"] == "dead")
+        world.submit(batch("plain", "true"))
+        world.collect("plain")
+    world.keeper()._next_running = 0
+    world.collect("model")
+    assert world.row("model").has_result
+
+
 def test_a_job_that_is_kept_while_it_runs_stays_kept(world):
     world.submit(batch("model", f"{MODEL}; sleep .2", task=OUTPUT))
     world.client.put("/v1/history/keep", job="model")
