@@ -27,6 +27,10 @@ STALLED: Final = f"{WAITS}capacity past its progress deadline"
 
 ACTIVE: Final = frozenset({RUNNING, PAUSED, BLOCKED, UNBLOCKING, INITIALIZING, PENDING})
 
+REJECTED: Final = "rejected"
+ACCEPTED: Final = "accepted"
+"""The group had finished when the unhealthy allocations of another group failed the deployment."""
+
 
 class GroupDeployment(Record):
     """Progress of one task group (Nomad: DeploymentState)."""
@@ -42,6 +46,8 @@ class GroupDeployment(Record):
     placed_allocs: int = 0
     healthy_allocs: int = 0
     unhealthy_allocs: int = 0
+    verdict: str = ""
+    """`REJECTED`, `ACCEPTED` or empty. Stored when the deployment fails, because the counts go on changing."""
 
     @property
     def is_finished(self) -> bool:
@@ -91,15 +97,21 @@ class Deployment(Record):
         if self.status != FAILED or self.lacks_capacity:
             return False
         groups = self.task_groups.values()
+        if any(group.verdict for group in groups):
+            return True
         is_sound = all(not group.unhealthy_allocs and group.healthy_allocs >= group.placed_allocs for group in groups)
         return not (is_sound and self.status_description.startswith(MISSED_DEADLINE))
 
     @property
     def failed_groups(self) -> tuple[str, ...]:
-        """The groups that the verdict is about: those with unhealthy allocations, or else those that did not finish."""
-        groups = self.task_groups.items() if self.is_verdict else ()
-        unhealthy = tuple(name for name, group in groups if group.unhealthy_allocs)
-        return unhealthy or tuple(name for name, group in groups if not group.is_finished)
+        """The groups that the verdict is about: the rejected or unhealthy groups, else the unfinished, else all."""
+        groups = self.task_groups if self.is_verdict else {}
+        bad = tuple(name for name, group in groups.items() if group.verdict == REJECTED or group.unhealthy_allocs)
+        return bad or tuple(name for name, group in groups.items() if not group.is_finished) or tuple(groups)
+
+    def has_accepted(self, name: str) -> bool:
+        """Whether the group keeps the release, although the deployment has failed."""
+        return name in self.task_groups and self.task_groups[name].verdict == ACCEPTED
 
 
 class DeploymentStatusUpdate(Record, gc=False):

@@ -31,6 +31,7 @@ ADDED: Final[frozenset[str]] = frozenset(
         "Deployment.lacks_capacity",
         "DeploymentStatusUpdate.is_note",
         "DeploymentStatusUpdate.lacks_capacity",
+        "GroupDeployment.verdict",
         "HistoryUpdate.expiring",
         "HistoryUpdate.reasons",
         "HistoryUpdate.time",

@@ -87,9 +87,9 @@ class Admission(Record):
         is_own = alloc.job_version in self.own_versions and alloc.job_create_index == self.job.create_index
         return is_own or not is_older(alloc, self.job)
 
-    def is_rejected(self, alloc: Allocation) -> bool:
-        """Whether the allocation runs a release that has failed, and for which there is a stable version."""
-        return self.status == FAILED and self.stable is not None and self.is_current(alloc)
+    def is_distrusted(self, alloc: Allocation) -> bool:
+        """Whether the allocation runs a failed or paused release, for which there is a stable version."""
+        return self.status in (FAILED, PAUSED) and self.stable is not None and self.is_current(alloc)
 
     def is_added(self, name: str) -> bool:
         """Whether only the current release's higher count asks for the slot of this name."""
@@ -173,7 +173,7 @@ def admission_of(
     current = releases[0]
     own = frozenset(version.version for version in current.versions)
     earlier = repair_candidates(releases, group.name)
-    if not earlier:
+    if not earlier or (deployment is not None and deployment.has_accepted(group.name)):
         return Admission(job=job, group=group, deployment=deployment, own_versions=own)
     slots = holders(allocs, job)
     if is_rolling(group.update):

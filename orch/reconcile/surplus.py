@@ -88,8 +88,8 @@ def failed_in_slots(classified: ClassifiedAllocs) -> AllocSet:
 
 
 def bad_copies(allocs: AllocSet, admission: Admission) -> AllocSet:
-    """The unhealthy allocations, and then the others of a failed release."""
-    return allocs.where(lambda alloc: health_of(alloc) is False) | allocs.where(admission.is_rejected)
+    """The unhealthy allocations, and then the others of a failed or paused release."""
+    return allocs.where(lambda alloc: health_of(alloc) is False) | allocs.where(admission.is_distrusted)
 
 
 def first_stopped(candidates: Sequence[Allocation], surplus: int) -> AllocSet:

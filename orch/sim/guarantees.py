@@ -32,6 +32,8 @@ class Guarantees:
         """The rejected jobs that have only missed a deadline. A new count may try their content again."""
         self.failed_groups: dict[int, dict[str, bool]] = {}
         """The groups that are unchanged since a failed deployment, and whether they had unhealthy allocations."""
+        self.proven: dict[int, set[str]] = {}
+        """The groups that were wholly healthy when another group failed the job's current content."""
         self._run_since: dict[int, int] = {}
         """The first version of each batch job's current run, by the job's create index."""
         self.finished: dict[tuple[int, str], int] = {}
@@ -64,6 +66,7 @@ class Guarantees:
         if (job.is_multiregion and not job.rollout_time) or content(job) != content(before):
             self._release_since[key] = job.version
             self.rejected.pop(key, None)
+            self.proven.pop(key, None)
         failed = self.failed_groups[key] = {
             name: was_unhealthy
             for name, was_unhealthy in self.failed_groups.get(key, {}).items()
@@ -80,6 +83,8 @@ class Guarantees:
             self.rejected[deployment.job_create_index] = state.index
             failed = self.failed_groups.setdefault(deployment.job_create_index, {})
             failed.update({name: group.unhealthy_allocs > 0 for name, group in deployment.task_groups.items()})
+            if has_unhealthy and state.level >= 5 and not deployment.is_multiregion:
+                self.proven[deployment.job_create_index] = _wholly_healthy(deployment)
             if not has_unhealthy and "deadline" in deployment.status_description:
                 self._overdue.add(deployment.job_create_index)
             else:
@@ -115,8 +120,10 @@ class Guarantees:
         if stable is None or content(stable) == content(job) or alloc.task_group in job.rejected_groups:
             return
         others = _others_in_slot(alloc, job, state)
+        is_proven = alloc.task_group in self.proven.get(job.create_index, ())
+        is_rejected = job.create_index in self.rejected and not is_proven
         if not self.is_current(alloc):
-            if before is None and job.create_index not in self.rejected and not self.is_concurrent:
+            if before is None and not is_rejected and not self.is_concurrent:
                 self._check_no_return(alloc, others)
             return
         if before is not None and self.is_current(before):
@@ -127,7 +134,7 @@ class Guarantees:
         evaluation = state.eval(alloc.eval_id)
         if self.is_concurrent and evaluation and evaluation.create_index < self._status_since.get(deployment.id, 0):
             return
-        if job.create_index in self.rejected:
+        if is_rejected:
             raise Violation("guarantee 2", f"{_name(alloc)} takes a slot, and its release has failed")
         if deployment.status == PAUSED and not any(map(self.is_current, others)):
             raise Violation("guarantee 2", f"{_name(alloc)} takes a slot, and its deployment is paused")
@@ -195,6 +202,9 @@ def allows_no_second_copy(alloc: Allocation, state: Snapshot) -> bool:
 def _check_single_copy(before: Allocation, alloc: Allocation, state: Snapshot) -> None:
     is_lost = alloc.client_status == LOST and before.client_status != LOST
     is_replaced = alloc.client_status == UNKNOWN and alloc.desired_status == RUN and bool(alloc.next_allocation)
+    job = state.job_of(alloc) if is_lost else None
+    if job and (group := job.group(alloc.task_group)) and group.disconnect and group.disconnect.stop_on_client_after:
+        return  # the node stops the tasks, so only a check of the processes can find a second copy
     if (is_lost or is_replaced) and allows_no_second_copy(alloc, state):
         raise Violation("guarantee 4", f"{_name(alloc)} may still run, and has lost its slot")
 
@@ -229,6 +239,15 @@ def _others_in_slot(alloc: Allocation, job: Job, state: Snapshot) -> list[Alloca
         for other in state.allocs_by_job(job.namespace, job.id)
         if other.id != alloc.id and other.name == alloc.name and (job.type != SYSTEM or other.node_id == alloc.node_id)
     ]
+
+
+def _wholly_healthy(deployment: Deployment) -> set[str]:
+    return {
+        name
+        for name, group in deployment.task_groups.items()
+        if group.healthy_allocs >= group.desired_total > 0 == group.unhealthy_allocs
+        and (group.promoted or not group.desired_canaries)
+    }
 
 
 def _is_healthy(alloc: Allocation) -> bool:

@@ -41,19 +41,31 @@ def write_status(update: DeploymentStatusUpdate, view: Snapshot, *, into: Tables
     groups = found.task_groups
     if update.status in (states.RUNNING, states.PAUSED):
         groups = {name: _restart_deadline(group, update.updated_at) for name, group in groups.items()}
-    into.deployment.put(
-        replace(
-            found,
-            status=update.status,
-            status_description=update.status_description,
-            lacks_capacity=update.lacks_capacity,
-            task_groups=groups,
-            modify_index=view.index,
-            modify_time=update.updated_at,
-        )
+    updated = replace(
+        found,
+        status=update.status,
+        status_description=update.status_description,
+        lacks_capacity=update.lacks_capacity,
+        task_groups=groups,
+        modify_index=view.index,
+        modify_time=update.updated_at,
     )
+    into.deployment.put(_with_verdicts(updated) if updated.is_verdict and view.level >= 5 else updated)
     if update.status == states.SUCCESSFUL:
         set_stable(found.namespace, found.job_id, found.job_version, True, view, into=into)
+
+
+def _with_verdicts(failed: Deployment) -> Deployment:
+    """A multi-region rollout fails as a whole, and so does a deployment without an unhealthy group to blame."""
+    groups = dict(failed.task_groups)
+    rejected = failed.failed_groups
+    may_accept = not failed.is_multiregion and any(group.unhealthy_allocs for group in groups.values())
+    for name, group in failed.task_groups.items():
+        if name in rejected:
+            groups[name] = replace(group, verdict=states.REJECTED)
+        elif may_accept and group.is_finished and group.healthy_allocs and group.desired_total:
+            groups[name] = replace(group, verdict=states.ACCEPTED)
+    return replace(failed, task_groups=groups)
 
 
 def _restart_deadline(group: GroupDeployment, now: int) -> GroupDeployment:
@@ -97,6 +109,7 @@ def _merge_group(old: GroupDeployment | None, new: GroupDeployment) -> GroupDepl
         healthy_allocs=old.healthy_allocs,
         unhealthy_allocs=old.unhealthy_allocs,
         require_progress_by=old.require_progress_by,
+        verdict=old.verdict,
     )
 
 

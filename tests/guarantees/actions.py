@@ -68,6 +68,8 @@ def _job_actions(world: World) -> Actions:
     for release in ("good", "sick") if has_second else ():
         document = changed(release_in(job), count, second=f"{release}-{job.version + 1}")
         yield f"edit {release}", partial(world.ask, "job.register", Job=document)
+        document = changed(f"good-{job.version + 1}", count, second=f"{release}-{job.version + 1}")
+        yield f"both {release}", partial(world.ask, "job.register", Job=document)
     for release in RELEASES:
         document = changed(f"{release}-{job.version + 1}", count)
         yield f"submit {release}", partial(world.ask, "job.register", Job=document)

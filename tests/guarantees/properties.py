@@ -166,7 +166,7 @@ def _is_rolling_out(world: World, group: TaskGroup) -> bool:
 
 def _targets(world: World, group: TaskGroup) -> list[TaskGroup]:
     """An empty slot must be filled if each of these fits."""
-    if "batch" in world.job.type:
+    if "batch" in world.job.type or group.name in world.guarantees.proven.get(world.job.create_index, ()):
         return [group]
     stable = stable_version(world.job, world.state, group.name)
     if stable is None and _is_rolling_out(world, group):

@@ -51,6 +51,30 @@ def test_edit_of_another_group(scope: Scope, sequence: str, expected: str, statu
     check_state(world)
 
 
+@pytest.mark.parametrize(
+    ("scope", "sequence", "expected"),
+    [
+        (TWO, "both sick, wait, collect, stop a[0], stop b[0], scale 3", "good-1 good-1 good-1 | good"),
+        (replace(SYSTEM, nodes=1), "both sick, wait, join", "good-1 good-1 | good sick-1"),
+        (TWO, "both sick, tick, fail, tick, stop a[0]", "good good-1 | sick-1"),
+        (replace(TWO, canary=1), "both sick, wait, stop a[0]", "good good | good"),
+        (replace(TWO, level=4), "both sick, wait, stop a[0]", "good good-1 | sick-1"),
+    ],
+)
+def test_only_a_finished_group_outlasts_the_failure_of_another(scope: Scope, sequence: str, expected: str) -> None:
+    world = run(scope, sequence)
+    assert (releases(world), world.deployment.status) == (expected, "failed")
+    check_state(world)
+
+
+@pytest.mark.parametrize("failure", ["fail, tick", "tick, scale 0, fail, scale 2"])
+def test_neither_late_health_nor_a_count_lifts_a_verdict(failure: str) -> None:
+    world = run(replace(TWO, max_parallel=2 if failure.startswith("fail") else 1), f"submit good, {failure}")
+    play(world, "edit good", "wait", "scale 0", "scale 3")
+    assert releases(world).startswith("good good good |")
+    check_state(world)
+
+
 def test_submission_and_plan_know_the_group_that_is_left_out() -> None:
     world = run(TWO, "submit bad, wait")
     context = Context(now=world.now, ids=world.ids)

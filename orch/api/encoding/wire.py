@@ -83,6 +83,7 @@ OMITTED: Final[Mapping[type, frozenset[str]]] = {
 
 HIDDEN: Final[Mapping[type, frozenset[str]]] = {
     Allocation: frozenset({"JobVersion", "JobCreateIndex", "TerminationReason"}),
+    GroupDeployment: frozenset({"Verdict"}),
     DesiredTransition: frozenset({"Reason", "Cause"}),
     DeviceInstance: frozenset({"IsUnreadable", "IsQuarantined"}),
     Evaluation: frozenset({"Waiting"}),
