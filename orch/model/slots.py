@@ -41,11 +41,18 @@ def is_stopped_by_operator(alloc: Allocation) -> bool:
     return alloc.desired_transition.reason == Reason.STOPPED.value
 
 
-def is_pinned(alloc: Allocation, group: TaskGroup | None) -> bool:
-    """Whether the allocation keeps its slot for as long as its node is unreachable (R-144).
-
-    With `stop_on_client_after` the node stops the allocation itself, so a later replacement is no second copy.
-    """
-    if group is None or group.disconnect is None or group.disconnect.replace is not False:
+def is_single_copy(alloc: Allocation, group: TaskGroup | None) -> bool:
+    """Whether no successor may start while the allocation may still run: `replace = false`, and no `alloc stop`."""
+    if group is None or group.disconnect is None:
         return False
-    return not group.disconnect.stop_on_client_after and not is_stopped_by_operator(alloc)
+    return group.disconnect.replace is False and not is_stopped_by_operator(alloc)
+
+
+def is_self_stopping(group: TaskGroup | None) -> bool:
+    """Whether a node that has lost the servers stops the group's allocations itself."""
+    return group is not None and group.disconnect is not None and bool(group.disconnect.stop_on_client_after)
+
+
+def is_pinned(alloc: Allocation, group: TaskGroup | None) -> bool:
+    """Whether the allocation keeps its slot for as long as its node is unreachable (R-144)."""
+    return is_single_copy(alloc, group) and not is_self_stopping(group)

@@ -47,8 +47,8 @@ class ClassifiedAllocs(Record):
     """Updated copies with the status unknown."""
     followup_of: Mapping[str, str] = {}
     """The follow-up evaluation of each lost allocation."""
-    is_blocked: bool = False
-    """Lost allocations may still run on their unreachable node; nothing is placed until they must have stopped."""
+    awaited: AllocSet = NOTHING
+    """Lost allocations, of this or an earlier pass, that keep their slots until their nodes must have stopped them."""
 
 
 NO_ALLOCS: Final = ClassifiedAllocs()
@@ -120,9 +120,9 @@ def counts_as_canary(alloc: Allocation) -> bool:
 
 def classify_allocs(allocs: AllocSet, view: GroupView, *, into: Changes) -> ClassifiedAllocs:
     """Classify each allocation, and handle reconnects, disconnects, failures and losses."""
-    is_blocked = awaits_client_stop(view)
+    awaited = still_awaited(view)
     if not allocs:
-        return ClassifiedAllocs(is_blocked=True) if is_blocked else NO_ALLOCS
+        return ClassifiedAllocs(awaited=awaited) if awaited else NO_ALLOCS
     steady, others = split_steady(allocs, view)
     buckets = classify(others, view)
     into.ignore(buckets.ignored, because="it needs no action")
@@ -135,7 +135,7 @@ def classify_allocs(allocs: AllocSet, view: GroupView, *, into: Changes) -> Clas
         disconnecting=buckets.disconnecting,
         due=failed.now | moved.now,
         waiting=failed.later + moved.later,
-        is_blocked=is_blocked,
+        awaited=awaited,
     )
     if buckets.reconnecting:
         classified = reconcile_reconnecting(classified, buckets.reconnecting, allocs, view, into=into)
@@ -219,19 +219,22 @@ def await_client_stops(classified: ClassifiedAllocs, view: GroupView, *, into: C
     return replace(
         classified,
         followup_of={**followups.eval_of, **classified.followup_of},
-        is_blocked=classified.is_blocked or bool(dues),
+        awaited=classified.awaited | AllocSet([due.alloc for due in dues]),
     )
 
 
-def awaits_client_stop(view: GroupView) -> bool:
-    """Whether an allocation that an earlier evaluation marked as lost may still run on its node (R-142)."""
-    return bool(view.tainted) and any(
-        alloc.client_status == LOST
-        and alloc.is_server_terminal
-        and alloc.node_id in view.tainted
-        and alloc.followup_eval_id not in ("", view.eval_id)
-        and client_stop_time(alloc, view.group_of(alloc), alloc.modify_time) > view.now
-        for alloc in view.allocs
+def still_awaited(view: GroupView) -> AllocSet:
+    """The allocations that an earlier evaluation marked as lost, and that may still run on their nodes (R-142)."""
+    if not view.tainted:
+        return NOTHING
+    return view.allocs.where(
+        lambda alloc: (
+            alloc.client_status == LOST
+            and alloc.is_server_terminal
+            and alloc.node_id in view.tainted
+            and alloc.followup_eval_id not in ("", view.eval_id)
+            and client_stop_time(alloc, view.group_of(alloc), alloc.modify_time) > view.now
+        )
     )
 
 

@@ -19,7 +19,7 @@ from orch.model.alloc import (
 from orch.model.job import TaskGroup
 from orch.model.node import DISCONNECTED, DOWN, READY, Node
 from orch.model.record import Record
-from orch.model.slots import is_pinned, is_stopped_by_operator
+from orch.model.slots import is_pinned, is_self_stopping, is_stopped_by_operator
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.facts import (
     is_expired,
@@ -159,6 +159,7 @@ RULES: Final = (
     Rule(UNTAINTED, "it needs no change", lambda s: s.is_node_usable),
     # Nodes that are down or deregistered.
     Rule(LOST, "its node was deregistered", lambda s: s.node is None),
+    Rule(LOST, "its node is down, and stops it", lambda s: s.is_node(DOWN) and is_self_stopping(s.group)),
     Rule(
         UNTAINTED,
         "its node is down, and its group waits for it",

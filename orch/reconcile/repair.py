@@ -28,16 +28,14 @@ def find_missing(
 
     Returns the placements and the remaining names. With a `window`, only its slots are filled.
     """
-    if classified.is_blocked:
-        return (), kept.names
     if classified is NO_ALLOCS and admission.admits_all and window is None:  # a new group, the most frequent case
         fresh, names = kept.names.take(count)
         return tuple([Placement(name=name, group=admission.group) for name in fresh]), names
     failed = [replacement_of(alloc, admission, is_reschedule=True) for alloc in doubles_last(in_order(classified.due))]
-    occupants = slot_occupants((*kept.untainted, *kept.migrating, *classified.due), admission)
+    occupants = slot_occupants((*kept.untainted, *kept.migrating, *classified.due, *classified.awaited), admission)
     slots = range(count) if window is None else window.indexes
     empty = max(0, len(slots) - len(occupants))
-    lost = doubles_last(in_order(slot_occupants(classified.lost, admission)))[:empty]
+    lost = doubles_last(in_order(slot_occupants(classified.lost - classified.awaited, admission)))[:empty]
     fresh, names = take_free_names(empty - len(lost), slots, kept.names, (*occupants, *lost))
     replacements = [replacement_of(alloc, admission, is_lost=True) for alloc in lost]
     if admission.admits_all:
@@ -107,8 +105,6 @@ def fill_slots(
     missing: Sequence[Placement], kept: Kept, classified: ClassifiedAllocs, admission: Admission, *, into: Changes
 ) -> None:
     """Place the missing allocations, and stop the failed allocations that they replace."""
-    if classified.is_blocked:  # nothing is placed yet, and a stop would drop the reschedule history (R-219)
-        return
     if admission.status in (INITIALIZING, PENDING):  # the deployment has not started in this region
         missing = [placement for placement in missing if placement.previous is not None]
     into.place(missing)

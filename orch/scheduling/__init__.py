@@ -4,6 +4,7 @@
       backfill.py                  repeats an attempt that would delay a reservation, with that capacity occupied
       wait_reason.py               why a job waits, its reservation (reservation.py) and what is free (headroom.py)
       generic.py, system.py        one attempt: reconcile the job, record stops and updates, place the rest
+        stopping.py                when a stopped allocation on an unreachable node counts as lost
         windows.py                 tries only the first empty slots of a large batch job
         Placing (placing.py)       the missing allocations: penalties, sticky nodes, job versions, all_at_once
           ranking/select.py        the best feasible node for one allocation

@@ -18,7 +18,7 @@ class Attempt(Record):
     """The plan and its outcome.
 
     `queued` counts each group's missing allocations, and `failed` says why they are missing. `followups` re-evaluate
-    the job later. `blocked` evaluations of system jobs wait for capacity on one node, or continue an update.
+    the job later. `blocked` evaluations wait for a system job's node, continue its update, or end a hold.
     """
 
     plan: Plan

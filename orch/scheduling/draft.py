@@ -44,6 +44,10 @@ class PlanDraft:
         """Whether the plan stops that allocation."""
         return alloc_id in self._stops
 
+    def after_stop(self, alloc: Allocation) -> Allocation:
+        """The allocation with the plan's stop, if the plan has such a stop."""
+        return self._stops.get(alloc.id, alloc)
+
     def note_on_stop(self, alloc: Allocation) -> None:
         """Replace the record of an allocation that the plan already stops, such as to update its reschedule tracker."""
         if alloc.id in self._stops:

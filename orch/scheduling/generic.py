@@ -2,26 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from functools import partial
 
 from msgspec.structs import replace
 
-from orch.model.alloc import COMPLETE, LOST, Allocation
+from orch.model.alloc import COMPLETE
 from orch.model.bundle import EvalBundle
 from orch.model.evaluation import Plan
-from orch.model.gang import is_on_node
 from orch.model.holds import array_limit
 from orch.model.job import BATCH, SERVICE, Job
 from orch.model.job_releases import releases_of
-from orch.model.node import DOWN
-from orch.model.slots import is_pinned, slots_differ
-from orch.reconcile import descriptions, reconcile_cluster
+from orch.model.slots import slots_differ
+from orch.reconcile import reconcile_cluster
 from orch.reconcile.changes import ReconcileResult, Replacement
 from orch.reconcile.continuation import continued, is_unrelated, to_store
 from orch.reconcile.gang import reconcile_gang
 from orch.reconcile.limit import limited
-from orch.reconcile.view import ClusterReconcileInput, VersionKey, ids_from, tainted_nodes, version_of, versions_by_key
+from orch.reconcile.view import ClusterReconcileInput, VersionKey, ids_from, tainted_nodes, versions_by_key
 from orch.scheduling.arrays import Bools
 from orch.scheduling.assignment.cards import Pin
 from orch.scheduling.attempt import Attempt
@@ -33,6 +31,7 @@ from orch.scheduling.in_place import update_decider
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.placing import Placing
 from orch.scheduling.ranking.select import Shard
+from orch.scheduling.stopping import hold_timeouts, lose_stopped, stopped_and_lost
 from orch.scheduling.view import ClusterView
 from orch.scheduling.windows import attempt_in_windows
 
@@ -67,7 +66,7 @@ def _attempt_once(
     result = reconcile_cluster(facts, explain=explain)
     deferred: Mapping[str, int] = {}
     if job is not None and (limit := array_limit(job)):
-        lost = frozenset(alloc.id for alloc in _stopped_and_lost(bundle, view))
+        lost = frozenset(alloc.id for alloc in stopped_and_lost(bundle, view, now))
         fitting, stuck = _try_updates(bundle, job, result, facts, view, seed)
         unfit = _unfit_slots(bundle, job, result, facts, view, seed)
         limit -= sum(window.running for window in bundle.windows.values())
@@ -92,7 +91,7 @@ def _attempt_once(
         draft.put_unless_changed(alloc)
     if is_unrelated(result.current_deployment, job, evaluation):
         deployment_id = ""
-    attempt = _attempt(bundle, result, draft, placing, deployment_id)
+    attempt = _attempt(bundle, facts, result, draft, placing, deployment_id)
     if not deferred or attempt.failed:  # a blocked job asks for no more capacity than it may use
         return attempt
     return replace(attempt, queued={name: count + deferred.get(name, 0) for name, count in attempt.queued.items()})
@@ -195,7 +194,7 @@ def _attempt_gang(
         draft = placing.draft
     else:
         _write_changes(result, "", into=draft)
-    attempt = _attempt(bundle, result, draft, placing, "")
+    attempt = _attempt(bundle, facts, result, draft, placing, "")
     return replace(
         attempt,
         plan=as_gang(attempt.plan, result.places, upcoming),
@@ -205,7 +204,12 @@ def _attempt_gang(
 
 
 def _attempt(
-    bundle: EvalBundle, result: ReconcileResult, draft: PlanDraft, placing: Placing | None, deployment_id: str
+    bundle: EvalBundle,
+    facts: ClusterReconcileInput,
+    result: ReconcileResult,
+    draft: PlanDraft,
+    placing: Placing | None,
+    deployment_id: str,
 ) -> Attempt:
     updates = dict(result.desired_updates)
     queued = _queued(bundle.job, result)
@@ -228,6 +232,7 @@ def _attempt(
         placers=placing.failed_placers() if placing and placing.failed else {},
         eligibility=placing.eligibility if placing else Eligibility(),
         followups=tuple(item for evals in result.followup_evals.values() for item in evals),
+        blocked=hold_timeouts(bundle, facts, draft) if facts.tainted else (),
         missing_resources=tuple(sorted(placing.missing_resources)) if placing else (),
         failed_stable=placing.failed_stable if placing else None,
         reasons=result.reasons,
@@ -256,25 +261,6 @@ def _newest_deployment(bundle: EvalBundle, result: ReconcileResult) -> str:
     """The deployment that the evaluation names, even if it is terminal; batch jobs have none."""
     newest = result.deployment or (bundle.deployment if bundle.eval.type == SERVICE else None)
     return newest.id if newest else ""
-
-
-def lose_stopped(bundle: EvalBundle, view: ClusterView, *, into: PlanDraft) -> None:
-    """Mark stopped allocations as lost if their node is down or gone, since it will never report their exit."""
-    for alloc in _stopped_and_lost(bundle, view):
-        into.stop(alloc, because=descriptions.NODE_DOWN, client_status=LOST)
-
-
-def _stopped_and_lost(bundle: EvalBundle, view: ClusterView) -> Iterator[Allocation]:
-    for alloc in bundle.allocs:
-        if alloc.is_server_terminal and is_on_node(alloc):
-            node = view.node(alloc.node_id)
-            if node is None or (node.status == DOWN and not _is_pinned(alloc, bundle)):
-                yield alloc
-
-
-def _is_pinned(alloc: Allocation, bundle: EvalBundle) -> bool:
-    job = version_of(alloc, bundle.job, versions_by_key(bundle.versions))
-    return job is not None and is_pinned(alloc, job.group(alloc.task_group))
 
 
 def _write_changes(result: ReconcileResult, deployment_id: str, *, into: PlanDraft) -> None:

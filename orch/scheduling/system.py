@@ -44,7 +44,6 @@ from orch.scheduling.draw import draw_from
 from orch.scheduling.explanation.metrics import Eligibility, failure, merged, more_failures
 from orch.scheduling.feasibility.feasible import CandidateNodes, candidate_rows, ready_nodes
 from orch.scheduling.feasibility.volumes import volume_check
-from orch.scheduling.generic import lose_stopped
 from orch.scheduling.in_place import decide_updates
 from orch.scheduling.job_versions import Version, Versions
 from orch.scheduling.overlay import Overlay
@@ -54,6 +53,7 @@ from orch.scheduling.quota_gate import Admission, QuotaGate
 from orch.scheduling.quota_wait import waiting_for_quota
 from orch.scheduling.ranking.select import BINPACK, Choice, Placer, Shard
 from orch.scheduling.settings import settings_for
+from orch.scheduling.stopping import lose_stopped
 from orch.scheduling.system_nodes import awaits_repair, feasible_rows, is_excluded, scope_rows, slot_rows
 from orch.scheduling.system_rollout import GroupProgress, deployment_for, has_run_stable, plan_canaries, roll_out
 from orch.scheduling.view import ClusterView

@@ -13,7 +13,7 @@ from orch.model.alloc import Allocation
 from orch.model.errors import Conflict, NotFound
 from orch.model.job import BATCH, SERVICE, is_stopped
 from orch.model.packed_metric import packed_metric
-from orch.model.slots import is_pinned
+from orch.model.slots import is_single_copy
 from orch.model.volume import HostVolumeClaim, VolumeRequest
 from orch.state.deployments import count_placed
 from orch.state.snapshot import Snapshot
@@ -66,7 +66,7 @@ def _with_hold(alloc: Allocation, view: Snapshot) -> Allocation:
     held_for = []
     for other in view.stopping_allocs(*slot):
         job = view.job_of(other)
-        if job is not None and job.type in (SERVICE, BATCH) and is_pinned(other, job.group(other.task_group)):
+        if job is not None and job.type in (SERVICE, BATCH) and is_single_copy(other, job.group(other.task_group)):
             held_for.append(other.id)
     return replace(alloc, held_for=tuple(sorted(held_for)))
 

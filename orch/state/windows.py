@@ -15,7 +15,7 @@ from orch.model.evaluation import JOB_REGISTER, Evaluation
 from orch.model.holds import array_limit
 from orch.model.job import BATCH, PENDING, RUNNING, Job, TaskGroup
 from orch.model.node import is_unreachable
-from orch.model.slots import slots_differ
+from orch.model.slots import is_self_stopping, slots_differ
 from orch.state.progress import JobProgress, SettledSlots, index_in_name, is_current
 from orch.state.snapshot import Snapshot
 
@@ -27,7 +27,7 @@ def slot_windows(view: Snapshot, job: Job, evaluation: Evaluation) -> dict[str, 
     """A window for each group; empty if the scheduler needs all of the job's allocations."""
     if job.type != BATCH or not _is_worthwhile(job, evaluation):
         return {}
-    if job.stop or job.is_gang or is_array(job) or any(map(_may_run_when_lost, job.task_groups)):
+    if job.stop or job.is_gang or is_array(job) or any(map(is_self_stopping, job.task_groups)):
         return {}
     if any(map(slots_differ, job.task_groups)):  # a later slot may fit where the first slots do not
         return {}
@@ -69,11 +69,6 @@ def claim_holders(view: Snapshot, job: Job) -> Iterator[Allocation]:
         ids += (alloc_id for volume in volumes for alloc_id in volume.write_allocs)
     allocs = filter(None, map(view.alloc, dict.fromkeys(ids)))
     return (alloc for alloc in allocs if (alloc.namespace, alloc.job_id) == (job.namespace, job.id))
-
-
-def _may_run_when_lost(group: TaskGroup) -> bool:
-    """Whether placements wait for a terminal allocation that may still run on its node."""
-    return bool(group.disconnect and group.disconnect.stop_on_client_after)
 
 
 def _may_reconnect(alloc: Allocation) -> bool:

@@ -15,7 +15,7 @@ from orch.model.alloc import PENDING, UNKNOWN, Allocation
 from orch.model.command import Event
 from orch.model.job import SYSBATCH, SYSTEM
 from orch.model.node import READY
-from orch.model.slots import is_pinned
+from orch.model.slots import is_single_copy
 from orch.state.snapshot import Snapshot
 
 MAX_CHAIN: Final = 32
@@ -94,7 +94,7 @@ def may_still_run(snapshot: Snapshot, alloc: Allocation) -> bool:
     if alloc.is_client_terminal or snapshot.alloc(alloc.id) is None or snapshot.node(alloc.node_id) is None:
         return False
     job = snapshot.job_of(alloc)
-    return job is not None and is_pinned(alloc, job.group(alloc.task_group))
+    return job is not None and is_single_copy(alloc, job.group(alloc.task_group))
 
 
 @final

@@ -35,6 +35,7 @@ def fingerprint(world: World) -> bytes:
         [_node(state.node(node_id), world) for node_id in world.node_ids],
         sorted(evaluations),
         sorted(world.unreachable),
+        sorted((node_id, _left(time, world)) for node_id, time in world.stop_times.items()),
         list(world.guarantees.failed_groups.values()),
         sorted(world.guarantees.finished.items()),
         (world.is_busy, world.is_lagging, world.is_scaled, bool(world.guarantees.rejected)),

@@ -113,6 +113,7 @@ class Scope:
 
 WAITS = (("LostAfter", 90 * SECOND),)
 SINGLE = (("Replace", False),)
+SELF_STOP = (("StopOnClientAfter", 40 * SECOND),)
 
 SCOPES = {
     "rolling": Scope(),
@@ -150,4 +151,6 @@ SCOPES = {
     "failed-group": Scope(groups=2, cpu=900, start=("tick", "submit sick", "wait", "edit good")),
     "system-failed-group": Scope(kind="system", count=1, groups=2, cpu=900, start=("tick", "submit sick", "wait")),
     "sysbatch-disconnect": Scope(kind="sysbatch", count=1, disconnect=WAITS),
+    "self-stop": Scope(nodes=3, count=3, disconnect=SELF_STOP),
+    "single-copy-self-stop": Scope(count=1, disconnect=SINGLE + SELF_STOP),
 }

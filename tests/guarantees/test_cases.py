@@ -206,7 +206,7 @@ def test_unchanged_sysbatch_work_is_not_repeated_after_collection() -> None:
 
 @pytest.mark.parametrize("loss", ["down 1", "drain 1", "disconnect 1"])
 def test_a_canary_that_is_lost_with_all_old_allocations_returns_within_the_count(loss: str) -> None:
-    scope = Scope(nodes=1, count=1, canary=1, disconnect=WAITS if loss.startswith("disconnect") else None)
+    scope = Scope(nodes=1, count=1, canary=1, disconnect=WAITS if loss.startswith("disconnect") else ())
     world = run(scope, f"tick, submit good, tick, join, {loss}, tick, tick, promote, tick")
     assert {alloc.name for alloc in world.state.allocs()} == {f"{JOB}.a[0]"}
 

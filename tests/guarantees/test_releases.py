@@ -9,13 +9,14 @@ import pytest
 from orch.model.errors import BadRequest
 from tests.guarantees.actions import play, started
 from tests.guarantees.properties import check_state
-from tests.guarantees.scopes import JOB, SINGLE, WAITS, Scope
+from tests.guarantees.scopes import JOB, SELF_STOP, SINGLE, WAITS, Scope
 from tests.guarantees.world import World, release_in
 
 THREE = Scope(count=3, cpu=900)
 CANARY = Scope(canary=1, cpu=900)
 SHARDS = Scope(nodes=3, count=3, needs=("volume",))
 APART = Scope(needs=("host",))
+FENCED = Scope(nodes=3, count=3, disconnect=SELF_STOP)
 SYSTEM = Scope(kind="system", nodes=3, count=1)
 
 
@@ -44,6 +45,15 @@ def test_hold_outlasts_a_failure_of_the_successors_node(level: int, disconnect: 
     assert successor.held_for == ((first.id,) if level == 5 else ())
     assert world.state.node(successor.node_id).is_ready
     assert [alloc.node_name for alloc in play(world, end, "tick").running()] == ["fake-2"]
+
+
+@pytest.mark.parametrize("level", [4, 5])
+@pytest.mark.parametrize("stop", ["drain 1, submit good, tick", "halt, tick, revert"])
+def test_hold_lasts_until_an_unreachable_node_has_stopped_the_task(level: int, stop: str) -> None:
+    scope = Scope(nodes=1, count=1, disconnect=SINGLE + SELF_STOP, level=level)
+    world = run(scope, f"join, partition 1, {stop}, collect, elect")
+    assert [world.state.alloc(alloc_id).node_name for alloc_id in world.processes] == ["fake-1"]
+    assert [alloc.node_name for alloc in play(world, "wait").running()] == ["fake-2"]
 
 
 @pytest.mark.parametrize("level", [4, 5])
@@ -76,6 +86,7 @@ def test_scaling_does_not_spread_a_failed_release(scope: Scope, sequence: str, e
         (CANARY, "submit good, tick, scale 0, wait, scale 2, tick", "good good good-1", "running"),
         (CANARY, "submit bad, wait, scale 1, submit good, tick", "good good-3", "running"),
         (Scope(), "submit good, pause, scale 3, wait", "good good good-1", "paused"),
+        (THREE, "submit sick, pause, scale 1, wait", "good", "paused"),
         (Scope(), "submit good, scale 3, wait", "good-1 good-1 good-1", "successful"),
         (Scope(), "scale 3, scale 1, tick", "good", "successful"),
         (THREE, "submit sick, tick, scale 1, wait", "good", "failed"),
@@ -105,6 +116,8 @@ def test_change_beside_an_unhealthy_release_costs_no_further_copy(scope: Scope) 
     ("scope", "sequence", "expected", "status"),
     [
         (SHARDS, "down 1, down 2, down 3, reconnect 2, reconnect 3", "good good", "successful"),
+        (FENCED, "down 1, finish a[1]", "good good", "successful"),
+        (FENCED, "down 1, crash a[1], tick", "good good", "successful"),
         (SHARDS, "down 1, stop a[1]", "good good", "successful"),
         (SHARDS, "down 1, submit good, tick, tick", "good-1 good-1", "running"),
         (replace(SHARDS, kind="batch", array_limit=1), "down 1", "good", None),

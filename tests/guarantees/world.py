@@ -33,6 +33,8 @@ class World(LoneLeader):
         self.guarantees = Guarantees(is_concurrent=False)
         self.node_ids: list[str] = []
         self.unreachable: set[str] = set()
+        self.stop_times: dict[str, int] = {}
+        """When each unreachable node stops the job's tasks, if the job has `stop_on_client_after`."""
         self.processes: set[str] = set()
         """The allocations whose tasks run, whatever the servers believe."""
         self.is_scaled = False
@@ -149,6 +151,7 @@ class World(LoneLeader):
     def connect(self, node_id: str) -> None:
         """The node registers if necessary, heartbeats, reports its allocations and heartbeats again."""
         self.unreachable.discard(node_id)
+        self.stop_times.pop(node_id, None)
         if self.state.node(node_id) is None:
             node = self.scope.node(self.node_ids.index(node_id) + 1)
             self.write(nodes.register(self.state, node, now=self.now, ids=self.ids))
@@ -166,6 +169,7 @@ class World(LoneLeader):
     def _run_nodes(self) -> None:
         """Reachable nodes stop and start what the leader sends them, and report tasks that have died with the host."""
         self.processes = {alloc_id for alloc_id in self.processes if self.state.alloc(alloc_id)}
+        self._stop_on_silent_nodes()
         for alloc in sorted(self.state.allocs(), key=lambda alloc: not alloc.is_server_terminal):
             if alloc.node_id in self.unreachable or alloc.is_client_terminal:
                 continue
@@ -178,6 +182,12 @@ class World(LoneLeader):
                 self.end(alloc, FAILED)
             elif awaited(self.state, alloc) is None and not self._is_delayed_by_node(alloc):
                 self._start(alloc)
+
+    def _stop_on_silent_nodes(self) -> None:
+        limit = dict(self.scope.disconnect).get("StopOnClientAfter")
+        for node_id in self.unreachable if limit else ():
+            if self.stop_times.setdefault(node_id, self.now + limit) <= self.now:
+                self.processes -= {alloc.id for alloc in self.allocs() if alloc.node_id == node_id}
 
     def _is_delayed_by_node(self, alloc: Allocation) -> bool:
         """A node waits for the quota, and for a predecessor that the node itself is stopping."""

@@ -65,6 +65,15 @@ def held_rollout_repairs_little(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Admission, "slot_count", property(lambda self: self.group.count))
 
 
+def lost_allocation_holds_its_group(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 1: no slot is repaired while one slot waits for `stop_on_client_after`."""
+
+    def find_missing(count: int, kept: Kept, classified: ClassifiedAllocs, *more: object) -> tuple:
+        return ((), kept.names) if classified.awaited else repair.find_missing(count, kept, classified, *more)
+
+    patch.setattr(cluster, "find_missing", find_missing)
+
+
 def every_allocation_fills_a_slot(patch: pytest.MonkeyPatch) -> None:
     """Guarantee 1: a canary, or an unknown allocation that has a replacement, hides an empty slot."""
     for module in (repair, cluster):
@@ -128,7 +137,7 @@ def unknown_gets_second_copy(patch: pytest.MonkeyPatch) -> None:
 
 def client_stop_is_awaited_once(patch: pytest.MonkeyPatch) -> None:
     """Guarantee 6: only the first evaluation waits for `stop_on_client_after`."""
-    patch.setattr(alloc_status, "awaits_client_stop", lambda view: False)
+    patch.setattr(alloc_status, "still_awaited", lambda view: AllocSet())
 
 
 def second_evaluation_continues(patch: pytest.MonkeyPatch) -> None:
@@ -143,6 +152,7 @@ def second_evaluation_continues(patch: pytest.MonkeyPatch) -> None:
 
 RULES = (
     held_rollout_repairs_little,
+    lost_allocation_holds_its_group,
     every_allocation_fills_a_slot,
     lost_canary_is_forgotten,
     disconnect_is_tried_once,

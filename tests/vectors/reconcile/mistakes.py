@@ -1,4 +1,4 @@
-"""Five things as Nomad does them where that is plainly wrong, put in the place of ours.
+"""Four things as Nomad does them where that is plainly wrong, put in the place of ours.
 
 Some recorded answers show these mistakes. They count as right if orch, with the mistakes in it, gives them too: so all
 else in them is compared. `tests/reconcile/test_cluster.py` shows what orch does instead.
@@ -6,9 +6,8 @@ else in them is compared. `tests/reconcile/test_cluster.py` shows what orch does
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
 
 import pytest
 from msgspec.structs import replace
@@ -19,11 +18,10 @@ from orch.reconcile import cluster, descriptions, surplus
 from orch.reconcile.admission import Admission
 from orch.reconcile.alloc_status import ClassifiedAllocs
 from orch.reconcile.allocs import AllocSet
-from orch.reconcile.changes import Changes, Placement
+from orch.reconcile.changes import Changes
 from orch.reconcile.facts import index_of
 from orch.reconcile.group import GroupView
 from orch.reconcile.names import NameIndex
-from orch.reconcile.rollout import is_held
 from orch.reconcile.surplus import Kept, first_to_go, stop_surplus
 
 
@@ -34,24 +32,9 @@ def nomads_mistakes() -> Iterator[None]:
         patch.setattr(cluster, "stop_surplus", stop_highest_names)
         patch.setattr(cluster, "with_count_in_force", lambda group, *_: group)  # a failed canary costs good copies
         patch.setattr(surplus, "FAILED", None)  # a running allocation is stopped while a failed allocation stays
-        patch.setattr(cluster, "fill_slots", partial(stop_without_replacing, cluster.fill_slots))
         # More than the count may be replaced at once, and be waited for by a deployment (R-210/20, R-409).
         patch.setattr(cluster, "min", lambda number, count: number, raising=False)
         yield
-
-
-def stop_without_replacing(
-    fill_slots: Callable[..., None],
-    missing: Sequence[Placement],
-    kept: Kept,
-    classified: ClassifiedAllocs,
-    admission: Admission,
-    *,
-    into: Changes,
-) -> None:
-    """Failed allocations are stopped while nothing may be placed, and so lose their reschedule history (R-219)."""
-    is_blocked = classified.is_blocked and (admission.is_canarying or is_held(admission.deployment))
-    fill_slots(missing, kept, replace(classified, is_blocked=is_blocked), admission, into=into)
 
 
 def stop_highest_names(
