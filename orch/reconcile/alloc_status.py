@@ -225,13 +225,12 @@ def await_client_stops(classified: ClassifiedAllocs, view: GroupView, *, into: C
 
 def still_awaited(view: GroupView) -> AllocSet:
     """The allocations that an earlier evaluation marked as lost, and that may still run on their nodes (R-142)."""
-    if not view.tainted:
+    if not view.allocs:
         return NOTHING
     return view.allocs.where(
         lambda alloc: (
             alloc.client_status == LOST
             and alloc.is_server_terminal
-            and alloc.node_id in view.tainted
             and alloc.followup_eval_id not in ("", view.eval_id)
             and client_stop_time(alloc, view.group_of(alloc), alloc.modify_time) > view.now
         )

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from orch.model import evaluation as words
-from orch.model.alloc import COMPLETE, FAILED, NETWORK_FAILURE, UNKNOWN, Allocation, AllocDeploymentStatus
+from orch.model.alloc import COMPLETE, FAILED, LOST, NETWORK_FAILURE, UNKNOWN, Allocation, AllocDeploymentStatus
 from orch.model.command import AllocClientUpdate
 from orch.model.errors import Conflict, NotFound
 from orch.model.evaluation import Evaluation
@@ -125,7 +125,8 @@ def _evaluation(
     snapshot: Snapshot, update: Allocation, stored: Allocation, now: int, ids: Callable[[], str]
 ) -> Iterator[Evaluation]:
     """The evaluation that this update triggers, if any."""
-    if not update.is_terminal and stored.client_status != UNKNOWN:
+    has_returned = stored.client_status == UNKNOWN or _is_awaited(snapshot, stored)
+    if not update.is_terminal and not has_returned:
         return
     job = snapshot.job(stored.namespace, stored.job_id)
     trigger = ""
@@ -143,7 +144,7 @@ def _evaluation(
             trigger = words.ALLOC_FAILURE
     elif update.client_status == COMPLETE and _leaves_slot_empty(snapshot, stored, job):
         trigger = words.NODE_UPDATE
-    if stored.client_status == UNKNOWN:
+    if has_returned:
         trigger = words.RECONNECT
     elif job is not None and job.type == SYSTEM and _lost_its_network(update):  # the host's fault, so no delay
         trigger = words.NODE_UPDATE
@@ -151,6 +152,14 @@ def _evaluation(
         yield _make(stored, job, trigger, now, ids)
     elif job is not None and job.type == SYSTEM and update.client_status == FAILED:
         yield from _system_retry(snapshot, stored, job, now, ids)
+
+
+def _is_awaited(snapshot: Snapshot, stored: Allocation) -> bool:
+    """Whether a lost allocation's slot waits for `stop_on_client_after`. The node's report ends that wait."""
+    if stored.client_status != LOST or stored.next_allocation:
+        return False
+    followup = snapshot.eval(stored.followup_eval_id)
+    return followup is not None and not followup.is_terminal
 
 
 def _system_retry(
