@@ -39,6 +39,10 @@ class JobRelease(Record):
         """Whether this job version belongs to the release."""
         return create_index == self.newest.create_index and any(own.version == version for own in self.versions)
 
+    def has_slots(self, group: str) -> bool:
+        """Whether the newest version runs the group."""
+        return not self.newest.stop and count_of(self.newest, group) > 0
+
     def is_scaled(self, group: str) -> bool:
         """Whether the group's count was set after the release was submitted, even if to the same number."""
         history = [version for version in self.versions if version.version not in self.pruned]
@@ -76,11 +80,13 @@ def group_releases(releases: Sequence[JobRelease], name: str) -> Sequence[JobRel
 def repair_candidates(releases: Sequence[JobRelease], name: str) -> tuple[JobRelease, ...]:
     """The earlier releases that may fill a group's slots: none if the current release is stable.
 
-    Repair never goes back beyond a release that ended with the group stopped, absent or empty.
+    Repair never goes back beyond a release that ended with the group stopped, absent or empty. A pruned version does
+    not show how its release ended.
     """
     if releases[0].is_stable:
         return ()
-    return tuple(takewhile(lambda release: not release.newest.stop and count_of(release.newest, name), releases[1:]))
+    known = (one for one in releases[1:] if one.has_slots(name) or one.newest.version not in one.pruned)
+    return tuple(takewhile(lambda release: release.has_slots(name), known))
 
 
 def count_of(job: Job | None, name: str) -> int:
