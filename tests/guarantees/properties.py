@@ -28,9 +28,10 @@ def check_state(world: World) -> None:
     plain.settle()
     _evaluate_sysbatch(plain)
     _check_losses(plain)
+    if _awaits_system_retry(plain):  # any evaluation ends that delay, so both copies start after such an evaluation
+        _heal_alone(plain.copy())
+        plain.evaluate(JOBS)
     disturbed = plain.copy()
-    if _awaits_system_retry(disturbed):
-        disturbed.evaluate(JOBS)
     check_decisions_stay(disturbed, JOBS)
     for phase in ("once faults stop", "once all nodes are back"):
         heal(plain, phase)
@@ -41,6 +42,12 @@ def check_state(world: World) -> None:
         if not _restore_nodes(plain):
             return
         _restore_nodes(disturbed)
+
+
+def _heal_alone(world: World) -> None:
+    heal(world)
+    if _restore_nodes(world):
+        heal(world, "once all nodes are back")
 
 
 def heal(world: World, phase: str = "once faults stop") -> None:
