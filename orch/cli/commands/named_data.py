@@ -40,7 +40,7 @@ def published_fields(call: Call, job: objects.Job) -> list[tuple[str, object]]:
     if not any((task.get("Orch") or {}).get("Publish") for task in tasks):
         return []
     names = read_or_none(call, api.get_data(job=job["ID"], namespace=job["Namespace"])) or ()
-    versions = [f"{version['Ref']} ({size(version['Size'])})" for name in names for version in name["Versions"]]
+    versions = [f"{version['Ref']} ({size(version['Size'])})" for name in names for version in name["Versions"] or ()]
     return [("Published", f"{', '.join(versions)}; versions never expire")] if versions else []
 
 
