@@ -89,7 +89,7 @@ class Checkpoints:
             return ()
         stamps = trainer.stamps_of(files)
         self._downloads[job].append(Reading(time.monotonic_ns(), stamps))
-        self._digests[job] = [digest for record in generation for digest in record.digests]
+        self._digests[job] = [digest for record in generation for digest in record.row_digests]
         return stamps
 
     def download(self) -> None:
