@@ -91,10 +91,10 @@ def test_the_product_uses_all_its_functions() -> None:
         str(path.relative_to(ROOT)): path.read_text("utf-8")
         for directory in ("orch", "examples", "benchmarks", "scripts")
         for path in (ROOT / directory).rglob("*.py")
-        if path.name != "compat_peg.py"  # only redirects lead there
+        if path != ROOT / "orch/compat/peg.py"  # only redirects lead there
     }
     released = json.loads((ROOT / "tests/compat/v1/surface.json").read_text())
-    kept = [new for new in MOVES.values() if new.startswith("orch.compat_members:")]
+    kept = [new for new in MOVES.values() if new.startswith("orch.compat.members:")]
     known = set(WORD.findall(" ".join([*released["python"], *kept]))) | CALLED_BY_LIBRARIES
     assert unused(product, known) == []
 

@@ -1,4 +1,4 @@
-"""Members that classes and modules had in release 0.1.0. `compat.py` provides them; orch itself uses none."""
+"""Members that classes and modules had in release 0.1.0. `orch.compat` provides them; orch itself uses none."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps the import paths of earlier releases working. `compat.txt` lists what has moved; orch itself uses none."""
+"""Keeps the import paths of earlier releases working. `moves.txt` lists what has moved; orch itself uses none."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any, Final
 
-with open(__file__.rpartition(".")[0] + ".txt", encoding="utf-8") as _file:
+with open(f"{__path__[0]}/moves.txt", encoding="utf-8") as _file:
     MOVES: Final = {old: new for old, _, new in (line.split() for line in _file if not line.startswith("#"))}
 _WITH_OLD_NAMES: Final = frozenset(old.partition(":")[0] for old in MOVES if ":" in old)
 _WITH_OLD_MEMBERS: Final = {
@@ -46,7 +46,7 @@ def _add_old_names(module: ModuleType, old_path: str) -> None:
 
 def _add_old_members(module: ModuleType) -> None:
     if class_name := _WITH_OLD_MEMBERS.get(module.__name__):
-        from orch.compat_members import MEMBERS
+        from orch.compat.members import MEMBERS
 
         present = getattr(module, class_name)
         for name, member in MEMBERS[class_name](present).items():
