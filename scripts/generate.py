@@ -6,7 +6,13 @@ import subprocess
 import sys
 from typing import Final
 
-GENERATORS: Final = ("scripts.job_schema", "scripts.client.generate", "scripts.docs.generate", "scripts.level_schema")
+GENERATORS: Final = (
+    "scripts.job_schema",
+    "scripts.builder_keywords",
+    "scripts.client.generate",
+    "scripts.docs.generate",
+    "scripts.level_schema",
+)
 """Each imports what the earlier generators write, and therefore runs in a new process."""
 
 if __name__ == "__main__":

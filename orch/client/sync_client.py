@@ -21,7 +21,7 @@ import os
 import time
 from collections import deque
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from orch.client.base import DEFAULT_ADDRESS, TLS, Caller, Reply, as_body, error_of, read_reply
 from orch.client.calls import Calls
@@ -34,11 +34,16 @@ IDLE_CONNECTIONS: Final = 32
 class Client(Caller, Calls):
     """A blocking client of the HTTP API. Takes the arguments of `AsyncClient`."""
 
-    def __init__(self, *arguments: Any, **options: Any) -> None:
-        """Takes the same arguments as `Caller`."""
-        super().__init__(*arguments, **options)
-        self._pool: deque[http.client.HTTPConnection] = deque(maxlen=IDLE_CONNECTIONS)
-        self._pid = os.getpid()
+    _pool: deque[http.client.HTTPConnection]
+    _pid: int
+
+    if not TYPE_CHECKING:  # a type checker sees the parameters of `Caller`
+
+        def __init__(self, *arguments: Any, **options: Any) -> None:
+            """Takes the same arguments as `Caller`."""
+            super().__init__(*arguments, **options)
+            self._pool = deque(maxlen=IDLE_CONNECTIONS)
+            self._pid = os.getpid()
 
     @property
     def _idle(self) -> deque[http.client.HTTPConnection]:

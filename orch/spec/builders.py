@@ -25,9 +25,10 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, Unpack, final
 
 from orch.model.sizes import MHZ_PER_CPU, parse_mib
+from orch.spec.builder_keywords import GroupKeywords, JobKeywords, TaskKeywords
 from orch.spec.faults import Faults
 from orch.spec.read_json import read_block
 from orch.spec.schema import SCHEMA, BlockType, Field
@@ -100,7 +101,7 @@ class Job:
         requeue_at_time_limit: bool | None = None,
         stall_timeout: str | timedelta | None = None,
         restore_own_files: bool | None = None,
-        **more: Any,
+        **more: Unpack[JobKeywords],
     ) -> None:
         options = {"gang": gang, "gang_within": gang_within, "max_parallel": max_parallel, "nodes": nodes}
         codes = {"fail_on_exit_codes": fail_on_exit_codes, "requeue_on_exit_codes": requeue_on_exit_codes}
@@ -116,10 +117,10 @@ class Job:
             "notify": _names(notify),
         }
         if any(value is not None for value in given.values()):
-            more["orch"] = {**given, **more.get("orch", {})}
+            more["orch"] = {**given, **(more.get("orch") or {})}
         if cron is not None:
             crons = [cron] if isinstance(cron, str) else list(cron)
-            more["periodic"] = {"crons": crons, "time_zone": time_zone, **more.get("periodic", {})}
+            more["periodic"] = {"crons": crons, "time_zone": time_zone, **(more.get("periodic") or {})}
         group = [Group(one["Name"], one) if isinstance(one, Task) else one for one in groups]
         self._block = _block("Job", {"id": name, "type": type, "datacenters": datacenters, "group": group, **more})
 
@@ -160,7 +161,7 @@ class Group(Block):
         ports: Sequence[Port] = (),
         network_mode: str | None = None,
         services: Sequence[Service] = (),
-        **more: Any,
+        **more: Unpack[GroupKeywords],
     ) -> None:
         if ports or network_mode:
             more["network"] = {"mode": network_mode, "port": ports}
@@ -193,7 +194,7 @@ class Task(Block):
         devices: Sequence[Device] = (),
         env: Mapping[str, str | float] | None = None,
         idle_gpu: Mapping[str, str | int | timedelta] | None = None,
-        **more: Any,
+        **more: Unpack[TaskKeywords],
     ) -> None:
         if not isinstance(run, Driver):
             raise TypeError(f'a task needs a driver, such as orch.docker("redis:7"), not {shown(run)}')
@@ -202,11 +203,11 @@ class Task(Block):
                 raise TypeError("give a task only one of cpus, cpu (MHz) and cores")
             cpu, cores = _cpu_or_cores(cpus)
         if gpus or gpu_memory or idle_gpu is not None:
-            more["orch"] = {"gpus": gpus, "gpu_memory": gpu_memory, "idle_gpu": idle_gpu, **more.get("orch", {})}
+            more["orch"] = {"gpus": gpus, "gpu_memory": gpu_memory, "idle_gpu": idle_gpu, **(more.get("orch") or {})}
         sizes = {"memory": to_mib("memory", memory), "memory_max": to_mib("memory_max", memory_max)}
         asked = {"cpu": cpu, "cores": cores, **sizes, "device": devices or None}
         if any(value is not None for value in asked.values()):
-            more["resources"] = {**asked, **more.get("resources", {})}
+            more["resources"] = {**asked, **(more.get("resources") or {})}
         super().__init__(_block("Task", {**run, "env": env, **more}, name))
 
 

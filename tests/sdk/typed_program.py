@@ -43,3 +43,14 @@ def mistakes_are_errors() -> None:
     train.submit("fast")  # type: ignore[arg-type]
     orch.run_script("train.py", reuse=True)  # type: ignore[call-arg]
     orch.run_command("true", nodes="2")  # type: ignore[arg-type]
+
+
+def builders_and_clients_know_their_keywords() -> None:
+    task = orch.Task("t", orch.exec("true"), memory="1GiB", kill_timeout="5s", constraint=[orch.Constraint("a")])
+    orch.Job("j", orch.Group("g", task, restart={"attempts": 3}), priority=70, meta={"team": "a"})
+    orch.Client("localhost", token="secret", timeout=5)
+    orch.Client(adress="localhost")  # type: ignore[call-arg]
+    orch.Job("j", task, prority=70)  # type: ignore[call-arg]
+    orch.Job("j", task, priority="high")  # type: ignore[arg-type]
+    orch.Group("g", task, cuont=2)  # type: ignore[call-arg]
+    orch.Task("t", orch.exec("true"), memroy=256)  # type: ignore[call-arg]
