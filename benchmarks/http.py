@@ -30,11 +30,11 @@ from benchmarks.clusters import server_process
 from benchmarks.support import add_only, argument_parser, job, percentile, report
 from orch.actors.consensus.replica import Applied
 from orch.client.async_client import AsyncClient
-from orch.entry import calm_collector
 from orch.lifecycle.fake_nodes import fake_node
 from orch.model.command import Command, EvalUpdate, NodeRegister, NodeUpdateEligibility
 from orch.model.evaluation import Evaluation
 from orch.model.node import Node
+from orch.platform.memory_tuning import calm_collector
 from tests.support.cluster import LocalCluster, until
 
 CONNECTIONS: Final = 16

@@ -36,12 +36,11 @@ import psutil
 from benchmarks.clusters import server_process
 from benchmarks.support import argument_parser, job, percentile, report, spread
 from benchmarks.tenant_inputs import ALLOC_ID, KINDS, LISTED, NAMESPACE, STORED, Kind, Request
-from orch.agent.collector import shorten_pauses
 from orch.client.sync_client import Client
-from orch.entry import calm_collector
 from orch.lifecycle.fake_nodes import fake_node
 from orch.model.alloc import Allocation
 from orch.model.command import ApplyPlanResults, NodeRegister
+from orch.platform.memory_tuning import calm_collector, shorten_pauses
 from tests.support.cluster import LocalCluster, until
 
 TARGET_SECONDS: Final = 0.25

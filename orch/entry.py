@@ -6,7 +6,6 @@ Imports are inside the functions, so that a scheduler does not spend its start l
 from __future__ import annotations
 
 import asyncio
-import gc
 import importlib
 import logging
 import os
@@ -30,6 +29,14 @@ from orch.agent.settings import (
 from orch.model.codec import unpack
 from orch.model.errors import OrchError, UserError
 from orch.platform import LINUX
+from orch.platform.memory_tuning import (
+    calm_collector,
+    freeze_modules,
+    reclaim,
+    release_large_buffers,
+    shorten_pauses,
+    shrink_server,
+)
 
 if TYPE_CHECKING:
     from orch.actors.server import Server
@@ -50,7 +57,6 @@ def make_server(config: bytes) -> Receiver:
     """
     from orch.actors.consensus.missing_disk import MissingDisk
     from orch.actors.status import ServerFacts
-    from orch.agent.collector import shorten_pauses
     from orch.agent.disks import DiskLost
     from orch.agent.log_setup import open_host_log
 
@@ -78,12 +84,10 @@ def _open_server(settings: ServerSettings) -> Receiver:
     import ray
 
     from orch.actors.rpc.server_list import publish_servers
-    from orch.agent.collector import freeze_modules
     from orch.agent.fast_failover import tie
     from orch.agent.head_move import spare_waiting_hosts
     from orch.agent.host_watcher import watch_hosts
     from orch.agent.ray_launcher import RayLauncher
-    from orch.agent.reclaim import release_large_buffers, shrink_server
     from orch.agent.server import open_server
 
     importlib.import_module("orch.api.server.http")  # a server that waits for its directory is then ready to serve
@@ -193,7 +197,6 @@ def make_node(config: bytes) -> Receiver:
     from orch.agent.host.memory import with_memory_offer
     from orch.agent.log_setup import open_host_log
     from orch.agent.node import open_node
-    from orch.agent.reclaim import reclaim
 
     settings = unpack(config, NodeSettings)
     open_host_log(settings.actor, Path(settings.data_dir).parent, settings.log_options)
@@ -217,10 +220,3 @@ def _open_log(actor: str, data_dir: str) -> None:
     from orch.actors.logs.output import open_log
 
     open_log(actor, Path(data_dir) if data_dir else None)
-
-
-def calm_collector() -> None:
-    """Run the cyclic garbage collector less often: these processes create few cycles (but see `agent.reclaim`)."""
-    gc.collect()
-    gc.freeze()  # loaded modules are never garbage
-    gc.set_threshold(50_000, 20, 20)

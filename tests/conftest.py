@@ -7,11 +7,11 @@ import logging
 import os
 import signal
 import sys
-from types import SimpleNamespace
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from orch.platform.memory_tuning import freeze_heap
 from orch.storage.wal import WriteAheadLog
 from scripts.lanes import LANES, lane_of
 from tests.support import wait
@@ -125,4 +125,4 @@ def pytest_collection_finish() -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     # A scheduler that reloads its view must not scan pytest's whole heap: here the servers share its event loop.
     if scheduler := sys.modules.get("orch.actors.scheduler"):
-        scheduler.gc = SimpleNamespace(collect=gc.collect, freeze=gc.freeze, unfreeze=lambda: None)
+        scheduler.freeze_heap = lambda thaws: freeze_heap()

@@ -35,13 +35,13 @@ from orch.actors import supervisor
 from orch.actors.rpc.transport import Receiver
 from orch.agent.host.settings import AgentSettings
 from orch.agent.options import limits
-from orch.agent.reclaim import LARGEST_KEPT, keep_buffers
 from orch.drivers.catalog import open_client
 from orch.entry import SCHEDULER_NICENESS
 from orch.model.codec import pack, unpack
 from orch.model.node import Node
 from orch.model.run_data import NodeCache
 from orch.model.values import DEFAULT_NAMESPACE
+from orch.platform.memory_tuning import LARGEST_KEPT, keep_buffers
 from orch.runtime.config import ClientConfig
 from orch.runtime.run_data.cache import UploadCache
 

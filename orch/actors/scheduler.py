@@ -12,7 +12,6 @@ progress, so that the leader can redeliver at once what was lost in transit.
 from __future__ import annotations
 
 import asyncio
-import gc
 import logging
 import os
 import time
@@ -52,6 +51,7 @@ from orch.model.codec import unpack
 from orch.model.errors import NotHeld, OrchError, SystemFailure, UserError
 from orch.model.evaluation import Plan, PlanResult
 from orch.model.job import BATCH, SERVICE, SYSBATCH, SYSTEM
+from orch.platform.memory_tuning import freeze_heap
 from orch.scheduling.evaluate import Committed, CreateEvals, Evaluator, Finish
 from orch.scheduling.ranking.select import Shard
 from orch.scheduling.requests import Request
@@ -204,11 +204,8 @@ class Scheduler:
         finally:
             drop_tasks(coming)
         self._view = view
-        if self._has_frozen_view:
-            gc.unfreeze()  # the previous view has reference cycles, and would otherwise stay forever
+        freeze_heap(thaws=self._has_frozen_view)  # the view lives long, and the previous view has reference cycles
         self._has_frozen_view = True
-        gc.collect()
-        gc.freeze()  # the view is long-lived, so the garbage collector need not scan it repeatedly
 
     def _ask_part(self, number: int) -> asyncio.Task[Work]:
         request = LoadView(run=self._life, number=number)

@@ -10,4 +10,4 @@ from typing import Final
 untrack: Final[Callable[[object], None]] = ctypes.PYFUNCTYPE(None, ctypes.py_object)(
     ("PyObject_GC_UnTrack", ctypes.pythonapi)
 )
-"""Only for an instance of a Python class whose slots hold strings, bytes and numbers, which cannot form a cycle."""
+"""Only for an object that cannot be a part of a cycle, such as an instance with strings, bytes and numbers."""

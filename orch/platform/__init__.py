@@ -12,7 +12,7 @@ Each name is a module of one backend. `posix/` runs on macOS, and its docstrings
 the modules for which Linux has a faster or stricter way, and `windows/` replaces all of them. mypy checks every caller
 against the backend of its `--platform`, and skips what follows an `assert sys.platform` that fails there.
 
-`stalled.py` resets stalled TCP connections, and works only on Linux.
+`stalled.py` resets stalled TCP connections, and works only on Linux. `memory_tuning.py` tunes the actors' memory.
 
 Modules load on first use, and the Linux backend needs only the standard library, because supervisors import it.
 """

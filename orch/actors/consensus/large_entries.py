@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import gc
 from typing import Any, Final
 
 from orch.model.codec import Versions, check_format, decode_ahead, decode_checked, parts_of
 from orch.model.command import Command, JobRegister
 from orch.model.document import Document
+from orch.model.untracked import untrack
 
 LARGE: Final = 256 << 10
 """The size from which a command is decoded on a thread: a job of 2,000 tasks takes as long as a hundred requests."""
-_untrack: Final = ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyObject_GC_UnTrack", ctypes.pythonapi))
 
 
 async def read_command(data: bytes, versions: Versions, newest: int) -> Command:
@@ -47,4 +46,4 @@ def _hide_from_collector(document: Document) -> None:
             todo += filter(gc.is_tracked, value.values() if isinstance(value, dict) else value)
         elif not isinstance(value, set):
             continue
-        _untrack(value)
+        untrack(value)

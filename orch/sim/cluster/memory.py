@@ -44,8 +44,8 @@ def shared_memory() -> Iterator[None]:
     log_defaults = vars(WriteAheadLog)["__init__"].__kwdefaults__
     segment_bytes = log_defaults["segment_bytes"]
     log_defaults["segment_bytes"] = 1 << 20
-    quiet = SimpleNamespace(collect=lambda: None, freeze=lambda: None, unfreeze=lambda: None)
-    vars(scheduler).update(gc=quiet, time=SimpleNamespace(perf_counter_ns=lambda: 0))
+    freeze_heap = vars(scheduler)["freeze_heap"]
+    vars(scheduler).update(freeze_heap=lambda thaws: None, time=SimpleNamespace(perf_counter_ns=lambda: 0))
     gc.collect()
     gc.freeze()
     gc.disable()
@@ -53,7 +53,7 @@ def shared_memory() -> Iterator[None]:
         yield
     finally:
         log_defaults["segment_bytes"] = segment_bytes
-        vars(scheduler).update(gc=gc, time=time)
+        vars(scheduler).update(freeze_heap=freeze_heap, time=time)
         vars(codec).update(_encoder=encoder, _from_plain=from_plain)
         codec._decoders.clear()
         codec._decoders.update(decoders)

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from orch.agent.reclaim import (
+from orch.platform.memory_tuning import (
     LARGE_BUFFER,
     LARGEST_KEPT,
     MIN_REMOVED,
@@ -60,8 +60,8 @@ async def test_a_server_frees_pages_only_after_it_has_grown(monkeypatch):
         now[:] = [sizes.pop(0)]
         return 0
 
-    monkeypatch.setattr("orch.agent.reclaim._resident", lambda: now[0] * TRIM_GROWTH)
-    monkeypatch.setattr("orch.agent.reclaim._trim_heap", lambda: trimmed_at.extend(now))
+    monkeypatch.setattr("orch.platform.memory_tuning._resident", lambda: now[0] * TRIM_GROWTH)
+    monkeypatch.setattr("orch.platform.memory_tuning._trim_heap", lambda: trimmed_at.extend(now))
     with pytest.raises(IndexError):
         await shrink_server(count, pytest.fail, period=0)
     assert trimmed_at == [6, 8, 3]
@@ -69,11 +69,13 @@ async def test_a_server_frees_pages_only_after_it_has_grown(monkeypatch):
 
 def test_a_server_keeps_large_buffers_only_around_a_transfer(monkeypatch):
     loop, changes = VirtualLoop(Random(1)), []
-    monkeypatch.setattr("orch.agent.reclaim.LINUX", True)
+    monkeypatch.setattr("orch.platform.memory_tuning.LINUX", True)
     monkeypatch.setattr(
-        "orch.agent.reclaim._page_faults", lambda: 1000 * loop.time() + TRANSFER_FAULTS * (loop.time() > 99.5)
+        "orch.platform.memory_tuning._page_faults", lambda: 1000 * loop.time() + TRANSFER_FAULTS * (loop.time() > 99.5)
     )
-    monkeypatch.setattr("orch.agent.reclaim.keep_buffers", lambda size: changes.append((round(loop.time()), size)))
+    monkeypatch.setattr(
+        "orch.platform.memory_tuning.keep_buffers", lambda size: changes.append((round(loop.time()), size))
+    )
     loop.create_task(release_large_buffers())
     loop.run_until(300.0)
     close_tasks(loop)
@@ -87,7 +89,7 @@ async def test_garbage_that_outlived_a_collection_is_freed_before_the_node_fills
         seen.append(counts.pop(0))
         return set(range(seen[-1]))
 
-    monkeypatch.setattr("orch.agent.reclaim._trim_heap", lambda: collected_at.append(seen[-1]))
+    monkeypatch.setattr("orch.platform.memory_tuning._trim_heap", lambda: collected_at.append(seen[-1]))
     with pytest.raises(IndexError):
         await reclaim(alloc_ids, period=0)
     assert collected_at == [0, 200, 400, 800]

@@ -1,7 +1,11 @@
-"""Frees the memory of the allocations that a node agent or a server has removed.
+"""How the actors tune Python's cyclic collector and glibc's allocator. `ORCH_MEMORY_TUNING=off` leaves both alone.
 
-An allocation's runner contains reference cycles and lives long, so only a full garbage collection frees the runner.
-With the actors' thresholds, Python would start a full collection after many thousands of allocations.
+A collection takes time in proportion to the objects that it examines, and all tenants share a server's loop. Small
+young generations bound the frequent collections. A full collection examines the whole state, so requests may not set
+its pace.
+
+An allocation's runner contains reference cycles and lives long, so only a full collection frees the runner. With the
+actors' thresholds, Python would start that collection only after many thousands of allocations.
 """
 
 from __future__ import annotations
@@ -9,15 +13,28 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import gc
+import logging
+import os
 import sys
+import time
 from collections.abc import Awaitable, Callable, Set
 from contextlib import suppress
-from typing import Final
+from functools import cache
+from typing import Final, final
 
 import psutil
 
 from orch.platform import LINUX
 
+SWITCH: Final = "ORCH_MEMORY_TUNING"
+YOUNG: Final = (10_000, 2)
+"""The thresholds of the young generations, which then hold at most about 40,000 objects."""
+OLD: Final = 500
+"""The threshold of a full collection: about 20 million new objects."""
+NEVER: Final = 1 << 30
+FULL_SECONDS: Final = 600.0
+"""The shortest time between two full collections."""
+CHECK_SECONDS: Final = 0.5
 PERIOD: Final = 2.0
 MIN_REMOVED: Final = 100
 MANY_REMOVED: Final = 1_000
@@ -34,6 +51,79 @@ _M_TRIM_THRESHOLD: Final = -1
 _M_MMAP_THRESHOLD: Final = -3
 
 
+@cache
+def is_on() -> bool:
+    """Whether this process is tuned. Actors inherit the variable from their host's raylet."""
+    value = os.environ.get(SWITCH) or "on"
+    if value not in ("on", "off"):
+        logging.getLogger("orch").warning("%s is %r, and must be on or off; memory tuning stays on", SWITCH, value)
+    return value != "off"
+
+
+# --- the collector ---------------------------------------------------------------------------------------------------
+
+
+def calm_collector() -> None:
+    """For every actor: collect less often, because actors create few cycles. Loaded modules are never garbage."""
+    if is_on():
+        freeze_heap()
+        gc.set_threshold(50_000, 20, 20)
+
+
+def freeze_heap(*, thaws: bool = False) -> None:
+    """Exempt all present objects from later collections. With `thaws`, objects that were exempt may be garbage now."""
+    if is_on():
+        if thaws:
+            gc.unfreeze()
+        gc.collect()
+        gc.freeze()
+
+
+@final
+class Pacer:
+    """A callback for `gc.callbacks` (stateful)."""
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock, self._full_at = clock, clock()
+
+    def __call__(self, phase: str, info: dict[str, int]) -> None:
+        if phase == "stop":
+            if info["generation"] == len(YOUNG):
+                self._full_at = self._clock()
+            gc.set_threshold(*YOUNG, OLD if self._clock() - self._full_at >= FULL_SECONDS else NEVER)
+
+
+def bound_young(period: float = CHECK_SECONDS) -> None:
+    """Collect the young generations whenever they are overdue, for as long as the running loop lives.
+
+    Python's threshold counts new objects minus freed objects, so records that replace older records never reach it.
+    """
+    asyncio.get_running_loop().call_later(period, bound_young, period)
+    # No other thread runs inside this call. A thread could not resize a tuple while the list refers to the tuple.
+    if sum(map(len, map(gc.get_objects, (0,)))) > 2 * YOUNG[0]:
+        gc.collect(1)
+
+
+@cache
+def freeze_modules() -> None:
+    """Exempt the server's imports from full collections. Call before any state is loaded; later calls do nothing."""
+    if is_on():
+        gc.freeze()
+
+
+def shorten_pauses() -> None:
+    """Set this process's collector up for a server. Call on the server's loop."""
+    if not is_on():
+        return
+    gc.set_threshold(*YOUNG, NEVER)
+    if not any(isinstance(one, Pacer) for one in gc.callbacks):  # a server that cannot start yet retries
+        gc.callbacks.append(Pacer())
+        bound_young()
+
+
+# --- returning memory ------------------------------------------------------------------------------------------------
+
+
 async def reclaim(alloc_ids: Callable[[], Set[str]], period: float = PERIOD) -> None:
     """Collect garbage when the removed allocations reach a share of the rest, which bounds the cost per allocation.
 
@@ -43,7 +133,7 @@ async def reclaim(alloc_ids: Callable[[], Set[str]], period: float = PERIOD) -> 
     known = alloc_ids()
     removed = 0
     after_collection = len(known)
-    while True:
+    while is_on():
         await asyncio.sleep(period)
         before, known = known, alloc_ids()
         removed += len(before - known)
@@ -85,7 +175,7 @@ async def release_large_buffers() -> None:
     snapshot, and `malloc_trim` leaves that space alone. A server would grow until each thread had held such a buffer.
     But fresh pages for every chunk of run data cost much CPU, so many page faults suspend the rule.
     """
-    while LINUX:
+    while LINUX and is_on():
         keep_buffers(LARGE_BUFFER)
         before = now = _page_faults()
         while now - before < TRANSFER_FAULTS:
@@ -119,6 +209,6 @@ def _trim_heap() -> None:
 
 
 def _call_glibc(function: str, *arguments: int) -> None:
-    if LINUX:
+    if LINUX and is_on():
         with suppress(AttributeError, OSError):  # another C library
             getattr(ctypes.CDLL(None), function)(*arguments)

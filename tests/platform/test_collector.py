@@ -5,7 +5,9 @@ import json
 import subprocess
 import sys
 
-from orch.agent import collector
+import pytest
+
+from orch.platform import memory_tuning
 from tests.support.cluster import until
 
 
@@ -18,12 +20,12 @@ def print_collections():
         elif phase == "start":
             young.append(len(gc.get_objects(0)) + len(gc.get_objects(1)))
 
-    collector.OLD = 1
+    memory_tuning.OLD = 1
     gc.freeze()  # Python postpones a full collection until the old generation has grown by a quarter
-    gc.callbacks.extend([collector.Pacer(lambda: now[0]), watch])
+    gc.callbacks.extend([memory_tuning.Pacer(lambda: now[0]), watch])
     gc.collect()
     kept = []
-    for now[0] in (1.0, collector.FULL_SECONDS, collector.FULL_SECONDS + 1):
+    for now[0] in (1.0, memory_tuning.FULL_SECONDS, memory_tuning.FULL_SECONDS + 1):
         kept += [[] for _ in range(200_000)]
     gc.callbacks.clear()
     print(json.dumps([young, full]))
@@ -33,7 +35,7 @@ def test_only_time_brings_a_full_collection_and_young_generations_stay_small(pyt
     """In a new process: no collection starts while a thread of another test's cluster is inside a callback."""
     code = f"from {__name__} import print_collections; print_collections()"
     young, full = json.loads(subprocess.check_output([sys.executable, "-c", code], cwd=pytestconfig.rootpath))
-    assert full == [0.0, collector.FULL_SECONDS]
+    assert full == [0.0, memory_tuning.FULL_SECONDS]
     assert 0 < max(young) < 50_000
 
 
@@ -45,10 +47,32 @@ async def test_records_that_replace_older_records_do_not_stay_young():
     gc.collect(1)
     gc.disable()  # other threads could start a collection, but the replacements would not
     try:
-        collector.bound_young(period=0.01)
+        memory_tuning.bound_young(period=0.01)
         for number in range(len(rows)):
             rows[number] = []
         assert young() >= len(rows)
-        await until(lambda: young() < collector.YOUNG[0])
+        await until(lambda: young() < memory_tuning.YOUNG[0])
     finally:
         gc.enable()
+
+
+TUNED = """
+import asyncio, gc
+from orch.platform import memory_tuning
+
+async def main():
+    before = gc.get_threshold(), gc.get_freeze_count(), list(gc.callbacks)
+    memory_tuning.calm_collector()
+    memory_tuning.shorten_pauses()
+    memory_tuning.freeze_modules()
+    print(before != (gc.get_threshold(), gc.get_freeze_count(), gc.callbacks))
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize(("value", "is_tuned"), [("", True), ("off", False), ("no", True)])
+def test_the_switch_leaves_the_collector_alone(value, is_tuned, monkeypatch):
+    monkeypatch.setenv("ORCH_MEMORY_TUNING", value)
+    done = subprocess.run([sys.executable, "-c", TUNED], capture_output=True, text=True, check=True)
+    assert (done.stdout.strip(), "must be on or off" in done.stderr) == (str(is_tuned), value == "no")
