@@ -98,7 +98,8 @@ class IndexFile:
                 database.execute("INSERT INTO segments VALUES (?)", (segment_id,))
                 database.execute(insert, {"id": segment_id, "data": contents[segment_id], "width": ENTRY_BYTES})
                 database.execute(_FILL_BATCH, {"id": segment_id})
-            database.execute("INSERT INTO keys SELECT * FROM batch ORDER BY prefix")
+            # For a statement that can fail, SQLite would keep the old content of every changed page in memory.
+            database.execute("INSERT OR IGNORE INTO keys SELECT * FROM batch ORDER BY prefix")
             database.execute(_COUNT_BATCH, (1,))
             database.commit()
             self.ids = self.ids.union(contents)
