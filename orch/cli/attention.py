@@ -84,7 +84,7 @@ def show_cluster(call: Call, jobs: Sequence[objects.JobListStub], degraded: Sequ
     if items:
         call.title("Needs attention")
         of_run_data = len(of_store) + run_data.get("LossCount", 0)
-        of_history = bool(history.get("FailingSince")) + history.get("LossCount", 0)
+        of_history = bool(history.get("FailingSince")) + history.get("LossCount", 0) + history.get("ExpiringCount", 0)
         _show(call, items, len(degraded) + len(failed) + len(broken) + len(faulty) + of_history + of_run_data)
     call.say()
 
@@ -117,6 +117,9 @@ def _history(health: objects.HistoryHealth) -> Iterator[Item]:
     for loss in (health.get("Losses") or ())[:MOST_SHOWN]:
         command = ("job", "logs", *_space(loss["Namespace"]), loss["JobID"])
         yield Item(f"{loss['JobID']} lost a part of its history {age(loss['Time'])}: {loss['Reason']}", command)
+    for result in (health.get("Expiring") or ())[:MOST_SHOWN]:
+        command = ("job", "keep", *_space(result["Namespace"]), result["JobID"])
+        yield Item(f"the outputs and checkpoint of {result['JobID']} will be evicted within a day", command)
 
 
 def _store_problems(health: objects.RunDataHealth) -> Iterator[Item]:

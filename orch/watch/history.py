@@ -106,6 +106,20 @@ def trim(
     )
 
 
+def expiring(state: Snapshot, policy: HistoryPolicy, now: int) -> list[JobHistory]:
+    """The jobs whose results end within the time of notice, oldest first."""
+    then = now + policy.notice
+    retention = policy.archive_retention if policy.archive_url else policy.output_retention
+    rows = {key: row for key, row in histories(state).items() if not row.is_purged}
+    if not any(row.updated_at + retention <= then and _is_last_copy(row, True) for row in rows.values()):
+        return []
+    collected = {key for key in rows if not is_in_state(state, key)}
+    kept = {key for key, row in rows.items() if row.is_kept}
+    items = (item for key in rows.keys() - kept for item in _items(rows[key], policy, is_collected=key in collected))
+    limits = _Limits(rows, collected - kept, sorted(item for item in items if not item.is_pending), policy)
+    return sorted((rows[key] for key in limits.losing(then)), key=lambda row: (row.updated_at, row.key))
+
+
 @dataclass(frozen=True, slots=True)
 class _Limits:
     """The limits that depend on a job's age, for the `removable` jobs and the `settled` items."""
@@ -149,11 +163,13 @@ class _Limits:
     def unannounced(self, then: int) -> set[HistoryKey]:
         """The jobs that would lose their results at that time, and whose webhooks do not know yet."""
         untold = {key for key in self.removable if self.rows[key].webhooks and not self.rows[key].expires_at}
-        if not untold:
-            return untold
+        return untold and untold & self.losing(then)
+
+    def losing(self, then: int) -> set[HistoryKey]:
+        """The jobs that would lose their results at that time."""
         evicted, purged = self.exceeding(then, is_announced=False)
         losing = {item.key for item in evicted if item.kind is not Kind.PIECES} | purged.keys()
-        return {key for key in untold & losing if _is_last_copy(self.rows[key], key in purged)}
+        return {key for key in losing if _is_last_copy(self.rows[key], key in purged)}
 
 
 def _is_last_copy(row: JobHistory, is_purge: bool) -> bool:

@@ -14,6 +14,7 @@ from tests.history.conftest import batch, world_of
 from tests.history.test_eviction import MIB, decide, job
 from tests.history.test_history import OUTPUT, cli
 from tests.history.test_notifications import receiver  # noqa: F401
+from tests.history.test_outage import attention
 from tests.support.wait import wait_until
 
 MODEL = "head -c 1500000 /dev/urandom > local/model"
@@ -82,6 +83,21 @@ def test_a_job_that_is_kept_while_it_runs_stays_kept(world):
     world.collect("model")
     trim(world, 100 * DAY)
     assert world.row("model").has_result and world.client.get("/v1/history/expiry", job="model").data["IsKept"]
+
+
+def test_the_status_names_a_result_a_day_before_its_eviction(world, monkeypatch):
+    collect(world, "model")
+
+    def is_named(later):
+        monkeypatch.setattr(
+            "orch.api.endpoints.history.expiring", lambda *given: history.expiring(*given[:2], given[2] + later)
+        )
+        return "orch job keep model" in attention(world)
+
+    assert not is_named(5 * DAY)
+    assert is_named(6 * DAY + HOUR)
+    cli(world, "job", "keep", "model")
+    assert not is_named(6 * DAY + HOUR)
 
 
 def test_the_owner_is_told_a_day_before_even_if_the_result_is_overdue(world, receiver):  # noqa: F811

@@ -43,6 +43,7 @@ from orch.state.job_history import (
     recent_losses,
 )
 from orch.state.prefixes import ID_LENGTH
+from orch.watch.history import expiring
 from orch.watch.results import expiry_of
 
 MAX_LISTED: Final = 1000
@@ -117,6 +118,13 @@ class LostHistory(Record):
     reason: str
 
 
+class ExpiringResult(Record):
+    """A job whose outputs and checkpoint a limit will soon evict."""
+
+    job_id: str
+    namespace: str
+
+
 class HistoryHealth(Record):
     """`failing_since` is in ns, and 0 while uploads succeed. `losses` are the newest 20 of `loss_count`."""
 
@@ -125,6 +133,8 @@ class HistoryHealth(Record):
     pending_jobs: int
     losses: list[LostHistory]
     loss_count: int
+    expiring: list[ExpiringResult]
+    expiring_count: int
 
 
 @call("/v1/operator/archive/take-over", methods=("PUT",), needs=MANAGEMENT, gives=None, work=WorkClass.OPERATOR)
@@ -137,7 +147,7 @@ async def take_over_archive(server: Server, query: Query) -> None:
 
 @call("/v1/history/health", methods=("GET",), needs=READ_HISTORY_HEALTH, gives=HistoryHealth)
 async def history_health(server: Server, query: Query) -> Any:
-    """Whether uploads to the archive fail, and the jobs that have lost history in the last day.
+    """Whether uploads to the archive fail, the jobs that have lost history in the last day, and expiring results.
 
     Only jobs that the token may list are counted. The error's text needs `operator:read`.
     """
@@ -145,6 +155,7 @@ async def history_health(server: Server, query: Query) -> Any:
     readable = {one.name for one in state.namespaces() if acl.allows(one.name, "list-jobs")}
     rows = histories(state).values() if server.history.archive else ()
     losses = [one for one in recent_losses(state, server.clock.now()) if one[0].namespace in readable]
+    ending = [row for row in expiring(state, server.history.policy, server.clock.now()) if row.namespace in readable]
     return {
         "Error": failure.error if acl.allows_level("operator", "read") else "",
         "FailingSince": failure.since,
@@ -154,6 +165,8 @@ async def history_health(server: Server, query: Query) -> Any:
             for row, loss in losses[:MAX_LOSSES]
         ],
         "LossCount": len(losses),
+        "Expiring": [{"JobID": row.job_id, "Namespace": row.namespace} for row in ending[:MAX_LOSSES]],
+        "ExpiringCount": len(ending),
     }
 
 

@@ -54,6 +54,13 @@ class LostHistory(TypedDict, total=False):
     Reason: str
 
 
+class ExpiringResult(TypedDict, total=False):
+    """A job whose outputs and checkpoint a limit will soon evict."""
+
+    JobID: str
+    Namespace: str
+
+
 class HistoryHealth(TypedDict, total=False):
     """`failing_since` is in ns, and 0 while uploads succeed. `losses` are the newest 20 of `loss_count`."""
 
@@ -62,6 +69,8 @@ class HistoryHealth(TypedDict, total=False):
     PendingJobs: int
     Losses: list[LostHistory] | None
     LossCount: int
+    Expiring: list[ExpiringResult] | None
+    ExpiringCount: int
 
 
 class CollectedJob(TypedDict, total=False):
