@@ -153,7 +153,8 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     changed = len(joining) + len(updates.destructive)
     postponed = max(0, group.count - admission.slot_count)
     postponed += len(updates.pinned_in_place) + len(updates.pinned_destructive)
-    progress = progress.joining_with(min(changed + len(missing) + postponed, group.count))
+    refilled = len(missing) + updated_by_migration(kept.migrating, admission)
+    progress = progress.joining_with(min(changed + refilled + postponed, group.count))
     rollout = joined(view, progress, allocs, rollout, is_updating=changed > 0)
     is_settled = not (changed or postponed or result.places or kept.migrating or classified.due or classified.waiting)
     return GroupOutcome(
@@ -186,6 +187,13 @@ def joining_in_place(in_place: AllocSet, admission: Admission) -> AllocSet:
     if deployment is None or not admission.admits_in_place:
         return in_place
     return in_place.where(lambda alloc: alloc.deployment_id != deployment.id)
+
+
+def updated_by_migration(migrating: AllocSet, admission: Admission) -> int:
+    """How many migrating allocations leave their slots to an unproven release, which a deployment must judge."""
+    if not migrating or admission.job.stable:
+        return 0
+    return sum(not admission.is_current(alloc) for alloc in migrating)
 
 
 def unproven(joining: AllocSet, admission: Admission) -> int:

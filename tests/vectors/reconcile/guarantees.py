@@ -122,6 +122,11 @@ def outdated_allocation_hides_update(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(system_rollout, "shows_version_running", lambda alloc, view: alloc.client_status != UNKNOWN)
 
 
+def migration_hides_update(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 2: a deployment does not count the slots that get the new version by a migration."""
+    patch.setattr(cluster, "updated_by_migration", lambda migrating, admission: 0)
+
+
 def outdated_stops_without_successor(patch: pytest.MonkeyPatch) -> None:
     """Guarantee 3: an outdated allocation stops when its node reconnects, or in a system job is ineligible."""
     patch.setattr(reconnect, "is_superseded", lambda original, replacements, view: is_older(original, view.job))
@@ -159,6 +164,7 @@ RULES = (
     held_version_gains_slots,
     good_copies_go_first,
     outdated_allocation_hides_update,
+    migration_hides_update,
     outdated_stops_without_successor,
     unknown_gets_second_copy,
     client_stop_is_awaited_once,
