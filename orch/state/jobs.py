@@ -46,9 +46,9 @@ def write_job(
         source = job.version
         if submission is None and existing.stop and not job.stop and existing.asks_same(job.changed(stop=True)):
             job, source = _started_again(job, view), existing.version
+        written = _next_version(job, existing, view, keep_version=keep_version)  # while a lack of capacity still shows
         if not keep_version and (proven := end_wait(job, existing, view, into=into)):
             _write_version(proven.changed(stable=True, modify_index=view.index), view, into=into)
-        written = _next_version(job, existing, view, keep_version=keep_version)
         if submission is None and written.version != source:
             submission = view.job_submission(job.namespace, job.id, source)
     _extend_summary(written, view, into=into)
