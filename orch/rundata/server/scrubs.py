@@ -16,6 +16,7 @@ from orch.rundata.server.host import Host, Workers
 from orch.rundata.server.index import Unreadable
 from orch.rundata.server.listings import by_space
 from orch.rundata.server.tours import Tour
+from orch.state import stored
 
 SCRUB_BYTES: Final = 128 << 20
 SCRUB_CHUNKS: Final = 200
@@ -53,13 +54,20 @@ class Scrubs:
             deleted = 0
             for names in by_space(page):
                 with suppress(Unreadable):
-                    if unknown := await self._index.unknown(names):
+                    if (unknown := await self._index.unknown(names)) and not await self._may_be_members(unknown[0]):
                         await self._workers.on_thread(self._delete, unknown)
                         deleted += len(unknown)
             clean_pages += deleted < MAX_BATCH // 16
             self._listed = page[-1] if len(page) == MAX_BATCH else ""
             if not self._listed:
                 return
+
+    async def _may_be_members(self, name: str) -> bool:
+        """Whether an unknown file may belong to a lost segment whose index object only reads badly."""
+        state = self._host.state()
+        segments = state.data_segments(name.partition("/")[0])
+        names = [stored.chunks(state)[one.index_key].name for one in segments if one.condition == "lost"]
+        return bool(names) and await self._workers.on_thread(any, map(self._copies.disk.has, names))
 
     def _delete(self, names: Sequence[str]) -> None:
         for name in names:
@@ -70,7 +78,16 @@ class Scrubs:
         if read := await self._reading.take(SCRUB_CHUNKS, SCRUB_BYTES):
             await self._workers.on_thread(self._verify, read)
         urgent = [*self._copies.lost.values(), *await self._suspects()]
-        await self._repair([chunk for chunk in urgent if not chunk.is_in_bucket])
+        try:
+            await self._repair([chunk for chunk in urgent if not chunk.is_in_bucket])
+        except StorageError:  # a chunk that cannot be fetched must not hold up the other chunks
+            unfetched_bytes = self.lacking_bytes
+            await self._repair_next_pages()
+            self.lacking_bytes = unfetched_bytes
+            raise
+        await self._repair_next_pages()
+
+    async def _repair_next_pages(self) -> None:
         clean_pages = 0
         while clean_pages < CLEAN_PAGES:
             page = [chunk for chunk in await self._counting.take(MAX_BATCH) if chunk.key not in self._copies.lost]
