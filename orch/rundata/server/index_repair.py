@@ -137,6 +137,9 @@ class IndexRepair:
             self._doubt(segment)
         digests = await self._digests(segment, records)
         objects = await self._find(segment, segment.space, list(digests.values()), segment.is_in_bucket)
+        if segment.is_in_bucket and not self._copies.has_bucket:  # the bucket may return, so keep the objects' names
+            twins = await self._index.peek(segment.space, list(digests.values()))
+            digests = {address: digest for address, digest in digests.items() if digest in twins}
         await self._replace([(chunk,) for chunk in self._named(segment, digests, objects)], index, "restored")
         await self._mark([segment.id], "lost", index)
         self._doubted_since.pop(segment.id, None)
