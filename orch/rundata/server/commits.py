@@ -218,6 +218,8 @@ class Commits:
         while True:
             self._durability.term()
             space = stored.space_of(self._host.state(), request.job[0])
+            if limit and self._host.state().restored_segments(space):  # twins count twice until they are merged
+                await self._repair.settle(space)
             for record in self._completed(request):
                 if record.has_chunks:
                     await self._repair.settle(space)
