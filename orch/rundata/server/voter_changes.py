@@ -35,6 +35,7 @@ class VoterChanges:
     def __init__(self, host: Host, workers: Workers, copies: Copies, durability: Durability) -> None:
         self._host = host
         self._workers = workers
+        self._copies = copies
         self._index = copies.index
         self._durability = durability
 
@@ -113,6 +114,7 @@ class VoterChanges:
                 f"`orch operator raft remove-peer -force -peer-id={leaving}` gives up the data"
             )
         log.warning("%s, which is given up", problem)
+        self._copies.lost.update((chunk.key, chunk) for chunk in unknown)  # otherwise commits would rely on the members
 
     async def _only_suspects(self, wanted: Sequence[Chunk], leaving: int, staying: Sequence[int]) -> list[Chunk]:
         """The chunks of which only the leaving server has a file. The file may be intact, although it reads badly."""
