@@ -14,11 +14,12 @@ from pathlib import Path
 from typing import Final, Protocol, final
 
 from orch.model.errors import DiskFull, StorageError
+from orch.model.segments import INDEX_SPACE
 from orch.platform import disk, users
 from orch.rundata.core.protocol import Listed
 
 RESERVED_BYTES = 1 << 30
-"""Free space that chunks leave for the Raft log and snapshots."""
+"""Free space that chunks leave for the Raft log and snapshots. Index objects may take half of that space."""
 DRAFT: Final = ".draft"
 DRAFT_SECONDS: Final = 3600.0
 MISWRITTEN: Final = "reading back gave other bytes than were written"
@@ -50,13 +51,14 @@ class ChunkDirectory:
         self._root = root
 
     def put(self, name: str, stored: bytes) -> None:
-        with self.storing(len(stored)):
+        with self.storing(name, len(stored)):
             write_durably(self._root / name, stored)
 
     @contextmanager
-    def storing(self, size: int) -> Iterator[None]:
+    def storing(self, name: str, size: int) -> Iterator[None]:
         """Enclose a write of `size` bytes to this directory. Raises: DiskFull, StorageError."""
-        if self.room() < size:
+        is_index = name.startswith(f"{INDEX_SPACE}/")  # after a restore, deletions may wait for a new index object
+        if self.room() + (RESERVED_BYTES // 2 if is_index else 0) < size:
             raise DiskFull(f"the disk of {self._root} has less than {RESERVED_BYTES >> 30} GiB of disk space left")
         try:
             yield

@@ -36,7 +36,7 @@ class SharedDirectory:
     def put(self, name: str, stored: bytes) -> None:
         draft = str(PurePosixPath(name).with_name(os.urandom(8).hex() + DRAFT))
         directory = (self._root / name).parent
-        with self._space.storing(len(stored)):
+        with self._space.storing(name, len(stored)):
             owner = self._servers_user()
             make_private_directory(directory, owner)
             try:
