@@ -399,3 +399,27 @@ def test_long_transfers_of_a_node_show_their_progress(run, monkeypatch):
     run.end()
     assert "Fetching the run's files: 8 of 9 MiB" in run.log("stderr")
     assert "Storing the checkpoint and outputs: 8 of 9 MiB" in run.log("stderr")
+
+
+def test_a_node_names_unchanged_chunks_by_their_addresses_in_every_attempt(run, monkeypatch):
+    monkeypatch.setattr("orch.rundata.core.folds.MIN_ROWS", 4)
+    kept = []
+    keep = Sender.keep
+    monkeypatch.setattr(Sender, "keep", lambda sender, digests: kept.extend(digests) or keep(sender, digests))
+    code = """
+        if os.path.exists("c/log"):
+            write("c/log", "third")
+            sys.exit()
+        for letter in "abcde":
+            write(f"draft/{letter}", letter * 2**20)
+        os.rename("draft", "c/model"), wait("log"), write("c/log", "second"), signal.pause()
+    """
+    shards = {f"c/model/{letter}": letter.encode() * 2**20 for letter in "abcde"}
+    run.start(code, {"script": b""})
+    wait_until(lambda: run.files() == shards)
+    run.release("log")
+    wait_until(lambda: run.files().get("c/log") == b"second")
+    run.move()
+    run.end()
+    assert run.files() == {**shards, "c/log": b"third"}
+    assert not set(map(digest_of, shards.values())).intersection(kept)

@@ -7,7 +7,7 @@ import pytest
 
 from orch.cli.main import main
 from orch.model.errors import BadRequest, ChunksMissing, DataLost, SystemFailure
-from orch.model.stored import Part, name_prefix
+from orch.model.stored import Content, DataRecord, Part, name_prefix
 from orch.rundata.bucket import Bucket
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.increments import Increments
@@ -18,6 +18,7 @@ from orch.state.invariants import check_run_data
 from tests.rundata.store.test_restores import saved
 from tests.rundata.store.world import DAY, flip, world_of
 from tests.support.many_chunks import send_apart, shards
+from tests.support.seaweedfs import seaweedfs
 
 FILES = shards(range(20))
 LATER = shards(range(10, 30))
@@ -293,3 +294,108 @@ def test_orphans_are_counted_page_by_page_and_kept(world, monkeypatch):
         world.rounds(DAY)
         assert world.client.get("/v1/run-data/health").data["Servers"][0]["OrphanBytes"] == expected
     assert orphan.exists()
+
+
+def test_a_long_period_of_bad_reads_deletes_no_member(world, monkeypatch):
+    store(world, FILES)
+    monkeypatch.setattr("orch.rundata.server.index_repair.DOUBT_SECONDS", 0)
+    with monkeypatch.context() as patch:
+        patch.setattr("orch.rundata.server.copies._matches", lambda *_: False)
+        restart_without_index_file(world)
+        world.rounds()
+        assert (len(health(world).lost), len(objects(world))) == (1, 21)
+    for _ in range(3):
+        world.rounds()
+    assert (world.generations(), health(world).lost) == ([FILES], ())
+
+
+@pytest.mark.parametrize("world", ["bucket"], indirect=True)
+def test_a_restore_while_the_bucket_is_not_configured_keeps_the_names_of_its_objects(world, tmp_path):
+    files = shards(range(8))  # the manifest is inline
+    store(world, files)
+    assert command(world, "operator snapshot save", tmp_path / "old.snap") == 0
+    with world_of(tmp_path / "new") as new:
+        new.register()
+        store(new, LATER)
+        assert command(new, "operator snapshot restore", tmp_path / "old.snap") == 0
+        new.rounds()
+        new.stop(1)
+        new.start(1, options=world.options)
+        new.elect(1)
+        new.do(new.parts.server.run_data.ownership.take_over())
+        new.rounds()
+        assert new.generations() == [files]
+
+
+def restore_twins(world, monkeypatch):
+    """Afterwards one generation needs each chunk's row, and another generation needs the chunk's member."""
+    store_as_rows(world, FILES, monkeypatch)
+    restore = saved(world)
+    store(world, FILES, 2)
+    world.rounds()
+    restore()
+
+
+def test_a_purge_frees_a_full_store_after_a_restore(world, monkeypatch):
+    restore_twins(world, monkeypatch)
+    monkeypatch.setattr("orch.rundata.disk.ChunkDirectory.room", lambda _: 0)
+    delete_all(world, "run")
+    assert not objects(world)
+
+
+def test_twins_do_not_count_against_a_small_result(world, monkeypatch):
+    restore_twins(world, monkeypatch)
+    size = world.usage()["default"] // 2
+    world.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": size + 100}})
+    with world.node() as remote:
+        remote.commit(DataRecord(name="result", content=Content(size=2, inline=b"42")))
+    assert world.usage() == {"default": size + 2}
+
+
+def delete_copies(world, content, *servers):
+    paths = [path for server in servers for path in world.copies(server) if digest_of(content).hex() in path.name]
+    for path in paths:
+        path.unlink()
+    return paths
+
+
+def test_a_chunk_that_cannot_be_fetched_holds_up_no_other_repair(three):
+    three.stop(3)
+    store(three, FILES)
+    delete_copies(three, FILES["shard-00003"], 2)
+    flip(next(path for path in three.copies(1) if digest_of(FILES["shard-00003"]).hex() in path.name))
+    (other,) = delete_copies(three, FILES["shard-00004"], 1)
+    three.rounds()
+    assert other.exists() and "server 3 may have the only copy" in health(three).error
+
+
+def test_the_next_generation_sends_what_a_forced_removal_gave_up(three):
+    three.stop(3)
+    store(three, FILES)
+    delete_copies(three, FILES["shard-00003"], 1, 2)
+    assert command(three, "operator raft remove-peer", "-peer-id=3", "-force") == 0
+    digests = list(map(digest_of, FILES.values()))
+    with three.node() as remote, Sender(remote) as sender:
+        assert Increments(0).keep(remote, sender, digests) == {digests[3]}
+
+
+@pytest.mark.slow
+def test_the_index_is_rebuilt_from_a_listing_of_seaweedfs(tmp_path):
+    with seaweedfs(tmp_path / "s3") as s3:
+        options = dict(flag.split("=")[1:] for flag in s3.flags)
+        with world_of(tmp_path / "cluster", options=options) as world:
+            world.options, world.home = options, Path(world.parts.server_dir(1))
+            world.register()
+            files = shards(range(60))
+            store(world, files)
+            bucket = world.parts.server.run_data.copies.bucket()
+            names = [one.name for one in bucket.page("", 1000)]
+            assert names == sorted(names) and len(names) == 61 + 6 + 1
+            for at, name in enumerate(names):
+                assert [one.name for one in bucket.page(name, 3)] == names[at + 1 : at + 4]
+            for name in names:
+                if name.startswith("0-index/"):
+                    bucket.delete(name)
+            restart_without_index_file(world)
+            world.rounds()
+            assert (world.generations(), health(world).error, health(world).orphan_bytes) == ([files], "", 0)
