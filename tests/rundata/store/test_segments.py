@@ -399,3 +399,15 @@ def test_the_index_is_rebuilt_from_a_listing_of_seaweedfs(tmp_path):
             restart_without_index_file(world)
             world.rounds()
             assert (world.generations(), health(world).error, health(world).orphan_bytes) == ([files], "", 0)
+
+
+def test_a_reservation_that_a_fold_overtakes_makes_no_twins(single, monkeypatch):
+    monkeypatch.setattr("orch.rundata.core.folds.MAX_UNUSED_ROWS", 8)
+    sizes = [(digest_of(content), len(content)) for content in FILES.values()]
+    with single.node() as remote:
+        remote.reserve(sizes, 0)
+        monkeypatch.setattr(
+            "orch.rundata.server.commits.Commits._check_limit", lambda one, *_: one._folding.fold_rows()
+        )
+        remote.reserve(sizes, 0)
+    assert not rows(single)
