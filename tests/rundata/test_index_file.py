@@ -1,5 +1,7 @@
 """A server's SQLite file, and the spans of records."""
 
+import subprocess
+import sys
 from contextlib import closing, suppress
 from random import Random
 
@@ -62,3 +64,8 @@ def test_a_record_keeps_the_order_of_its_chunks_through_moves(seed):
         assert spans.masks_in(record.spans) == masks_of(place for place in places if isinstance(place, int))
     assert record.fingerprint == spans.fingerprint(DIGESTS[:30])
     assert spans.unfolded(record, DIGESTS[:30]) == original
+
+
+def test_a_node_knows_an_unreadable_index_as_an_error_to_retry():
+    code = "import orch.rundata.remote, orch.model.errors as e; print(e.Unavailable.__subclasses__())"
+    assert "Unreadable" in subprocess.check_output([sys.executable, "-c", code], text=True)

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import Final, TypeVar
 
+from orch.model.errors import Unavailable
 from orch.model.method import Method
 from orch.model.record import Record
 from orch.model.stored import Chunk, ChunkKey, DataRecord, Generation, JobKey, Owner, Part
@@ -21,6 +22,13 @@ T = TypeVar("T")
 
 def batches(items: Sequence[T], size: int = MAX_BATCH) -> Iterator[Sequence[T]]:
     return (items[start : start + size] for start in range(0, len(items), size))
+
+
+class Unreadable(Unavailable):
+    """No copy of an index object reads well, and the leader has not rebuilt that object yet.
+
+    Errors travel by the names of their classes, so the class must be in a module that nodes and clients import.
+    """
 
 
 class Done(Record):

@@ -13,7 +13,7 @@ from orch.model.errors import DataLost, NotFound, Unavailable
 from orch.model.segments import STRIDE, Place, Segment
 from orch.model.stored import Chunk, ChunkKey, DataRecord, key_in, namespace_of
 from orch.rundata.core import chunks, index_objects
-from orch.rundata.core.protocol import batches
+from orch.rundata.core.protocol import Unreadable, batches
 from orch.rundata.index_file import Damaged, IndexFile
 from orch.rundata.server.host import Host, Workers
 from orch.state import stored
@@ -30,10 +30,6 @@ LOAD_SEGMENTS: Final = 256
 READS: Final = 4
 WAIT_SECONDS: Final = 10.0
 """How long a request waits for work on the index. The work continues afterwards."""
-
-
-class Unreadable(Unavailable):
-    """No copy of an index object reads well, and the leader has not rebuilt that object yet."""
 
 
 @final

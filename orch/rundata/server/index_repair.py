@@ -18,12 +18,12 @@ from orch.model.stored import Chunk, DataRecord, namespace_of, split_digests
 from orch.rundata.core import chunks, folds, index_objects
 from orch.rundata.core import manifest as manifests
 from orch.rundata.core.chunks import CHUNK_BYTES
-from orch.rundata.core.protocol import batches
+from orch.rundata.core.protocol import Unreadable, batches
 from orch.rundata.server.copies import Copies
 from orch.rundata.server.durability import Durability
 from orch.rundata.server.folding import Folding
 from orch.rundata.server.host import Host, Workers, new_incarnation
-from orch.rundata.server.index import WAIT_SECONDS, Unreadable
+from orch.rundata.server.index import WAIT_SECONDS
 from orch.rundata.server.listings import Listings
 from orch.state import stored
 

@@ -10,10 +10,9 @@ from typing import Any, Final, final
 from orch.model.errors import DataLost, NotFound, StorageError
 from orch.model.stored import Chunk, key_in
 from orch.rundata.core import rules
-from orch.rundata.core.protocol import MAX_BATCH
+from orch.rundata.core.protocol import MAX_BATCH, Unreadable
 from orch.rundata.server.copies import Copies
 from orch.rundata.server.host import Host, Workers
-from orch.rundata.server.index import Unreadable
 from orch.rundata.server.listings import by_space
 from orch.rundata.server.tours import Tour
 from orch.state import stored

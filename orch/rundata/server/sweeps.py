@@ -17,10 +17,9 @@ from orch.model.stored import GARBAGE, DataSweep
 from orch.model.values import SECOND
 from orch.options.server import RUN_DATA_DELETION_DELAY
 from orch.rundata.core import rules
-from orch.rundata.core.protocol import batches
+from orch.rundata.core.protocol import Unreadable, batches
 from orch.rundata.server.copies import Copies
 from orch.rundata.server.host import Host, Workers
-from orch.rundata.server.index import Unreadable
 from orch.rundata.server.listings import by_space
 from orch.state import stored
 from orch.state.job_history import histories

@@ -9,9 +9,9 @@ from typing import final
 
 from orch.model.errors import SystemFailure
 from orch.model.stored import Chunk, ChunkKey
-from orch.rundata.core.protocol import batches
+from orch.rundata.core.protocol import Unreadable, batches
 from orch.rundata.server.host import Host
-from orch.rundata.server.index import ChunkIndex, Unreadable
+from orch.rundata.server.index import ChunkIndex
 from orch.state import stored
 
 
