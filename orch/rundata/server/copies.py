@@ -59,7 +59,9 @@ class Copies:
         self.lost: dict[ChunkKey, Chunk] = {}
         self.suspects = Suspects(Path(settings.get("data_dir", "")) / "suspect-chunks", host.now)
         self.fallback = Fallback(host.now)
-        self.index = ChunkIndex(host, workers, Path(settings.get("data_dir", "")) / "chunk-index", self.get)
+        self.index = ChunkIndex(
+            host, workers, Path(settings.get("data_dir", "")) / "chunk-index", self.get, has_bucket=self.has_bucket
+        )
         self._host = host
         self._workers = workers
         self._settings = settings

@@ -37,8 +37,15 @@ class ChunkIndex:
     """A result agrees with the state at the moment at which the method returns. Methods raise SystemFailure."""
 
     def __init__(
-        self, host: Host, workers: Workers, directory: Path, get: Callable[[ChunkKey], Awaitable[bytes]]
+        self,
+        host: Host,
+        workers: Workers,
+        directory: Path,
+        get: Callable[[ChunkKey], Awaitable[bytes]],
+        *,
+        has_bucket: bool,
     ) -> None:
+        self._has_bucket = has_bucket
         self._host = host
         self._workers = workers
         self._get = get
@@ -149,7 +156,8 @@ class ChunkIndex:
         except (DataLost, NotFound):
             return b""
         except Unavailable:
-            if not segment.condition:
+            is_foreign = segment.restore_index and segment.is_in_bucket and not self._has_bucket
+            if not (segment.condition or is_foreign):
                 raise
             return b""  # an old snapshot's object may be deleted, and a server that is down must not block the space
 

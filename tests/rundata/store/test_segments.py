@@ -411,3 +411,14 @@ def test_a_reservation_that_a_fold_overtakes_makes_no_twins(single, monkeypatch)
         )
         remote.reserve(sizes, 0)
     assert not rows(single)
+
+
+@pytest.mark.parametrize("world", ["bucket"], indirect=True)
+def test_a_snapshot_of_a_bucket_blocks_no_upload_to_a_cluster_without_that_bucket(world, tmp_path):
+    store(world, FILES)
+    assert command(world, "operator snapshot save", tmp_path / "old.snap") == 0
+    with world_of(tmp_path / "new") as new:
+        assert command(new, "operator snapshot restore", tmp_path / "old.snap") == 0
+        new.register("other")
+        store(new, LATER, job="other")
+        assert (new.generations("other"), [loss.job_id for loss in health(new).lost]) == ([LATER], ["run"])
