@@ -99,6 +99,15 @@ class Remote:
         self._objects.update(reserved.objects)
         return reserved.missing
 
+    def look_for(self, digests: Sequence[bytes]) -> set[bytes]:
+        """As `Sender.keep`, but the leader looks for every copy."""
+        missing: set[bytes] = set()
+        for batch in protocol.batches(digests):
+            kept = tuple((digest, 0) for digest in batch)
+            request = protocol.Reserve(scope=self._scope, chunks=kept, replaces=self._replaces, is_thorough=True)
+            missing.update(self.call(protocol.RESERVE, request).missing)
+        return missing
+
     def put(self, digest: bytes, content: bytes) -> None:
         """See `Sink`."""
         stored = chunks.encode(content)

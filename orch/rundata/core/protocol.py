@@ -47,7 +47,7 @@ class Reserve(Record):
 
     `sent_bytes` is what this transfer has added so far, and serves only to reject the transfer early. If it `replaces`
     older data, only the commit tells whether the namespace has room. `pin` keeps the chunks for the deletion delay,
-    whatever happens to their records.
+    whatever happens to their records. If the request `is_thorough`, the leader relies on no earlier check of a copy.
     """
 
     scope: Scope = Scope()
@@ -55,6 +55,7 @@ class Reserve(Record):
     sent_bytes: int = 0
     replaces: bool = False
     pin: bool = False
+    is_thorough: bool = False
 
 
 class Reserved(Record):

@@ -94,7 +94,7 @@ class Commits:
                 known = await self._find_known(space, request)
                 await self._write_reservation(space, request, known)
                 break
-        offered = {digest for digest, size in request.chunks if size}  # that content can replace a lost copy
+        offered = {digest for digest, size in request.chunks if size or request.is_thorough}  # can replace a lost copy
         doubted = {chunk.digest for chunk in self._doubted(known.values())} | offered
         absent = await self._durability.absent([chunk for chunk in known.values() if chunk.digest in doubted])
         present = known.keys() - {chunk.digest for chunk in absent}

@@ -126,7 +126,7 @@ class Uploader:
         known = [self._contents[path][1] for path in files.keys() - unknown if files[path].kind is Kind.FILE]
         is_first = self._subject.part.rank == 0
         carried = [entry for entry in self._baseline.edited if is_first and entry.path not in files]
-        if missing := self._increments.keep(transfer.remote, sender, chunks_of([*known, *carried])):
+        if missing := self._keep(transfer, sender, chunks_of([*known, *carried]), is_last=not is_background):
             unknown.update(entry.path for entry in known if not missing.isdisjoint(split_digests(entry.chunks)))
             carried = [entry for entry in carried if missing.isdisjoint(split_digests(entry.chunks))]
             files = {path: status for path, status in files.items() if not (path in earlier and path in unknown)}
@@ -144,6 +144,15 @@ class Uploader:
         self._contents = {path: (declared[path], entry) for path, entry in contents.items() if path in declared}
         self._unsettled = {*taken.unsettled, *earlier}
         return self._manifest(taken, declared, contents, carried)
+
+    def _keep(self, transfer: Transfer, sender: Sender, digests: list[bytes], *, is_last: bool) -> set[bytes]:
+        """Returns the chunks that the store lacks. The last generation is the last chance to send a lost chunk again.
+
+        Every rank has the restored files, so looking for those would cost the whole checkpoint for each rank.
+        """
+        trusted = set(chunks_of(self._baseline.restored.values()) if is_last else digests)
+        missing = transfer.remote.look_for([digest for digest in digests if digest not in trusted])
+        return missing | self._increments.keep(transfer.remote, sender, [one for one in digests if one in trusted])
 
     def _earlier_statuses(self, uncaptured: Collection[bytes], files: tree.Listing) -> tree.Listing:
         """A file that did not hold still keeps its last captured content, and a database keeps its journal of then."""
