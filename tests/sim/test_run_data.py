@@ -64,7 +64,7 @@ def test_generations_survive(options: RunDataOptions, event: str) -> None:
 
 def test_names_keep_their_promises_while_deletions_race_with_commits() -> None:
     events = Counter(simulate_run_data(replace(short_run("crash_leader", "restore"), has_names=True, gangs=1), None))
-    assert events["version put"] and events["version published"] and events["version deleted"], events
+    assert events["version put"] and events["version published"] and events["deletion during an upload"], events
 
 
 @pytest.mark.extended

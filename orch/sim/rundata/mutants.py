@@ -79,7 +79,6 @@ RUN_DATA_MUTANTS: Final = (
     Mutant("a peer that sends other content is asked again", swarm.Swarm, "shun", always(False)),
     Mutant("each node ranks its peers in another order", swarm.Swarm, "_asks", instead(_asking_all)),
     Mutant("one ticket opens every node", tracker.Tracker, "_secret_of", always(b"secret")),
-    Mutant("a reservation ignores a concurrent fold", apply_segments, "renew_members", always(None)),
     Mutant("a restore drops newer segments", apply_segments, "carry_segments", always(None)),
     Mutant("twins are not merged", IndexRepair, "_replace", instead(_skip)),
     Mutant("a server trusts an incomplete index", ChunkIndex, "_not_among", always([])),

@@ -84,10 +84,13 @@ class Names:
     async def _commit(self, job_id: str, name: str, alloc_id: str = "") -> None:
         """So few chunks exist that a deletion often drops the last reference between the reservation and the commit."""
         contents = self._client.draw_contents()
+        probes = self._client.servers.probes
+        deletions = probes["version deleted"]
         await self._client.send(contents)
         record = new_record(next(self._serials), contents, name=name, kind="input", file_bytes=1)
         request = protocol.Commit(job=(NAMESPACE, job_id), records=(record,), alloc_id=alloc_id)
         await self._client.ask(protocol.COMMIT, request)
+        probes["deletion during an upload"] += probes["version deleted"] != deletions
 
     async def _put(self) -> None:
         if self._rng.random() < 0.4:

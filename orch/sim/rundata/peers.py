@@ -105,10 +105,12 @@ class Peers:
             stored = await self._request(node, ask, digest)
             if stored is None:
                 node.swarm.shun(name, Failure.GONE, now())
-            elif content := chunks.decode(digest, stored):
+                continue
+            node.swarm.note_response()
+            if content := chunks.decode(digest, stored):
                 self._servers.probes["chunk from a peer"] += 1
                 return content
-            elif stored:
+            if stored:
                 self._servers.probes["wrong chunk from a peer"] += 1
                 node.swarm.shun(name, Failure.WRONG, now())
                 node.liars.add(name)
