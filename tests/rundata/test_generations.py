@@ -2,6 +2,7 @@
 
 import json
 import os
+from pathlib import Path
 
 import pytest
 
@@ -425,19 +426,19 @@ def test_a_node_names_unchanged_chunks_by_their_addresses_in_every_attempt(run, 
     assert not set(map(digest_of, shards.values())).intersection(kept)
 
 
-def test_the_last_generation_sends_a_chunk_again_whose_loss_nobody_has_noticed(run, monkeypatch, tmp_path):
+def test_the_last_generation_sends_a_chunk_again_whose_loss_nobody_has_noticed(run, world, monkeypatch):
     monkeypatch.setattr("orch.rundata.core.folds.MIN_ROWS", 4)
     code = """
-        for letter in "abcde":
+        for letter in "fghij":
             write(f"draft/{letter}", letter * 2**20)
         os.rename("draft", "c/model"), wait("log"), write("c/log", "second"), wait("end")
     """
-    shards = {f"c/model/{letter}": letter.encode() * 2**20 for letter in "abcde"}
+    shards = {f"c/model/{letter}": letter.encode() * 2**20 for letter in "fghij"}
     run.start(code, {"script": b""})
     wait_until(lambda: run.files() == shards)
     run.release("log")
     wait_until(lambda: run.files().get("c/log") == b"second")
-    (copy,) = tmp_path.glob(f"**/chunks/*/*/{digest_of(shards['c/model/a']).hex()}-*")
+    (copy,) = Path(world.parts.server_dir(1)).glob(f"chunks/*/*/{digest_of(shards['c/model/f']).hex()}-*")
     copy.unlink()
     run.release("end")
     run.end()

@@ -87,6 +87,7 @@ class Names:
         probes = self._client.servers.probes
         deletions = probes["version deleted"]
         await self._client.send(contents)
+        await asyncio.sleep(self._rng.choice((0, 0, 0.5, 1.5)))
         record = new_record(next(self._serials), contents, name=name, kind="input", file_bytes=1)
         request = protocol.Commit(job=(NAMESPACE, job_id), records=(record,), alloc_id=alloc_id)
         await self._client.ask(protocol.COMMIT, request)
