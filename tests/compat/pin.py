@@ -154,6 +154,16 @@ JOBS = {
             }
           }
         }""",
+    "sick": """reschedule {
+          attempts = 0
+          unlimited = false
+        }
+        update { progress_deadline = "0s" }
+        task "t" {
+          driver = "raw_exec"
+          config { command = "/bin/false" }
+          restart { attempts = 0 }
+        }""",
     "single": """group "g" {
           disconnect {
             replace = false
@@ -267,6 +277,8 @@ async def fill(cluster, client):
         await run(name)
     await run("crowded")
     await until(lambda: any(one.lacks_capacity for one in state().deployments()))
+    await run("sick")
+    await until(lambda: any(group.verdict for one in state().deployments() for group in one.task_groups.values()))
     await run("single", "0")
     await until(lambda: [one.client_status for one in state().allocs_by_job("default", "single")] == ["running"])
     await run("single", "1")
