@@ -5,14 +5,14 @@ from __future__ import annotations
 import logging
 from typing import Final, final
 
-from orch.actors.protocols.to_server import POLL_NODE
+from orch.actors.protocols.to_server import LOAD_VIEW, POLL_NODE
 from orch.actors.telemetry import Telemetry
-from orch.model.errors import NotFound, OrchError, UserError
+from orch.model.errors import NotFound, NotHeld, OrchError, UserError
 
 log: Final = logging.getLogger("orch.refusals")
 
-UNKNOWN_NODE: Final = (POLL_NODE.name, NotFound.__name__)
-"""This rejection tells a node to register again, which is the normal course after a restore or a purge."""
+EXPECTED: Final = ((POLL_NODE.name, NotFound.__name__), (LOAD_VIEW.name, NotHeld.__name__))
+"""After a restore, a purge or an election, these tell a node to register again, and a scheduler to load a new view."""
 
 
 @final
@@ -32,6 +32,6 @@ class PlanRejections:
         """Count `number` rejections with one reason."""
         if (what, why) not in self._logged:
             self._logged.add((what, why))
-            level = logging.INFO if (what, why) == UNKNOWN_NODE else logging.WARNING
+            level = logging.INFO if (what, why) in EXPECTED else logging.WARNING
             log.log(level, "%s rejected (%s): %s; further rejections are only counted", what, why, text[:1000])
         self._telemetry.count("nomad.orch.refused", number, (("request", what), ("reason", why)))
