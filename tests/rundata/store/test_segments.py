@@ -379,7 +379,7 @@ def test_the_next_generation_sends_what_a_forced_removal_gave_up(three):
         assert Increments(0).keep(remote, sender, digests) == {digests[3]}
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_the_index_is_rebuilt_from_a_listing_of_seaweedfs(tmp_path):
     with seaweedfs(tmp_path / "s3") as s3:
         options = dict(flag.split("=")[1:] for flag in s3.flags)
