@@ -196,6 +196,11 @@ def item_records(state: Snapshot, owner: Owner) -> list[DataRecord]:
 
 def size_of(state: Snapshot, job_records: Iterable[DataRecord]) -> int:
     """The bytes that these records need, each chunk counted once."""
+    return size_in(chunks(state), segments(state), job_records)
+
+
+def size_in(rows: Mapping[ChunkKey, Chunk], folded: Mapping[int, Segment], job_records: Iterable[DataRecord]) -> int:
+    """As `size_of`, for a thread: a snapshot is valid only until the next write, but its tables stay readable."""
     keys: set[ChunkKey] = set()
     masks: dict[int, int] = {}
     size = 0
@@ -203,5 +208,5 @@ def size_of(state: Snapshot, job_records: Iterable[DataRecord]) -> int:
         keys.update((record.space, digest) for digest in record.row_digests)
         masks.update((at, mask | masks.get(at, 0)) for at, mask in masks_in(record.spans).items())
         size += len(record.content.inline)
-    size += sum(row.size for key in keys if (row := chunks(state).get(key)))
-    return size + sum(segment.size_of(mask) for at, mask in masks.items() if (segment := segments(state).get(at)))
+    size += sum(row.size for key in keys if (row := rows.get(key)))
+    return size + sum(segment.size_of(mask) for at, mask in masks.items() if (segment := folded.get(at)))

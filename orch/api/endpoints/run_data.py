@@ -91,12 +91,13 @@ async def list_generations(server: Server, query: Query) -> Any:
     state = server.state()
     if state.job(*job) is None and collected_job(state, *job) is None:
         raise NotFound("job not found")
+    tables = stored.chunks(state), stored.segments(state)
 
     def size_of(generation: Generation) -> int:
         """Without the manifests."""
         inline = sum(len(record.content.inline) for record in generation)
         chunked = {record.content for record in generation if record.content.chunks}
-        return max(stored.size_of(state, generation) - inline - sum(content.size for content in chunked), 0)
+        return max(stored.size_in(*tables, generation) - inline - sum(content.size for content in chunked), 0)
 
     def listing() -> object:
         slots = by_slot(data.generations) or [[]]

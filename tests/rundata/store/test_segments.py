@@ -422,3 +422,10 @@ def test_a_snapshot_of_a_bucket_blocks_no_upload_to_a_cluster_without_that_bucke
         new.register("other")
         store(new, LATER, job="other")
         assert (new.generations("other"), [loss.job_id for loss in health(new).lost]) == ([LATER], ["run"])
+
+
+def test_generations_are_listed_while_the_state_changes(single, monkeypatch):
+    store(single, FILES)
+    monkeypatch.setattr("orch.api.endpoints.run_data.by_slot", lambda found: single.register("other") or [found])
+    (listed,) = single.client.get("/v1/run-data/generations", job="run").data
+    assert listed["Size"] == sum(map(len, FILES.values()))
