@@ -42,6 +42,8 @@ def _incomplete(options: Mapping[str, str]) -> Iterator[str]:
             yield f"{', '.join(given)} change nothing without the server option {main}=1"
     if "archive.url" not in options and (given := [name for name in options if name.startswith("archive.")]):
         yield f"{', '.join(given)} change nothing without the server option archive.url"
+    if (server.INGRESS_CERT_FILE.name in options) != (server.INGRESS_KEY_FILE.name in options):
+        yield "set both of the server options ingress.cert_file and ingress.key_file, or neither"
     if is_tls_on(options):
         verified = ["tls.ca_file"] if is_true(options.get("tls.verify_https_client")) else []
         for name in ("tls.cert_file", "tls.key_file", *verified):

@@ -49,6 +49,7 @@ from orch.model.command_volumes import HostVolumeClaimDelete as HostVolumeClaimD
 from orch.model.command_volumes import HostVolumeDelete as HostVolumeDelete
 from orch.model.command_volumes import HostVolumeRegister as HostVolumeRegister
 from orch.model.deployment import Deployment, DeploymentStatusUpdate
+from orch.model.endpoints import ENDPOINT_CODES
 from orch.model.evaluation import Evaluation, SchedulerConfig
 from orch.model.federation import ObjectsReplicate, RegionKeyCreate, RegionsMerge, ReplicationStop, TokensRevoke
 from orch.model.history import AutopilotConfig, JobSubmission, ScalingEvent
@@ -456,6 +457,7 @@ CODES: Final[Mapping[int, type[Command]]] = {
     **DATA_CODES,
     **SEGMENT_CODES,
     **HISTORY_CODES,
+    **ENDPOINT_CODES,
     **NAME_CODES,
 }
 

@@ -8,7 +8,7 @@ from typing import Final
 from orch.model.constraint import Affinity, Constraint, Spread
 from orch.model.document import Items, StrMap
 from orch.model.job_fields import Base64, Duration, JobBlock, UInt, about
-from orch.model.job_options import GroupOptions
+from orch.model.job_options import Endpoint, GroupOptions
 from orch.model.job_options import JobOptions as JobOptions
 from orch.model.job_options import TaskOptions as TaskOptions
 from orch.model.job_policies import (
@@ -230,6 +230,11 @@ class Job(JobBlock):
     def is_wholly_stable(self) -> bool:
         """Whether no group needs an earlier version for its repair."""
         return self.stable and not self.rejected_groups
+
+    @property
+    def endpoint(self) -> Endpoint | None:
+        """The `endpoint` block, if the job is an endpoint."""
+        return None if self.orch is None else self.orch.endpoint
 
     @property
     def is_gang(self) -> bool:

@@ -85,6 +85,33 @@ class GroupOptions(OrchBlock):
     )
 
 
+class Endpoint(JobBlock):
+    """Makes a service job an endpoint. Each allocation of the job's one group is a replica."""
+
+    NAME = "OrchEndpoint"
+
+    port: int = about(
+        "Port that the program listens on, and finds in `PORT`. Unset: 8000, or any free port in the host's network.",
+        replaces_tasks=True,
+    )
+    check: str = about(
+        "Path that responds with a status below 400 once the program is ready. Unset: an open port suffices.",
+        replaces_tasks=True,
+    )
+    min_replicas: int = about("Fewest replicas. With 0, an idle endpoint sleeps.", default=1)
+    max_replicas: int = about("Most replicas.", default=1)
+    concurrency: int = about("Open requests for each replica, above which the endpoint grows.", default=32)
+    idle_timeout: Duration = about("How long a replica stays after the load last needed it.", default="5m")
+    start_timeout: Duration = about(
+        "How long a replica may take to become ready, and a request may wait for a replica.", default="30m"
+    )
+    max_queue: int = about("Requests that may wait for a replica, at each ingress.", default=1000)
+    max_request_size: str = about("Largest body of a request.", default="1GiB")
+
+    def nearest_count(self, count: int) -> int:
+        return min(max(count, self.min_replicas), self.max_replicas)
+
+
 class JobOptions(OrchBlock):
     """A job's `orch` block. `max_parallel` 0 means no limit."""
 
@@ -124,3 +151,4 @@ class JobOptions(OrchBlock):
     notify: Items[str] = about(
         "Webhooks of the namespace to notify: `team` for every event, or `team:failed,preempted`."
     )
+    endpoint: Endpoint | None = about("Serves the job at a URL of the ingress, and scales the job by its requests.")

@@ -101,6 +101,13 @@ TLS_KEY_FILE = Option("tls.key_file", ABSOLUTE_PATH, "", "Private key of the ser
 TLS_CA_FILE = Option("tls.ca_file", ABSOLUTE_PATH, "", "CA certificates that verify clients and other regions")
 TLS_VERIFY_CLIENT = Option("tls.verify_https_client", SWITCH, "0", "`1`: require a client certificate")
 
+INGRESS_PORT = Option(
+    "ingress.port", number(1, 65535), "", "Port of the [ingress](serving.md#the-ingress); default: the API's plus 10"
+)
+INGRESS_URL = Option("ingress.url", WEB_ADDRESS, "", "Address at which callers reach any ingress, such as a DNS name")
+INGRESS_CERT_FILE = Option("ingress.cert_file", ABSOLUTE_PATH, "", "Certificate of the ingress; default: the API's")
+INGRESS_KEY_FILE = Option("ingress.key_file", ABSOLUTE_PATH, "", "Private key of that certificate", is_private=True)
+
 AUTHORITATIVE_REGION = Option(
     "authoritative_region",
     str,

@@ -105,7 +105,7 @@ K = TypeVar("K", bound=type[Operation[Any]])
 _OPERATIONS: Final[dict[str, type[Operation[Any]]]] = {}
 _MODULES: Final = (
     "jobs", "versions", "children", "scaling", "deployments", "evals", "nodes", "namespaces", "system", "variables",
-    "volumes", "csi", "quotas", "acl", "auth_methods", "federation", "webhooks", "named_data", "results",
+    "volumes", "csi", "quotas", "acl", "auth_methods", "federation", "webhooks", "named_data", "results", "endpoints",
 )  # fmt: skip
 """Modules of this package that hold operations."""
 _PACKED: Final = frozenset({"Token", "Policy", "Role", "Method", "Rule", "Var", "Key", "Regions", "Message"})

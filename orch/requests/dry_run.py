@@ -25,6 +25,7 @@ from orch.scheduling.view import ClusterView
 from orch.spec.annotate import annotate
 from orch.spec.diff import job_diff
 from orch.spec.diff_tree import JobDiff
+from orch.spec.endpoints import with_replicas
 from orch.state.bundles import eval_bundle
 from orch.state.input_pins import pin_inputs
 from orch.state.rejections import rejected_groups
@@ -66,7 +67,7 @@ def _counts(updates: DesiredUpdates) -> dict[str, int]:
 def prepare_run(snapshot: Snapshot, job: Job, context: Context, queue: Iterable[QueuedJob] = ()) -> EvalBundle:
     """The scheduler's bundle, as if the job were registered. Only an explanation needs the `queue`."""
     existing = snapshot.job(job.namespace, job.id)
-    job = job if job.stop else pin_inputs(snapshot, job).job
+    job = with_replicas(job if job.stop else pin_inputs(snapshot, job).job, existing)
     if existing is not None:
         job = name_policies(job, existing, context)
         if existing.asks_same(job):

@@ -31,6 +31,7 @@ from orch.requests.type_errors import first_type_error
 from orch.requests.vault_warning import vault_warning
 from orch.requests.webhooks import check_webhooks
 from orch.spec.diff import update_problem
+from orch.spec.endpoints import with_replicas
 from orch.spec.faults import Fault
 from orch.spec.policy import check_eval_priority
 from orch.spec.prepare import PreparedJob, add_warnings
@@ -160,6 +161,7 @@ def store_job(
     if existing is not None and (problem := update_problem(existing, job)):
         raise Conflict(problem)
     job = name_policies(job if job.stop else pin_inputs(snapshot, job).job, existing, context)
+    job = with_replicas(job, existing)
     hold = snapshot.job_hold(job.namespace, job.id)
     is_same = existing is not None and context.asks_same(existing, job)
     is_unchanged = is_same and not (hold and hold.failure and not job.stop)
@@ -181,7 +183,7 @@ def store_job(
         job=job.changed(submit_time=context.now, nomad_token_id=options.submitter, owner=owner),
         namespace=job.namespace,
         eval=evaluation,
-        preserve_counts=options.preserve_counts,
+        preserve_counts=options.preserve_counts and job.endpoint is None,  # `with_replicas` has kept the count
         preserve_resources=options.preserve_resources,
         submission=None if source_warning(options.submission) else options.submission,
     )

@@ -116,6 +116,11 @@ def _check_count(snapshot: Snapshot, job: Job, group: TaskGroup, count: int) -> 
         raise BadRequest(f"count {count} is above the scaling policy's max of {policy.max}")
     if policy is not None and count < policy.min:
         raise BadRequest(f"count {count} is below the scaling policy's min of {policy.min}")
+    if (endpoint := job.endpoint) is not None and endpoint.nearest_count(count) != count:
+        raise BadRequest(
+            f"count {count} is outside the endpoint's {endpoint.min_replicas}..{endpoint.max_replicas} replicas: "
+            "submit the endpoint with another range"
+        )
     if job.type in (SYSTEM, SYSBATCH) and count > 1:
         raise BadRequest(f"a group of a {job.type} job can be scaled only to 0 or 1")
     if snapshot.level >= 5 and (job.rollout_time or not job.is_multiregion):

@@ -16,6 +16,7 @@ from typing import Any, Final
 from orch.model.job import BATCH, SERVICE, SYSBATCH, SYSTEM
 from orch.model.values import DAY, HOUR, MINUTE, SECOND
 from orch.options.server import JOB_DEFAULT_PRIORITY
+from orch.spec.endpoints import default_blocks
 from orch.spec.schema import SCHEMA
 
 Json = dict[str, Any]
@@ -59,7 +60,19 @@ _AS_WRITTEN: Final = {"Job.Migrate", "Service.CheckRestart", "Task.ScalingPolici
 
 def canonicalize(job: Json, *, priority: int = DEFAULT_PRIORITY) -> Json:
     """The job as Nomad's client library would send it: defaults filled in, outer blocks merged into inner ones."""
+    if job.get("Orch") and job["Orch"].get("Endpoint") is not None:
+        job = _with_endpoint_defaults(job)
     return _block("Job", _filled(job, {"Priority": priority}), ())
+
+
+def _with_endpoint_defaults(job: Json) -> Json:
+    """An endpoint's defaults replace those of other services. A group's own blocks still win."""
+    kinds = {field.json: field.item for field in SCHEMA["Job"].fields}
+    defaults = default_blocks(_block("OrchEndpoint", job["Orch"]["Endpoint"], ())["StartTimeout"])
+    blocks = {name: _filled(job[name] or SCHEMA[kinds[name]].absent, fields) for name, fields in defaults.items()}
+    updates = (_merged(blocks["Update"], group["Update"]) for group in job["TaskGroups"] or ())
+    has_canaries = all(update and update["Canary"] for update in updates)
+    return {**job, **blocks, "Update": _filled(blocks["Update"], {"AutoPromote": has_canaries})}
 
 
 def _block(kind: str, written: Json, outer: Outer) -> Json:

@@ -12,6 +12,7 @@ from orch.model.security import policy_of
 from orch.model.service import Identity, Service
 from orch.model.values import DEFAULT_NODE_POOL
 from orch.spec.capabilities import with_allowed_network, with_isolated_drivers
+from orch.spec.endpoints import with_endpoint
 from orch.spec.faults import Faults
 from orch.spec.gangs import with_gang_port, with_nodes
 from orch.spec.gpus import with_gpu_request
@@ -32,7 +33,7 @@ def mutate(job: Job, settings: ServerSettings, *, into: Faults) -> Job:
         job = job.changed(priority=min(default, policy.max_priority or default))
     if not job.region:
         job = job.changed(region=settings.region)
-    job, groups = with_nodes(job), []
+    job, groups = with_endpoint(with_nodes(job)), []
     for group in _with_proxies(job, into=into):
         group = _with_gpus(expose_checks(with_gang_port(group) if job.is_gang else group))
         groups.append(_add_identities(with_isolated_drivers(add_implied_constraints(group), capabilities), settings))

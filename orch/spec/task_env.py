@@ -13,6 +13,7 @@ from orch.model.cpuset import format_cores
 from orch.model.job import Job, Task, TaskGroup
 from orch.model.node import Node
 from orch.spec import env_ports, names
+from orch.spec.endpoints import endpoint_variables
 from orch.spec.gangs import gang_variables
 from orch.spec.interpolate import replace
 
@@ -149,6 +150,7 @@ def _variables(load: Workload, directories: TaskDirs, node: Mapping[str, str]) -
     variables = {name: value for name, value in _given(load, directories) if value}
     variables.update(_limits(load))
     variables.update(gang_variables(load.job, load.alloc, int(_index(load.alloc)), load.task))
+    variables.update(endpoint_variables(load.job, load.alloc))
     variables.update(env_ports.of(load.alloc, load.group, load.task, load.driver_ports, load.network))
     variables.update(_tokens(load.tokens, directories))
 

@@ -280,6 +280,8 @@ def remove_job(namespace: str, job_id: str, view: Snapshot, *, into: Tables) -> 
         into.scaling_policy.delete(scaling_target(policy))
     for version in view.job_versions(*key):
         into.job_submission.delete((namespace, job_id, version.version))
+    for token in view.endpoint_tokens(*key):
+        into.endpoint_tokens.delete((*key, token.name))
     for claim in view.host_volume_claims(*key):
         into.task_volume.delete(claim.id)
     if OWN_VARIABLE_KEY in job.meta:

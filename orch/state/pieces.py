@@ -14,6 +14,7 @@ from orch.model.alloc import Allocation
 from orch.model.codec import pack, unpack
 from orch.model.command_base import IdempotencyRecord
 from orch.model.deployment import Deployment
+from orch.model.endpoints import EndpointToken
 from orch.model.errors import StorageError
 from orch.model.evaluation import Evaluation, SchedulerConfig
 from orch.model.federation import FederationState, Region, RevokedToken
@@ -104,6 +105,7 @@ ROWS: Final[Mapping[str, Any]] = {
     "overflows": tuple[Overflow, ...],
     "overflow_offers": tuple[Offer, ...],
     "job_history": tuple[JobHistory, ...],
+    "endpoint_tokens": tuple[EndpointToken, ...],
     "webhooks": tuple[Webhook, ...],
     "notifications": tuple[Notification, ...],
     "degraded_jobs": tuple[DegradedJob, ...],

@@ -8,6 +8,7 @@ from typing import Any, Final, NoReturn
 from orch.model.alloc import Allocation
 from orch.model.command_base import IdempotencyRecord
 from orch.model.deployment import Deployment
+from orch.model.endpoints import EndpointToken
 from orch.model.evaluation import Evaluation, SchedulerConfig
 from orch.model.history import AutopilotConfig, JobSubmission, JobSummary, LaunchRecord, ScalingHistory
 from orch.model.holds import JobDependency, JobHold
@@ -128,6 +129,14 @@ class Snapshot(VolumeQueries):
     def system_jobs(self) -> tuple[Job, ...]:
         """The system jobs that are not stopped."""
         return self._tables.system_jobs.find(True)
+
+    def endpoints(self) -> tuple[Job, ...]:
+        """The jobs that are endpoints, even if stopped."""
+        return self._tables.endpoints.find(True)
+
+    def endpoint_tokens(self, namespace: str, job_id: str) -> tuple[EndpointToken, ...]:
+        """The tokens that may call an endpoint."""
+        return self._tables.tokens_by_endpoint.find((namespace, job_id))
 
     def jobs_by_parent(self, namespace: str, job_id: str) -> tuple[Job, ...]:
         """The children of a periodic or parameterized job."""

@@ -55,6 +55,8 @@ def job_status(job: Job, view: Snapshot, *, evals_deleted: bool = False) -> str:
         return jobs.PENDING
     if job.orch is not None and (hold := view.job_hold(*key)) is not None:
         return jobs.DEAD if hold.failure else jobs.PENDING
+    if job.endpoint is not None and not job.stop:  # asleep, so the job still needs its inputs and its namespace
+        return jobs.RUNNING
     if evals_deleted or job.stop or view.eval_count(*key):
         return jobs.DEAD
     return jobs.PENDING

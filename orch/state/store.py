@@ -18,6 +18,7 @@ from orch.model import federation, multiregion, named_data, segments, stored
 from orch.model.bundle import ViewDelta
 from orch.model.codec import parts_of
 from orch.model.command import Command, Event, Together
+from orch.model.endpoints import EndpointTokenCreate, EndpointTokenDelete
 from orch.model.errors import UserError
 from orch.model.node import NodePool
 from orch.model.security import Namespace
@@ -39,6 +40,7 @@ from orch.state import (
     apply_security,
     apply_segments,
     apply_stored,
+    endpoints,
     job_history,
     notifications,
     restoring,
@@ -130,6 +132,8 @@ HANDLERS: Final[Mapping[type[Command], Callable[..., None]]] = {
     federation.ReplicationStop: apply_federation.stop_replication,
     history.HistoryUpdate: job_history.update_history,
     history.ResultKeep: job_history.keep_result,
+    EndpointTokenCreate: endpoints.create_token,
+    EndpointTokenDelete: endpoints.delete_token,
     history.WebhookUpsert: notifications.upsert_webhook,
     history.WebhookDelete: notifications.delete_webhook,
     history.NotificationsSettle: notifications.settle_notifications,

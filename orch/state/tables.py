@@ -11,6 +11,7 @@ from orch.model import named_data, segments, stored
 from orch.model.alloc import Allocation
 from orch.model.command_base import IdempotencyRecord
 from orch.model.deployment import Deployment
+from orch.model.endpoints import TOKENS, EndpointToken
 from orch.model.evaluation import BLOCKED, Evaluation, SchedulerConfig
 from orch.model.federation import FederationState, Region, RevokedToken
 from orch.model.history import (
@@ -296,6 +297,10 @@ class Tables:
         self.kept_histories = self.job_history.by(lambda row: row.namespace if row.is_kept else None)
         self.output_bytes = ValueSum(self.job_history, attrgetter("namespace"), attrgetter("output_bytes"))
         self.job_history.notify(self.output_bytes)
+        self.endpoint_tokens: Table[tuple[str, str, str], EndpointToken] = Table(
+            TOKENS, attrgetter("namespace", "job_id", "name"), journal
+        )
+        self.tokens_by_endpoint = self.endpoint_tokens.by(attrgetter("namespace", "job_id"))
         self.webhooks: Table[JobKey, Webhook] = Table(WEBHOOKS, attrgetter("namespace", "name"), journal)
         self.notifications: Table[str, Notification] = Table(NOTIFICATIONS, attrgetter("id"), journal)
         self.backlogs = self.notifications.by(attrgetter("namespace", "webhook"))
@@ -350,6 +355,7 @@ class Tables:
         self.nodes_by_pool = self.nodes.by(attrgetter("node_pool"))
         self.jobs_by_parent = self.jobs.by(lambda r: (r.namespace, r.parent_id) if r.parent_id else None)
         self.system_jobs = self.jobs.by(lambda r: r.type == SYSTEM and not r.stop)
+        self.endpoints = self.jobs.by(lambda r: True if r.orch is not None and r.orch.endpoint is not None else None)
         self.jobs_by_token = self.jobs.by(
             lambda r: (
                 (r.namespace, r.parent_id, token) if (token := r.dispatch_idempotency_token) and r.parent_id else None

@@ -15,6 +15,7 @@ from orch.model.exit_rules import REQUEUE, rule_of
 from orch.model.job import Job
 from orch.model.job_policies import ReschedulePolicy
 from orch.model.job_releases import has_same_content, releases_of
+from orch.spec.endpoints import with_count
 from orch.spec.policy import admitted
 from orch.state.snapshot import Snapshot
 
@@ -161,6 +162,8 @@ def rollback(snapshot: Snapshot, deployment: Deployment, because: str) -> tuple[
     stable = next((job for job in versions if job.stable and not _retries_rejected(job, versions[0])), None)
     if stable is None:
         return None, f"{because} - no stable job version to auto revert to"
+    if stable.endpoint is not None:  # the count follows the load, and is never reverted
+        stable = with_count(stable, versions[0].task_groups[0].count)
     current = job_of(snapshot, deployment)
     if current is not None and current.asks_same(stable):
         return None, (
@@ -181,6 +184,8 @@ def _retries_rejected(stable: Job, current: Job) -> bool:
 
 def _with_scaled_counts(stable: Job, versions: Sequence[Job]) -> Job:
     """The stable version with the counts that scaling has set since, where its scaling policies allow them."""
+    if stable.endpoint is not None:
+        return stable
     releases = releases_of(versions[0], versions)
     if releases[0].includes(stable.version, stable.create_index):  # the counts are all that there is to revert
         return stable

@@ -317,6 +317,20 @@ class JobUI(TypedDict, total=False):
     Links: list[JobUILink] | None
 
 
+class Endpoint(TypedDict, total=False):
+    """Makes a service job an endpoint. Each allocation of the job's one group is a replica."""
+
+    Port: Sent[int]
+    Check: Sent[str]
+    MinReplicas: Sent[int]
+    MaxReplicas: Sent[int]
+    Concurrency: Sent[int]
+    IdleTimeout: Sent[int]
+    StartTimeout: Sent[int]
+    MaxQueue: Sent[int]
+    MaxRequestSize: Sent[str]
+
+
 class JobOptions(TypedDict, total=False):
     """A job's `orch` block. `max_parallel` 0 means no limit."""
 
@@ -333,3 +347,4 @@ class JobOptions(TypedDict, total=False):
     RequeueAtTimeLimit: Sent[bool]
     RestoreOwnFiles: Sent[bool]
     Notify: list[str] | None
+    Endpoint: Endpoint | None

@@ -15,6 +15,7 @@ from orch.model.values import SECOND
 from orch.model.webhook import parse_notify
 from orch.spec.durations import format_duration
 from orch.spec.faults import Faults
+from orch.spec.validate.endpoint import check_endpoint
 from orch.spec.validate.named_data import check_named_data
 
 MAX_NAMES: Final = 1000
@@ -53,6 +54,8 @@ def check_options(job: Job, *, into: Faults) -> None:
     if options.requeue_at_time_limit and not any(group.max_run_duration for group in job.task_groups):
         advice = "Set max_run_duration in a group, or the time limit of the run."
         into.add("requeue_at_time_limit needs a time limit", "Orch.RequeueAtTimeLimit", advice)
+    if options.endpoint is not None:
+        check_endpoint(job, options.endpoint, into=into)
     _check_gang(job, options, into=into)
     _check_min_run(job, options.min_run_duration, into=into)
     _check_stall_timeout(job, options.stall_timeout, into=into)

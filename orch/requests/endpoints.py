@@ -1,0 +1,70 @@
+"""Creating and revoking the tokens of endpoints."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from orch.lang.quoting import quoted
+from orch.model.endpoints import EndpointToken, EndpointTokenCreate, EndpointTokenDelete
+from orch.model.errors import BadRequest, Conflict, NotFound
+from orch.model.job import Job
+from orch.model.write_responses import WriteResponse
+from orch.requests.base import Decision, JobOperation, operation, write
+from orch.requests.context import Context
+from orch.requests.jobs import owner_of
+from orch.state.snapshot import Snapshot
+
+MAX_TOKENS: Final = 10_000
+"""Of one endpoint."""
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9@._-]{0,127}")
+_DIGEST: Final = re.compile(r"[0-9a-f]{64}")
+
+
+def find_endpoint(snapshot: Snapshot, namespace: str, name: str) -> Job:
+    """The job of an endpoint, even if stopped. Raises: NotFound."""
+    job = snapshot.job(namespace, name)
+    if job is None or job.endpoint is None:
+        raise NotFound(f"namespace {quoted(namespace)} has no endpoint {quoted(name)}: see `orch endpoint list`")
+    return job
+
+
+@operation("endpoint.token.create")
+class CreateEndpointToken(JobOperation[WriteResponse]):
+    """Let the secret with this SHA-256 digest call the endpoint."""
+
+    name: str
+    digest: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        find_endpoint(snapshot, self.namespace, self.job_id)
+        if not _NAME.fullmatch(self.name):
+            raise BadRequest("a token's name starts with a letter or digit, and has up to 128 of those and of @ . _ -")
+        if not _DIGEST.fullmatch(self.digest):
+            raise BadRequest("Digest must be the SHA-256 of the token's secret, as 64 lowercase hexadecimal digits")
+        tokens = snapshot.endpoint_tokens(self.namespace, self.job_id)
+        for token in tokens:
+            if (token.name, token.digest) == (self.name, self.digest):
+                return write()
+            if token.name == self.name:
+                raise Conflict(f'the endpoint has a token "{self.name}": revoke that token, or choose another name')
+            if token.digest == self.digest:
+                raise Conflict(f'token "{token.name}" has the same secret, so revoking either would change nothing')
+        if len(tokens) >= MAX_TOKENS:
+            raise BadRequest(f"the endpoint has {MAX_TOKENS} tokens, which is the limit: revoke some")
+        owner = owner_of(snapshot, self.namespace, self.submitter)
+        token = EndpointToken(self.namespace, self.job_id, self.name, self.digest, owner, context.now)
+        return write(EndpointTokenCreate(token=token))
+
+
+@operation("endpoint.token.revoke")
+class RevokeEndpointToken(JobOperation[WriteResponse]):
+    """Delete a token. The ingresses also end the token's open requests."""
+
+    name: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        find_endpoint(snapshot, self.namespace, self.job_id)
+        if all(token.name != self.name for token in snapshot.endpoint_tokens(self.namespace, self.job_id)):
+            raise NotFound(f"the endpoint has no token {quoted(self.name)}: see `orch endpoint status {self.job_id}`")
+        return write(EndpointTokenDelete(namespace=self.namespace, job_id=self.job_id, name=self.name))
