@@ -20,6 +20,8 @@ class Workload(NamedTuple):
     job: str
     group: str = ""
     task: str = ""
+    release_path: str = ""
+    """The variable with the secrets of the task's own release."""
 
     @property
     def own_paths(self) -> tuple[str, ...]:
@@ -29,7 +31,7 @@ class Workload(NamedTuple):
             if not part:
                 break
             paths.append(f"{paths[-1]}/{part}")
-        return tuple(paths)
+        return (*paths, self.release_path) if self.release_path else tuple(paths)
 
 
 def _merged(rules: Iterable[Rule]) -> Mapping[str, frozenset[str]]:

@@ -10,6 +10,7 @@ from orch.acl.acl import ACL, MANAGEMENT, Workload
 from orch.acl.capabilities import DENY
 from orch.acl.policy import Rule, Rules, read_policy
 from orch.model.errors import Forbidden, UserError
+from orch.model.run_data import OWN_VARIABLE_KEY, release_of, variable_path
 from orch.model.security import ACLPolicy, ACLToken
 from orch.options.server import ACL_ENABLED
 from orch.state.snapshot import Snapshot
@@ -84,6 +85,8 @@ def principal_of_claims(state: Snapshot, claims: Mapping[str, object]) -> Princi
     job = state.job_of(alloc)
     parent = job.parent_id if job is not None and job.parent_id else alloc.job_id
     own = Workload(alloc.namespace, parent, alloc.task_group, str(claims.get("nomad_task", "")))
+    if job is not None and OWN_VARIABLE_KEY in job.meta and (release := release_of(job)):
+        own = own._replace(release_path=variable_path(job.id, release))
     rules = tuple(_source(policy) for policy in state.acl_policies() if _is_for(policy, own))
     return Principal(_merged(rules, own), alloc_id=alloc.id)
 
@@ -94,7 +97,7 @@ def _is_for(policy: ACLPolicy, own: Workload) -> bool:
     if not wanted.get("Namespace") or own.namespace in policy.deleted_namespaces:
         return False
     given = (wanted.get(name, "") for name in ("Namespace", "JobID", "Group", "Task"))
-    return all(one in ("", has) for one, has in zip(given, own, strict=True))
+    return all(one in ("", has) for one, has in zip(given, own[:4], strict=True))
 
 
 class _Source(NamedTuple):

@@ -16,6 +16,7 @@ import msgspec
 from orch.model.calls import CALLS_KEY
 from orch.model.errors import DataLost
 from orch.model.record import Record
+from orch.model.stored import RELEASE
 
 if TYPE_CHECKING:  # `orch run` needs the names below, but not the job model
     from orch.model.alloc import Allocation
@@ -39,7 +40,13 @@ LOST_OUTPUT_KEY: Final = "lost_output"
 UPLOAD_MARKER: Final = "local/input.zip"
 """The files that a Python run has unpacked from its upload have the modification time of this file."""
 INPUT_KEY: Final = "orch_input"
-"""Job metadata: the job has an upload, which the node writes into the task directory."""
+"""Job metadata: the job has an upload, which the node writes into the task directory.
+
+The value is "manifest" for a run, and the ID of the release for a service.
+"""
+RELEASES_FROM_LEVEL: Final = 5
+PACKAGES_PREFIX: Final = f"{PRIVATE_PREFIX}packages-"
+"""With a release's ID, the blob that has the versions of its packages (`runs/task/release_packages.py`)."""
 SHELL_KEY: Final = "orch_shell"
 """Job metadata: the run only waits for an interactive session, so it is quiet by design."""
 PREPARING: Final = ".orch-preparing"
@@ -48,13 +55,20 @@ COMMIT_KEY: Final = "orch_commit"
 """Job metadata: the full hash of the git commit that a run uploaded, with `DIRTY_SUFFIX` if tracked files differ."""
 DIRTY_SUFFIX: Final = "-dirty"
 OWN_VARIABLE_KEY: Final = "orch_secrets"
-"""Job metadata: the job's variable was written for this job, and is deleted with it."""
+"""Job metadata: the variable at `variable_path` was written for this run or release, and is deleted with it."""
 _NAME: Final = re.compile(r"(checkpoint|output)-([0-9a-f]{8})-(\d{1,19})-(\d{1,6})-(\d{1,19})(-\d{1,6})?")
 
 
-def variable_path(job_id: str) -> str:
-    """The variable that all tasks of a job may read."""
+def variable_path(job_id: str, release: str = "") -> str:
+    """The variable that all tasks of a job may read, or only those of one release."""
+    if release:  # unlike an endpoint's name, a path has no dots, and all of it must fit in 128 characters
+        return f"nomad/jobs/{job_id.replace('.', '~')[:100]}/{release}"
     return f"nomad/jobs/{job_id}"
+
+
+def release_of(job: Job) -> str:
+    """The ID of the release whose upload this version of a service runs; empty for any other job."""
+    return job.meta[INPUT_KEY] if job.type == "service" and RELEASE.fullmatch(job.meta.get(INPUT_KEY, "")) else ""
 
 
 def can_resume(job: Job, group: str) -> bool:

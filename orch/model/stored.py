@@ -22,6 +22,8 @@ CLOCK: Final = "data_clock"
 DIGEST_BYTES: Final = 32
 INPUT_NAME: Final = "input.manifest"
 """The name of a run's upload. Names with a dot are not valid for blobs."""
+RELEASE: Final = re.compile(r"[0-9a-f]{16}")
+"""The random ID of a service's release."""
 FINAL_NUMBER: Final = (1 << 53) - 1
 """The number of a gang's last generation. Other numbers are times in microseconds."""
 
@@ -44,6 +46,17 @@ Hold: TypeAlias = Literal["upload", "discarded", "collected"]
 def split_digests(digests: bytes) -> list[bytes]:
     """The digests of a concatenation."""
     return [digests[start : start + DIGEST_BYTES] for start in range(0, len(digests), DIGEST_BYTES)]
+
+
+def upload_name(release: str = "") -> str:
+    """The name of the record with a release's upload, or else with a run's upload."""
+    return f"input.{release}" if release else INPUT_NAME
+
+
+def release_in(name: str) -> str:
+    """The release whose upload has this name; empty for any other record."""
+    prefix, _, release = name.partition(".")
+    return release if prefix == "input" and RELEASE.fullmatch(release) else ""
 
 
 def namespace_of(space: str) -> str:

@@ -78,9 +78,9 @@ class Remote:
         """Send any control message."""
         return self._retry(lambda: self._control(method, request))
 
-    def describe(self, successor: str = "") -> JobData:
+    def describe(self, successor: str = "", release: str = "") -> JobData:
         """The job's manifests, also if only history has the job."""
-        return self.call(protocol.DESCRIBE, protocol.Describe(job=self._job, successor=successor))
+        return self.call(protocol.DESCRIBE, protocol.Describe(job=self._job, successor=successor, release=release))
 
     def folded_records(self) -> list[DataRecord]:
         """See `protocol.FOLDED`."""

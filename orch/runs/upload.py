@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from orch.client.sync_client import Client
 from orch.model.errors import BadRequest, ChunksMissing, DiskFull
-from orch.model.stored import INPUT_NAME, DataRecord, JobKey, split_digests
+from orch.model.stored import DataRecord, JobKey, split_digests, upload_name
 from orch.platform import WINDOWS
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.core.manifest import Entry, Kind, Manifest, chunks_of
@@ -68,16 +68,16 @@ class Upload:
         """Whether sending takes long enough to first check all that could reject the run."""
         return self._bytes > BATCH_BYTES
 
-    def store(self, client: Client, job: JobKey) -> None:
-        """Send what the store lacks, and commit the job's input. Raises: OrchError."""
+    def store(self, client: Client, job: JobKey, release: str = "") -> None:
+        """Send what the store lacks, and commit the input of the run, or of a service's release. Raises: OrchError."""
         try:
             with open_store(client, job, OUTAGE_SECONDS if self.is_large else RETRY_SECONDS) as remote:
                 if self.is_large:
                     self._check_room(remote)
                 for _ in range(TRIES - 1):
                     with suppress(ChunksMissing, FileShrank):
-                        return remote.commit(self.send(remote))
-                remote.commit(self.send(remote))
+                        return remote.commit(self.send(remote, release=release))
+                remote.commit(self.send(remote, release=release))
         except OSError as error:
             path = shown(os.fsdecode(error.filename or self._tree.root))
             reason = error.strerror or error.args[0]
@@ -97,12 +97,12 @@ class Upload:
         except (BadRequest, DiskFull):
             self.send(_DryRun(sink), "Checking the upload's size")
 
-    def send(self, sink: Sink, action: str = "Uploading") -> DataRecord:
+    def send(self, sink: Sink, action: str = "Uploading", *, release: str = "") -> DataRecord:
         """Send the chunks, and return the record to commit. Raises: OSError, OrchError."""
         with Meter(action, self._bytes) as meter, Sender(sink, meter.advance) as sender:
             entries = (*self._directories_and_links(), *self._pack_files(sender), *self._pack_tree(sender, meter))
             manifest = Manifest(entries=tuple(sorted(entries, key=lambda entry: entry.path)))
-            return replace(sender.finish(manifest, "input", INPUT_NAME), command=self._command)
+            return replace(sender.finish(manifest, "input", upload_name(release)), command=self._command)
 
     def _directories_and_links(self) -> Collection[Entry]:
         root = self._tree.root

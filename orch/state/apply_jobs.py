@@ -22,6 +22,7 @@ from orch.model.values import SECOND
 from orch.state.apply_evals import write_evals
 from orch.state.jobs import preserve, remove_job, set_stable, with_scaling, write_job
 from orch.state.purged_allocs import hold_purged
+from orch.state.releases import check_release
 from orch.state.snapshot import Snapshot
 from orch.state.status import summarize
 from orch.state.tables import Tables
@@ -40,6 +41,7 @@ def register_job(command: JobRegister, view: Snapshot, *, into: Tables) -> None:
     job = command.job
     if view.dispatched_job(job.namespace, job.parent_id, command.idempotency_token) is not None:
         return
+    check_release(view, job)
     existing = view.job(job.namespace, job.id)
     if existing is not None and (command.preserve_counts or command.preserve_resources):
         job = preserve(job, existing, counts=command.preserve_counts, resources=command.preserve_resources)

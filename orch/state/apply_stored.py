@@ -12,9 +12,9 @@ from orch.model.arrays import holds_items, is_array
 from orch.model.command import Command, JobDeregister, NamespaceDelete
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, NotFound
 from orch.model.generations import FROM_LEVEL, Room, kept
-from orch.model.job import Job
+from orch.model.job import SERVICE, Job
 from orch.model.job_history import DIRECTORY, HISTORY, OUTPUT_PREFIX
-from orch.model.run_data import ARCHIVE_PREFIXES
+from orch.model.run_data import ARCHIVE_PREFIXES, PACKAGES_PREFIX, variable_path
 from orch.model.stored import (
     FINAL_NUMBER,
     GARBAGE,
@@ -26,11 +26,13 @@ from orch.model.stored import (
     DataUsage,
     Generation,
     Hold,
+    JobKey,
     Owner,
     Part,
     is_restorable,
+    release_in,
 )
-from orch.state import apply_segments, stored
+from orch.state import apply_segments, releases, stored
 from orch.state.apply_multiregion import overflow_of
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
@@ -105,6 +107,8 @@ def _admit(record: DataRecord, command: DataCommit, view: Snapshot, *, into: Tab
         raise NotFound(f"job {record.job_id!r} was purged or garbage-collected")
     if is_undone_exit(record, view):
         raise Conflict("a snapshot restore has undone the stop of this allocation, so the gang starts again")
+    if release_in(record.name) and (*record.owner[:2], present, record.name) not in into.data_records.rows:
+        present = 0  # until a job version names the release
     record = replace(
         record,
         job_index=record.job_index or present,
@@ -197,18 +201,41 @@ def follow_jobs(command: Command, view: Snapshot, start: int, *, into: Tables) -
     if isinstance(command, NamespaceDelete):
         deleted = [record for record in into.data_records.rows.values() if record.namespace in command.namespaces]
         _drop(deleted, "discarded", view, into=into)
-    if view.index not in (into.jobs.modified, into.job_history.modified):
+    if view.index not in (
+        into.jobs.modified,
+        into.job_history.modified,
+        into.job_version.modified,
+        into.kept_version.modified,
+    ):
         return
     for table, key, before, after in into.journal.changes[start:]:
         if table is into.jobs and before is None:
             for record in view.data_records((*key, 0)):
-                _change(record, replace(record, job_index=after.create_index), view, into=into)
+                if not release_in(record.name):
+                    _change(record, replace(record, job_index=after.create_index), view, into=into)
+        elif table is into.kept_version or (table is into.job_version and after and after[0].type == SERVICE):
+            _follow_releases(key[:2], view, into=into)
         elif table is into.jobs and after is None:
             _end_job(before, view, is_purged=isinstance(command, JobDeregister), into=into)
         elif table is into.job_history and before is not None and stored.owner_of(view, key[:2]) != key:
             is_evicted = after is None or after.is_purged or (before.output_bytes and not after.output_bytes)
             if is_evicted:
                 _drop(view.data_records(key), "discarded", view, into=into)
+
+
+def _follow_releases(job: JobKey, view: Snapshot, *, into: Tables) -> None:
+    """Give a service the uploads that its versions name, and delete those that they no longer name."""
+    owner = stored.owner_of(view, job)
+    if not owner[2]:
+        return
+    named = releases.named_releases(view, job)
+    for record in view.data_records((*job, 0)):
+        if release_in(record.name) in named:
+            _change(record, replace(record, job_index=owner[2]), view, into=into)
+    for record in view.data_records(owner):
+        if (release := release_in(record.name)) and release not in named:
+            packages = into.data_records.rows.get((*owner, PACKAGES_PREFIX + release))
+            _drop(filter(None, (record, packages)), "collected", view, into=into)
 
 
 def _end_job(job: Job, view: Snapshot, *, is_purged: bool, into: Tables) -> None:
@@ -320,12 +347,18 @@ def _add(record: DataRecord, view: Snapshot, *, into: Tables) -> None:
 
 def _drop(records: Iterable[DataRecord], hold: Hold, view: Snapshot, *, into: Tables) -> None:
     for record in sorted(records, key=attrgetter("key")):
-        into.data_records.delete(record.key)
-        _count(record, -1, hold, view, into=into)
+        _remove(record, hold, view, into=into)
+        if (release := release_in(record.name)) and not releases.has_upload(view, record.owner[:2], release):
+            into.variables.delete((record.namespace, variable_path(record.job_id, release)))
+
+
+def _remove(record: DataRecord, hold: Hold, view: Snapshot, *, into: Tables) -> None:
+    into.data_records.delete(record.key)
+    _count(record, -1, hold, view, into=into)
 
 
 def _change(old: DataRecord, new: DataRecord, view: Snapshot, *, into: Tables) -> None:
-    _drop([old], "collected", view, into=into)
+    _remove(old, "collected", view, into=into)
     if new.key not in into.data_records.rows:
         _add(new, view, into=into)
 

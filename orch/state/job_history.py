@@ -382,5 +382,5 @@ def final_record(state: Snapshot, job: Job) -> FinalRecord:
         hold=state.job_hold(*key),
         submission=submission,
         token_names={one.accessor_id: one.name for one in tokens if one is not None},
-        command=command_of(state, (*key, job.create_index)),
+        command=command_of(state, job),
     )

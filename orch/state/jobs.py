@@ -13,7 +13,7 @@ from orch.model.history import GroupSummary, JobSubmission, JobSummary, StoredSu
 from orch.model.job import BATCH, SYSBATCH, Job, TaskGroup
 from orch.model.job_policies import ScalingPolicy
 from orch.model.job_releases import JobRelease, differ_only_in_counts, group_releases, releases_of
-from orch.model.run_data import OWN_VARIABLE_KEY, variable_path
+from orch.model.run_data import OWN_VARIABLE_KEY, release_of, variable_path
 from orch.model.values import NIL, FrozenMap
 from orch.state.rejections import rejected_groups
 from orch.state.snapshot import Snapshot
@@ -285,7 +285,7 @@ def remove_job(namespace: str, job_id: str, view: Snapshot, *, into: Tables) -> 
     for claim in view.host_volume_claims(*key):
         into.task_volume.delete(claim.id)
     if OWN_VARIABLE_KEY in job.meta:
-        into.variables.delete((namespace, variable_path(job_id)))
+        into.variables.delete((namespace, variable_path(job_id, release_of(job))))
     drop_kept_versions(namespace, job_id, view, into=into)
     into.jobs.delete(key)
     into.job_version.delete(key)

@@ -16,10 +16,10 @@ from orch.model.command import NamespaceDelete
 from orch.model.errors import short_list
 from orch.model.job import DEAD
 from orch.model.job_history import HISTORY
-from orch.model.run_data import OWN_VARIABLE_KEY, variable_path
+from orch.model.run_data import OWN_VARIABLE_KEY, release_of, variable_path
 from orch.model.segments import LAYOUTS, SEGMENTS
 from orch.model.usage import NONE
-from orch.state import apply_stored, job_history, named_data
+from orch.state import apply_stored, job_history, named_data, releases
 from orch.state.jobs import remove_job
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables, scaling_target
@@ -50,7 +50,8 @@ NAMESPACE_OF: Final[Mapping[str, Callable[[Any], str]]] = {
 
 def lasting_variables(name: str, view: Snapshot, *, purges: bool = True) -> list[str]:
     """The variable paths that would outlast the namespace. With `purges`, a run's variable goes with its job."""
-    of_runs = {variable_path(job.id) for job in view.jobs(name) if purges and OWN_VARIABLE_KEY in job.meta}
+    owners = (job for job in view.jobs(name) if purges and OWN_VARIABLE_KEY in job.meta)
+    of_runs = {variable_path(job.id, release_of(job)) for job in owners} | releases.release_variables(view, name)
     return [variable.path for variable in view.variables(name) if variable.path not in of_runs]
 
 

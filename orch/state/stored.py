@@ -11,14 +11,14 @@ from msgspec.structs import replace
 from orch.model.arrays import holds_items, is_array
 from orch.model.errors import NotFound
 from orch.model.generations import FROM_LEVEL, Room, by_preference, by_slot, kept
-from orch.model.job import DEAD
+from orch.model.job import DEAD, Job
+from orch.model.run_data import release_of
 from orch.model.segments import LAYOUTS, SEGMENTS, Segment
 from orch.model.spans import masks_in
 from orch.model.stored import (
     CHUNKS,
     CLOCK,
     FINAL_NUMBER,
-    INPUT_NAME,
     RECORDS,
     USAGE,
     Chunk,
@@ -29,6 +29,7 @@ from orch.model.stored import (
     Owner,
     RecordKey,
     is_restorable,
+    upload_name,
 )
 from orch.state.snapshot import Snapshot
 
@@ -98,9 +99,9 @@ def owner_of(state: Snapshot, job: JobKey) -> Owner:
     return *job, 0 if registered is None else registered.create_index
 
 
-def command_of(state: Snapshot, owner: Owner) -> str:
-    """The command line of a run; empty if its upload has none."""
-    upload = records(state).get((*owner, INPUT_NAME))
+def command_of(state: Snapshot, job: Job) -> str:
+    """The command line of a run or a release; empty if its upload has none."""
+    upload = records(state).get((job.namespace, job.id, job.create_index, upload_name(release_of(job))))
     return "" if upload is None else upload.command
 
 

@@ -119,10 +119,20 @@ async def list_blobs(server: Server, query: Query) -> list[str]:
     return await server.run_data.names(await existing_job(server, query))
 
 
-@call("/v1/blobs", methods=("DELETE",), needs=DELETE_BLOBS, gives=None, params=JOB, work=WorkClass.WAITING)
+@call(
+    "/v1/blobs",
+    methods=("DELETE",),
+    needs=DELETE_BLOBS,
+    gives=None,
+    params={**JOB, "release": str},
+    work=WorkClass.WAITING,
+)
 async def discard_blobs(server: Server, query: Query) -> None:
-    """Delete what was uploaded for a job that is not registered. Such blobs otherwise expire after an hour."""
-    await server.run_data.ask(protocol.DISCARD, protocol.Describe(job=job_of(query)))
+    """Delete what was uploaded for a job that is not registered. Such blobs otherwise expire after an hour.
+
+    With `release`, delete only the upload and the secrets of that release, which no version of the job may name.
+    """
+    await server.run_data.ask(protocol.DISCARD, protocol.Describe(job=job_of(query), release=query.text("release")))
 
 
 @call("/v1/calls", needs=OWN_JOB, is_json=False, work=WorkClass.WAITING)

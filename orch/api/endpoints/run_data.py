@@ -26,8 +26,9 @@ from orch.model.errors import BadRequest, Conflict, DataLost, NotFound, Unavaila
 from orch.model.generations import StoredGeneration, by_slot, listed
 from orch.model.item_records import IN_MANIFEST
 from orch.model.record import Record
+from orch.model.run_data import RELEASES_FROM_LEVEL
 from orch.model.run_summary import shortened_command
-from orch.model.stored import DIGEST_BYTES, INPUT_NAME, Content, DataRecord, Generation
+from orch.model.stored import DIGEST_BYTES, INPUT_NAME, Content, DataRecord, Generation, release_in
 from orch.model.work import WorkClass
 from orch.rundata.core import manifest as manifests
 from orch.rundata.core import protocol
@@ -174,10 +175,11 @@ class _Upload(Record):
 
 @call("/v1/run-data/commit", needs=permissions.DELETE_BLOBS, is_json=False, work=WorkClass.WAITING)
 async def commit(server: Server, query: Query) -> None:
-    """Commit the upload of a job that is registered afterwards."""
+    """Commit the upload of a job, or of a service's release, that is registered afterwards."""
     job = job_of(query)
     (given,) = _body(query, _Upload).records
-    if given.kind != "input" or given.name != INPUT_NAME:
+    release = release_in(given.name)
+    if given.kind != "input" or not (release or given.name == INPUT_NAME):
         raise BadRequest("a client commits only the upload of a run")
     if (
         len(given.content.inline) > INLINE_BYTES
@@ -187,10 +189,17 @@ async def commit(server: Server, query: Query) -> None:
         raise BadRequest("the record of the upload is malformed")
     if not 0 <= given.file_bytes | given.content.size < 1 << 63:
         raise BadRequest("the record of the upload has an invalid size")
-    if server.state().job(*job) is not None:
+    if release:
+        await server.run_data.catch_up()
+        if (level := server.state().level) < RELEASES_FROM_LEVEL:
+            raise BadRequest(
+                f"the release of an endpoint needs feature level {RELEASES_FROM_LEVEL}, but the cluster is at level "
+                f"{level}: finish the cluster's upgrade first"
+            )
+    elif server.state().job(*job) is not None:
         raise Conflict(f"job {job[1]!r} is registered already, so its upload is fixed")
     record = DataRecord(
-        name=INPUT_NAME,
+        name=given.name,
         kind="input",
         content=given.content,
         needs=given.needs,

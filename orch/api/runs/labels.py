@@ -24,7 +24,7 @@ def may_read_command(query: Query, job: Job) -> bool:
 def label_of(state: Snapshot, query: Query, job: Job) -> RunLabel:
     """Empty for a job that is no run."""
     is_shown = INPUT_KEY in job.meta and may_read_command(query, job)
-    command = command_of(state, (job.namespace, job.id, job.create_index)) if is_shown else ""
+    command = command_of(state, job) if is_shown else ""
     return RunLabel(
         id=job.id,
         namespace=job.namespace,

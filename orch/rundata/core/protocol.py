@@ -82,6 +82,8 @@ class Describe(Record):
 
     job: JobKey
     successor: str = ""
+    release: str = ""
+    """Selects the upload of a service."""
 
 
 class JobData(Record):

@@ -36,6 +36,7 @@ from orch.model.stored import (
     DataRecord,
     DataSweep,
     namespace_of,
+    release_in,
 )
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.rundata.core import rules
@@ -51,6 +52,7 @@ from orch.rundata.server.unfinished import Unfinished
 from orch.state import stored
 from orch.state.apply_stored import over_limit
 from orch.state.job_history import kept_bytes
+from orch.state.releases import named_releases
 
 T = TypeVar("T")
 
@@ -290,14 +292,15 @@ class Commits:
         )
 
     async def discard(self, request: Describe) -> Done:
-        """Delete the upload of a job that will not be registered. Raises: Conflict if the job exists."""
+        """Delete the upload of a job or release that will not be registered. Raises: Conflict if it is registered."""
         await self._host.read_barrier()
         state = self._host.state()
         stored.space_of(state, request.job[0])
-        if state.job(*request.job) is not None:
+        if request.release in named_releases(state, request.job) or (not request.release and state.job(*request.job)):
             raise Conflict(
                 f"job {request.job[1]!r} is registered and needs its blobs: `orch job stop -purge` deletes both"
             )
-        if keys := tuple(record.key for record in state.data_records((*request.job, 0))):
+        waiting = state.data_records((*request.job, 0))
+        if keys := tuple(record.key for record in waiting if release_in(record.name) == request.release):
             await self._host.propose(DataSweep(decided_index=state.index, records=keys))
         return Done()

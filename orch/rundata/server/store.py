@@ -18,7 +18,7 @@ from orch.model.job_history import JobHistory, why_evicted
 from orch.model.method import Binding, Method, Q, R
 from orch.model.run_data import ARCHIVE_PREFIXES
 from orch.model.spans import masks_in
-from orch.model.stored import INPUT_NAME, ChunkKey, DataRecord, JobKey, Owner
+from orch.model.stored import ChunkKey, DataRecord, JobKey, Owner, upload_name
 from orch.options.server import RUN_DATA_PORT
 from orch.raft.messages import Change
 from orch.rundata.core import blobs, protocol, rules
@@ -170,7 +170,7 @@ class RunDataStore:
         namespace = state.namespace(owner[0])
         return JobData(
             namespace_index=namespace.create_index if namespace else 0,
-            input=self.record(owner, INPUT_NAME),
+            input=self.record(owner, upload_name(request.release)),
             generations=(*stored.remains(state, owner), *stored.generations(state, owner)),
             resume=next(iter(stored.generations(state, owner, "resume")), ()),
             is_final=not has_stopping_namesake(state, request.successor),

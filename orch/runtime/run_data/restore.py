@@ -16,7 +16,7 @@ from orch.lifecycle import events
 from orch.model.errors import BadRequest, DataLost, NotFound
 from orch.model.generations import by_preference, generation_id, notes_on_choice, parts_of
 from orch.model.mapped_user import mapped_user
-from orch.model.run_data import INPUT_KEY
+from orch.model.run_data import INPUT_KEY, release_of
 from orch.model.sizes import MIB
 from orch.model.stored import Generation
 from orch.platform import disk, users
@@ -94,7 +94,7 @@ class Restore:
         context = self._context
         successor = context.alloc.alloc.id if self._paths.roots else ""
         polls = 0
-        while not (data := self._transfer.remote.describe(successor)).is_final:
+        while not (data := self._transfer.remote.describe(successor, release_of(context.alloc.job))).is_final:
             polls += 1
             if polls == 2:
                 reason = "the previous attempt is still stopping, and may store a newer checkpoint"

@@ -1,0 +1,39 @@
+"""Queries about the uploads of a service's releases.
+
+An upload waits with the job index 0, and expires, until a job version names its release. From then on the upload
+belongs to the job, until no version names the release. A release's variable is deleted with its upload.
+"""
+
+from __future__ import annotations
+
+from orch.model.errors import BadRequest
+from orch.model.job import Job
+from orch.model.run_data import RELEASES_FROM_LEVEL, release_of, variable_path
+from orch.model.stored import JobKey, release_in, upload_name
+from orch.state import stored
+from orch.state.snapshot import Snapshot
+
+
+def named_releases(state: Snapshot, job: JobKey) -> set[str]:
+    """The releases that a replica or a revert may need."""
+    return {release_of(version) for version in (*state.job_versions(*job), *state.kept_versions(*job))} - {""}
+
+
+def has_upload(state: Snapshot, job: JobKey, release: str) -> bool:
+    owners = (*job, 0), stored.owner_of(state, job)
+    return any((*owner, upload_name(release)) in stored.records(state) for owner in owners)
+
+
+def check_release(state: Snapshot, job: Job) -> None:
+    """Raises: BadRequest if the job names a release that has no upload."""
+    release = release_of(job)
+    if release and state.level >= RELEASES_FROM_LEVEL and not has_upload(state, (job.namespace, job.id), release):
+        raise BadRequest(
+            f'the servers have no upload for release {release} of job "{job.id}": make a new release with `orch serve`'
+        )
+
+
+def release_variables(state: Snapshot, namespace: str) -> set[str]:
+    """The variable paths that go with the namespace's uploads."""
+    records = (record for record in stored.records(state).values() if record.namespace == namespace)
+    return {variable_path(record.job_id, release) for record in records if (release := release_in(record.name))}
