@@ -147,6 +147,7 @@ class CallLogs:
                 workers = self._replica.store.snapshot().live_alloc_count(job.namespace, job.id)  # others may never fit
                 if (entry := log.queue.decide(exchange, workers, self._standing)) is not None:
                     await self._append(log, replace(entry, previous=log.head))
+                await self._record_dismissal(log, job, exchange)
             grant = replace(self._grant(log, job, exchange), finished=finished)
         if log.queue.succeeded == log.queue.total and item_publishing.lacks_candidates(self._store, job):
             await self._publish(log, job)
@@ -189,11 +190,34 @@ class CallLogs:
                 AllocUpdateDesiredTransition(allocs={worker.id: transition}, evals=(evaluation,))
             )
 
+    async def _record_dismissal(self, log: _Log, job: Job, exchange: Exchange) -> None:
+        """Tell the scheduler that a worker will exit, so that a scaling leaves no other worker's call to that worker.
+
+        `_grant` decides afterwards, and so sees each scaling whose scheduler may have missed the mark.
+        """
+        state, claimants = self._replica.store.snapshot(), log.queue.claimants
+        if not (exchange.want and claimants and has_items(job)) or exchange.worker in claimants or state.level < 5:
+            return
+        worker = state.alloc(exchange.worker)
+        if worker is None or (worker.namespace, worker.job_id) != log.owner[:2] or worker.desired_transition.dismissed:
+            return
+        if not (log.queue.grant(worker.id, self._standing).should_wait or self._awaits_plan(log)):
+            marks = {worker.id: DesiredTransition(dismissed=True)}
+            await self._replica.propose(AllocUpdateDesiredTransition(allocs=marks))
+
+    def _awaits_plan(self, log: _Log) -> bool:
+        """Whether a worker with claims runs an older job version, so that the scheduler may yet stop that worker."""
+        state = self._replica.store.snapshot()
+        job, workers = state.job(*log.owner[:2]), filter(None, map(state.alloc, log.queue.claimants))
+        return job is not None and any(worker.job_version < job.version for worker in workers)
+
     def _grant(self, log: _Log, job: Job, exchange: Exchange) -> Grant:
         state = self._replica.store.snapshot()
         grant = log.queue.grant(exchange.worker, self._standing)
         if not has_items(job):
             return grant
+        if exchange.want and not (grant.calls or grant.should_wait):
+            grant = replace(grant, should_wait=self._awaits_plan(log))
         is_dismissed = bool(exchange.want) and not (grant.calls or grant.should_wait)
         resumable = () if exchange.skips_checkpoints else grant.calls
         return replace(

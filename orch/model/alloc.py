@@ -124,7 +124,7 @@ class DesiredTransition(Record, gc=False):
     """Transitions requested for the allocation's next evaluation; None means unset (R-132).
 
     `reason` is the `termination.Reason` to record when the allocation is stopped for `migrate`, and `cause` is its
-    message.
+    message. `dismissed` marks a worker that the leader has told to exit while other workers still had calls.
     """
 
     migrate: bool | None = None
@@ -134,6 +134,7 @@ class DesiredTransition(Record, gc=False):
     migrate_disable_placement: bool | None = None
     reason: str | None = None
     cause: str | None = None
+    dismissed: bool | None = None
 
 
 class AllocDeploymentStatus(Record, gc=False):

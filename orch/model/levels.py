@@ -31,6 +31,7 @@ ADDED: Final[frozenset[str]] = frozenset(
         "Deployment.lacks_capacity",
         "DeploymentStatusUpdate.is_note",
         "DeploymentStatusUpdate.lacks_capacity",
+        "DesiredTransition.dismissed",
         "EndpointTokenCreate",
         "EndpointTokenDelete",
         "GroupDeployment.verdict",

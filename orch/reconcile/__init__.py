@@ -64,7 +64,7 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   cancelUnneededServiceDeployments | rollout.open_rollout | job deployment | -
   filterServerTerminalAllocs | alloc_status.drop_stopped | allocs view | -
   handleStop | cluster.stop_all | allocs view | stop count_stopped
-  filterOldTerminalAllocs | alloc_status.ignore_old_results | allocs view | update_in_place ignore
+  filterOldTerminalAllocs | alloc_status.ignore_old_results | allocs view | update_in_place ignore stop
   cancelUnneededCanaries | alloc_status.cancel_unneeded_canaries | allocs view rollout | stop give_up
   filterByTainted | classify.classify | allocs view | -
   filterByRescheduleable | reschedule.split_reschedulable | allocs view is_disconnecting | -

@@ -8,6 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.model.alloc import COMPLETE, LOST, RUN, UNKNOWN, Allocation
+from orch.model.arrays import has_items
 from orch.model.evaluation import ALLOC_FAILURE, ALLOC_RESCHEDULE
 from orch.model.job import is_stopped
 from orch.model.record import Record
@@ -16,7 +17,7 @@ from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.changes import Changes
 from orch.reconcile.classify import classify, split_steady
 from orch.reconcile.facts import client_stop_time, is_older, lost_after
-from orch.reconcile.finished import carried_over
+from orch.reconcile.finished import beside_workers, carried_over
 from orch.reconcile.followups import plan_reschedules, plan_timeouts
 from orch.reconcile.group import GroupView
 from orch.reconcile.reconnect import decide_reconnects, reconnecting_updates, with_status_noted
@@ -70,13 +71,21 @@ def drop_stopped(allocs: AllocSet, view: GroupView) -> AllocSet:
 def ignore_old_results(allocs: AllocSet, view: GroupView, *, into: Changes) -> AllocSet:
     """Ignore the terminal allocations of a batch job's older versions, and return the others (R-210/4).
 
-    Work that the current version takes over is updated in place, and keeps its slot.
+    Work that the current version takes over is updated in place, and keeps its slot. A dismissed worker of an
+    older version is stopped, because that worker would fill a slot without making another call.
     """
     job = view.job
     if not view.is_batch or job is None or not allocs:
         return allocs
     old = allocs.where(lambda alloc: alloc.is_terminal and is_older(alloc, job))
     done = carried_over(old, view)
+    if has_items(job):
+        dismissed = (allocs - old).where(lambda one: bool(one.desired_transition.dismissed) and is_older(one, job))
+        lost = classify(dismissed, view).lost
+        into.stop(dismissed - lost, because=descriptions.NOT_NEEDED)
+        into.stop(lost, because=descriptions.NODE_DOWN, client_status=LOST)
+        allocs = allocs - dismissed
+        done = beside_workers(done, allocs - old, view)
     into.update_in_place(done)
     into.ignore(old - done, because="it finished under an older job version")
     return (allocs - old).joined(done)

@@ -9,7 +9,7 @@ from orch.model.job import PENDING, RUNNING, Job
 from orch.model.slots import holders
 from orch.model.termination import Reason, reason_of
 from orch.reconcile.allocs import NOTHING, AllocSet
-from orch.reconcile.facts import index_of
+from orch.reconcile.facts import in_order, index_of
 from orch.reconcile.group import GroupView
 from orch.reconcile.updates import tasks_updated
 
@@ -31,6 +31,18 @@ def carried_over(old: AllocSet, view: GroupView) -> AllocSet:
             and index_of(alloc) < view.group.count
         ]
     )
+
+
+def beside_workers(done: AllocSet, others: AllocSet, view: GroupView) -> AllocSet:
+    """Those completed workers of a map or an array that may keep their slots.
+
+    A worker succeeds as soon as other workers hold all open calls. Its success thus displaces no other worker, and
+    counts only while another worker is left.
+    """
+    if view.group is None or all(alloc.is_terminal or alloc.desired_transition.dismissed for alloc in others):
+        return NOTHING
+    free = view.group.count - len({alloc.name for alloc in others})
+    return AllocSet(in_order(done)[: max(free, 0)])
 
 
 def _start_of_run(job: Job, view: GroupView) -> int:

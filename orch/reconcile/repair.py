@@ -46,9 +46,16 @@ def find_missing(
 
 
 def replacements_only(missing: Sequence[Placement], allocs: AllocSet, version: int) -> tuple[Placement, ...]:
-    """Without the slots that this job version has never filled. A preempted allocation is nobody's `previous`."""
-    filled = {alloc.name for alloc in allocs if alloc.job_version == version}
-    return tuple(placement for placement in missing if placement.previous is not None or placement.name in filled)
+    """Without the slots that this job version has never filled. A preempted allocation is nobody's `previous`.
+
+    A worker can outlast a scale-down in a slot beyond the count. After a preemption, that worker needs a lower slot.
+    """
+    own = [alloc for alloc in allocs if alloc.job_version == version]
+    filled = {alloc.name for alloc in own}
+    wanted = [placement for placement in missing if placement.previous is not None or placement.name in filled]
+    vacated = filled - {alloc.name for alloc in own if not alloc.is_server_terminal} - {one.name for one in wanted}
+    unfilled = [placement for placement in missing if placement.previous is None and placement.name not in filled]
+    return (*wanted, *unfilled[: len(vacated)])
 
 
 def _refill(name: str, admission: Admission) -> Placement:

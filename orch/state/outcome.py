@@ -6,11 +6,13 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from orch.model.alloc import Allocation
-from orch.model.arrays import is_array
+from orch.model.arrays import has_items, is_array
 from orch.model.gang import latest_attempt
 from orch.model.job import BATCH, DEAD, SYSBATCH, SYSTEM, Job
+from orch.model.job_releases import count_of
 from orch.model.record import Record
 from orch.model.termination import Reason, Termination, reason_of, termination_of
+from orch.state.progress import index_in_name
 from orch.state.snapshot import Snapshot
 
 UNFINISHED: Final = "unfinished"
@@ -51,6 +53,8 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     hold = view.job_hold(job.namespace, job.id)
     if hold is not None and hold.failure and not job.stop:
         return Outcome(status=FAILED, reason=Reason.DEPENDENCY, message=hold.failure, exit_code=1)
+    if job.status == DEAD and has_items(job) and view.level >= 5 and _was_scaled_to_zero(view, job):
+        return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was scaled to 0 workers", exit_code=1)
     slots = standing_allocs(view, job)
     missing = _missing(view, job, len(slots)) and not (is_array(job) and slots)
     is_batch = job.type in (BATCH, SYSBATCH) and not job.is_template
@@ -76,9 +80,29 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     return Outcome(status=UNKNOWN, reason=Reason.UNKNOWN, message=message, exit_code=1)
 
 
+def _was_scaled_to_zero(view: Snapshot, job: Job) -> bool:
+    """Whether the job has count 0, and had not succeeded before. A stored version keeps its last status."""
+    if any(group.count for group in job.task_groups):
+        return False
+    versions = (one for one in view.job_versions(job.namespace, job.id) if any(g.count for g in one.task_groups))
+    last = max(versions, key=lambda one: one.version, default=None)
+    return last is None or last.status != DEAD or job_outcome(view, last).status != COMPLETE
+
+
 def standing_allocs(view: Snapshot, job: Job) -> list[Allocation]:
     """The allocations by which the job's latest run is judged."""
-    return _slots(job, _allocs_of_run(view, job))
+    slots = _slots(job, _allocs_of_run(view, job))
+    if not has_items(job) or view.level < 5:
+        return slots
+    newest = max((alloc.create_index for alloc in slots), default=0)
+    return [alloc for alloc in slots if not (_has_left_surplus_slot(alloc, job) and alloc.alloc_modify_index < newest)]
+
+
+def _has_left_surplus_slot(worker: Allocation, job: Job) -> bool:
+    """A worker can outlast a scale-down in a slot beyond the count. Its successor may get a lower slot."""
+    if not worker.is_server_terminal or reason_of(worker) not in (Reason.PREEMPTED, Reason.LOST):
+        return False
+    return index_in_name(worker) >= count_of(job, worker.task_group)
 
 
 def _allocs_of_run(view: Snapshot, job: Job) -> Sequence[Allocation]:

@@ -19,7 +19,7 @@ from orch.state.indexes import Index
 JobKey = tuple[str, str]
 K = TypeVar("K", bound=Hashable)
 
-_UNMARKED: Final = DesiredTransition()
+_UNMARKED: Final = (DesiredTransition(), DesiredTransition(dismissed=True))
 
 
 def _is_undisturbed(alloc: Allocation) -> bool:
@@ -27,7 +27,7 @@ def _is_undisturbed(alloc: Allocation) -> bool:
     return (
         alloc.desired_status == RUN
         and not (alloc.next_allocation or alloc.alloc_states)
-        and alloc.desired_transition == _UNMARKED
+        and alloc.desired_transition in _UNMARKED
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from itertools import chain, islice
 from typing import Final, Literal, final
 
@@ -70,6 +70,11 @@ class CallQueue:
         """How many calls the running workers hold."""
         return sum(len(calls) for one, calls in self._claims.items() if standing_of(one) in ("live", "stopping"))
 
+    @property
+    def claimants(self) -> Collection[str]:
+        """The workers that have claims."""
+        return self._claims.keys()
+
     def decide(self, request: Exchange, workers: int, standing_of: StandingOf) -> LogEntry | None:
         """The entry for an exchange; None if it changes nothing. The first outcome of a call is the only one."""
         outcomes = {one.call: one for one in reversed(request.outcomes) if one.attempt or self.is_open(one.call)}
@@ -111,8 +116,11 @@ class CallQueue:
         self._next = next(self._open_from(start), self.total)
 
     def grant(self, worker: str, standing_of: StandingOf) -> Grant:
-        """The response to a worker. A worker that counts as gone waits until it is stopped or has reconnected."""
+        """The response to a worker. A worker that counts as gone waits until it is stopped or has reconnected.
+
+        Another worker may have ended since `decide`; the next exchange hands out that worker's calls.
+        """
         should_wait = standing_of(worker) != "live" or any(
-            len(calls) > 1 or standing_of(one) == "stopping" for one, calls in self._claims.items() if one != worker
+            len(calls) > 1 or standing_of(one) != "live" for one, calls in self._claims.items() if one != worker
         )
         return Grant(calls=self._claims.get(worker, ()), should_wait=should_wait, has_errors=bool(self.failed))

@@ -90,3 +90,5 @@ def test_an_idle_worker_stays_while_another_may_give_up_claims():
     assert not run.exchange("b", want=1).should_wait
     run.standings["a"] = "stopping"
     assert run.exchange("b", want=1).should_wait
+    run.standings["a"] = "gone"  # while the entry of the exchange was written
+    assert run.queue.grant("b", run.standing).should_wait

@@ -84,7 +84,7 @@ OMITTED: Final[Mapping[type, frozenset[str]]] = {
 HIDDEN: Final[Mapping[type, frozenset[str]]] = {
     Allocation: frozenset({"JobVersion", "JobCreateIndex", "TerminationReason"}),
     GroupDeployment: frozenset({"Verdict"}),
-    DesiredTransition: frozenset({"Reason", "Cause"}),
+    DesiredTransition: frozenset({"Reason", "Cause", "Dismissed"}),
     DeviceInstance: frozenset({"IsUnreadable", "IsQuarantined"}),
     Evaluation: frozenset({"Waiting"}),
     Node: frozenset({"IsRestored"}),
