@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from orch.model import evaluation as evals
 from orch.model.alloc import UNKNOWN, Allocation
@@ -12,9 +12,10 @@ from orch.model.deployment import FAILED, PAUSED, RUNNING, Deployment, Deploymen
 from orch.model.errors import UserError
 from orch.model.evaluation import Evaluation
 from orch.model.exit_rules import REQUEUE, rule_of
+from orch.model.history import ScalingHistory
 from orch.model.job import Job
 from orch.model.job_policies import ReschedulePolicy
-from orch.model.job_releases import has_same_content, releases_of
+from orch.model.job_releases import differ_only_in_counts, has_same_content, releases_of
 from orch.spec.endpoints import with_count
 from orch.spec.policy import admitted
 from orch.state.snapshot import Snapshot
@@ -162,18 +163,21 @@ def rollback(snapshot: Snapshot, deployment: Deployment, because: str) -> tuple[
     stable = next((job for job in versions if job.stable and not _retries_rejected(job, versions[0])), None)
     if stable is None:
         return None, f"{because} - no stable job version to auto revert to"
-    if stable.endpoint is not None:  # the count follows the load, and is never reverted
-        stable = with_count(stable, versions[0].task_groups[0].count)
     current = job_of(snapshot, deployment)
-    if current is not None and current.asks_same(stable):
-        return None, (
-            f"{because} - not rolling back to stable job version {stable.version} as current job has same specification"
-        )
-    back = stable.changed(version_tag=None)  # the tag stays on the old version, since a tag names at most one version
-    try:
-        back = admitted(_with_scaled_counts(back, versions), snapshot.namespace(back.namespace))
+    refusal = f"{because} - not rolling back to stable job version {stable.version}"
+    if current is not None and not differ_only_in_counts(current, versions[0]):  # no scheduler has seen the change yet
+        return None, f"{refusal} as the job has changed since"
+    if stable.endpoint is not None:  # the count follows the load, and is never reverted
+        back = with_count(stable, versions[0].task_groups[0].count)
+    else:
+        history = snapshot.scaling_events(deployment.namespace, deployment.job_id)
+        back = _with_counts(stable, _scaled_counts(stable, versions, history))
+    if versions[0].asks_same(back):
+        return None, f"{refusal} as current job has same specification"
+    try:  # the tag stays on the old version, since a tag names at most one version
+        back = admitted(back.changed(version_tag=None), snapshot.namespace(back.namespace))
     except UserError as error:
-        return None, f"{because} - not rolling back to stable job version {stable.version}: {error}"
+        return None, f"{refusal}: {error}"
     return back, f"{because} - rolling back to job version {stable.version}"
 
 
@@ -182,18 +186,29 @@ def _retries_rejected(stable: Job, current: Job) -> bool:
     return not all(has_same_content(stable, current, name) for name in stable.rejected_groups)
 
 
-def _with_scaled_counts(stable: Job, versions: Sequence[Job]) -> Job:
-    """The stable version with the counts that scaling has set since, where its scaling policies allow them."""
-    if stable.endpoint is not None:
-        return stable
+def _scaled_counts(stable: Job, versions: Sequence[Job], history: ScalingHistory | None) -> dict[str, int]:
+    """The last count that scaling has set since the stable version, by group."""
     releases = releases_of(versions[0], versions)
-    if releases[0].includes(stable.version, stable.create_index):  # the counts are all that there is to revert
-        return stable
-    later = [release for release in releases if release.newest.version > stable.version]
+    if releases[0].includes(stable.version, stable.create_index):  # a job file's counts are all that there is to revert
+        return {
+            name: event.count
+            for name, events in (history.scaling_events.items() if history else ())
+            for event in reversed(events)
+            if event.count is not None and event.create_index > stable.job_modify_index
+        }
+    return {
+        group.name: group.count
+        for release in reversed(releases)
+        for group in release.newest.task_groups
+        if release.newest.version > stable.version and release.is_scaled(group.name)
+    }
+
+
+def _with_counts(stable: Job, counts: Mapping[str, int]) -> Job:
+    """The stable version with these counts, where its scaling policies allow them."""
     groups = []
     for group in stable.task_groups:
-        scaled = next((release.newest.group(group.name) for release in later if release.is_scaled(group.name)), None)
-        count = (scaled or group).count
+        count = counts.get(group.name, group.count)
         policy = group.scaling
         is_allowed = policy is None or (policy.min <= count and (policy.max < 0 or count <= policy.max))
         groups.append(group.changed(count=count) if is_allowed else group)
