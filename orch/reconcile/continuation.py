@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
-from orch.model.deployment import RUNNING, Deployment
+from orch.model.deployment import RUNNING, Deployment, GroupDeployment
 from orch.model.evaluation import JOB_REGISTER, JOB_SCALING, Evaluation
 from orch.model.job import Job
 from orch.model.job_releases import JobRelease
@@ -56,7 +56,7 @@ def _moved(deployment: Deployment, before: Job, job: Job) -> Deployment:
     if deployment.is_active:  # the system scheduler then replaces a total of 1 with its number of nodes
         for old, new in zip(before.task_groups, job.task_groups, strict=True):
             if new.name in groups and new.count != old.count:
-                groups[new.name] = replace(groups[new.name], desired_total=new.count)
+                groups[new.name] = _resized(groups[new.name], new.count, job.submit_time)
     return replace(
         deployment,
         job_version=job.version,
@@ -64,6 +64,15 @@ def _moved(deployment: Deployment, before: Job, job: Job) -> Deployment:
         job_spec_modify_index=job.job_modify_index,
         task_groups=groups,
     )
+
+
+def _resized(state: GroupDeployment, count: int, time: int) -> GroupDeployment:
+    """A group that had nothing to do gets a full deadline for its added slots, unless it was mostly unhealthy."""
+    was_idle = not state.desired_total or state.is_finished
+    is_sound = state.unhealthy_allocs <= state.healthy_allocs
+    if count > state.desired_total and state.require_progress_by and was_idle and is_sound:
+        state = replace(state, require_progress_by=time + state.progress_deadline)
+    return replace(state, desired_total=count)
 
 
 def is_unrelated(deployment: Deployment | None, job: Job | None, evaluation: Evaluation) -> bool:

@@ -78,7 +78,7 @@ def write_planned(planned: Deployment, view: Snapshot, *, into: Tables) -> None:
     """Store a plan's deployment.
 
     The plan may be older than the state, so the stored counts, deadlines, promotions and groups that the plan lacks are
-    kept, as is a pause or an end (R-175).
+    kept, as is a pause or an end (R-175). Only a new count may postpone a deadline.
     """
     existing = view.deployment(planned.id)
     if existing is None:
@@ -89,8 +89,9 @@ def write_planned(planned: Deployment, view: Snapshot, *, into: Tables) -> None:
             planned = replace(planned, status=existing.status, status_description=existing.status_description)
         planned = replace(planned, lacks_capacity=existing.lacks_capacity)
         merged = dict(existing.task_groups)
+        is_scaled = planned.job_version > existing.job_version and view.level >= 5
         for name, group in planned.task_groups.items():
-            merged[name] = _merge_group(merged.get(name), group)
+            merged[name] = _merge_group(merged.get(name), group, is_scaled=is_scaled)
         into.deployment.put(
             replace(planned, task_groups=merged, create_index=existing.create_index, modify_index=view.index)
         )
@@ -98,7 +99,7 @@ def write_planned(planned: Deployment, view: Snapshot, *, into: Tables) -> None:
         set_stable(planned.namespace, planned.job_id, planned.job_version, True, view, into=into)
 
 
-def _merge_group(old: GroupDeployment | None, new: GroupDeployment) -> GroupDeployment:
+def _merge_group(old: GroupDeployment | None, new: GroupDeployment, *, is_scaled: bool) -> GroupDeployment:
     if old is None:
         return new
     if old.promoted and not new.promoted:
@@ -108,7 +109,7 @@ def _merge_group(old: GroupDeployment | None, new: GroupDeployment) -> GroupDepl
         placed_allocs=old.placed_allocs,
         healthy_allocs=old.healthy_allocs,
         unhealthy_allocs=old.unhealthy_allocs,
-        require_progress_by=old.require_progress_by,
+        require_progress_by=max(old.require_progress_by, new.require_progress_by if is_scaled else 0),
         verdict=old.verdict,
     )
 
