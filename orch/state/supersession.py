@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
-from orch.model.deployment import MISSED_DEADLINE, Deployment
+from orch.model.deployment import MISSED_DEADLINE, STALLED, Deployment
 from orch.model.job import Job
 from orch.model.job_releases import is_same_release
 from orch.state.snapshot import Snapshot
@@ -19,12 +19,13 @@ def end_wait(job: Job, existing: Job, view: Snapshot, *, into: Tables) -> Job | 
     repairs and its automatic revert would send healthy slots back to older code.
     """
     deployment = view.latest_deployment(job.namespace, job.id)
-    if deployment is None or not deployment.lacks_capacity or deployment.job_create_index != existing.create_index:
+    if deployment is None or deployment.job_create_index != existing.create_index:
         return None
-    if is_same_release(job, existing):
+    if not (deployment.lacks_capacity or deployment.status_description == STALLED) or is_same_release(job, existing):
         return None
-    ended = replace(deployment, lacks_capacity=False, status_description=MISSED_DEADLINE, modify_index=view.index)
-    into.deployment.put(ended)
+    if deployment.lacks_capacity:  # a multi-region deployment still runs, so the scheduler cancels that deployment
+        ended = replace(deployment, lacks_capacity=False, status_description=MISSED_DEADLINE, modify_index=view.index)
+        into.deployment.put(ended)
     return view.job_version(job.namespace, job.id, deployment.job_version) if _runs_alone(deployment, view) else None
 
 
