@@ -14,7 +14,8 @@ from orch.model.deployment import FAILED, PAUSED, Deployment, GroupDeployment
 from orch.model.job import SERVICE, Job, TaskGroup
 from orch.model.job_releases import JobRelease, count_of, earlier_versions, group_releases, repair_candidates
 from orch.model.record import Record
-from orch.model.slots import SYSTEM_RETRY_DELAY, Slot, holders
+from orch.model.slots import SYSTEM_RETRY_DELAY, Slot, holders, slots_differ
+from orch.reconcile import descriptions
 from orch.reconcile.facts import health_of, index_of, indexes_of, is_older
 from orch.reconcile.rollout import is_held, is_rolling
 from orch.reconcile.view import VersionKey
@@ -41,6 +42,8 @@ class Admission(Record):
     holders: Mapping[Slot, Allocation] = {}
     own_versions: frozenset[int] = frozenset()
     """The versions of the current release."""
+    ranks: Mapping[int, int] = {}
+    """If scaling down has left gaps: each index's position among the group's slots, in that order. Gaps come last."""
 
     @property
     def status(self) -> str:
@@ -66,7 +69,7 @@ class Admission(Record):
         if self.deployment is None or self.status != FAILED or self.stable is None or not self.stable.stable:
             return self.group.count
         added = [alloc for alloc in self.holders.values() if alloc.create_index >= self.deployment.create_index]
-        reached = max(indexes_of(added), default=-1) + 1
+        reached = max(map(self._rank, indexes_of(added)), default=-1) + 1
         return min(self.group.count, max(self.earlier_count, reached))
 
     @property
@@ -93,7 +96,14 @@ class Admission(Record):
 
     def is_added(self, name: str) -> bool:
         """Whether only the current release's higher count asks for the slot of this name."""
-        return self.earlier_count <= _index_in(name) < self.group.count
+        return self.earlier_count <= self._rank(_index_in(name)) < self.group.count
+
+    def first_indexes(self, count: int) -> Sequence[int]:
+        """The indexes of the first `count` slots. An emptied slot keeps its index, and thereby its target."""
+        return list(self.ranks)[:count] if self.ranks else range(count)
+
+    def _rank(self, index: int) -> int:
+        return self.ranks.get(index, index)
 
     def may_fall_back(self, slot: Slot) -> bool:
         """Whether an admitted slot gets the stable version if the current release finds no node.
@@ -195,7 +205,26 @@ def admission_of(
         is_scaled=scaled is not None,
         holders=slots,
         own_versions=own,
+        ranks=_ranks(slots.values(), group, max(count, group.count), own) if job.type == SERVICE else {},
     )
+
+
+def _ranks(slots: Collection[Allocation], group: TaskGroup, count: int, own: Collection[int]) -> dict[int, int]:
+    """The value of `Admission.ranks`. An earlier release's ended allocation may be collected, and so marks no slot."""
+    if slots_differ(group) or not is_rolling(group.update):
+        return {}
+    kept = [alloc for alloc in slots if alloc.desired_description != descriptions.NOT_NEEDED]
+    marks = [alloc for alloc in kept if alloc.job_version in own or not alloc.is_terminal or _is_due(alloc)]
+    last = max(indexes_of(marks), default=-1)
+    used = sorted(index for index in indexes_of(kept) if index <= last)
+    if len(used) == last + 1:
+        return {}
+    return {index: rank for rank, index in enumerate(dict.fromkeys((*used, *range(count))))}
+
+
+def _is_due(alloc: Allocation) -> bool:
+    """Whether the allocation has failed, and holds its slot until it is rescheduled."""
+    return alloc.client_status == alloc_status.FAILED and not alloc.is_server_terminal
 
 
 def _index_in(name: str) -> int:

@@ -33,7 +33,7 @@ def find_missing(
         return tuple([Placement(name=name, group=admission.group) for name in fresh]), names
     failed = [replacement_of(alloc, admission, is_reschedule=True) for alloc in doubles_last(in_order(classified.due))]
     occupants = slot_occupants((*kept.untainted, *kept.migrating, *classified.due, *classified.awaited), admission)
-    slots = range(count) if window is None else window.indexes
+    slots = admission.first_indexes(count) if window is None else window.indexes
     empty = max(0, len(slots) - len(occupants))
     lost = doubles_last(in_order(slot_occupants(classified.lost - classified.awaited, admission)))[:empty]
     fresh, names = take_free_names(empty - len(lost), slots, kept.names, (*occupants, *lost))
