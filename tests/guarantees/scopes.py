@@ -41,6 +41,8 @@ class Scope:
     disconnect: tuple[tuple[str, Any], ...] = ()
     array_limit: int = 0
     is_gang: bool = False
+    is_multiregion: bool = False
+    """The job is one region's part of a multi-region job, and no other region holds up its deployments."""
     node_cpus: tuple[int, ...] = (NODE_CPU,) * MAX_NODES
     needs: tuple[str, ...] = ()
     """Any of `port` (a static port), `gpu`, `host` (`distinct_hosts`) and `volume` (slot 0's is on node 1, etc.)."""
@@ -72,6 +74,8 @@ class Scope:
         options = {"Orch": {"MaxParallel": self.array_limit}} if self.array_limit else {}
         if self.is_gang:
             options = {"Orch": {"Gang": True}}
+        if self.is_multiregion:
+            options = {"Multiregion": {"Regions": [{"Name": "global"}]}}
         return {"ID": JOB, "Type": self.kind, "Datacenters": ["*"], "TaskGroups": groups, **options}
 
     def _group(self, name: str, release: str, count: int) -> dict[str, Any]:
@@ -153,4 +157,7 @@ SCOPES = {
     "sysbatch-disconnect": Scope(kind="sysbatch", count=1, disconnect=WAITS),
     "self-stop": Scope(nodes=3, count=3, disconnect=SELF_STOP),
     "single-copy-self-stop": Scope(count=1, disconnect=SINGLE + SELF_STOP),
+    "gaps": Scope(count=3, cpu=900, start=("tick", "submit sick", "wait", "scale 2", "submit good", "wait")),
+    "from-zero": Scope(count=1, canary=1, is_automatic=True, start=("tick", "scale 0", "submit good", "scale 1")),
+    "region": Scope(is_multiregion=True, needs=("host",)),
 }

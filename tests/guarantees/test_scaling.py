@@ -1,0 +1,64 @@
+"""Exact outcomes for a service that an autoscaler resizes: to 0 and back, around reverts, and in one of its regions."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from tests.guarantees.actions import play
+from tests.guarantees.scopes import SCOPES, Scope
+from tests.guarantees.test_releases import APART, CANARY, SHORT, THREE, check, releases, run
+
+ONE = Scope(nodes=1, count=1, is_automatic=True)
+GAPS = SCOPES["gaps"]
+
+
+@pytest.mark.parametrize("scope", [ONE, replace(ONE, canary=1), replace(ONE, kind="system")])
+def test_time_at_a_count_of_zero_does_not_use_up_the_deadline(scope: Scope) -> None:
+    check(scope, "submit good, scale 0, wait, preempt 1, scale 1, tick, release, wait", "good-1", "successful")
+
+
+def test_scaling_does_not_postpone_the_failure_of_an_unhealthy_release() -> None:
+    check(ONE, "submit sick" + ", tick, scale 0, scale 1" * 3 + ", tick", "good", "successful")
+
+
+@pytest.mark.parametrize(
+    ("action", "expected", "status"), [("submit good", "good-2", "successful"), ("halt", "", "failed")]
+)
+def test_automatic_revert_undoes_no_later_request(action: str, expected: str, status: str) -> None:
+    check(ONE, f"submit sick, busy, {action}, fail, wait", expected, status)
+
+
+@pytest.mark.parametrize("start", ["submit recounted", "scale 0, revert"])
+def test_automatic_revert_within_a_release_keeps_a_scaled_count(start: str) -> None:
+    check(replace(ONE, cpu=900), f"{start}, scale 3, fail, wait", "good good good", "failed")
+
+
+def test_gap_in_the_indexes_is_an_added_slot() -> None:
+    world = run(GAPS, "tick")
+    world.ask("job.register", Job=GAPS.job("large", 3))
+    assert releases(play(world, "wait")) == "good-3 good-3"
+    assert [alloc.name for alloc in play(world, "crash a[2]", "wait").running()] == ["app.a[1]", "app.a[2]"]
+
+
+def test_emptied_slot_above_the_count_keeps_its_release() -> None:
+    check(GAPS, "submit good, tick, pause, finish a[2]", "good-4 good-4", "paused")
+
+
+@pytest.mark.parametrize(
+    ("scope", "sequence", "expected", "status"),
+    [
+        (THREE, "submit sick, wait, scale 2, wait, scale 3, wait, scale 1, scale 3", "good good good", "failed"),
+        (Scope(), "submit good, fail, scale 3, wait", "good good good-1", "failed"),
+        (CANARY, "submit bad, wait, scale 3", "good good good", "failed"),
+        (CANARY, "submit good, tick, scale 3, wait", "good good good good-1", "running"),
+        (APART, f"{SHORT}, stop a[0], crash a[1], wait, wait", "good-1 good-1", "running"),
+        (replace(APART, is_automatic=True), f"{SHORT}, join, tick", "good-1 good-1 good-1", "successful"),
+        (APART, f"{SHORT}, submit nowhere, stop a[0], wait", "good-1 good-1", "running"),
+        (replace(APART, is_automatic=True), f"{SHORT}, submit bad, wait, wait, wait", "good-1 good-1", "running"),
+        (THREE, "submit fewer, wait, crash a[2], wait", "good good good", "running"),
+    ],
+)
+def test_region_of_a_multi_region_job(scope: Scope, sequence: str, expected: str, status: str) -> None:
+    check(replace(scope, is_multiregion=True), sequence, expected, status)
