@@ -1,7 +1,7 @@
 """The order of waiting jobs, and the queue as the state store shows it.
 
-Jobs are ordered by priority. Within a priority come the services that already have allocations, then the job that holds
-its node pool's reservation, then the other jobs by their namespace's share and by submission.
+Jobs are ordered by priority. Within a priority come endpoints and the services that already have allocations, then the
+job that holds its node pool's reservation, then the other jobs by their namespace's share and by submission.
 """
 
 from __future__ import annotations
@@ -77,8 +77,10 @@ def queued_job(snapshot: Snapshot, evaluation: Evaluation) -> Job | None:
 
 
 def is_running_service(snapshot: Snapshot, job: Job) -> bool:
-    """Whether the job is a service that has been placed before. Reservations do not delay such a job."""
-    return job.type == SERVICE and bool(snapshot.allocs_by_job(job.namespace, job.id, any_create_index=False))
+    """Whether the job is an endpoint, or a service that has been placed before. No reservation delays such a job."""
+    if job.type != SERVICE:
+        return False
+    return job.endpoint is not None or bool(snapshot.allocs_by_job(job.namespace, job.id, any_create_index=False))
 
 
 def standing_of(snapshot: Snapshot, job: Job) -> Standing:

@@ -42,7 +42,8 @@ def profile_of(snapshot: Snapshot, job: Job) -> Profile:
         return Profile(None, amounts, limit)
     common = (
         *(job.namespace, job.type, job.priority, job.node_pool, job.datacenters, job.constraints),
-        *(job.is_gang, job.orch.gang_within if job.orch else "", tuple(map(_group_kind, groups))),
+        *(job.is_gang, (job.orch.gang_within, job.orch.yield_to_endpoints) if job.orch else ("", False)),
+        tuple(map(_group_kind, groups)),
     )
     (first, *_) = groups[0].tasks
     is_simple = len(groups) == len(groups[0].tasks) == 1 and len((first.resources or NO_RESOURCES).devices) <= 1
@@ -51,10 +52,10 @@ def profile_of(snapshot: Snapshot, job: Job) -> Profile:
 
 
 def _may_free_capacity(snapshot: Snapshot, job: Job) -> bool:
-    """Whether the job may replace its own allocations, so that it can fit where nothing is free."""
+    """Whether the job may replace its own allocations or those that yield, and so fit where nothing is free."""
     key = (job.namespace, job.id)
     if job.type == SERVICE:
-        return bool(snapshot.allocs_by_job(*key))
+        return job.endpoint is not None or bool(snapshot.allocs_by_job(*key))
     if job.is_gang:
         return any(not alloc.is_client_terminal for alloc in snapshot.allocs_by_job(*key))
     return any(not (alloc.is_client_terminal or is_current(alloc, job)) for alloc in snapshot.job_progress(*key).open())

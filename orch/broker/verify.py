@@ -3,7 +3,8 @@
 A scheduler works on a view that may be stale, concurrently with other schedulers. So each node of a plan is checked
 again on its own: what fits is committed, the rest is dropped, and the scheduler gets the index to catch up to before it
 retries (R-727). An update whose new allocation is dropped does not stop the old allocation, so a partly accepted plan
-is still correct. Only an all-or-nothing job loses the whole plan.
+is still correct. Only an all-or-nothing job loses the whole plan, as does an endpoint to which allocations yield:
+its replicas may need the quota of victims on any node.
 
 Accepted plans that are not yet applied are missing from the snapshot. The caller passes these in-flight plans as
 `ahead`, and they count as applied. That lets the next plan be checked while the previous plan is being written.
@@ -27,6 +28,7 @@ from orch.model.evaluation import Plan, PlanResult
 from orch.model.fit import allocs_fit
 from orch.model.job import TaskGroup
 from orch.model.node import Node
+from orch.model.quota import yielding_in
 from orch.state.snapshot import Snapshot
 
 ByNode = Mapping[str, tuple[Allocation, ...]]
@@ -73,10 +75,11 @@ def verify_plan(
             deployment=plan.deployment,
             deployment_updates=plan.deployment_updates,
         )
+    yielding = dict.fromkeys(victim.node_id for victim in yielding_in(plan.node_preemptions))
     if not rejected:
-        return _accept(snapshot, plan, nodes, ahead=ahead)
+        return _accept(snapshot, plan, nodes | yielding, ahead=ahead)
     refresh_index = snapshot.table_index("nodes", "allocs")
-    if plan.all_at_once:
+    if plan.all_at_once or yielding:
         return PlanResult(rejected_nodes=rejected[:1], refresh_index=refresh_index)
     dropped, unreplaced = _held_back(plan, rejected)
     accepted = _accept(snapshot, plan, (node_id for node_id in nodes if node_id not in dropped), ahead=ahead)

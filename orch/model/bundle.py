@@ -95,6 +95,8 @@ class JobFacts(Record, gc=False):
     time_limits: tuple[tuple[str, int], ...] = ()
     min_run_duration: int = 0
     has_items: bool = False
+    yields: bool = False
+    is_endpoint: bool = False
 
 
 class ViewDelta(Record):
@@ -150,6 +152,7 @@ class NodeAllocs(Record):
 
 def facts_of(job: Job) -> JobFacts:
     """What schedulers need about another job. Each version with running allocations has its own facts."""
+    options = job.orch
     return JobFacts(
         namespace=job.namespace,
         id=job.id,
@@ -160,7 +163,9 @@ def facts_of(job: Job) -> JobFacts:
             (group.name, group.migrate.max_parallel) for group in job.task_groups if group.migrate
         ),
         time_limits=tuple((group.name, group.max_run_duration) for group in job.task_groups if group.max_run_duration),
-        min_run_duration=job.orch.min_run_duration if job.orch is not None else 0,
+        min_run_duration=options.min_run_duration if options is not None else 0,
+        yields=options is not None and options.yield_to_endpoints,
+        is_endpoint=options is not None and options.endpoint is not None,
         has_items=has_items(job),
         volume_writes=tuple(
             (group.name, request.source_for(ANY_INDEX))

@@ -151,4 +151,7 @@ class JobOptions(OrchBlock):
     notify: Items[str] = about(
         "Webhooks of the namespace to notify: `team` for every event, or `team:failed,preempted`."
     )
+    yield_to_endpoints: bool = about(
+        "Lets any endpoint preempt the job for its capacity or quota. The job is queued again without using an attempt."
+    )
     endpoint: Endpoint | None = about("Serves the job at a URL of the ingress, and scales the job by its requests.")

@@ -49,6 +49,7 @@ ADDED: Final[frozenset[str]] = frozenset(
         "JobOptions.requeue_at_time_limit",
         "JobOptions.restore_own_files",
         "JobOptions.stall_timeout",
+        "JobOptions.yield_to_endpoints",
         "Part.has_answered_stop",
         "Part.has_failed_again",
         "Part.origin",

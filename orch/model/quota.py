@@ -41,6 +41,10 @@ RECLAIM: Final = DesiredTransition(reason="reclaim")
 """Marks a victim in a plan that is preempted only because it has borrowed capacity. The mark is not stored."""
 RECLAIMED: Final = " to reclaim borrowed capacity"
 """The end of the description of an allocation that was preempted because its quota was above a limit."""
+YIELD: Final = DesiredTransition(reason="yield")
+"""Marks a victim in a plan that yields to an endpoint, which may use the victim's quota. The mark is not stored."""
+YIELDED: Final = " because an endpoint took back the GPUs or other capacity (yield_to_endpoints)"
+"""The end of the description of such a victim."""
 
 
 class QuotaDevice(Record):
@@ -188,6 +192,11 @@ def is_stopping(alloc: Allocation) -> bool:
     if alloc.client_status == FAILED:
         return any(state.state != TASK_DEAD for state in alloc.task_states.values())
     return alloc.is_server_terminal and alloc.client_status in (PENDING, RUNNING)
+
+
+def yielding_in(preemptions: Mapping[str, tuple[Allocation, ...]]) -> list[Allocation]:
+    """The victims of a plan that yield to an endpoint."""
+    return [alloc for victims in preemptions.values() for alloc in victims if alloc.desired_transition == YIELD]
 
 
 def holds_capacity(alloc: Allocation) -> bool:

@@ -53,6 +53,7 @@ class GangHold(Record):
 
     `members` are placeholders with the IDs, nodes and resources of the ended attempt. `amounts` count against the
     quota. `borrows`: the gang exceeds its quota, so the jobs of other quotas could preempt the gang.
+    `yields`: endpoints could preempt the gang.
     """
 
     namespace: str
@@ -62,6 +63,7 @@ class GangHold(Record):
     members: tuple[Allocation, ...] = ()
     amounts: Mapping[str, int] = {}
     borrows: bool = False
+    yields: bool = False
 
 
 Free: TypeAlias = tuple[int, int, int, int]

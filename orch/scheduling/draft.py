@@ -10,10 +10,11 @@ from msgspec.structs import replace
 from orch.model.alloc import EVICT, STOP, Allocation, AllocState
 from orch.model.deployment import Deployment, DeploymentStatusUpdate
 from orch.model.evaluation import DesiredUpdates, Evaluation, Plan, PlanAnnotations, PreemptedAlloc
-from orch.model.quota import RECLAIM, RECLAIMED
+from orch.model.quota import RECLAIM, RECLAIMED, YIELD, YIELDED
 from orch.scheduling.overlay import Overlay
 
 PREEMPTED: Final = "Preempted by alloc ID {}"
+_CAUSES: Final = {RECLAIM.reason: RECLAIMED, YIELD.reason: YIELDED}
 
 
 @final
@@ -99,7 +100,7 @@ class PlanDraft:
         self.overlay.unplace(alloc)
 
     def evict(self, victims: Iterable[Allocation], *, by: str) -> None:
-        """Preempt allocations for a new allocation. Victims that borrowed capacity have the transition `RECLAIM`."""
+        """Preempt allocations for a new allocation. A victim's transition may give the cause: `RECLAIM` or `YIELD`."""
         for alloc in victims:
             evicted = Allocation(
                 id=alloc.id,
@@ -109,7 +110,7 @@ class PlanDraft:
                 task_group=alloc.task_group,
                 node_id=alloc.node_id,
                 desired_status=EVICT,
-                desired_description=PREEMPTED.format(by) + (RECLAIMED if alloc.desired_transition == RECLAIM else ""),
+                desired_description=PREEMPTED.format(by) + _CAUSES.get(alloc.desired_transition.reason, ""),
                 desired_transition=alloc.desired_transition,
                 preempted_by_allocation=by,
                 allocated_resources=alloc.allocated_resources,

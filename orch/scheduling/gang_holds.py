@@ -38,6 +38,8 @@ def binding(
     preempts = settings_for(job, config, None).preempts
 
     def may_preempt(hold: GangHold) -> bool:
+        if hold.yields and job.endpoint is not None:
+            return True
         reclaims = hold.borrows and (quota is None or hold.namespace not in quota.namespaces)
         return reclaims or (preempts and job.priority - hold.priority >= MIN_PRIORITY_GAP)
 

@@ -13,6 +13,7 @@ from orch.model.evaluation import Plan
 from orch.model.holds import array_limit
 from orch.model.job import BATCH, SERVICE, Job
 from orch.model.job_releases import releases_of
+from orch.model.quota import yielding_in
 from orch.model.slots import slots_differ
 from orch.reconcile import reconcile_cluster
 from orch.reconcile.changes import ReconcileResult, Replacement
@@ -243,14 +244,16 @@ def _attempt(
 def _after_victims(plan: Plan, new_ids: set[str]) -> Plan:
     """The plan with each new allocation waiting for all victims on its node.
 
-    An allocation may need the capacity of a victim that was preempted for another allocation of the plan.
+    An allocation may need the capacity of a victim that was preempted for another allocation of the plan. A replica
+    may also need the quota of the victims that yield on other nodes.
     """
     if not plan.node_preemptions:
         return plan
     placed = dict(plan.node_allocation)
-    for node_id, victims in plan.node_preemptions.items():
-        if node_id in placed:
-            ids = tuple(victim.id for victim in victims)
+    yielding = yielding_in(plan.node_preemptions)
+    for node_id in plan.node_allocation:
+        if victims := (*plan.node_preemptions.get(node_id, ()), *yielding):
+            ids = tuple(dict.fromkeys(victim.id for victim in victims))
             placed[node_id] = tuple(
                 replace(alloc, preempted_allocations=ids) if alloc.id in new_ids else alloc for alloc in placed[node_id]
             )

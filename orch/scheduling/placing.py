@@ -41,8 +41,9 @@ from orch.scheduling.in_place import grant_instead_of
 from orch.scheduling.job_versions import Version, Versions
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.preemption.borrowed import Borrowed
-from orch.scheduling.preemption.select import Evictions
+from orch.scheduling.preemption.select import Evictions, with_their_gangs
 from orch.scheduling.preemption.victims import MIN_PRIORITY_GAP
+from orch.scheduling.preemption.yielding import Yielding
 from orch.scheduling.quota_gate import QuotaGate
 from orch.scheduling.ranking.bulk import can_choose_many, choose_many
 from orch.scheduling.ranking.score_parts import node_scores
@@ -243,7 +244,7 @@ class Placing:
             self.draft.stop(leaving, because=stop_because)
         admission = self._quota.choose(ask, leaving, partial(self._select, job, group, missing))
         choice = admission.choice
-        if choice is None:
+        if choice is None and (choice := self._after_yielding(ask, missing, leaving)) is None:
             if admission.searched:
                 self.missing_resources.update(placer.volumes.missing(missing.name))
             if group.name not in self.failed or (leaving is None and placer not in self._explained):
@@ -263,25 +264,29 @@ class Placing:
         score = NodeScore(scores=choice.scores, norm_score=choice.final)
         alloc = self._allocation(missing, version, group, choice.row, choice.grant, score)
         if choice.victims:
-            choice = replace(choice, victims=self._with_their_gangs(choice.victims))
+            choice = replace(choice, victims=with_their_gangs(self.view, choice.victims))
             alloc = replace(alloc, preempted_allocations=tuple(victim.id for victim in choice.victims))
             self.draft.evict(choice.victims, by=alloc.id)
             self.preempted[group.name] += len(choice.victims)
         self._put((missing,), (alloc,), (choice.row,), victims=choice.victims, is_replacement=bool(stop_because))
         return True
 
+    def _after_yielding(self, ask: Ask, missing: Placement, leaving: Allocation | None) -> Choice | None:
+        """For an endpoint: a node that is usable once allocations with `yield_to_endpoints` are preempted."""
+        if ask.job.endpoint is None:
+            return None
+
+        def search(only: Bools | None, may_preempt: bool) -> Choice | None:
+            self._evictions.clear()  # each trial changes how much other quotas have borrowed, on all nodes
+            return self._select(ask.job, ask.group, missing, only, may_preempt)
+
+        return Yielding(self.draft, self._quota, ask, leaving, search).choose()
+
     def _frees_only_its_node(self, placer: Placer) -> bool:
         """Whether a stop can make room for this group on no other node, and only by what the stop itself frees."""
+        if placer.ask.job.endpoint is not None:
+            return False
         return not placer.properties and placer.volumes.is_empty and not self._may_have_victims(placer.ask.job)
-
-    def _with_their_gangs(self, victims: tuple[Allocation, ...]) -> tuple[Allocation, ...]:
-        """The victims and the other members of their gangs, whose capacity later placements can then use."""
-        found = {alloc.id: alloc for alloc in victims}
-        for victim in victims:
-            for alloc in self.view.allocs_of(victim.job_id).values() if victim.gang is not None else ():
-                if alloc.gang == victim.gang and alloc.namespace == victim.namespace and not alloc.is_server_terminal:
-                    found.setdefault(alloc.id, alloc)
-        return tuple(found.values())
 
     def _give_up(self, missing: Placement, *, is_stopped: bool) -> None:
         """Undo the stop of the previous allocation; a failed allocation is marked as waiting for a node (R-219).

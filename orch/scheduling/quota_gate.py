@@ -7,6 +7,7 @@ GPU. So there are two checks: the least that a group can cost, before a node is 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from copy import copy
 from typing import NamedTuple, final
 
 import numpy as np
@@ -17,6 +18,7 @@ from orch.model.bundle import EvalBundle
 from orch.model.fit import device_memory
 from orch.model.node import DeviceGroup
 from orch.model.quota import (
+    CARD,
     CORES,
     DEVICE,
     Amounts,
@@ -28,8 +30,10 @@ from orch.model.quota import (
     device_amount,
     exceeded,
     kept_for_others,
+    limited_part,
     nodes_with_shares,
     scale_of,
+    with_more,
 )
 from orch.model.resources import AllocatedResources, RequestedDevice
 from orch.scheduling.arrays import Bools
@@ -95,6 +99,24 @@ class QuotaGate:
             cost = self._cost(found.choice.grant.resources, found.choice.row)
             add_amounts(self._net(cost, leaving), into=self._change)
         return found
+
+    def without(self, victims: Amounts, exited: Amounts) -> QuotaGate:
+        """A gate for one trial, which does not borrow. The placement may take over what its `victims` hold."""
+        trial, change = copy(self), dict(self._change)
+        quota = with_more(self._quota, exited, -1)
+        if quota.borrow:  # the victims need not make up for what the plan has borrowed so far
+            cards = dict(quota.cards)
+            add_amounts({name: amount for name, amount in change.items() if name.startswith(CARD)}, into=cards)
+            used = {name: amount + change.get(name, 0) for name, amount in quota.used.items()}
+            quota, change = replace(quota, used=used, cards=cards, borrow=False), {}
+        add_amounts(limited_part(quota, victims), -1, into=change)
+        trial._quota, trial._change = quota, change
+        return trial
+
+    def exchange(self, choice: Choice, leaving: Allocation | None, victims: Amounts) -> None:
+        """Count an allocation that a trial has admitted, in place of what its `victims` hold."""
+        add_amounts(self._net(self._cost(choice.grant.resources, choice.row), leaving), into=self._change)
+        add_amounts(limited_part(self._quota, victims), -1, into=self._change)
 
     def _within_limits(self, leaving: Allocation | None, search: Search) -> Admission:
         """Search again without the kinds of nodes on which the allocation would break a limit."""

@@ -5,7 +5,7 @@ The job is tried as if workers of lower priority had ended, so no worker leaves 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
@@ -21,6 +21,7 @@ from orch.model.waiting import CAPACITY_KEY, QUOTA, WORKER_KEY, Waiting
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.backfill import attempt_behind
 from orch.scheduling.generic import attempt_generic
+from orch.scheduling.preemption.needed import needed_among
 from orch.scheduling.view import ClusterView
 
 MAX_STEP: Final = 8
@@ -50,7 +51,7 @@ def with_workers(waiting: Waiting, attempt: Attempt, bundle: EvalBundle, view: C
     chosen = set(bundle.eval.waiting.keys if bundle.eval.waiting else ())
     needed = [worker for worker in workers if WORKER_KEY + worker.id in chosen]
     if len(needed) <= MANY_WORKERS or not suffices(needed) or suffices(needed[:-1]):
-        needed = _needed(workers, [], suffices)
+        needed = needed_among(workers, [], suffices)
     return replace(waiting, keys=(*waiting.keys, *(WORKER_KEY + worker.id for worker in needed)))
 
 
@@ -84,16 +85,3 @@ def _attempt_without(
         return attempt_behind(partial(attempt_generic, bundle, view, now=now, seed=bundle.eval.id), bundle, view, now)
     finally:
         view.apply(ViewDelta(index=view.index, allocs=tuple(workers)))
-
-
-def _needed(
-    workers: list[Allocation], ended: list[Allocation], suffices: Callable[[list[Allocation]], bool]
-) -> list[Allocation]:
-    """The `workers` that must end besides `ended`, given that all together suffice. Earlier workers are preferred."""
-    if ended and suffices(ended):
-        return []
-    if len(workers) == 1:
-        return workers
-    middle = len(workers) // 2
-    later = _needed(workers[middle:], ended + workers[:middle], suffices)
-    return _needed(workers[:middle], ended + later, suffices) + later

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from orch.model.bundle import EvalBundle
 from orch.model.evaluation import BLOCKED
 from orch.model.job import Job
-from orch.model.waiting import INFEASIBLE, NO_CAPACITY, RESOURCES, Waiting
+from orch.model.waiting import CAPACITY_KEY, INFEASIBLE, NO_CAPACITY, RESOURCES, Waiting
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.explanation.holders import HELD_BY_RAY
 from orch.scheduling.gpu_choice import gang_cards
@@ -42,6 +42,8 @@ def why_waiting(attempt: Attempt, bundle: EvalBundle, view: ClusterView, now: in
 
 def _reason(attempt: Attempt, bundle: EvalBundle, job: Job, view: ClusterView, now: int) -> Waiting:
     if known := waiting_for_quota(bundle.quota, attempt.failed) or attempt.waiting:
+        if job.endpoint is not None:  # with a free node, preempting a run for its quota may become worthwhile
+            known = replace(known, keys=(*known.keys, CAPACITY_KEY))
         return with_workers(known, attempt, bundle, view, now)
     if attempt.missing_resources:
         return Waiting(reason=RESOURCES, message=f"waiting for {', '.join(attempt.missing_resources)}")

@@ -77,6 +77,7 @@ class Job:
     fail_on_exit_codes: no further attempt after these; requeue_on_exit_codes: queue again without using an attempt.
     requeue_at_time_limit: queue again when a group's `max_run_duration` is over, without using an attempt.
     restore_own_files: each rank of a gang restores only the files that this rank has written.
+    yield_to_endpoints: let any endpoint that lacks room preempt the job, which is then queued again.
     notify: webhooks of the namespace, as `"team"` for every event or as `"team:failed,preempted"`.
     """
 
@@ -101,6 +102,7 @@ class Job:
         requeue_at_time_limit: bool | None = None,
         stall_timeout: str | timedelta | None = None,
         restore_own_files: bool | None = None,
+        yield_to_endpoints: bool | None = None,
         **more: Unpack[JobKeywords],
     ) -> None:
         options = {"gang": gang, "gang_within": gang_within, "max_parallel": max_parallel, "nodes": nodes}
@@ -112,6 +114,7 @@ class Job:
             "min_run_duration": min_run_duration,
             "stall_timeout": stall_timeout,
             "restore_own_files": restore_own_files,
+            "yield_to_endpoints": yield_to_endpoints,
             "after": _names(after),
             "regions": _names(regions),
             "notify": _names(notify),

@@ -175,6 +175,10 @@ class JobSettings(TypedDict, total=False):
         bool | None,
         About("Queue the run again at its time limit, without using a retry.", "requeue-at-time-limit", "switch"),
     ]
+    yield_to_endpoints: Annotated[
+        bool | None,
+        About("Let an endpoint that lacks room preempt the run, which resumes later.", "yield-to-endpoints", "switch"),
+    ]
 
 
 class TaskSettings(TypedDict, total=False):

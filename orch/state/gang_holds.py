@@ -50,6 +50,7 @@ def hold_of(view: Snapshot, key: tuple[str, str]) -> GangHold | None:
         until=until,
         members=tuple(map(_placeholder, members)),
         amounts=amounts,
+        yields=job.orch is not None and job.orch.yield_to_endpoints,
     )
 
 

@@ -25,6 +25,7 @@ from orch.model.quota import (
     limited_part,
     scale_of,
     with_more,
+    yielding_in,
 )
 from orch.state.quotas import namespace_quota, without_stopping
 from orch.state.snapshot import Snapshot
@@ -67,7 +68,11 @@ class QuotaAdmission:
         if quota is None or (quota.borrow and not result.node_preemptions):
             return True
         new = _new_allocs(result, view)
-        if quota.borrow:  # the plan may borrow, but not for the allocations that preempt
+        yielding = yielding_in(result.node_preemptions) if result.node_preemptions else ()
+        if quota.borrow and yielding:  # every replica lists these victims, even a replica that borrows idle capacity
+            preemptors = {victim.preempted_by_allocation for victim in _flatten(result.node_preemptions)}
+            new = [alloc for alloc in new if alloc.id in preemptors]
+        elif quota.borrow:  # the plan may borrow, but not for the allocations that preempt
             new = [alloc for alloc in new if alloc.preempted_allocations]
         if not new:
             return True
@@ -75,6 +80,9 @@ class QuotaAdmission:
         quota = with_more(quota, held or {})
         change = _total(new, view)
         add_amounts(_total(_live(_flatten(result.node_update), view), view), -1, into=change)
+        if yielding:
+            own = (victim for victim in yielding if victim.namespace in quota.namespaces)
+            add_amounts(_total(_live(own, view), view), -1, into=change)
         return not exceeded(self._with_inflight(quota, view), limited_part(quota, change))
 
     def _with_inflight(self, quota: QuotaStatus, view: Snapshot) -> QuotaStatus:

@@ -46,6 +46,7 @@ _ONE_NODE: Final = {
     **_JOB_SETTINGS,
 }
 _ONLY_RUN: Final = {
+    "-yield-to-endpoints": ".Orch.YieldToEndpoints == true",
     "-stall-timeout 11m": ".Orch.StallTimeout == 660e9",
     "-retries 7": ".TaskGroups[0].RestartPolicy.Attempts == 7",
     "-fail-on-exit-code 71": "any(.. | numbers; . == 71)",

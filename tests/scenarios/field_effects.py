@@ -128,6 +128,7 @@ OBSERVED: Final = {
     "tests/rundata/test_own_files.py::test_a_gang_restores_each_ranks_own_files_and_still_stores_all": (
         "OrchJob.restore_own_files"
     ),
+    "tests/serving/test_yielding.py::test_a_run_yields_and_returns": "OrchJob.yield_to_endpoints",
     "tests/policy/test_exit_rules.py::test_a_time_limit_requeues_without_an_attempt": "OrchJob.requeue_at_time_limit",
     "tests/policy/test_live.py::test_exit_code_rules": "OrchJob.fail_on_exit_codes requeue_on_exit_codes",
     "tests/policy/test_idle_gpus.py::test_only_gpus_that_stay_idle_fail_their_task": (

@@ -42,6 +42,7 @@ _NOT_FOR_SHELLS: Final = (
     "retries",
     "time-limit",
     "requeue-at-time-limit",
+    "yield-to-endpoints",
     "stall-timeout",
     "publish",
     "restore-own-files",

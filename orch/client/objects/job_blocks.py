@@ -347,4 +347,5 @@ class JobOptions(TypedDict, total=False):
     RequeueAtTimeLimit: Sent[bool]
     RestoreOwnFiles: Sent[bool]
     Notify: list[str] | None
+    YieldToEndpoints: Sent[bool]
     Endpoint: Endpoint | None

@@ -35,14 +35,16 @@ def with_retry(waiting: Waiting | None, bundle: EvalBundle, view: ClusterView, n
     if not protected:
         return waiting
     preempts, rows = settings_for(job, view.config, view.pools.get(job.node_pool)).preempts, ready_nodes(view, job).rows
+    same_quota = bundle.quota.namespaces if bundle.quota else ()
     ends = []
     for alloc in protected:
         facts, row = view.job_facts(alloc), view.rows.get(alloc.node_id)
         if facts is None or row is None or not (end := protected_until(view, alloc, now)):
             continue
-        if rows[row] and (
-            alloc.namespace in borrowing or (preempts and job.priority - facts.priority >= MIN_PRIORITY_GAP)
-        ):
+        is_lower = preempts and job.priority - facts.priority >= MIN_PRIORITY_GAP
+        yields = facts.yields and job.endpoint is not None
+        frees_node = rows[row] and (alloc.namespace in borrowing or is_lower or yields)
+        if frees_node or (yields and alloc.namespace in same_quota):
             ends.append(end)
     if not ends:
         return waiting

@@ -32,6 +32,7 @@ from orch.scheduling.preemption.victims import (
 )
 from orch.scheduling.ranking.fit_column import score_fit
 from orch.scheduling.ranking.select import Choice, Part, Placer, mean
+from orch.scheduling.view import ClusterView
 
 PREEMPTION: Final = "preemption"
 MAX_ROUNDS: Final = 32
@@ -216,17 +217,33 @@ class Evictions:
         return ranked
 
     def _candidates(self, allocs: list[Allocation]) -> list[Candidate]:
-        """The allocations of other jobs whose priority is known, unless `min_run_duration` protects them."""
+        """The allocations of other jobs whose priority is known, unless `min_run_duration` protects them.
+
+        A job that yields to endpoints never preempts a replica, which would preempt that job in turn.
+        """
         view, job = self._placer.overlay.view, self._placer.ask.job
         taken = taken_by_group(self._draft.evictions())
+        yields = job.orch is not None and job.orch.yield_to_endpoints
         found = []
         for alloc in allocs:
             facts = None if (alloc.job_id, alloc.namespace) == (job.id, job.namespace) else view.job_facts(alloc)
-            if facts is not None and not protected_until(view, alloc, self._draft.now):
+            if facts is None or (yields and facts.is_endpoint):
+                continue
+            if not protected_until(view, alloc, self._draft.now):
                 limit = dict(facts.migrate_max_parallel).get(alloc.task_group, 0)
                 key = (alloc.namespace, alloc.job_id, alloc.task_group)
                 found.append(Candidate(alloc, facts.priority, usage_of(alloc.allocated_resources), limit, taken[key]))
         return found
+
+
+def with_their_gangs(view: ClusterView, victims: tuple[Allocation, ...]) -> tuple[Allocation, ...]:
+    """The victims and the other members of their gangs, whose capacity later placements can then use."""
+    found = {alloc.id: alloc for alloc in victims}
+    for victim in victims:
+        for alloc in view.allocs_of(victim.job_id).values() if victim.gang is not None else ():
+            if alloc.gang == victim.gang and alloc.namespace == victim.namespace and not alloc.is_server_terminal:
+                found.setdefault(alloc.id, alloc)
+    return tuple(found.values())
 
 
 def _victims_for(

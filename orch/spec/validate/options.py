@@ -44,6 +44,7 @@ def check_options(job: Job, *, into: Faults) -> None:
         ("fail_on_exit_codes", "FailOnExitCodes", options.fail_on_exit_codes),
         ("requeue_on_exit_codes", "RequeueOnExitCodes", options.requeue_on_exit_codes),
         ("requeue_at_time_limit", "RequeueAtTimeLimit", options.requeue_at_time_limit),
+        ("yield_to_endpoints", "YieldToEndpoints", options.yield_to_endpoints),
     ):
         if value and job.type != BATCH:
             into.add(f"{name} needs a batch job, but the job's type is {quoted(job.type)}", f"Orch.{field}")
