@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
@@ -120,12 +121,14 @@ class ACL:
         """Whether the capability (mount-readonly or mount-readwrite) is granted on a host volume."""
         return self.is_management or capability in self._given("host_volume", name)
 
-    def may_alter_volume(self, namespace: str, name: str) -> bool:
+    def may_alter_volume(self, namespace: str, name: str, *, needs_rule: bool = False) -> bool:
         """False if the volume is denied or read-only, unless the caller may register any directory anyway.
 
-        Without a rule for the volume, the namespace's capability decides alone, as in Nomad.
+        Without a rule for the volume, the namespace's capability decides alone, as in Nomad, unless `needs_rule`.
         """
         if not self._given("host_volume", name):
+            name = re.sub(r"\[\d+\]$", "", name)  # `per_alloc` mounts `data[0]` under the rule for `data`
+        if not (needs_rule or self._given("host_volume", name)):
             return True
         return self.allows_volume(name, "mount-readwrite") or self.allows(namespace, "host-volume-register")
 

@@ -58,6 +58,8 @@ def pending_volume(snapshot: Snapshot, volume: HostVolume, ids: Callable[[], str
     known = snapshot.host_volume(volume.namespace, volume.id) if volume.id else None
     if volume.id and known is None:
         raise NotFound(f'volume "{volume.id}" not found: see `orch volume status`')
+    if known is not None and volume.name not in ("", known.name):  # a volume's users are found by its name
+        check_unused(snapshot, known)
     return replace(
         check_volume(volume),
         id=known.id if known else ids(),

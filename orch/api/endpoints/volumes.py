@@ -6,6 +6,8 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from orch.acl.members import policy_name
+from orch.acl.principals import policies_of
 from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.encoding.stubs import alloc_stub
@@ -119,6 +121,12 @@ class VolumeRequest(Record):
     policy_override: bool = False
 
 
+def _is_member(state: Snapshot, query: Query, team: str) -> bool:
+    """Whether the caller has the team's policy, which grants volumes by name."""
+    token = query.principal.token
+    return token is not None and any(policy.name == policy_name(team) for policy in policies_of(state, token))
+
+
 def _wanted(server: Server, query: Query, capability: str) -> HostVolume:
     """The volume of a request with its id. Raises: BadRequest, Rejected, Forbidden without the capability."""
     volume = query.read(VolumeRequest).volume
@@ -126,8 +134,11 @@ def _wanted(server: Server, query: Query, capability: str) -> HostVolume:
         raise Rejected("missing volume definition: set Volume in the body")
     namespace = query.text("namespace") or volume.namespace or "default"
     query.require(lambda acl: acl.allows(namespace, capability), namespace)
+    is_member = _is_member(server.state(), query, namespace)
     if (known := server.state().host_volume(namespace, volume.id)) is not None:
-        query.require(lambda acl: acl.may_alter_volume(namespace, known.name), namespace)
+        query.require(lambda acl: acl.may_alter_volume(namespace, known.name, needs_rule=is_member), namespace)
+    if is_member:  # the team's jobs would mount a namesake in the place of a read-only volume
+        query.require(lambda acl: acl.may_alter_volume(namespace, volume.name), namespace)
     with as_rejection():
         return pending_volume(server.state(), replace(volume, namespace=namespace), server.ids, server.clock.now())
 
@@ -212,7 +223,8 @@ async def delete(server: Server, query: Query) -> WriteResponse:
     volume = _find(state, query)
     if volume is None:
         raise Rejected(f'volume "{volume_id}" not found: see `orch volume status`')
-    query.require(lambda acl: acl.may_alter_volume(volume.namespace, volume.name))
+    is_member = _is_member(state, query, volume.namespace)
+    query.require(lambda acl: acl.may_alter_volume(volume.namespace, volume.name, needs_rule=is_member))
     with as_rejection():
         check_unused(state, volume)
     await check_first(server, query, HOST_VOLUME, volume_id, volume.namespace)
