@@ -56,7 +56,8 @@ def releases_of(job: Job, versions: Iterable[Job], pruned: tuple[int, ...] = ())
     """The release of `job`, and then the earlier releases among `versions`, newest first."""
     runs = [[job]]
     for version in earlier_versions(job, versions):
-        if is_same_release(runs[-1][-1], version):
+        ends_release = runs[-1][0].version in pruned and version.version not in pruned  # the history keeps that end
+        if not ends_release and is_same_release(runs[-1][-1], version):
             runs[-1].append(version)
         else:
             runs.append([version])

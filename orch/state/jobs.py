@@ -12,7 +12,7 @@ from orch.model.errors import Conflict, NotFound
 from orch.model.history import GroupSummary, JobSubmission, JobSummary, StoredSubmission
 from orch.model.job import BATCH, SYSBATCH, Job, TaskGroup
 from orch.model.job_policies import ScalingPolicy
-from orch.model.job_releases import JobRelease, differ_only_in_counts, group_releases, releases_of
+from orch.model.job_releases import JobRelease, differ_only_in_counts, group_releases, is_same_release, releases_of
 from orch.model.run_data import OWN_VARIABLE_KEY, release_of, variable_path
 from orch.model.values import NIL, FrozenMap
 from orch.state.rejections import rejected_groups
@@ -169,7 +169,17 @@ def _surplus_versions(versions: list[Job], view: Snapshot) -> set[int]:
     stable_first = sorted(untagged, key=lambda version: version is not stable)
     if view.level < 5:
         return {untagged[TRACKED_VERSIONS - (untagged[TRACKED_VERSIONS] is stable)].version}
-    return {version.version for version in stable_first[TRACKED_VERSIONS:]} - _release_versions(untagged, view)
+    surplus = {version.version for version in stable_first[TRACKED_VERSIONS:]} - _release_versions(untagged, view)
+    return surplus - set(_separators(versions, surplus))
+
+
+def _separators(versions: Sequence[Job], surplus: Container[int]) -> Iterator[int]:
+    """The surplus versions without which two releases of equal content would look like one scaled release."""
+    staying = [position for position, version in enumerate(versions) if version.version not in surplus]
+    for newer, older in pairwise(staying):
+        others = [one for one in versions[newer + 1 : older] if not is_same_release(versions[newer], one)]
+        if others and is_same_release(versions[newer], versions[older]):
+            yield others[0].version
 
 
 def _release_versions(versions: list[Job], view: Snapshot) -> set[int]:

@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from orch.model.job_releases import releases_of
 from tests.guarantees.actions import play
-from tests.guarantees.scopes import SCOPES, Scope
+from tests.guarantees.scopes import JOB, SCOPES, Scope
 from tests.guarantees.test_releases import APART, CANARY, SHORT, THREE, check, releases, run
 
 ONE = Scope(nodes=1, count=1, is_automatic=True)
@@ -62,3 +63,11 @@ def test_emptied_slot_above_the_count_keeps_its_release() -> None:
 )
 def test_region_of_a_multi_region_job(scope: Scope, sequence: str, expected: str, status: str) -> None:
     check(replace(scope, is_multiregion=True), sequence, expected, status)
+
+
+def test_pruned_version_sets_no_count_of_an_earlier_release_with_its_content() -> None:
+    world = run(THREE, "submit large")
+    world.ask("job.register", Job=THREE.job("good", 1))
+    current = play(world, "submit large").job
+    stable, pruned = (world.state.job_version("default", JOB, version) for version in (0, 2))
+    assert releases_of(current, (stable, pruned), pruned=(2,))[-1].newest is stable
