@@ -22,6 +22,7 @@ from orch.actors.consensus.removal import removal_error
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import server_facts
 from orch.actors.consensus.timekeeper import Timekeeper
+from orch.actors.endpoint_watch import EndpointWatch
 from orch.actors.history.backend import Backend
 from orch.actors.history.pieces import Pieces
 from orch.actors.leadership.leader import Leader
@@ -138,6 +139,7 @@ class Server:
             self.operation_settings.region,
             multiregion.Owner(self.clock, replica, self.rpc, self.run_data, self.regions, self.context, self.execute),
         )
+        self.endpoints = EndpointWatch(self.id, replica, self.clock, self.execute)
         self._delegation = job_intake.Delegation(self.rpc)
         self._upgrades = Upgrades(replica, self.facts_of, self.context)
         self.rpc.dispatcher.add(self._bindings())
@@ -284,6 +286,8 @@ class Server:
         yield to_server.GROUP_HEALTH.bind(lambda _: self._leading.membership.health())
         yield to_server.CACHED_BYTES.bind(lambda which: self._leading.caches.usage(which))
         yield to_server.MEASURE_OVERFLOW.bind(self.multiregion.measure)
+        yield to_server.REPORT_LOAD.bind(self.endpoints.hear)
+        yield to_server.ENDPOINTS.bind(lambda query: self.endpoints.describe(query, needs_token=is_on(self.settings)))
         yield to_server.VALIDATE_JOB.bind(self._validate)
         yield to_server.FACTS.bind(self._facts)
         yield to_server.READ_LOG.bind(read_log)

@@ -21,6 +21,7 @@ from orch.actors.protocols import to_server
 from orch.actors.rpc.transport import Peers
 from orch.actors.server import Server
 from orch.agent.disks import check_prepared, prepare
+from orch.agent.ingress_keeper import IngressKeeper
 from orch.agent.ledger.readings import Readings
 from orch.agent.settings import ServerSettings
 from orch.agent.vitals import watch_vitals
@@ -77,6 +78,14 @@ def restart_stalled(server: Server) -> None:
     server.keep([asyncio.create_task(server.replica.telemetry.supervised("stalls", watch.run))])
 
 
+def serve_endpoints(server: Server) -> None:
+    """Keep this host's ingress, and as the leader scale the endpoints."""
+    keeper = IngressKeeper(server)
+    server.rpc.dispatcher.add(keeper.bindings())
+    server.keep([asyncio.create_task(server.replica.telemetry.supervised("endpoints", keeper.run))])
+    server.keep([asyncio.create_task(server.replica.telemetry.supervised("endpoints", server.endpoints.run))])
+
+
 def keep_time(server: Server) -> None:
     """Compare the host's clock with the other servers' clocks."""
     server.keep([asyncio.create_task(server.replica.telemetry.supervised("autopilot", server.timekeeper.run))])
@@ -110,6 +119,7 @@ DUTIES: Final = (
     keep_history,
     deliver_notifications,
     restart_stalled,
+    serve_endpoints,
 )
 
 

@@ -4,21 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Final
 
 from orch.actors import supervisor
 from orch.actors.messages import LeaveHost
-from orch.actors.protocols import to_node
+from orch.actors.protocols import to_node, to_server
 from orch.agent.dedicated import Board
 from orch.agent.ledger.attach import close_ledgers
 from orch.agent.ledger.groups import remove_stale
 from orch.agent.ray_launcher import STOP_SECONDS, host_named, stop_tasks_of
 from orch.agent.running import call_actor
 from orch.cluster.startup import log
-from orch.model.errors import NotFound
+from orch.model.errors import NotFound, OrchError
+
+INGRESS_SECONDS: Final = 6.0
 
 
 def down(*, stop_tasks: bool = False, progress: Callable[[str], None] = log.info) -> tuple[str, ...]:
-    """Stop orch's actors and return their names. Tasks keep running unless `stop_tasks`. Ray is left alone."""
+    """Stop orch's actors and return their names. Tasks and ingresses keep running unless `stop_tasks`.
+
+    Ray is left alone.
+    """
     is_dedicated = Board().withdraw()
     names = supervisor.actor_names()
     nodes = [name for name in names if name.startswith("node-")]
@@ -27,6 +34,8 @@ def down(*, stop_tasks: bool = False, progress: Callable[[str], None] = log.info
         with ThreadPoolExecutor(min(len(nodes), 32)) as pool:  # an unresponsive agent must not delay the others
             for problem in filter(None, pool.map(stop_tasks_of, nodes)):
                 progress(problem)
+    for name in (name for name in names if stop_tasks and name.startswith("server-")):
+        _stop_ingress(name, progress)
     close_ledgers(() if is_dedicated else nodes)
     # Each actor stops before those that it watches, so none reports a failure: nodes, servers, and then the rest.
     for name in sorted(
@@ -37,6 +46,14 @@ def down(*, stop_tasks: bool = False, progress: Callable[[str], None] = log.info
         supervisor.end_actor(name)
     remove_stale()
     return names
+
+
+def _stop_ingress(server: str, progress: Callable[[str], None]) -> None:
+    try:
+        with suppress(NotFound):  # a server of a release without endpoints
+            call_actor(server, to_server.STOP_INGRESS, None, timeout=INGRESS_SECONDS)
+    except OrchError as error:
+        progress(f"if {server} has an ingress, that process stays for an hour: {error}")
 
 
 def leave(label: str, how: LeaveHost, *, progress: Callable[[str], None] = log.info) -> str:

@@ -138,6 +138,11 @@ class AllocMachine:
         return self._is_stopping or self._is_finished or any(task.state.failed for task in self._tasks.values())
 
     @property
+    def is_delayed(self) -> bool:
+        """Whether the group's shutdown delay is passing."""
+        return self._group_deadline is not None
+
+    @property
     def deadline(self) -> int | None:
         """When `tick` must be called next."""
         times = [task.deadline for task in self._tasks.values()] + [
@@ -305,6 +310,11 @@ class AllocMachine:
                 task.revive()
         self._delays_end = self._poststop_time = None
         return self.restart(event, now)
+
+    def end_delay(self, now: int) -> list[Effect]:
+        """A replica of an endpoint has finished its requests, so the group's shutdown delay has no further use."""
+        self._group_deadline = None
+        return self._settle([], now)
 
     def tick(self, now: int) -> list[Effect]:
         """A deadline may have passed."""

@@ -62,6 +62,13 @@ class IngressInfo(Record, omit_defaults=False):
     """Whether any node can give a replica a network of its own."""
 
 
+class EndpointQuery(Record):
+    """One endpoint with its points, or without `name` all endpoints of a namespace, or else of the region."""
+
+    namespace: str = ""
+    name: str = ""
+
+
 class EndpointStatus(Record, omit_defaults=False):
     """`state` is `stopped`, `sleeping`, `starting` or `ready`. `urls` has a URL for each ingress that listens."""
 

@@ -43,6 +43,7 @@ def difference(new_job: Job, old_job: Job, group: str) -> str | None:
         return "the group itself"
     return (
         _declared(new_job, old_job)
+        or ("endpoint" if (new_job.endpoint is None) != (old_job.endpoint is None) else None)
         or ("number of tasks" if len(new.tasks) != len(old.tasks) else None)
         or _declared(new, old)
         or _consul(new.consul, old.consul)

@@ -79,6 +79,12 @@ class AllocState:
         return self._machine.is_finished
 
     @property
+    def is_delayed(self) -> bool:
+        """Whether the group's shutdown delay is passing."""
+        with self.lock:
+            return self._machine.is_delayed
+
+    @property
     def is_stopping(self) -> bool:
         """Whether the allocation's outcome is decided."""
         return self._machine.is_stopping

@@ -39,7 +39,7 @@ class TaskCoordinator:
 
     def execute(self, effects: Sequence[Effect], is_starter: bool) -> None:
         """Execute the effects of one step; slow work goes to a pool. A starter thread starts a single task inline."""
-        self._hooks.health.check()
+        self._hooks.stepped()
         for effect in effects:
             match effect:
                 case Start(task=name):

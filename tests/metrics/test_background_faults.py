@@ -11,6 +11,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from orch.actors import supervisor
+from orch.actors.endpoint_watch import EndpointWatch
 from orch.actors.history.keeper import HistoryKeeper
 from orch.actors.history.uploads import Uploader
 from orch.actors.leadership.lost_hosts import LostHosts
@@ -20,6 +21,7 @@ from orch.actors.regions.duties import Duties
 from orch.actors.regions.gossip import Peer
 from orch.actors.telemetry import FAULTS
 from orch.agent.host_watcher import watch_hosts
+from orch.agent.ingress_keeper import IngressKeeper
 from orch.agent.ledger import autoscaler
 from orch.agent.ledger.groups import HostGroups
 from orch.agent.ledger.keeper import Keeper
@@ -79,13 +81,14 @@ def without_ray(*arguments: Any) -> Any:
     raise Timeout("this test has no Ray")
 
 
-@covers("blobs", "history", "archive", "notifications", "stalls")
+@covers("blobs", "history", "archive", "notifications", "stalls", "endpoints")
 async def test_history_and_notifications_survive_faults(
     probe: Probe, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     places = [
         (Upkeep, "round"), (HistoryKeeper, "_round"), (Uploader, "_round"), (StallWatch, "_check"),
         (Notifier, "_start_senders"), (Notifier, "_check_health"), (Notifier, "_attempt"),
+        (EndpointWatch, "_check"), (IngressKeeper, "_is_needed"),
     ]  # fmt: skip
     later = [calls_after_fault(monkeypatch, *place) for place in places]
     received = []
@@ -103,7 +106,8 @@ async def test_history_and_notifications_survive_faults(
         await probe.call("PUT", "/v1/webhook/team", {"URL": str(hook.make_url("/"))})
         await probe.run(job_of("work", shell_task("false"), Type="batch", Orch={"Notify": ["team"]}))
         await until(lambda: received and all(later) and histories(probe.cluster.server.state()))
-    for duty, count in {"blobs": 1, "history": 1, "archive": 1, "notifications": 3, "stalls": 1}.items():
+    counts = {"blobs": 1, "history": 1, "archive": 1, "notifications": 3, "stalls": 1, "endpoints": 2}
+    for duty, count in counts.items():
         await probe.sees({"orch.leader.faults": count}, duty=duty)
     assert is_logged(caplog)
 

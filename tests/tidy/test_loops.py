@@ -14,7 +14,7 @@ from tests.metrics.fault_places import COVERED
 SOURCE: Final = Path(__file__).parents[2] / "orch"
 PLACES: Final = (
     "actors/leadership/*.py", "actors/history/*.py", "actors/regions/*.py", "actors/multiregion.py",
-    "rundata/server/store.py",
+    "rundata/server/store.py", "actors/endpoint_watch.py", "agent/ingress_keeper.py",
     "actors/node.py", "agent/server.py", "agent/host_watcher.py", "agent/ledger/*.py", "api/notifier.py",
     "runtime/*.py", "runtime/consul/*.py", "runtime/csi/*.py", "runtime/health/*.py", "runtime/vault/*.py",
     "actors/host/*.py", "actors/rpc/tunnels.py", "storage/node_db.py",
@@ -48,6 +48,10 @@ LABELS: Final = {
     "agent/ledger/keeper.py _decide_forever": "ledger",
     "agent/ledger/keeper.py _sync_forever": "ledger",
     "actors/leadership/stall_watch.py run": "stalls",
+    "actors/endpoint_watch.py run": "endpoints",
+    "agent/ingress_keeper.py _pass_reports": "endpoints",
+    "agent/ingress_keeper.py _send_routes": "endpoints",
+    "agent/ingress_keeper.py run": "endpoints",
     "api/notifier.py run": "notifications",
     "runtime/consul/queries.py _run": "consul",
     "runtime/consul/upkeep.py _run": "consul",

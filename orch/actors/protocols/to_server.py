@@ -15,6 +15,7 @@ from orch.actors.telemetry import Measure
 from orch.actors.watch_messages import CatalogChanges, HeardNodes, NodeChanges, WatchCatalog, WatchNodes
 from orch.model.calls import Grant, OutcomePage
 from orch.model.csi import VolumeGrant
+from orch.model.endpoint_load import EndpointQuery, EndpointStatus, LoadReport
 from orch.model.job_history import ArchiveFailure, SpoolReport, SpoolVerdict
 from orch.model.levels import UpgradeStatus
 from orch.model.method import Method, Packed
@@ -114,6 +115,11 @@ VALIDATE_JOB: Final = Method("job.validate", Any, Packed, work=WorkClass.WRITE)
 FACTS: Final = Method("server.facts", None, ServerFacts, work=WorkClass.LIVENESS)
 READ_LOG: Final = Method("server.log", ReadLog, tuple[LogLine, ...], work=WorkClass.WAITING)
 FEDERATION_STATUS: Final = Method("regions.status", None, messages.LeaderStatus, work=WorkClass.OPERATOR)
+ENDPOINTS: Final = Method("endpoints.status", EndpointQuery, list[EndpointStatus], for_leader=True)
+REPORT_LOAD: Final = Method("ingress.report", LoadReport, None)
+SYNC_INGRESS: Final = Method("ingress.sync", int, None, work=WorkClass.WAITING)
+"""Returns once the server's ingress has the routes of this index."""
+STOP_INGRESS: Final = Method("ingress.stop", None, None, work=WorkClass.OPERATOR)
 ARCHIVE_FAILURE: Final = Method("history.archive", None, ArchiveFailure)
 
 # --- from servers, for Raft ------------------------------------------------------------------------------------------

@@ -61,7 +61,7 @@ ROUTE_MODULES: Final = (
     "agent", "monitor", "raft", "operator", "keyring", "services",
     "variables", "volumes", "csi", "event_stream", "metrics", "ui", "openapi", "acl",
     "auth_methods", "login", "blobs", "hardening", "quotas", "usage", "federation", "namespace_plan", "forecast",
-    "history", "webhooks", "csi_plugins", "csi_snapshots", "run_data", "runs", "upgrade", "named_data",
+    "history", "webhooks", "csi_plugins", "csi_snapshots", "run_data", "runs", "upgrade", "named_data", "serving",
 )  # fmt: skip
 """Modules of `api.endpoints` whose import registers handlers."""
 MAX_FORWARDED: Final = 16 << 10

@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import Final, final
 
 from orch.lifecycle import events
+from orch.lifecycle.health import CheckStatus
 from orch.runtime.alloc_control import AllocControl
 from orch.runtime.alloc_hooks.consul_sockets import ConsulSocketsHook
 from orch.runtime.alloc_hooks.csi_volumes import CsiVolumeHook
 from orch.runtime.alloc_hooks.disk import DiskHook
+from orch.runtime.alloc_hooks.endpoint import EndpointHook
 from orch.runtime.alloc_hooks.health import HealthHook
 from orch.runtime.alloc_hooks.network import NetworkHook
 from orch.runtime.alloc_hooks.services import ServicesHook
@@ -16,7 +18,7 @@ from orch.runtime.setup import TaskSetup
 from orch.runtime.workers import failure_message, guarded
 
 SETUP_HOOKS: Final = (DiskHook, NetworkHook, ConsulSocketsHook, CsiVolumeHook)
-"""These run in order before the services and health hooks. All hooks are torn down in reverse order."""
+"""These run in order before the endpoint, services and health hooks. All hooks are torn down in reverse order."""
 
 
 @final
@@ -28,11 +30,22 @@ class HookChain:
         self._alloc_id = context.alloc.id
         self._state = control.state
         self.services = ServicesHook(context, setup.tasks, control, lambda: self.health.check())
-        self.health: HealthHook = HealthHook(context, control, self.services.statuses)
-        self._hooks = (*(hook(context, control) for hook in SETUP_HOOKS), self.services, self.health)
+        self.health: HealthHook = HealthHook(context, control, self._check_statuses)
+        self._endpoint = None if context.job.endpoint is None else EndpointHook(context, control, self.health.check)
+        last = filter(None, (self._endpoint, self.services, self.health))
+        self._hooks = (*(hook(context, control) for hook in SETUP_HOOKS), *last)
         self.network = next(hook for hook in self._hooks if isinstance(hook, NetworkHook))
         self.is_set_up = False
         """Whether `prerun` has succeeded."""
+
+    def _check_statuses(self) -> tuple[CheckStatus, ...]:
+        return self.services.statuses() + (() if self._endpoint is None else (self._endpoint.status,))
+
+    def stepped(self) -> None:
+        """The state of a task may have changed."""
+        self.health.check()
+        if self._endpoint is not None:
+            self._endpoint.changed()
 
     @property
     def may_block(self) -> bool:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from orch.interfaces import MakesSandboxes
 from orch.lifecycle import events
+from orch.model.endpoints import RELAY_PORT
 from orch.model.errors import DriverError
 from orch.model.job import BATCH, SYSBATCH
 from orch.model.resources import PortMapping
@@ -53,7 +54,8 @@ class NetworkHook(AllocHook):
             self.state.note("", events.network_failure("The host's address has changed"))
             raise DriverError(problem, recoverable=True)
         if not context.has_run:
-            prove_free(ports_of(context.alloc, *(task.name for task in group.tasks)), context.cancellation.wait)
+            ports = ports_of(context.alloc, *(task.name for task in group.tasks))
+            prove_free([port for port in ports if port.label != RELAY_PORT], context.cancellation.wait)
         if self.may_block:
             give_way()
         wanted = wanted_network(group)

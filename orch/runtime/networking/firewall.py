@@ -8,9 +8,11 @@ import shlex
 import subprocess
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
 from typing import Any, Final
 
-from orch.runtime.networking.cni import PortMap
+from orch.runtime.networking.cni import INTERFACE, PortMap
 
 RULE_TIMEOUT: Final = 30
 OWNER: Final = re.compile(r"^-A .*--comment .*([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})", re.MULTILINE)
@@ -29,6 +31,18 @@ def append(rules: Sequence[Rule]) -> None:
     """Put rules last in their chains. Raises: OSError."""
     for table, rule in rules:
         _iptables(table, "-A", *rule)
+
+
+def close_namespace(open_ports: Sequence[int]) -> None:
+    """Let only these ports of this thread's network namespace take TCP connections from outside. Raises: OSError.
+
+    The rules belong to the namespace, so they survive a reload of the host's firewall.
+    """
+    with suppress(FileNotFoundError):  # neighbours on the bridge would reach a link-local address
+        Path(f"/proc/sys/net/ipv6/conf/{INTERFACE}/disable_ipv6").write_text("1")
+    incoming = ("INPUT", "!", "-i", "lo", "-p", "tcp")
+    append([("filter", (*incoming, "--dport", str(port), "-j", "ACCEPT")) for port in open_ports])
+    append([("filter", (*incoming, "--syn", "-j", "REJECT"))])
 
 
 def listing() -> str:

@@ -21,6 +21,7 @@ from typing import Any, Final, NamedTuple, final
 
 from orch.interfaces import Driver, MakesSandboxes, NetworkSpec, Sandbox
 from orch.model.alloc import Allocation, NetworkStatus
+from orch.model.endpoints import RELAY_PORT
 from orch.model.errors import DriverError
 from orch.model.job import TaskGroup
 from orch.model.resources import AllocatedNetwork, NetworkResource
@@ -56,9 +57,9 @@ class Repair(NamedTuple):
 
 
 def port_map(alloc: Allocation) -> PortMap:
-    """Host address, host port and mapped port by label."""
+    """Host address, host port and mapped port by label. A relay's port is not mapped, but stays in the host."""
     resources = alloc.allocated_resources
-    ports = resources.shared.ports if resources else ()
+    ports = [port for port in resources.shared.ports if port.label != RELAY_PORT] if resources else ()
     return {port.label: (port.host_ip, port.value, port.to if port.to > 0 else port.value) for port in ports}
 
 
@@ -370,20 +371,28 @@ def _unplug(alloc_id: str) -> None:
             routes.link("del", index=number)
 
 
-def _within(namespace: str, work: Callable[[Any], None]) -> None:
-    """Run `work` in a network namespace, in a thread that enters the namespace and then exits.
+def in_namespace(namespace: str, work: Callable[[], None]) -> None:
+    """Run `work` in a network namespace ("": the host's), in a thread that enters the namespace and then exits.
 
     pyroute2 would instead fork and stop the child with SIGTERM. Under Ray that signal has a handler that keeps the
     child alive, so the allocation would wait forever.
     """
 
     def enter() -> None:
-        _namespaces().setns(namespace, flags=0, fork=False)
-        with _routes() as routes:
-            work(routes)
+        if namespace:
+            _namespaces().setns(namespace, flags=0, fork=False)
+        work()
 
     with ThreadPoolExecutor(1) as thread:
         thread.submit(enter).result()
+
+
+def _within(namespace: str, work: Callable[[Any], None]) -> None:
+    def with_routes() -> None:
+        with _routes() as routes:
+            work(routes)
+
+    in_namespace(namespace, with_routes)
 
 
 def _number_of(interface: str, routes: Any) -> int:

@@ -1,0 +1,170 @@
+"""Every server follows the reports of all ingresses. The leader scales the endpoints by them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from orch.actors.clock import Clock
+from orch.actors.consensus.replica import Replica
+from orch.actors.tasks import end_tasks
+from orch.model.endpoint_load import EndpointQuery, EndpointStatus, LoadReport
+from orch.model.endpoints import endpoint_path
+from orch.model.errors import JobModified, SystemFailure, UserError
+from orch.model.job import Job
+from orch.model.values import SECOND
+from orch.raft.membership import members
+from orch.requests.endpoints import find_endpoint
+from orch.requests.scaling import ScaleJob
+from orch.watch.autoscale import Autoscaler, replicas_of
+from orch.watch.traffic import STEP, Totals, Traffic
+
+log: Final = logging.getLogger("orch.leader")
+
+POLL_SECONDS: Final = 1.0
+QUIET_REPORT_SECONDS: Final = 3.0
+"""How often an ingress without any request is reported."""
+MISSING_AFTER: Final = 15 * SECOND
+MAX_SCALINGS: Final = 32
+"""Scale-downs in flight. A scale-up never waits for those."""
+
+
+@final
+class EndpointWatch:
+    """`own_totals` has the traffic of this server's ingress, and `reports` the last report of each server."""
+
+    def __init__(
+        self, server_id: int, replica: Replica, clock: Clock, execute: Callable[[ScaleJob], Awaitable[object]]
+    ) -> None:
+        self.own_totals: dict[str, Totals] = {}
+        self.reports: dict[int, LoadReport] = {}
+        self._id, self._replica, self._clock, self._execute = server_id, replica, clock, execute
+        self._autoscaler = Autoscaler()
+        self._traffic: dict[str, Traffic] = {}
+        self._scaling: dict[str, asyncio.Task[None]] = {}
+        self._rejections: dict[str, str] = {}
+
+    @property
+    def servers(self) -> list[int]:
+        return sorted(members(self._replica.core.status().conf))
+
+    def hear(self, report: LoadReport) -> None:
+        """An endpoint with a waiting request is scaled at once."""
+        self.reports[report.server] = report
+        self._autoscaler.hear(report, now=time.monotonic_ns())
+        for path, load in report.loads.items():
+            self._traffic_of(path).add(load, now=self._clock.now())
+            if report.server == self._id:
+                self.own_totals.setdefault(path, Totals()).add(load)
+            _, namespace, job_id = path.split("/")
+            if load.waiting and (job := self._replica.store.snapshot().job(namespace, job_id)):
+                self._follow(path, job, self.servers)
+
+    def _traffic_of(self, path: str) -> Traffic:
+        return self._traffic.get(path) or self._traffic.setdefault(path, Traffic(now=self._clock.now()))
+
+    async def run(self) -> None:
+        """Work until cancelled."""
+        try:
+            while True:
+                await asyncio.sleep(POLL_SECONDS)
+                self._check()
+        finally:
+            await end_tasks(tuple(self._scaling.values()))
+
+    def _check(self) -> None:
+        jobs = {endpoint_path(job.namespace, job.id): job for job in self._replica.store.snapshot().endpoints()}
+        self._autoscaler.keep_only(jobs)
+        for path in self._traffic.keys() - jobs.keys():
+            for table in (self._traffic, self.own_totals, self._rejections):
+                table.pop(path, None)
+        servers = self.servers if jobs else []
+        for path, job in jobs.items():
+            self._follow(path, job, servers)
+
+    def _follow(self, path: str, job: Job, servers: list[int]) -> None:
+        replicas = replicas_of(self._replica.store.snapshot(), job)
+        self._traffic_of(path).set_replicas(replicas.healthy, now=self._clock.now())
+        if job.endpoint is None:
+            return
+        count = self._autoscaler.count(path, job.endpoint, replicas, servers, now=time.monotonic_ns())
+        has_room = count > replicas.wanted or len(self._scaling) < MAX_SCALINGS
+        if count == replicas.wanted or job.stop:
+            self._rejections.pop(path, None)
+        elif self._replica.is_leader and path not in self._scaling and has_room:
+            self._scaling[path] = asyncio.create_task(self._scale(path, job, count))
+
+    async def _scale(self, path: str, job: Job, count: int) -> None:
+        """The next check repeats a write that has failed."""
+        group = job.task_groups[0]
+        request = ScaleJob(
+            namespace=job.namespace,
+            job_id=job.id,
+            submitter=job.nomad_token_id,
+            group=group.name,
+            count=count,
+            job_modify_index=job.job_modify_index,
+            message=f"the endpoint's requests need {'more' if count > group.count else 'fewer'} replicas",
+        )
+        with self._replica.telemetry.containing("endpoints"):
+            try:
+                with suppress(SystemFailure, JobModified):
+                    await self._execute(request)
+            except UserError as error:
+                if path not in self._rejections:
+                    log.warning("cannot scale the endpoint %s: %s", path, error)
+                self._rejections[path] = f"cannot scale to {count} replica(s): {error}"
+            finally:
+                del self._scaling[path]
+
+    # --- for the API -------------------------------------------------------------------------------------------------
+
+    def describe(self, query: EndpointQuery, *, needs_token: bool) -> list[EndpointStatus]:
+        """Only the leader knows of a rejected scaling. Raises: NotFound."""
+        state = self._replica.store.snapshot()
+        if query.name:
+            status = self._status(find_endpoint(state, query.namespace, query.name), needs_token)
+            traffic = self._traffic_of(endpoint_path(query.namespace, query.name))
+            return [replace(status, step=STEP, points=traffic.points(now=self._clock.now()))]
+        jobs = sorted(state.endpoints(), key=lambda job: (job.namespace, job.id))
+        return [self._status(job, needs_token) for job in jobs if query.namespace in ("", job.namespace)]
+
+    def _status(self, job: Job, needs_token: bool) -> EndpointStatus:
+        assert job.endpoint is not None, "the caller has found an endpoint"
+        path, replicas = endpoint_path(job.namespace, job.id), replicas_of(self._replica.store.snapshot(), job)
+        reports = [self.reports[server] for server in self.servers if self._is_heard(server)]
+        loads = [report.loads[path] for report in reports if path in report.loads]
+        awake = "ready" if replicas.healthy else "starting"
+        return EndpointStatus(
+            namespace=job.namespace,
+            name=job.id,
+            state="stopped" if job.stop else awake if replicas.wanted else "sleeping",
+            urls=tuple(dict.fromkeys(report.url + path for report in reports if report.url)),
+            needs_token=needs_token,
+            check=job.endpoint.check,
+            min_replicas=job.endpoint.min_replicas,
+            max_replicas=job.endpoint.max_replicas,
+            count=replicas.wanted,
+            healthy=replicas.healthy,
+            open=sum(load.open for load in loads),
+            waiting=sum(load.waiting for load in loads),
+            problems=tuple(self._problems(path)),
+        )
+
+    def _is_heard(self, server: int) -> bool:
+        return server in self.reports and time.monotonic_ns() - self._autoscaler.heard_at(server) < MISSING_AFTER
+
+    def _problems(self, path: str) -> Iterator[str]:
+        if path in self._rejections:
+            yield self._rejections[path]
+        for server in self.servers:
+            if not self._is_heard(server):
+                yield f"the ingress of server {server} does not report, so no replica is taken for idle"
+            elif problem := self.reports[server].problem:
+                yield f"server {server} has no ingress: {problem}"

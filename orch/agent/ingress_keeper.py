@@ -1,0 +1,162 @@
+"""A server's side of its ingress: starts the process, sends it the routes, and passes its reports to all servers."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final, final
+
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from orch.actors.endpoint_watch import QUIET_REPORT_SECONDS
+from orch.actors.protocols import to_server
+from orch.actors.server import Server
+from orch.actors.tasks import end_tasks
+from orch.agent.ingress_routes import Routes, config_of, url_of
+from orch.ingress.control import connect, retire
+from orch.ingress.messages import ERRORS, Measured, receive, send
+from orch.model.endpoint_load import LoadReport
+from orch.model.errors import NoLeader, OrchError, Timeout
+from orch.model.method import Binding
+from orch.runtime.detached import start_detached
+
+log: Final = logging.getLogger("orch.server")
+
+POLL_SECONDS: Final = 0.5
+RETRY_SECONDS: Final = 5.0
+START_SECONDS: Final = 60.0
+SCAN_SECONDS: Final = 0.02
+"""The least time between two comparisons of the routes."""
+SYNC_SECONDS: Final = 5.0
+
+
+@final
+class IngressKeeper:
+    """The ingress starts with the first endpoint, and stays when the server stops."""
+
+    def __init__(self, server: Server) -> None:
+        self._server = server
+        self._config = config_of(server.settings, server.replica.release.version)
+        self._sending: set[asyncio.Task[None]] = set()
+        self._number = 0
+        self._synced_index = 0
+        self._problem = ""
+        self._is_stopped = False
+
+    def bindings(self) -> Iterator[Binding]:
+        yield to_server.SYNC_INGRESS.bind(self._sync)
+        yield to_server.STOP_INGRESS.bind(self._stop)
+
+    async def _sync(self, index: int) -> None:
+        deadline = time.monotonic() + SYNC_SECONDS
+        while self._synced_index < index and not self._problem:
+            if time.monotonic() > deadline:
+                raise Timeout(f"the ingress of server {self._server.id} does not respond")
+            await asyncio.sleep(SCAN_SECONDS)
+
+    async def _stop(self, _: None) -> None:
+        self._is_stopped = True
+        await retire(self._config.directory)
+
+    async def run(self) -> None:
+        """Work until cancelled. An ingress from before a restart gets routes even if no endpoint is left."""
+        try:
+            await self._follow()
+            while not self._is_stopped:
+                if self._is_needed():
+                    await self._keep()
+                await asyncio.sleep(RETRY_SECONDS if self._problem else POLL_SECONDS)
+        finally:
+            await end_tasks(tuple(self._sending))
+
+    def _is_needed(self) -> bool:
+        return bool(self._server.state().endpoints())
+
+    async def _keep(self) -> None:
+        if await self._follow():
+            return
+        errors = Path(self._config.directory, ERRORS)
+        try:
+            await asyncio.to_thread(errors.parent.mkdir, 0o700, exist_ok=True)
+            await asyncio.to_thread(start_detached, "orch.ingress", msgpack.encode(self._config), errors)
+            deadline = time.monotonic() + START_SECONDS
+            while not await self._follow():
+                if lines := (await asyncio.to_thread(errors.read_text, errors="replace")).splitlines():
+                    raise OSError(lines[-1])
+                if time.monotonic() > deadline:
+                    raise OSError(f"the process did not start within {START_SECONDS:g} s")
+                await asyncio.sleep(POLL_SECONDS / 10)
+        except OSError as error:
+            if str(error) != self._problem:
+                log.error("cannot start the ingress: %s", error)
+            self._problem = str(error)
+            await retire(self._config.directory)  # an ingress with other settings would keep outdated routes
+            self._broadcast(LoadReport(problem=self._problem))
+
+    async def _follow(self) -> bool:
+        """Serve the link until it breaks. False if no ingress with the present settings runs."""
+        try:
+            reader, writer = await connect(self._config.directory)
+        except OSError:
+            return False
+        with closing(writer), suppress(OSError, NoLeader):
+            if await receive(reader) != self._config:
+                return False
+            if self._is_stopped:
+                await retire(self._config.directory)
+                return True
+            self._problem = ""
+            self._number += 1  # whatever a lost process or link has measured is missing
+            await self._server.replica.read_barrier()  # a state that is still being replayed has revoked tokens
+            is_applied = asyncio.Event()
+            tasks = [
+                asyncio.create_task(self._send_routes(writer, is_applied)),
+                asyncio.create_task(self._pass_reports(reader, is_applied)),
+            ]
+            try:
+                await asyncio.gather(*tasks)
+            finally:
+                await end_tasks(tasks)
+        return True
+
+    async def _send_routes(self, writer: asyncio.StreamWriter, is_applied: asyncio.Event) -> None:
+        routes = Routes()
+        while True:
+            began, index = time.monotonic(), self._server.state().index
+            update = routes.changes(self._server.state())
+            rest = max(SCAN_SECONDS, 10 * (time.monotonic() - began))
+            if update is not None:
+                is_applied.clear()
+                send(writer, update)
+                await is_applied.wait()
+            self._synced_index = index
+            await asyncio.sleep(rest)
+            if self._server.state().index == index:
+                await self._server.replica.changed(POLL_SECONDS)
+
+    async def _pass_reports(self, reader: asyncio.StreamReader, is_applied: asyncio.Event) -> None:
+        url = url_of(self._server.settings, self._config, self._server.run_data.gateway.host)
+        quiet_until = 0.0
+        while True:
+            message = await receive(reader)
+            if not isinstance(message, Measured):
+                is_applied.set()
+            elif message.report.loads or (time.monotonic() >= quiet_until and self._is_needed()):
+                quiet_until = 0.0 if message.report.loads else time.monotonic() + QUIET_REPORT_SECONDS
+                self._broadcast(replace(message.report, url=url))
+
+    def _broadcast(self, report: LoadReport) -> None:
+        async def deliver(server_id: int) -> None:
+            with suppress(OrchError):  # the receiver notices the gap in the numbers
+                await self._server.rpc.call_server(server_id, to_server.REPORT_LOAD, numbered)
+
+        self._number += 1
+        numbered = replace(report, server=self._server.id, number=self._number)
+        for server_id in self._server.endpoints.servers:
+            self._sending.add(task := asyncio.create_task(deliver(server_id)))
+            task.add_done_callback(self._sending.discard)

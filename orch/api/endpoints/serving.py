@@ -1,0 +1,144 @@
+"""The routes of served endpoints: their status, their plots and their tokens."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+
+import msgspec
+
+from orch.acl.principals import is_on
+from orch.actors.protocols import to_server
+from orch.actors.server import Server
+from orch.api.server import permissions
+from orch.api.server.idempotency import name_of
+from orch.api.server.query import Query
+from orch.api.server.routes import call
+from orch.model.endpoint_load import EndpointQuery, EndpointStatus, EndpointTokenInfo, IngressInfo
+from orch.model.endpoints import ENDPOINTS_FROM_LEVEL
+from orch.model.errors import BadRequest, OrchError
+from orch.model.levels import FINALIZE
+from orch.model.record import Record
+from orch.model.work import WorkClass
+from orch.requests.endpoints import CreateEndpointToken, RevokeEndpointToken, find_endpoint
+from orch.spec.networks import BRIDGE
+
+READ: Final = permissions.READ_JOB
+WRITE: Final = permissions.spaces("submit-job")
+SYNC_SECONDS: Final = 6.0
+
+
+class EndpointTokenRequest(Record):
+    """`digest` is the SHA-256 of a random secret that the client has made, in hexadecimal."""
+
+    digest: str = ""
+
+
+class EndpointTokenResponse(Record, omit_defaults=False):
+    """`unconfirmed` has the servers whose ingresses may lack the change, until these servers are reachable again."""
+
+    index: int
+    unconfirmed: tuple[int, ...]
+
+
+async def _sync(server: Server, index: int) -> tuple[int, ...]:
+    """Wait until all ingresses have the state of this index. Returns the servers that did not confirm."""
+
+    async def failure(server_id: int) -> int:
+        try:
+            await server.rpc.call_server(server_id, to_server.SYNC_INGRESS, index, timeout=SYNC_SECONDS)
+        except OrchError:
+            return server_id
+        return 0
+
+    return tuple(filter(None, await asyncio.gather(*map(failure, server.endpoints.servers))))
+
+
+@call("/v1/ingress", methods=("GET",), needs=READ, gives=IngressInfo)
+async def show_ingress(server: Server, query: Query) -> Any:
+    """What the cluster offers to endpoints."""
+    await server.replica.read_barrier()
+    state = server.state()
+    if state.level < ENDPOINTS_FROM_LEVEL:
+        raise BadRequest(
+            f"endpoints need feature level {ENDPOINTS_FROM_LEVEL}: upgrade all hosts, then run `{FINALIZE}`"
+        )
+    networks = (network for node in state.nodes() for network in node.node_resources.networks)
+    has_bridge = any(network.mode == BRIDGE for network in networks)
+    return msgspec.to_builtins(IngressInfo(needs_token=is_on(server.settings), has_bridge=has_bridge))
+
+
+@call("/v1/endpoints", methods=("GET",), needs=READ, gives=list[EndpointStatus])
+async def list_endpoints(server: Server, query: Query) -> Any:
+    """The endpoints of a namespace, without the points of their plots."""
+    await server.replica.read_barrier()
+    if not server.state().endpoints():
+        return []
+    found = await server.rpc.call(to_server.ENDPOINTS, EndpointQuery(namespace=query.namespaces or ""))
+    return msgspec.to_builtins([one for one in found if query.principal.acl.allows(one.namespace, *READ.shows)])
+
+
+@call(
+    "/v1/endpoint/{name}",
+    methods=("GET",),
+    needs=READ,
+    gives=EndpointStatus,
+    params={"sync": bool},
+    work=WorkClass.WAITING,
+)
+async def show_endpoint(server: Server, query: Query) -> Any:
+    """An endpoint with its last hour of traffic. `sync` first waits until the ingresses have the present routes."""
+    await server.replica.read_barrier()
+    find_endpoint(server.state(), query.namespace, query.path["name"])
+    if query.flag("sync"):
+        await _sync(server, server.state().index)
+    (status,) = await server.rpc.call(to_server.ENDPOINTS, EndpointQuery(query.namespace, query.path["name"]))
+    return msgspec.to_builtins(status)
+
+
+@call("/v1/endpoint/{name}/tokens", methods=("GET",), needs=READ, gives=list[EndpointTokenInfo])
+async def list_endpoint_tokens(server: Server, query: Query) -> Any:
+    """The tokens that may call an endpoint, oldest first."""
+    await server.replica.read_barrier()
+    job = find_endpoint(server.state(), query.namespace, query.path["name"])
+    tokens = sorted(server.state().endpoint_tokens(job.namespace, job.id), key=lambda token: token.create_time)
+    return msgspec.to_builtins([EndpointTokenInfo(token.name, token.owner, token.create_time) for token in tokens])
+
+
+async def _change_token(server: Server, request: CreateEndpointToken | RevokeEndpointToken) -> Any:
+    index = (await server.execute(request, request_id=name_of(request.NAME)))["Index"]
+    return msgspec.to_builtins(EndpointTokenResponse(index, await _sync(server, index)))
+
+
+@call(
+    "/v1/endpoint/{name}/token/{token}",
+    needs=WRITE,
+    takes=EndpointTokenRequest,
+    gives=EndpointTokenResponse,
+    work=WorkClass.WAITING,
+)
+async def create_endpoint_token(server: Server, query: Query) -> Any:
+    """Let a secret call the endpoint. The path has the token's name, by which the token is revoked."""
+    if not is_on(server.settings):
+        raise BadRequest("ACLs are disabled, so the ingress checks no token: call the endpoint without a token")
+    request = CreateEndpointToken(
+        namespace=query.namespace,
+        job_id=query.path["name"],
+        submitter=query.principal.accessor,
+        name=query.path["token"],
+        digest=query.read(EndpointTokenRequest).digest,
+    )
+    return await _change_token(server, request)
+
+
+@call(
+    "/v1/endpoint/{name}/token/{token}",
+    methods=("DELETE",),
+    needs=WRITE,
+    gives=EndpointTokenResponse,
+    work=WorkClass.WAITING,
+)
+async def revoke_endpoint_token(server: Server, query: Query) -> Any:
+    """Delete a token by its name, and end its open requests."""
+    request = RevokeEndpointToken(namespace=query.namespace, job_id=query.path["name"], name=query.path["token"])
+    return await _change_token(server, request)

@@ -1,0 +1,131 @@
+"""One endpoint at one ingress: its replicas, the requests that wait for a replica, and its measurements."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import final
+
+from orch.ingress.messages import Route, Target
+from orch.ingress.refusal import Refusal
+from orch.ingress.relays import Replica
+from orch.model.endpoint_load import LATENCY_BOUNDS, Load
+
+
+@dataclass(eq=False, slots=True)
+class Call:
+    """One request of a known caller. The status is 0 until the response begins, and stays 0 if the caller leaves."""
+
+    digest: str
+    abort: Callable[[], None]
+    began: float
+    status: int = 0
+    latency: float = 0.0
+    has_broken_off: bool = False
+
+    def responds(self, status: int) -> None:
+        self.status, self.latency = status, time.monotonic() - self.began
+
+
+@final
+class Endpoint:
+    """`wake` has the load reported at once. `retire` closes a replica after its requests."""
+
+    def __init__(self, route: Route, wake: Callable[[], None], retire: Callable[[Replica], None]) -> None:
+        self.calls: set[Call] = set()
+        self.replicas: dict[Target, Replica] = {}
+        self._wake, self._retire = wake, retire
+        self._waiting = 0
+        self._changed = asyncio.Event()
+        self._counted_at = time.monotonic()
+        self._reset_counts()
+        self.update(route)
+
+    def update(self, route: Route) -> None:
+        """A replica that has left the route finishes its requests. The requests of a revoked token end."""
+        self.route = route
+        for target in self.replicas.keys() - route.targets:
+            self._retire(self.replicas.pop(target))
+        for target in route.targets:
+            if target not in self.replicas:
+                self.replicas[target] = Replica(target, self._changed.set)
+        for call in self.calls:
+            if call.digest and call.digest not in route.digests:
+                call.abort()
+        self._changed.set()
+
+    def pick(self) -> Replica | None:
+        """The ready replica with the fewest open requests. Equals take turns."""
+        best = None
+        for replica in self.replicas.values():
+            if replica.is_ready and (best is None or replica.open < best.open):
+                best = replica
+        if best is not None:
+            self.replicas[best.target] = self.replicas.pop(best.target)
+        return best
+
+    async def wait_for_replica(self, call: Call) -> None:
+        """Return once a replica is ready. Raises: Refusal."""
+        if self._waiting >= self.route.max_queue:
+            raise Refusal(503, f"no replica is ready, and {self._waiting} requests are waiting already (max_queue)")
+        if not self._waiting and not self.replicas:
+            self._wake()
+        self._waiting += 1
+        try:
+            async with asyncio.timeout(call.began + self.route.wait_seconds - time.monotonic()):
+                while not any(replica.is_ready for replica in self.replicas.values()):
+                    if self.route.is_stopped:
+                        raise Refusal(503, "the endpoint is stopped")
+                    self._changed.clear()
+                    await self._changed.wait()
+        except TimeoutError:
+            seconds = self.route.wait_seconds
+            raise Refusal(503, f"no replica became ready within {seconds:g} s: see `orch job status`") from None
+        finally:
+            self._waiting -= 1
+
+    # --- measurements ------------------------------------------------------------------------------------------------
+
+    def begin(self, call: Call) -> None:
+        self._count_busy_time()
+        self.calls.add(call)
+
+    def end(self, call: Call) -> None:
+        self._count_busy_time()
+        self.calls.remove(call)
+        self._requests += 1
+        self._errors += call.status >= 500 or call.has_broken_off
+        if call.status:
+            self._latencies[bisect_left(LATENCY_BOUNDS, call.latency)] += 1
+            self._latency_seconds += call.latency
+
+    def _count_busy_time(self) -> None:
+        now = time.monotonic()
+        self._busy_seconds += len(self.calls) * (now - self._counted_at)
+        self._counted_at = now
+
+    def _reset_counts(self) -> None:
+        self._requests = self._errors = 0
+        self._busy_seconds = self._latency_seconds = 0.0
+        self._latencies: Counter[int] = Counter()
+
+    def take_load(self) -> Load | None:
+        """The load since the last call; None without any request."""
+        if not (self.calls or self._requests):
+            return None
+        self._count_busy_time()
+        load = Load(
+            open=len(self.calls) - self._waiting,
+            waiting=self._waiting,
+            busy_seconds=self._busy_seconds,
+            requests=self._requests,
+            errors=self._errors,
+            latencies=dict(self._latencies),
+            latency_seconds=self._latency_seconds,
+        )
+        self._reset_counts()
+        return load

@@ -1,0 +1,88 @@
+"""What a server and its ingress send each other on a local socket. An ingress may be of the previous release."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, TypeAlias
+
+from msgspec import msgpack
+
+from orch.model.endpoint_load import LoadReport
+from orch.model.record import Record
+
+SOCKET: Final = "control.sock"
+ERRORS: Final = "errors.log"
+"""The process's stderr. Both files are in `Config.directory`."""
+
+
+class Config(Record, tag=True):
+    """The settings of an ingress process, and its first message. Other settings need another process."""
+
+    directory: str
+    host: str
+    port: int
+    version: str = ""
+    needs_token: bool = False
+    cert_file: str = ""
+    key_file: str = ""
+    client_ca_file: str = ""
+    """If set, callers need a certificate of this CA."""
+
+
+class Target(Record):
+    """The relay of a replica."""
+
+    host: str
+    port: int
+    key: bytes
+
+
+class Route(Record):
+    """An endpoint. `digests` are those of its tokens."""
+
+    path: str
+    max_queue: int
+    max_request_bytes: int
+    wait_seconds: float
+    is_stopped: bool = False
+    targets: tuple[Target, ...] = ()
+    digests: frozenset[str] = frozenset()
+
+
+class Update(Record, tag=True):
+    """The routes that have changed. With `is_whole`, all other routes are removed."""
+
+    routes: tuple[Route, ...] = ()
+    removed: tuple[str, ...] = ()
+    is_whole: bool = False
+
+
+class Retire(Record, tag=True):
+    """Release the ports, finish the open requests, and exit."""
+
+
+class Done(Record, tag=True):
+    """The response to `Update` and to `Retire`."""
+
+
+class Measured(Record, tag=True):
+    """Sent every second, and at once when a request finds its endpoint asleep."""
+
+    report: LoadReport
+
+
+Message: TypeAlias = Config | Update | Retire | Done | Measured
+_DECODER: Final[msgpack.Decoder[Message]] = msgpack.Decoder(Message)
+
+
+def send(writer: asyncio.StreamWriter, message: Message) -> None:
+    data = msgpack.encode(message)
+    writer.write(len(data).to_bytes(4) + data)
+
+
+async def receive(reader: asyncio.StreamReader) -> Message:
+    """Raises: OSError once the peer has gone."""
+    try:
+        return _DECODER.decode(await reader.readexactly(int.from_bytes(await reader.readexactly(4))))
+    except asyncio.IncompleteReadError:
+        raise ConnectionResetError("the connection has closed") from None

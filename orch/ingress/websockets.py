@@ -1,0 +1,88 @@
+"""A WebSocket. After the handshake, bytes pass unparsed, so any extension and any size of message works."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+from contextlib import closing, suppress
+from typing import Final, final
+
+from aiohttp import web
+from multidict import CIMultiDict
+
+from orch.ingress.connections import Connection
+from orch.ingress.endpoint import Call
+from orch.ingress.refusal import no_response
+from orch.ingress.relays import MAX_HEADER_BYTES, Replica
+from orch.runtime.relay.pipe import Pipe
+
+REJECTED_SECONDS: Final = 10.0
+"""How long a replica that has rejected the handshake may send the reason."""
+_STATUS: Final = re.compile(rb"HTTP/1\.\d ([1-5]\d\d)")
+_CONNECTION: Final = re.compile(rb"\r\nconnection:[^\r]*", re.IGNORECASE)
+
+
+def is_websocket(request: web.BaseRequest) -> bool:
+    return (
+        request.headers.get("Upgrade", "").lower() == "websocket"
+        and request.method == "GET"
+        and not request.body_exists
+    )
+
+
+@final
+class Tunnel:
+    """Has the interface of `forwarding.Exchange`."""
+
+    def __init__(self, caller: Connection, path: str, headers: CIMultiDict[str], call: Call) -> None:
+        self._caller, self._call = caller, call
+        lines = [f"GET {path} HTTP/1.1", "Connection: Upgrade", "Upgrade: websocket"]
+        lines += [f"{name}: {value}" for name, value in headers.items()]
+        self._handshake = "\r\n".join((*lines, "", "")).encode(errors="surrogateescape")
+        self._has_head = asyncio.Event()
+        self._is_closed = asyncio.Event()
+
+    async def send(self, replica: Replica) -> web.StreamResponse:
+        """Returns when either side has closed. Raises: NotSent, Refusal."""
+        with closing(await replica.connect()) as program:
+            program.set_protocol(_Head(lambda received: self._join(program, received)))
+            program.write(self._handshake)
+            await self._has_head.wait()
+            if not self._call.status:
+                raise no_response()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None if self._call.status == 101 else REJECTED_SECONDS):
+                    await self._is_closed.wait()
+        self._caller.close()
+        return web.StreamResponse()  # aiohttp needs a response, but writes none to a closing connection
+
+    def _join(self, program: asyncio.Transport, received: bytes) -> None:
+        """After a rejection, the caller's further bytes go nowhere: a next request would have its token."""
+        self._has_head.set()
+        head, gap, rest = received.partition(b"\r\n\r\n")
+        if not (gap and (status := _STATUS.match(head))):
+            return
+        self._call.responds(int(status[1]))
+        is_accepted = self._call.status == 101
+        program.set_protocol(Pipe(self._caller.transport, self._is_closed.set))
+        self._caller.divert(Pipe(program), is_heard=is_accepted)
+        head = head if is_accepted else _CONNECTION.sub(b"", head) + b"\r\nConnection: close"
+        self._caller.transport.write(head + gap + rest)
+
+
+@final
+class _Head(asyncio.Protocol):
+    """Calls back with all that has arrived, once that includes the response's head, or never will."""
+
+    def __init__(self, on_head: Callable[[bytes], None]) -> None:
+        self._on_head = on_head
+        self._received = b""
+
+    def data_received(self, data: bytes) -> None:
+        self._received += data
+        if b"\r\n\r\n" in self._received or len(self._received) > MAX_HEADER_BYTES:
+            self._on_head(self._received)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._on_head(b"")

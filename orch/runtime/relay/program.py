@@ -1,0 +1,104 @@
+"""The relay's view of the replica's program: whether the program is ready, and connections to its port."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import socket
+import time
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
+from typing import Final, final
+
+CHECK_INTERVAL: Final = 5.0
+CHECK_TIMEOUT: Final = 10.0
+FAILURES: Final = 3
+"""A ready program counts as not ready after so many failed checks in a row."""
+FASTEST_POLL: Final = 0.02
+SLOWEST_POLL: Final = 0.25
+CONNECT_RETRY: Final = 0.05
+_PASSING: Final = re.compile(rb"HTTP/1\.\d [23]\d\d")
+
+
+@final
+class Program:
+    """`on_change` is called when `is_ready` has changed."""
+
+    def __init__(self, addresses: Sequence[str], port: int, check: str, on_change: Callable[[], None]) -> None:
+        self.is_ready = False
+        self._addresses = list(addresses)
+        self._port = port
+        self._check = check
+        self._on_change = on_change
+        self._connecting = asyncio.Lock()
+        self._checking: asyncio.Task[None] | None = None
+
+    def open(self) -> None:
+        """Check the program from now on."""
+        self._checking = self._checking or asyncio.create_task(self._keep_checking())
+
+    def pause(self) -> None:
+        """The program is not ready until `open` and a passing check."""
+        if self._checking is not None:
+            self._checking.cancel()
+        self._checking = None
+        self._set_ready(False)
+
+    def _set_ready(self, is_ready: bool) -> None:
+        if is_ready != self.is_ready:
+            self.is_ready = is_ready
+            self._on_change()
+
+    async def connect(self) -> socket.socket | None:
+        """None if the program is not ready. Connections open one by one, so that a full backlog resets none."""
+        async with self._connecting:
+            connection = await self._dial() if self.is_ready else None
+        if connection is None and self.is_ready:
+            self.pause()
+            self.open()
+        return connection
+
+    async def _dial(self) -> socket.socket | None:
+        """None if nothing listens. At a full backlog, a new attempt comes sooner than the kernel's retransmission."""
+        for address in self._addresses:
+            with suppress(OSError):
+                while (connection := await self._attempt(address)) is None:
+                    pass
+                self._addresses = list(dict.fromkeys((address, *self._addresses)))
+                return connection
+        return None
+
+    async def _attempt(self, address: str) -> socket.socket | None:
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        with socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP) as connection, suppress(TimeoutError):
+            connection.setblocking(False)
+            async with asyncio.timeout(CONNECT_RETRY):
+                await asyncio.get_running_loop().sock_connect(connection, (address, self._port))
+            if connection.getsockname() != connection.getpeername():  # a socket can connect to itself on a free port
+                return connection.dup()
+        return None
+
+    async def _keep_checking(self) -> None:
+        began, failures = time.monotonic(), 0
+        while True:
+            failures = 0 if await self._passes() else failures + 1
+            self._set_ready(not failures or (self.is_ready and failures < FAILURES))
+            poll = min(max((time.monotonic() - began) / 50, FASTEST_POLL), SLOWEST_POLL)
+            await asyncio.sleep(poll if failures else CHECK_INTERVAL)
+
+    async def _passes(self) -> bool:
+        passes = False
+        with suppress(OSError, ValueError):
+            async with asyncio.timeout(CHECK_TIMEOUT):
+                if (connection := await self._dial()) is None:
+                    return False
+                reader, writer = await asyncio.open_connection(sock=connection)
+                with closing(writer):
+                    if not self._check:
+                        return True
+                    writer.write(f"GET {self._check} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n".encode())
+                    passes = bool(_PASSING.match(await reader.readline()))
+                    async with asyncio.timeout(SLOWEST_POLL):  # or the program would log a broken pipe
+                        while await reader.read(1 << 16):
+                            pass
+        return passes

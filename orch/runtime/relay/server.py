@@ -1,0 +1,136 @@
+"""Serves the orders of `wire`."""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, cast, final
+
+from orch.runtime.relay.pipe import Pipe
+from orch.runtime.relay.program import Program
+from orch.runtime.relay.wire import GREETING_BYTES, HALF, HEARTBEAT_SECONDS, Order, Settings, State
+
+BACKLOG: Final = 4096
+GREETING_SECONDS: Final = 10.0
+MAX_STRANGERS: Final = 8192
+"""Connections that have not sent the key yet. The oldest gives way."""
+
+
+@final
+class Relay:
+    """One replica's relay. It is paused until the node agent opens it."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.key = bytes.fromhex(settings["key"])
+        self.strangers: dict[asyncio.Transport, None] = {}
+        self._settings = settings
+        self._program = Program(settings["addresses"], settings["port"], settings["check"], self._announce)
+        self._watchers: set[asyncio.Transport] = set()
+        self._connections: dict[asyncio.Transport, asyncio.Task[None]] = {}
+        self._has_quit = asyncio.Event()
+
+    async def run(self) -> None:
+        """Serve until `QUIT`, or until the allocation's directory is gone."""
+        listener = socket.socket(fileno=self._settings["listener"])
+        server = await asyncio.get_running_loop().create_server(lambda: _Caller(self), sock=listener, backlog=BACKLOG)
+        try:
+            while not self._has_quit.is_set() and (self._program.is_ready or self._has_directory()):
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._has_quit.wait(), HEARTBEAT_SECONDS)
+                self._announce()
+        finally:
+            server.close()
+            self._program.pause()
+            for transport in (*self.strangers, *self._watchers, *self._connections):
+                transport.close()
+
+    def _has_directory(self) -> bool:
+        return Path(self._settings["directory"]).exists()
+
+    def _state(self) -> State:
+        return State.READY if self._program.is_ready else State.BUSY if self._connections else State.IDLE
+
+    def _announce(self) -> None:
+        for watcher in self._watchers:
+            watcher.write(bytes([self._state()]))
+
+    def _respond(self, caller: asyncio.Transport, state: State) -> None:
+        caller.write(self.key[HALF:] + bytes([state]))
+
+    def obey(self, caller: asyncio.Transport, order: int) -> None:
+        """The caller has sent the key."""
+        if order == Order.CONNECT:
+            self._connections[caller] = asyncio.create_task(self._connect(caller))
+            return
+        actions: dict[int, Callable[[], None]] = {
+            Order.WATCH: lambda: self._watchers.add(caller),
+            Order.OPEN: self._program.open,
+            Order.PAUSE: self._program.pause,
+            Order.QUIT: self._has_quit.set,
+        }
+        if order in actions:
+            actions[order]()
+            self._respond(caller, self._state())
+        if order != Order.WATCH:
+            caller.close()
+
+    async def _connect(self, caller: asyncio.Transport) -> None:
+        connection = await self._program.connect()
+        if connection is None:
+            self._respond(caller, State.BUSY)
+            caller.close()
+            return
+        program, _ = await asyncio.get_running_loop().create_connection(lambda: Pipe(caller), sock=connection)
+        if caller.is_closing():
+            program.close()
+            return
+        caller.set_protocol(Pipe(program, lambda: self.forget(caller)))
+        self._respond(caller, State.READY)
+
+    def forget(self, caller: asyncio.Transport) -> None:
+        """The caller's connection has closed."""
+        self.strangers.pop(caller, None)
+        self._watchers.discard(caller)
+        if connecting := self._connections.pop(caller, None):
+            connecting.cancel()
+
+
+@final
+class _Caller(asyncio.Protocol):
+    """Reads the greeting."""
+
+    def __init__(self, relay: Relay) -> None:
+        self._relay = relay
+        self._received = b""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._deadline = asyncio.get_running_loop().call_later(GREETING_SECONDS, self._transport.abort)
+        strangers = self._relay.strangers
+        if len(strangers) >= MAX_STRANGERS:
+            oldest = next(iter(strangers))
+            del strangers[oldest]
+            oldest.abort()
+        strangers[self._transport] = None
+
+    def data_received(self, data: bytes) -> None:
+        self._received += data
+        if len(self._received) < GREETING_BYTES:
+            return
+        if len(self._received) > GREETING_BYTES or not hmac.compare_digest(
+            self._received[:HALF], self._relay.key[:HALF]
+        ):
+            self._transport.abort()
+            return
+        self._deadline.cancel()
+        self._relay.strangers.pop(self._transport, None)
+        self._relay.obey(self._transport, self._received[HALF])
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._deadline.cancel()
+        self._relay.forget(self._transport)

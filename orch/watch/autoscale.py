@@ -1,0 +1,117 @@
+"""Turns the reports of the ingresses into the counts of endpoints.
+
+An endpoint grows at once to the count that its recent concurrency needs. It shrinks to the highest count that was
+needed within its `idle_timeout`, and only by time that the reports of all ingresses cover.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple, final
+
+from orch.model.endpoint_load import LoadReport
+from orch.model.job import Job
+from orch.model.job_options import Endpoint
+from orch.model.job_releases import releases_of
+from orch.model.values import SECOND
+from orch.state.snapshot import Snapshot
+from orch.watch.rollout import is_healthy, lacks_health
+
+WINDOW: Final = 10 * SECOND
+"""The time over which concurrency is averaged."""
+TOLERANCE: Final = 0.02
+"""Of a replica. Without a tolerance, a load of exactly `concurrency` would add a replica by a rounding error."""
+
+
+class Replicas(NamedTuple):
+    """`is_starting`: a placed replica has no health result yet, or a new release has no verdict yet."""
+
+    wanted: int
+    healthy: int = 0
+    is_starting: bool = False
+
+
+def replicas_of(state: Snapshot, job: Job) -> Replicas:
+    """What the state says about an endpoint's replicas."""
+    key, wanted = (job.namespace, job.id), 0 if job.stop else job.task_groups[0].count
+    allocs = state.allocs_by_job(*key, any_create_index=False) if state.live_alloc_count(*key) else ()
+    live = [alloc for alloc in allocs if not alloc.is_terminal]
+    is_starting = any(map(lacks_health, live)) or state.job_hold(*key) is not None
+    if wanted and not is_starting and (deployment := state.latest_deployment(*key)) and deployment.is_active:
+        is_starting = not releases_of(job, state.job_versions(*key))[0].is_stable
+    return Replicas(wanted, sum(map(is_healthy, live)), is_starting)
+
+
+class _Sample(NamedTuple):
+    time: int
+    seconds: float
+    busy_seconds: float
+
+
+@dataclass
+class _Demand:
+    """`needed_at` has the last time at which each count was needed."""
+
+    samples: dict[int, deque[_Sample]] = field(default_factory=dict)
+    needed_at: dict[int, int] = field(default_factory=dict)
+    seen: Replicas = field(default_factory=lambda: Replicas(0))
+
+    def concurrency(self, window: int, now: int) -> float | None:
+        """The sum of each ingress's average; None without any request."""
+        averages = []
+        for samples in self.samples.values():
+            if recent := [sample for sample in samples if sample.time > now - window]:
+                seconds = max(sum(sample.seconds for sample in recent), window / SECOND)
+                averages.append(sum(sample.busy_seconds for sample in recent) / seconds)
+        return sum(averages) if averages else None
+
+
+@final
+class Autoscaler:
+    """Every server follows all reports, so a new leader continues where the old leader was. `now` is monotonic."""
+
+    def __init__(self) -> None:
+        self._demands: dict[str, _Demand] = {}
+        self._numbers: dict[int, int] = {}
+        self._heard_at: dict[int, int] = {}
+        self._gap_at = 0
+        """When a report last showed that an earlier report is missing."""
+
+    def hear(self, report: LoadReport, *, now: int) -> None:
+        if self._numbers.get(report.server) != report.number - 1:
+            self._gap_at = now
+        self._numbers[report.server], self._heard_at[report.server] = report.number, now
+        for path, load in report.loads.items():
+            demand = self._demands.setdefault(path, _Demand())
+            demand.needed_at[1] = now
+            samples = demand.samples.setdefault(report.server, deque())
+            samples.append(_Sample(now, report.seconds, load.busy_seconds))
+            while samples[0].time <= now - WINDOW:
+                samples.popleft()
+
+    def heard_at(self, server: int) -> int:
+        """The time of the server's last report; 0 without any."""
+        return self._heard_at.get(server, 0)
+
+    def keep_only(self, paths: Collection[str]) -> None:
+        self._demands = {path: demand for path, demand in self._demands.items() if path in paths}
+
+    def count(self, path: str, endpoint: Endpoint, replicas: Replicas, servers: Iterable[int], *, now: int) -> int:
+        """The count that the endpoint should have. `servers` are all those that may have an ingress."""
+        demand = self._demands.get(path) or self._demands.setdefault(path, _Demand())
+        concurrency = demand.concurrency(min(WINDOW, endpoint.idle_timeout), now)
+        needed = 0 if concurrency is None else max(math.ceil(concurrency / endpoint.concurrency - TOLERANCE), 1)
+        needed = endpoint.nearest_count(needed)
+        demand.needed_at[needed] = now
+        if replicas.wanted > demand.seen.wanted or replicas.healthy > demand.seen.healthy:
+            demand.needed_at[replicas.wanted] = now  # a new replica gets a whole idle time
+        demand.seen = replicas
+        if needed >= replicas.wanted:
+            return needed
+        since = min(map(self.heard_at, servers)) - endpoint.idle_timeout
+        if replicas.is_starting or self._gap_at > since:
+            return replicas.wanted
+        return min(max(count for count, time in demand.needed_at.items() if time > since), replicas.wanted)
