@@ -44,10 +44,13 @@ if TYPE_CHECKING:
     from orch.sdk import submit as submit
     from orch.sdk import submit_async as submit_async
     from orch.sdk.current_data import data as data
+    from orch.sdk.endpoints import EndpointHandle as EndpointHandle
+    from orch.sdk.endpoints import endpoint as endpoint
     from orch.sdk.functions import function as function
     from orch.sdk.results import RemoteError as RemoteError
     from orch.sdk.runs import run_command as run_command
     from orch.sdk.runs import run_script as run_script
+    from orch.sdk.serving import serve as serve
     from orch.spec.builders import Artifact as Artifact
     from orch.spec.builders import Check as Check
     from orch.spec.builders import Constraint as Constraint
@@ -98,6 +101,9 @@ _HOMES: Final = {
     "TLS": "orch.client.base",
     "connect": "orch.sdk",
     "data": "orch.sdk.current_data",
+    "EndpointHandle": "orch.sdk.endpoints",
+    "endpoint": "orch.sdk.endpoints",
+    "serve": "orch.sdk.serving",
     "function": "orch.sdk.functions",
     "run_command": "orch.sdk.runs",
     "run_script": "orch.sdk.runs",
@@ -123,6 +129,7 @@ __all__ = [
     "Constraint",
     "Device",
     "Driver",
+    "EndpointHandle",
     "Forbidden",
     "Group",
     "HTTPCheck",
@@ -146,6 +153,7 @@ __all__ = [
     "connect",
     "data",
     "docker",
+    "endpoint",
     "exec",
     "function",
     "job",
@@ -153,6 +161,7 @@ __all__ = [
     "run_command",
     "run_script",
     "save_complete",
+    "serve",
     "submit",
     "submit_async",
 ]

@@ -64,7 +64,7 @@ _SHARED_GROUPS = {
     "docker": (
         "tests/drivers/", "tests/hosts/test_forwarding.py", "tests/platform/", "tests/runtime/consul/test_mesh.py",
         "tests/runtime/csi/", "tests/runtime/networking/", "tests/runtime/test_", "tests/pools/",
-        "tests/compat/test_programs.py",
+        "tests/compat/test_programs.py", "tests/serving/test_endpoints.py", "tests/serving/test_serve.py",
     ),
 }  # fmt: skip
 """The tests that start a Ray cluster, and those that use a container daemon or the host's bridge."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final, final
 
@@ -19,6 +19,7 @@ from orch.model.endpoints import endpoint_path
 from orch.model.errors import JobModified, SystemFailure, UserError
 from orch.model.job import Job
 from orch.model.values import SECOND
+from orch.options.server import ACL_ENABLED, INGRESS_CERT_FILE, TLS_HTTP
 from orch.raft.membership import members
 from orch.requests.endpoints import find_endpoint
 from orch.requests.scaling import ScaleJob
@@ -125,17 +126,17 @@ class EndpointWatch:
 
     # --- for the API -------------------------------------------------------------------------------------------------
 
-    def describe(self, query: EndpointQuery, *, needs_token: bool) -> list[EndpointStatus]:
+    def describe(self, query: EndpointQuery, options: Mapping[str, object]) -> list[EndpointStatus]:
         """Only the leader knows of a rejected scaling. Raises: NotFound."""
         state = self._replica.store.snapshot()
         if query.name:
-            status = self._status(find_endpoint(state, query.namespace, query.name), needs_token)
+            status = self._status(find_endpoint(state, query.namespace, query.name), options)
             traffic = self._traffic_of(endpoint_path(query.namespace, query.name))
             return [replace(status, step=STEP, points=traffic.points(now=self._clock.now()))]
         jobs = sorted(state.endpoints(), key=lambda job: (job.namespace, job.id))
-        return [self._status(job, needs_token) for job in jobs if query.namespace in ("", job.namespace)]
+        return [self._status(job, options) for job in jobs if query.namespace in ("", job.namespace)]
 
-    def _status(self, job: Job, needs_token: bool) -> EndpointStatus:
+    def _status(self, job: Job, options: Mapping[str, object]) -> EndpointStatus:
         assert job.endpoint is not None, "the caller has found an endpoint"
         path, replicas = endpoint_path(job.namespace, job.id), replicas_of(self._replica.store.snapshot(), job)
         reports = [self.reports[server] for server in self.servers if self._is_heard(server)]
@@ -146,7 +147,8 @@ class EndpointWatch:
             name=job.id,
             state="stopped" if job.stop else awake if replicas.wanted else "sleeping",
             urls=tuple(dict.fromkeys(report.url + path for report in reports if report.url)),
-            needs_token=needs_token,
+            needs_token=ACL_ENABLED.of(options),
+            has_cluster_certificate=TLS_HTTP.of(options) and not INGRESS_CERT_FILE.text(options),
             check=job.endpoint.check,
             min_replicas=job.endpoint.min_replicas,
             max_replicas=job.endpoint.max_replicas,

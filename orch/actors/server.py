@@ -287,7 +287,7 @@ class Server:
         yield to_server.CACHED_BYTES.bind(lambda which: self._leading.caches.usage(which))
         yield to_server.MEASURE_OVERFLOW.bind(self.multiregion.measure)
         yield to_server.REPORT_LOAD.bind(self.endpoints.hear)
-        yield to_server.ENDPOINTS.bind(lambda query: self.endpoints.describe(query, needs_token=is_on(self.settings)))
+        yield to_server.ENDPOINTS.bind(lambda query: self.endpoints.describe(query, self.settings))
         yield to_server.VALIDATE_JOB.bind(self._validate)
         yield to_server.FACTS.bind(self._facts)
         yield to_server.READ_LOG.bind(read_log)

@@ -1,4 +1,4 @@
-"""The flags of `orch run` and `orch shell`, which follow from a run's declared settings."""
+"""The flags of `orch run`, `orch shell` and `orch serve`, which follow from a run's declared settings."""
 
 from __future__ import annotations
 
@@ -21,24 +21,25 @@ def _flag(about: About) -> Flag:
     return Flag(name, help, _DEFAULTS.get(about.syntax, ()), placeholder, is_leading=about.is_leading)
 
 
-_SETTINGS: Final = {
-    name: (_flag(about), about.syntax) for name, about in described(ProgramSettings).items() if about.flag
-}
+def flags_of(settings: type) -> dict[str, tuple[Flag, Syntax]]:
+    """The flags of the declared settings, by the settings' names."""
+    return {name: (_flag(about), about.syntax) for name, about in described(settings).items() if about.flag}
+
+
+_SETTINGS: Final = flags_of(ProgramSettings)
+RDMA: Final = Flag("rdma", "Give each node's task the InfiniBand adapters.", is_leading=True)
 ARRAY_FLAGS: Final = tuple(_SETTINGS[name][0] for name in ArraySettings.__annotations__)
-RUN_FLAGS: Final = (
-    *(flag for flag, _ in _SETTINGS.values() if flag not in ARRAY_FLAGS),
-    Flag("rdma", "Give each node's task the InfiniBand adapters.", is_leading=True),
-)
+RUN_FLAGS: Final = (*(flag for flag, _ in _SETTINGS.values() if flag not in ARRAY_FLAGS), RDMA)
 
 
-def settings_of(call: Call) -> ProgramSettings:
+def settings_of(call: Call, flags: Mapping[str, tuple[Flag, Syntax]] = _SETTINGS) -> ProgramSettings:
     """The settings that the given flags stand for, on the command's cluster. Raises: Failure."""
     from orch.sdk.cluster import Cluster
     from orch.spec.builders import Device
 
-    given = {name: _value(call, flag.name, syntax) for name, (flag, syntax) in _SETTINGS.items() if call.has(flag.name)}
+    given = {name: _value(call, flag.name, syntax) for name, (flag, syntax) in flags.items() if call.has(flag.name)}
     settings = cast(ProgramSettings, given)
-    if call.text("resume"):
+    if given.get("resume"):
         settings["resume"] = _earlier_run(call, call.text("resume"), "resume from")
     if call.has("after"):
         settings["after"] = [_earlier_run(call, prefix, "wait for") for prefix in call.texts("after")]

@@ -52,6 +52,8 @@ OWN: Final = (
     "job stacks",
     "eval explain",
     "shell",
+    "serve",
+    "endpoint",
     "alloc port-forward",
 )
 """Commands that Nomad does not have. Help omits them when the program is invoked as `nomad`."""
@@ -77,6 +79,7 @@ COMMANDS: Final[dict[str, Entry]] = {
     "sim": Entry("sim:sim", "Run the deterministic fault simulator"),
     "completion": Entry("completion:completion", "Print the shell setup for tab completion"),
     "run": Entry("script_run:run", "Run a job file, a Python script or a command"),
+    "serve": Entry("serving:serve", "Serve a model or any HTTP program at a lasting URL"),
     "shell": Entry("shell:shell", "Open a shell on the cluster, with GPUs if asked"),
     "stop": Entry("job_stop:stop", "Stop jobs and their allocations"),
     "start": Entry("job_stop:start", "Bring stopped jobs back"),
@@ -195,6 +198,11 @@ COMMANDS: Final[dict[str, Entry]] = {
     "data share": Entry("named_data:share", "Let another team read a name"),
     "data show": Entry("named_data:show", "Show the versions of a name, or one version"),
     "data tag": Entry("named_data:tag", "Point a tag at a version"),
+    "endpoint": _group("Inspect served endpoints, and manage their tokens"),
+    "endpoint list": Entry("serving:list_all", "List endpoints, with their URLs"),
+    "endpoint revoke": Entry("serving:revoke", "Delete a token of an endpoint"),
+    "endpoint status": Entry("serving:status", "Show an endpoint's URLs, requests and tokens"),
+    "endpoint token": Entry("serving:token", "Create a token that can only call one endpoint"),
     "webhook": _group("Manage the webhooks that jobs notify"),
     "webhook apply": Entry("webhooks:apply", "Create or change a webhook"),
     "webhook delete": Entry("webhooks:delete", "Delete a webhook"),

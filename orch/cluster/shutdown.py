@@ -11,6 +11,7 @@ from orch.actors import supervisor
 from orch.actors.messages import LeaveHost
 from orch.actors.protocols import to_node, to_server
 from orch.agent.dedicated import Board
+from orch.agent.host_calls import last_line
 from orch.agent.ledger.attach import close_ledgers
 from orch.agent.ledger.groups import remove_stale
 from orch.agent.ray_launcher import STOP_SECONDS, host_named, stop_tasks_of
@@ -49,11 +50,13 @@ def down(*, stop_tasks: bool = False, progress: Callable[[str], None] = log.info
 
 
 def _stop_ingress(server: str, progress: Callable[[str], None]) -> None:
+    import ray
+
     try:
         with suppress(NotFound):  # a server of a release without endpoints
             call_actor(server, to_server.STOP_INGRESS, None, timeout=INGRESS_SECONDS)
-    except OrchError as error:
-        progress(f"if {server} has an ingress, that process stays for an hour: {error}")
+    except (OrchError, ValueError, ray.exceptions.RayError) as error:
+        progress(f"if {server} has an ingress, that process stays for an hour: {last_line(error)}")
 
 
 def leave(label: str, how: LeaveHost, *, progress: Callable[[str], None] = log.info) -> str:

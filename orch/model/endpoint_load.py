@@ -77,6 +77,8 @@ class EndpointStatus(Record, omit_defaults=False):
     state: str
     urls: tuple[str, ...] = msgspec.field(name="URLs")
     needs_token: bool
+    has_cluster_certificate: bool
+    """Whether callers verify the ingress with the CA of the API."""
     check: str
     min_replicas: int
     max_replicas: int

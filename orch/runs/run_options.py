@@ -49,10 +49,14 @@ class PreparedRun(NamedTuple):
     secrets: Mapping[str, str]
     earlier_id: str
     generation: str
+    release: str = ""
 
 
 class RunOptions:
     """Checked settings. `job` and `task` are those that `orch.Job` and `orch.Task` receive."""
+
+    release = ""
+    """Names the upload and the secrets, if the job keeps its ID through several uploads."""
 
     def __init__(self, settings: RunSettings, *, declared: type = RunSettings) -> None:
         """Raises: TypeError for a wrong setting, so that it is reported where it is written."""
@@ -102,6 +106,17 @@ class RunOptions:
     def _data(self) -> DataSettings:
         return DataSettings.of(self.settings, self.root)
 
+    def _job_id(self, program: str) -> str:
+        return new_job_id(self.settings.get("name"), program)
+
+    def _kind_of_job(self) -> dict[str, Any]:
+        """The keywords of `orch.Job` that tell a run from an endpoint."""
+        return {"type": "batch"}
+
+    def _kind_of_group(self) -> dict[str, Any]:
+        """The same for `orch.Group`."""
+        return {"reschedule": {"attempts": 0, "unlimited": False}}
+
     def _job(
         self,
         job_id: str,
@@ -119,10 +134,10 @@ class RunOptions:
             ports=self._ports(),
             network_mode=self._network_mode or None,
             restart={"attempts": self.settings.get("retries", 0), "mode": "fail", "delay": "1s", "interval": "8760h"},
-            reschedule={"attempts": 0, "unlimited": False},
             ephemeral_disk=None if disk is None else {"size": disk},
             max_run_duration=self.settings.get("time_limit"),
             volume={f"volume{at}": block for at, block in enumerate(volumes)} or None,
+            **self._kind_of_group(),
         )
         meta = {
             **self.job.get("meta", {}),
@@ -132,7 +147,7 @@ class RunOptions:
         settings = {**self.job, "meta": meta or None, "nodes": self.gang_size or None}
         if (within := settings.get("gang_within")) and "${" not in within:  # a shell would expand the braces
             settings["gang_within"] = f"${{{within}}}"
-        return builders.Job(job_id, group, type="batch", **settings)
+        return builders.Job(job_id, group, **self._kind_of_job(), **settings)
 
     def _task(self, job_id: str, volumes: int, kept: Mapping[str, object]) -> builders.Task:
         arguments = [f"${{NOMAD_TASK_DIR}}/lib/{PACKAGE}/entry.py", "run"]
@@ -150,7 +165,7 @@ class RunOptions:
         settings["env"] = {"PYTHONUNBUFFERED": "1", **(settings.get("env") or {}), **secret_env}
         if kill_signal := settings.get("kill_signal"):
             settings["env"][KILL_SIGNAL] = kill_signal
-        secret = builders.Block(Name=SECRET_BLOCK, Provider="nomad", Path=variable_path(job_id))
+        secret = builders.Block(Name=SECRET_BLOCK, Provider="nomad", Path=variable_path(job_id, self.release))
         mounts = [
             {"volume": f"volume{at}", "destination": volume.destination, "read_only": volume.read_only}
             for at, volume in enumerate(self._volumes[:volumes])
@@ -264,16 +279,24 @@ class RunOptions:
         repository = git_directory(self.root, git, tree) if git else {}
         entries = {**entries, **environment.packages.outside, **repository, **saving}
         files_to_send = upload.Upload(plan, entries, tree, shown_as or command_line(plan, name))
-        job_id = new_job_id(self.settings.get("name"), name)
+        job_id = self._job_id(name)
         meta = {CALLS_KEY: str(plan["calls"])} if "calls" in plan else {}
         if git:
             meta[COMMIT_KEY] = git.label
-        job = self._job(job_id, plan.get("workers", 1), {**meta, INPUT_KEY: "manifest"}, volumes, kept)
+        job = self._job(job_id, plan.get("workers", 1), {**meta, INPUT_KEY: self.release or "manifest"}, volumes, kept)
         document = {**job.to_json()["Job"], "Namespace": namespace, "Name": self.settings.get("name") or job_id}
         if has_packages(plan):
             document["TaskGroups"][0]["Tasks"][0]["Env"][HAS_PACKAGES] = "1"
         if environment.constraints:
             document["Constraints"] = [*(document.get("Constraints") or ()), *environment.constraints]
         return PreparedRun(
-            client, (namespace, job_id), job, document, files_to_send, secrets, self._earlier_id, generation
+            client,
+            (namespace, job_id),
+            job,
+            document,
+            files_to_send,
+            secrets,
+            self._earlier_id,
+            generation,
+            self.release,
         )

@@ -28,7 +28,7 @@ from orch.runs import regions, retries, threads
 from orch.sdk import results
 from orch.sdk.call_results import CallResults, R
 from orch.sdk.item_results import Item
-from orch.sdk.logs import Source, follow_logs, read_chunks, read_lines, stderr_tail
+from orch.sdk.logs import Source, follow_logs, log_tail, read_chunks, read_lines
 from orch.sdk.progress import GOALS, Progress, failing_task, last_error, status_of, why_unplaced
 from orch.sdk.submission import submit_job
 from orch.sdk.sweeps import CallCounts, Sweep, memory_in_mib, work_of
@@ -311,7 +311,7 @@ class JobHandle(CallResults[R]):
         if (alloc := progress.culprit) is None:
             return ""
         error, task = last_error(alloc), failing_task(alloc) or next(iter(alloc["TaskStates"] or ()), "")
-        tail = stderr_tail(self.client, (alloc["ID"], task)) if task else ""
+        tail = log_tail(self.client, (alloc["ID"], task)) if task else ""
         text = f"; {alloc['Name']}: {error}" if error not in said else ""
         return f"{text}\nstderr of task {task!r} in allocation {alloc['ID'][:8]}:\n{tail}" if tail else text
 

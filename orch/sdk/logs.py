@@ -67,9 +67,9 @@ def follow_logs(
     return follow_all(discover, read, after=lambda one: (sources[one], one[1]), ended=ended)
 
 
-def stderr_tail(client: Client, source: Source) -> str:
-    """The end of a task's stderr; empty if it cannot be read."""
+def log_tail(client: Client, source: Source, kind: str = "stderr") -> str:
+    """The end of a task's log; empty if it cannot be read."""
     try:
-        return "\n".join(read_lines(client, source, "stderr", into=set(), origin="end", offset=TAIL_BYTES))
+        return "\n".join(read_lines(client, source, kind, into=set(), origin="end", offset=TAIL_BYTES))
     except OrchError:
         return ""

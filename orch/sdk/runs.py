@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Unpack
@@ -34,7 +34,7 @@ def start(
     cluster = options.settings.get("cluster")
     run = options.prepare(name, plan, entries, needed, shown_as=shown_as, connect=lambda: (cluster or current()).client)
     with _validating(run.job, is_early=run.files.is_large):
-        return _submit(run)
+        return submit_run(run)
 
 
 @contextmanager
@@ -56,12 +56,12 @@ def _validating(job: builders.Job, *, is_early: bool) -> Iterator[None]:
         raise
 
 
-def _submit(run: PreparedRun) -> JobHandle:
+def submit_run(run: PreparedRun) -> JobHandle:
     """Store a run's input and secrets, and register its job. A run that does not start leaves neither behind."""
-    client, job, _, document, files, secrets, earlier_id, generation = run
-    path, is_sent = variable_path(job[1]), False
+    client, job, _, document, files, secrets, earlier_id, generation, release = run
+    path, is_sent = variable_path(job[1], release), False
     try:
-        files.store(client, job)
+        files.store(client, job, release)
         if earlier_id:
             patiently(lambda: run_data.resume(client, job, earlier_id, generation))
         try:
@@ -74,7 +74,8 @@ def _submit(run: PreparedRun) -> JobHandle:
         is_sent = True
         return register(client, document)[0]
     except (OrchError, KeyboardInterrupt) as error:
-        if not is_sent or not isinstance(error, SystemFailure | KeyboardInterrupt):  # or the job may yet be registered
+        may_be_registered = is_sent and isinstance(error, SystemFailure | KeyboardInterrupt)
+        if not may_be_registered and not release:  # a release expires, since its job may have another in flight
             _discard(client, job, has_secrets=bool(secrets))
         raise
 
@@ -103,13 +104,19 @@ def start_script(settings: ProgramSettings, files: upload.Files, script: str | P
     """`run_script`, with further files in the upload."""
     run = arrays.prepare(settings, [str(Path(script).resolve()), *args])
     options = RunOptions.in_current_directory(run.settings)
-    root, path = options.root, Path(script).resolve()
+    path = Path(script).resolve()
+    plan: Plan = {**run.plan, "script": script_words(options.root, script, args)}
+    return start(options, path.stem, plan, {**files, **run.files}, (path,))
+
+
+def script_words(root: Path, script: str | Path, args: Sequence[str]) -> list[str]:
+    """The interpreter's arguments in the upload of `root`. Raises: BadRequest."""
+    path = Path(script).resolve()
     if not path.is_file():
         raise BadRequest(f"there is no file {script}")
     if not path.is_relative_to(root):
         raise BadRequest(f"{script} is outside the working directory {root}, which is what is uploaded")
-    plan: Plan = {**run.plan, "script": ["--", path.relative_to(root).as_posix(), *args]}
-    return start(options, path.stem, plan, {**files, **run.files}, (path,))
+    return ["--", path.relative_to(root).as_posix(), *args]
 
 
 def run_command(program: str, *args: str, **settings: Unpack[ProgramSettings]) -> JobHandle:

@@ -27,11 +27,12 @@ TOLERANCE: Final = 0.02
 
 
 class Replicas(NamedTuple):
-    """`is_starting`: a placed replica has no health result yet, or a new release has no verdict yet."""
+    """`is_starting`: a placed replica has no health result yet. `is_unproven`: a new release has no verdict yet."""
 
     wanted: int
     healthy: int = 0
     is_starting: bool = False
+    is_unproven: bool = False
 
 
 def replicas_of(state: Snapshot, job: Job) -> Replicas:
@@ -39,10 +40,10 @@ def replicas_of(state: Snapshot, job: Job) -> Replicas:
     key, wanted = (job.namespace, job.id), 0 if job.stop else job.task_groups[0].count
     allocs = state.allocs_by_job(*key, any_create_index=False) if state.live_alloc_count(*key) else ()
     live = [alloc for alloc in allocs if not alloc.is_terminal]
-    is_starting = any(map(lacks_health, live)) or state.job_hold(*key) is not None
-    if wanted and not is_starting and (deployment := state.latest_deployment(*key)) and deployment.is_active:
-        is_starting = not releases_of(job, state.job_versions(*key))[0].is_stable
-    return Replicas(wanted, sum(map(is_healthy, live)), is_starting)
+    is_unproven = state.job_hold(*key) is not None
+    if wanted and (deployment := state.latest_deployment(*key)) and deployment.is_active:
+        is_unproven = not releases_of(job, state.job_versions(*key))[0].is_stable
+    return Replicas(wanted, sum(map(is_healthy, live)), any(map(lacks_health, live)), is_unproven)
 
 
 class _Sample(NamedTuple):
@@ -104,7 +105,7 @@ class Autoscaler:
         demand = self._demands.get(path) or self._demands.setdefault(path, _Demand())
         concurrency = demand.concurrency(min(WINDOW, endpoint.idle_timeout), now)
         needed = 0 if concurrency is None else max(math.ceil(concurrency / endpoint.concurrency - TOLERANCE), 1)
-        needed = endpoint.nearest_count(needed)
+        needed = endpoint.nearest_count(max(needed, int(replicas.is_unproven)))
         demand.needed_at[needed] = now
         if replicas.wanted > demand.seen.wanted or replicas.healthy > demand.seen.healthy:
             demand.needed_at[replicas.wanted] = now  # a new replica gets a whole idle time

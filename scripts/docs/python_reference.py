@@ -12,10 +12,10 @@ import orch
 from orch.client.base import Caller
 from orch.runs.task.standin import LocalFunction
 from orch.sdk.functions import Function
-from orch.spec import run_settings
+from orch.spec import run_settings, serve_settings
 
 WIDTH: Final = 100
-WITH_METHODS: Final = ("Client", "Cluster", "Job", "JobHandle")
+WITH_METHODS: Final = ("Client", "Cluster", "EndpointHandle", "Job", "JobHandle")
 
 
 class _Source(str):
@@ -86,6 +86,7 @@ def _settings() -> Iterator[str]:
         "Code, data and environment": [run_settings.OwnSettings],
         "Only for scripts and commands": [run_settings.ArraySettings],
         "Only for functions": [run_settings.FunctionSettings, run_settings.CallSettings],
+        "Only for endpoints": [serve_settings.EndpointSettings],
         "The job": [run_settings.JobSettings],
         "Each worker or node": [run_settings.TaskSettings],
     }

@@ -118,6 +118,32 @@ def put_data_tag(ref: str, /, *, tag: str | None = None, **options: Unpack[Optio
     return Request("PUT", at("data", "tag", ref), {"tag": tag, **options}, kind="WriteResponse")
 
 
+def get_endpoint(
+    name: str, /, *, sync: bool | None = None, **options: Unpack[Options]
+) -> Request[objects.EndpointStatus]:
+    return Request("GET", at("endpoint", name), {"sync": sync, **options}, kind="EndpointStatus")
+
+
+def delete_endpoint_token(
+    name: str, token: str, /, **options: Unpack[Options]
+) -> Request[objects.EndpointTokenResponse]:
+    return Request("DELETE", at("endpoint", name, "token", token), options, kind="EndpointTokenResponse")
+
+
+def put_endpoint_token(
+    name: str, token: str, body: object, /, **options: Unpack[Options]
+) -> Request[objects.EndpointTokenResponse]:
+    return Request("PUT", at("endpoint", name, "token", token), options, kind="EndpointTokenResponse", body=body)
+
+
+def get_endpoint_tokens(name: str, /, **options: Unpack[Options]) -> Request[list[objects.EndpointTokenInfo]]:
+    return Request("GET", at("endpoint", name, "tokens"), options, kind="EndpointTokenInfo")
+
+
+def get_endpoints(**options: Unpack[Options]) -> Request[list[objects.EndpointStatus]]:
+    return Request("GET", "/v1/endpoints", options, kind="EndpointStatus")
+
+
 def get_health_job(job_id: str, /, **options: Unpack[Options]) -> Request[objects.Health]:
     return Request("GET", at("health", "job", job_id), options, kind="Health")
 
@@ -144,6 +170,10 @@ def delete_history_keep(*, job: str | None = None, **options: Unpack[Options]) -
 
 def put_history_keep(*, job: str | None = None, **options: Unpack[Options]) -> Request[objects.WriteResponse]:
     return Request("PUT", "/v1/history/keep", {"job": job, **options}, kind="WriteResponse")
+
+
+def get_ingress(**options: Unpack[Options]) -> Request[objects.IngressInfo]:
+    return Request("GET", "/v1/ingress", options, kind="IngressInfo")
 
 
 def get_metrics(

@@ -99,11 +99,11 @@ class EndpointHook(AllocHook):
             "addresses": [*LOOPBACK, context.network.address or host],
             "port": program_port(self._endpoint, context.alloc),
             "check": self._endpoint.check,
-            "directory": str(context.folders.root),
+            "directory": str(context.directories.root),
         }
 
         def start() -> None:
-            errors = context.folders.root / ".relay.log"
+            errors = context.directories.root / ".relay.log"
             start_detached("orch.runtime.relay", json.dumps(settings).encode(), errors, [listener.fileno()])
 
         with listener:

@@ -1,0 +1,157 @@
+"""`orch serve` and `orch endpoint ...`."""
+
+from __future__ import annotations
+
+import shlex
+from secrets import token_hex
+from typing import TYPE_CHECKING, Final, cast
+
+from orch.cli.command import JSON, TEMPLATE, Call, command, switch
+from orch.cli.failure import Failure
+from orch.cli.render import moment, pairs, table
+from orch.cli.run_flags import RDMA, flags_of, settings_of
+from orch.client import api, objects
+from orch.spec.serve_settings import ONLY_FOR_RUNS, ServeSettings
+
+if TYPE_CHECKING:
+    from orch.sdk.endpoints import EndpointHandle
+
+INTERRUPTED: Final = 130
+_SETTINGS: Final = {name: flag for name, flag in flags_of(ServeSettings).items() if name not in ONLY_FOR_RUNS}
+_HELP: Final = {
+    "name": "Name of the endpoint, which is its job's ID and a part of its URL. Required.",
+    "network": "bridge, the default, for a closed network of each replica's own, or host.",
+    "retries": "Number of times to restart a replica's program in place, before a new replica takes over.",
+}
+
+
+@command(
+    "-name <name> [options] <script.py> [<args>] | -- <command> [<args>]",
+    *(flag._replace(help=_HELP.get(name, flag.help)) for name, (flag, _) in _SETTINGS.items()),
+    RDMA,
+    switch("detach", "Print the URL without waiting until the release is ready."),
+    takes=(1, 10_000),
+    forwards=True,
+)
+def serve(call: Call) -> int:
+    """Serve a program that listens for HTTP, and print its lasting URL.
+
+    The current directory is uploaded, as for `run`. Repeating the command rolls out a new release. If the release does
+    not become ready, the previous release keeps the requests, and the command fails with the end of the log.
+
+    Example:
+      $ orch serve -name chat -gpus 1 -replicas 0..8 -check /health -input model:weights -- vllm serve weights
+    """
+    from orch.sdk.serving import follow_release, submit_release
+
+    if not call.text("name"):
+        raise call.usage_error("Name the endpoint with -name, before the program")
+    program, *args = call.args
+    if program.lower().endswith(".py") and args[:1] == ["--"]:
+        del args[0]
+    try:
+        endpoint, release = submit_release(cast(ServeSettings, settings_of(call, _SETTINGS)), program, args)
+    except TypeError as error:
+        raise Failure(f"Error: {error}") from None
+    name = endpoint.job.id
+    try:
+        if not call.on("detach"):
+            follow_release(endpoint, release, call.warn)
+    except KeyboardInterrupt:
+        call.warn(f"The rollout continues: see `{call.program} job status {name}`")
+        return INTERRUPTED
+    call.say(endpoint.url)
+    found = endpoint._status()
+    for problem in () if call.on("detach") else found["Problems"] or ():
+        call.warn(f"Warning: {problem}")
+    if found["NeedsToken"] and not endpoint.tokens():
+        call.warn(f"Callers need a token:\n  TOKEN=$({call.program} endpoint token {_named(call, name)})")
+        call.warn(f"  {_curl(call, found)}")
+    return 0
+
+
+def _named(call: Call, name: str) -> str:
+    return f"-namespace {call.namespace} {name}" if call.has("namespace") else name
+
+
+def _curl(call: Call, found: objects.EndpointStatus) -> str:
+    url = next(iter(found["URLs"] or ()), "URL")
+    tls = call.settings.tls
+    words = ["curl"]
+    if tls and tls.ca and found["HasClusterCertificate"]:
+        words += ["--cacert", shlex.quote(tls.ca)]
+    if found["NeedsToken"]:
+        words += ["-H", '"Authorization: Bearer $TOKEN"']
+    return " ".join((*words, shlex.quote(url + (found["Check"] or "/"))))
+
+
+def _handle(call: Call) -> EndpointHandle:
+    from orch.sdk.endpoints import EndpointHandle
+    from orch.sdk.handle import JobHandle
+
+    return EndpointHandle(JobHandle(call.client, call.args[0]))
+
+
+def _replicas(found: objects.EndpointStatus) -> str:
+    return f"{found['Healthy']} of {found['Count']} ({found['MinReplicas']}..{found['MaxReplicas']})"
+
+
+@command("[options]", JSON, TEMPLATE)
+def list_all(call: Call) -> None:
+    """List the endpoints of a namespace, with their URLs."""
+    with call.trying("Error: cannot list the endpoints"):
+        found = call.send(api.get_endpoints())
+    if not call.prints_data(found):
+        rows = [(one["Name"], one["State"], _replicas(one), next(iter(one["URLs"] or ()), "")) for one in found]
+        call.say(table([("Name", "State", "Replicas", "URL"), *rows]) if rows else "No endpoints")
+
+
+@command("[options] <endpoint>", JSON, TEMPLATE, takes=(1, 1))
+def status(call: Call) -> None:
+    """Show an endpoint's URLs, replicas, requests and tokens."""
+    with call.trying("Error: cannot read the endpoint"):
+        found = call.send(api.get_endpoint(call.args[0]))
+        tokens = call.send(api.get_endpoint_tokens(call.args[0]))
+    if call.prints_data({**found, "Tokens": tokens}):
+        return
+    points = found["Points"] or ()
+    rows = [
+        ("Name", found["Name"]),
+        ("State", found["State"]),
+        *(("URL", url) for url in found["URLs"] or ()),
+        ("Replicas", _replicas(found)),
+        ("Requests", f"{found['Open']} open, {found['Waiting']} waiting"),
+        (
+            "Last Hour",
+            f"{sum(one['Requests'] for one in points)} request(s), {sum(one['Errors'] for one in points)} error(s)",
+        ),
+        *(("Problem", problem) for problem in found["Problems"] or ()),
+    ]
+    call.say(f"{pairs(rows)}\n\n{_curl(call, found)}")
+    if tokens:
+        call.title("Tokens")
+        call.say(
+            table(
+                [
+                    ("Name", "Owner", "Created"),
+                    *((one["Name"], one["Owner"], moment(one["CreateTime"])) for one in tokens),
+                ]
+            )
+        )
+
+
+@command("[options] <endpoint> [<token name>]", takes=(1, 2))
+def token(call: Call) -> None:
+    """Print a new bearer token that can only call this endpoint. The token is shown only now."""
+    name = call.args[1] if len(call.args) > 1 else token_hex(4)
+    with call.trying("Error: cannot create the token"):
+        call.say(_handle(call).create_token(name))
+    call.warn(f"`{call.program} endpoint revoke {_named(call, call.args[0])} {name}` revokes the token")
+
+
+@command("[options] <endpoint> <token name>", takes=(2, 2))
+def revoke(call: Call) -> None:
+    """Delete a token of an endpoint, and end the token's open requests."""
+    with call.trying("Error: cannot revoke the token"):
+        _handle(call).revoke_token(call.args[1])
+    call.say(f'Revoked token "{call.args[1]}"')

@@ -1,0 +1,162 @@
+"""Submits a release of an endpoint, and follows its rollout."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final, Unpack
+
+from orch.client import api, objects
+from orch.client.sync_client import Client
+from orch.model.errors import BadRequest, Conflict, NotFound, OrchError
+from orch.model.run_data import INPUT_KEY
+from orch.runs.retries import patiently
+from orch.runs.run_options import PreparedRun
+from orch.runs.serve_options import ServeOptions
+from orch.runs.task.plan import Plan
+from orch.sdk.cluster import current
+from orch.sdk.endpoints import EndpointHandle
+from orch.sdk.handle import POLL_SECONDS, JobHandle
+from orch.sdk.logs import log_tail
+from orch.sdk.progress import OVER, Progress, last_error
+from orch.sdk.runs import script_words, submit_run
+from orch.spec.serve_settings import ServeSettings
+
+log: Final = logging.getLogger("orch.sdk")
+
+REMINDER_SECONDS: Final = 15.0
+NO_BRIDGE: Final = "no node can give a replica a network of its own, which needs root and iptables on Linux"
+
+
+def serve(program: str | Path, *args: str, wait: bool = True, **settings: Unpack[ServeSettings]) -> EndpointHandle:
+    """Serve a script or a command that listens for HTTP. Another call with the same `name` rolls out a new release.
+
+    Uploads the working directory as `run_script` does, and waits until the release takes the requests.
+    Raises: OrchError with the end of the log if the release does not become ready.
+    """
+    endpoint, release = submit_release(settings, str(program), args)
+    if wait:
+        follow_release(endpoint, release, log.info)
+    return endpoint
+
+
+def submit_release(settings: ServeSettings, program: str, args: Sequence[str]) -> tuple[EndpointHandle, str]:
+    """Also returns the release's ID. Raises: TypeError, OrchError."""
+    options = ServeOptions(settings)
+    is_script = program.lower().endswith(".py")
+    plan: Plan = {"script": script_words(options.root, program, args)} if is_script else {"command": [program, *args]}
+    client = (settings.get("cluster") or current()).client
+    namespace = settings.get("namespace") or client.namespace or "default"
+    offers = api.get_ingress(namespace=namespace).send(client)
+    if not settings.get("network") and not offers["HasBridge"]:
+        if offers["NeedsToken"]:
+            raise BadRequest(f"{NO_BRIDGE}. With -network host, the program's port is open to callers without a token")
+        log.warning("%s, so the replicas use their hosts' networks", NO_BRIDGE)
+        options.settings["network"] = "host"
+    is_update = _has_replicas(client, namespace, options.name)
+    needed = (Path(program).resolve(),) * is_script
+    run = options.prepare(Path(program).stem, plan, {}, needed, shown_as="", connect=lambda: client)
+    run.job.checked()
+    if is_update and not _has_room(run):
+        log.warning("no further replica fits, so an old replica stops before the new release starts; requests may wait")
+        run.document["Update"] = {"Canary": 0}
+    return EndpointHandle(submit_run(run)), options.release
+
+
+def _has_replicas(client: Client, namespace: str, name: str) -> bool:
+    """Raises: Conflict for a job that is no endpoint."""
+    with suppress(NotFound):
+        job = api.get_job(name, namespace=namespace).send(client)
+        if not (job.get("Orch") or {}).get("Endpoint"):
+            raise Conflict(f"job {name!r} is no endpoint: choose another name, or run `orch job stop -purge {name}`")
+        return not job["Stop"] and bool(job["TaskGroups"][0]["Count"])
+    return False
+
+
+def _has_room(run: PreparedRun) -> bool:
+    """Whether the scheduler can place the release's first replica beside the old replicas."""
+    namespace, name = run.key
+    plan = api.put_job_plan(name, {"Job": run.document}, namespace=namespace).send(run.client)
+    return not plan["FailedTGAllocs"]
+
+
+def follow_release(endpoint: EndpointHandle, release: str, tell: Callable[[str], None]) -> None:
+    """Return once the release takes the requests. Raises: OrchError if the release fails or is replaced."""
+    job, index, told, told_at = endpoint.job, 0, "", time.monotonic()
+
+    def read() -> tuple[Progress, int, list[objects.Deployment]]:
+        return *job._progress(index, POLL_SECONDS), job._read(api.get_job_deployments)
+
+    while True:
+        progress, index, deployments = patiently(read)
+        own = [one for one in deployments if one["CreateIndex"] > job.submitted_index]
+        replicas = [one for one in progress.allocs if one["CreateIndex"] > job.submitted_index]
+        is_current = (progress.job["Meta"] or {}).get(INPUT_KEY) == release
+        if is_current and (any(one["Status"] == "successful" for one in own) or _lacks_only_room(progress, replicas)):
+            endpoint._status(sync=True)
+            return
+        if failed := next((one for one in own if one["Status"] == "failed"), None):
+            raise OrchError(_failure(job, failed))
+        if not is_current or progress.job["Stop"] or progress.job["Status"] == "dead":
+            reason = progress.description or (
+                "the job was stopped" if is_current else "another version has replaced it"
+            )
+            raise OrchError(f"the release of endpoint {job.id!r} did not become ready: {reason}")
+        if time.monotonic() - told_at > (REMINDER_SECONDS if told else REMINDER_SECONDS / 5):
+            before, told, told_at = told, _waiting_for(job, progress, replicas), time.monotonic()
+            if told != before:
+                (log.warning if progress.is_waiting else tell)(told)
+
+
+def _health(alloc: objects.AllocationListStub) -> bool | None:
+    status = alloc.get("DeploymentStatus")
+    return None if status is None else status["Healthy"]
+
+
+def _lacks_only_room(progress: Progress, replicas: Sequence[objects.AllocationListStub]) -> bool:
+    """Whether the release runs alone and is healthy, although the load asks for more replicas than fit."""
+    live = [one for one in progress.allocs if one["DesiredStatus"] == "run" and one["ClientStatus"] not in OVER]
+    has_enough = len(live) >= max(_block(progress.job)["MinReplicas"], 1)
+    is_blocked = any(one["Status"] == "blocked" for one in progress.evals)
+    return is_blocked and has_enough and all(one in replicas and _health(one) for one in live)
+
+
+def _block(job: objects.Job) -> Any:
+    return (job.get("Orch") or {}).get("Endpoint")
+
+
+def _readiness(job: objects.Job) -> str:
+    block = _block(job)
+    action = f"pass the check {block['Check']}" if block["Check"] else "listen"
+    return f"{action} on port {block['Port'] or '$PORT'}"
+
+
+def _waiting_for(job: JobHandle, progress: Progress, replicas: Sequence[objects.AllocationListStub]) -> str:
+    starting = next((one for one in replicas if _health(one) is None and one["ClientStatus"] not in OVER), None)
+    if starting is None:
+        return f"Waiting for the rollout: {job._state(progress)}"
+    if starting["ClientStatus"] != "running":
+        events = [event for state in (starting["TaskStates"] or {}).values() for event in state["Events"] or ()]
+        last = "".join(f": {event['DisplayMessage']}" for event in events[-1:])
+        return f"Waiting for replica {starting['ID'][:8]} to start{last}"
+    tails = (log_tail(job.client, (starting["ID"], "main"), kind) for kind in ("stderr", "stdout"))
+    last = "".join(f"; its log ends with: {line}" for line in next(filter(None, tails), "").splitlines()[-1:])
+    return f"Waiting for replica {starting['ID'][:8]} to {_readiness(progress.job)}{last}"
+
+
+def _failure(job: JobHandle, deployment: objects.Deployment) -> str:
+    lines = [f"the release of endpoint {job.id!r} did not become ready: {deployment['StatusDescription']}"]
+    allocs = api.get_deployment_allocations(deployment["ID"], namespace=job.namespace).send(job.client)
+    current = job._get()
+    if culprit := next((one for one in allocs if _health(one) is False), None):
+        reason = last_error(culprit) or f"did not {_readiness(job._submitted(current) or current)} within start_timeout"
+        lines.append(f"replica {culprit['ID'][:8]}: {reason}")
+        for kind in ("stdout", "stderr"):
+            if tail := log_tail(job.client, (culprit["ID"], "main"), kind):
+                lines += [f"the end of its {kind}:", tail]
+    if current["Version"] == deployment["JobVersion"]:
+        lines.append(f"The job keeps trying until the next release, or until `orch job stop {job.id}`")
+    return "\n".join(lines)

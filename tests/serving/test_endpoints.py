@@ -1,0 +1,206 @@
+"""Endpoints of job files on three servers and two nodes, with real ingresses and relays."""
+
+import asyncio
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from urllib.parse import urlsplit
+
+import psutil
+import pytest
+
+import orch
+from orch.agent.server import serve_endpoints, start_duties
+from orch.model.values import SECOND
+from tests.support.marks import needs_root
+from tests.support.serving import endpoint_job, facts, ingresses, request, status_of
+from tests.support.threaded_cluster import threaded_cluster
+from tests.support.wait import wait_until
+
+pytestmark = pytest.mark.slow
+NODE = {"cpu_total_compute": "20000", "network_interface": "lo"}
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("serving")
+    with threaded_cluster(directory, servers=3, nodes=2, options=NODE) as made, ingresses(made):
+        yield made
+
+
+@pytest.fixture
+def cluster(world):
+    made = orch.Cluster(orch.Client(world.address))
+    yield made
+    for job in made.jobs():
+        job.stop(purge=True)
+
+
+def start(cluster, name, **fields):
+    cluster.submit(endpoint_job(name, **fields)).wait("healthy", 90)
+    return orch.endpoint(name, cluster=cluster)
+
+
+def running(endpoint):
+    return [one for one in endpoint.job.allocations() if one["ClientStatus"] in ("pending", "running")]
+
+
+def wait_for_sleep(endpoint):
+    wait_until(lambda: endpoint.status()["State"] == "sleeping" and not running(endpoint), timeout=90, interval=0.1)
+
+
+def do(world, work):
+    return asyncio.run_coroutine_threadsafe(work, world.loop).result(90)
+
+
+def listener(port):
+    listening = (one for one in psutil.net_connections() if one.status == psutil.CONN_LISTEN)
+    return next((one.pid for one in listening if one.laddr.port == port), None)
+
+
+@contextmanager
+def traffic(url):
+    """Calls throughout the block, and yields the releases that have answered. No request may fail."""
+    seen, is_over = [], threading.Event()
+
+    def call():
+        while not is_over.wait(0.02):
+            seen.append(facts(url)["env"].get("RELEASE"))
+
+    with ThreadPoolExecutor(1) as pool:
+        calling = pool.submit(call)
+        try:
+            yield seen
+        finally:
+            is_over.set()
+            calling.result()
+
+
+def test_an_endpoint_sleeps_survives_collection_and_wakes_with_a_release_from_meanwhile(cluster):
+    endpoint = start(cluster, "sleepy", MinReplicas=0, env={"RELEASE": "1"})
+    wait_for_sleep(endpoint)
+    cluster.client.put("/v1/system/gc")
+    version = endpoint.job.describe()["Version"]
+    cluster.submit(endpoint_job("sleepy", MinReplicas=0, env={"RELEASE": "1"}))
+    assert (endpoint.job.status(), endpoint.job.describe()["Version"]) == ("running", version)
+    start(cluster, "sleepy", MinReplicas=0, env={"RELEASE": "2"})
+    wait_for_sleep(endpoint)
+    with pytest.raises(orch.OrchError, match="rolling back"):
+        start(cluster, "sleepy", MinReplicas=0, task={"Config": {"command": "/bin/false"}})
+    wait_for_sleep(endpoint)
+    assert [facts(url)["env"]["RELEASE"] for url in endpoint.status()["URLs"]] == ["2"] * 3
+    wait_until(lambda: sum(point["Requests"] for point in endpoint.status()["Points"]) == 3)
+
+
+def test_no_request_fails_through_updates_a_bad_release_and_a_drain(cluster, tmp_path):
+    endpoint = start(cluster, "steady", env={"RELEASE": "1"})
+    with traffic(endpoint.url) as seen, request(f"{endpoint.url}/stream?{tmp_path}/end") as stream:
+        with pytest.raises(orch.OrchError, match="rolling back"):
+            start(cluster, "steady", StartTimeout=2 * SECOND, env={"RELEASE": "bad", "LOADED": "/never"})
+        start(cluster, "steady", env={"RELEASE": "2"})
+        wait_until(lambda: "2" in seen)
+        assert len(running(endpoint)) == 2
+        (tmp_path / "end").touch()
+        assert stream.read() == b"first\nlast\n"
+        wait_until(lambda: len(running(endpoint)) == 1)
+        node = running(endpoint)[0]["NodeID"]
+        cluster.client.put(f"/v1/node/{node}/drain", {"DrainSpec": {"Deadline": 600 * SECOND}})
+        wait_until(lambda: all(one["NodeID"] != node for one in running(endpoint)), interval=0.1)
+        cluster.client.put(f"/v1/node/{node}/drain", {"DrainSpec": None, "MarkEligible": True})
+    assert list(dict.fromkeys(seen)) == ["1", "2"]
+
+
+def test_the_count_follows_open_streams_and_a_scale_down_cuts_none(cluster, tmp_path):
+    endpoint = start(cluster, "elastic", MaxReplicas=2, Concurrency=2)
+    streams = [request(f"{endpoint.url}/stream?{tmp_path}/end") for _ in range(3)]
+    wait_until(lambda: endpoint.status()["Healthy"] == 2, interval=0.1)
+    on_second = request(f"{endpoint.url}/stream?{tmp_path}/end")
+    for stream in streams[1:]:
+        stream.close()
+    wait_until(lambda: endpoint.status()["Count"] == 1, interval=0.1)
+    wait_until(lambda: {one["DesiredStatus"] for one in running(endpoint)} == {"run", "stop"})
+    (tmp_path / "end").touch()
+    assert streams[0].read() == on_second.read() == b"first\nlast\n"
+    wait_until(lambda: len(running(endpoint)) == 1)
+
+
+def test_a_failed_scale_up_leaves_the_service_alone_and_heals(cluster, tmp_path):
+    program = endpoint_job("")["TaskGroups"][0]["Tasks"][0]["Config"]
+    arguments = ["-c", f'test ! -e {tmp_path}/broken && exec "$@"', "-", program["command"], *program["args"]]
+    task = {"Config": {"command": "/bin/sh", "args": arguments}}
+    endpoint = start(cluster, "fragile", MaxReplicas=2, Concurrency=1, task=task)
+    (first,) = running(endpoint)
+    (tmp_path / "broken").touch()
+    with traffic(endpoint.url), request(f"{endpoint.url}/stream?/never"), request(f"{endpoint.url}/stream?/never"):
+        wait_until(lambda: any(one["ClientStatus"] == "failed" for one in endpoint.job.allocations()), interval=0.1)
+        (tmp_path / "broken").unlink()
+        wait_until(lambda: endpoint.status()["Healthy"] == 2, timeout=90, interval=0.1)
+        assert first["ID"] in [one["ID"] for one in running(endpoint)]
+
+
+@needs_root
+def test_replicas_share_a_host_and_a_port_that_nobody_else_reaches(cluster):
+    task = {"Config": {"command": "/bin/sh", "args": ["-c", f"exec {psutil.Process().exe()} -m http.server $PORT"]}}
+    endpoint = start(
+        cluster,
+        "closed",
+        mode="bridge",
+        Port=8123,
+        Check="/",
+        MinReplicas=2,
+        MaxReplicas=2,
+        task=task,
+        group={"Constraints": [{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": "n1"}]},
+    )
+    assert status_of(endpoint.url) == 200
+    for stub in running(endpoint):
+        alloc = cluster.client.get(f"/v1/allocation/{stub['ID']}").data
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((alloc["NetworkStatus"]["Address"], 8123), 10)
+        (port,) = alloc["AllocatedResources"]["Shared"]["Ports"]
+        with pytest.raises(ConnectionError):
+            request(f"http://{port['HostIP']}:{port['Value']}/")
+        assert not cluster.client.get(f"/v1/node/{stub['NodeID']}").data.get("SecretID")
+
+
+def test_a_killed_relay_and_a_killed_ingress_return(cluster):
+    endpoint = start(cluster, "robust")
+    before = facts(endpoint.url)["env"]
+    for port in (int(before["NOMAD_PORT_orch_relay"]), urlsplit(endpoint.url).port):
+        psutil.Process(pid := listener(port)).kill()
+        wait_until(lambda port=port, pid=pid: listener(port) not in (None, pid), interval=0.2)
+        assert facts(endpoint.url)["env"] == before
+    endpoint.job.stop()
+    wait_until(lambda: listener(int(before["NOMAD_PORT_orch_relay"])) is None, interval=0.2)
+
+
+def test_requests_need_neither_servers_nor_agents(tmp_path):
+    with threaded_cluster(tmp_path, options=NODE) as world, ingresses(world):
+        endpoint = start(orch.Cluster(orch.Client(world.address)), "alone")
+        url, parts = endpoint.url, world.parts
+        before = facts(url)["env"]
+
+        async def restart():
+            start_duties(parts.start_server(1, options={"ingress.port": str(urlsplit(url).port)}), [serve_endpoints])
+            parts.start_node("n1", options=NODE)
+
+        with traffic(url), request(f"{url}/stream?{tmp_path}/end") as stream:
+            do(world, parts.nodes["n1"].close())
+            do(world, parts.end_server(1))
+            assert facts(url)["env"] == before
+            do(world, restart())
+            wait_until(lambda: parts.server.endpoints.reports and parts.nodes["n1"].client.runners())
+            (tmp_path / "end").touch()
+            assert stream.read() == b"first\nlast\n"
+        assert facts(url)["env"] == before
+
+
+def test_a_port_in_use_is_named_and_taken_once_free(tmp_path, monkeypatch):
+    monkeypatch.setattr("orch.agent.ingress_keeper.RETRY_SECONDS", 0.5)
+    with threaded_cluster(tmp_path, nodes=0) as world, ingresses(world):
+        cluster = orch.Cluster(orch.Client(world.address))
+        with socket.create_server(("127.0.0.1", int(world.parts.server.settings["ingress.port"]))):
+            endpoint = orch.EndpointHandle(cluster.submit(endpoint_job("late")))
+            wait_until(lambda: "set the server option ingress.port" in str(endpoint.status()["Problems"]), interval=0.1)
+        assert status_of(f"{endpoint.url}-not") == 404
