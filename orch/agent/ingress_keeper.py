@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
@@ -23,13 +24,13 @@ from orch.ingress.messages import ERRORS, Measured, receive, send
 from orch.model.endpoint_load import LoadReport
 from orch.model.errors import NoLeader, OrchError, Timeout
 from orch.model.method import Binding
+from orch.platform import WINDOWS
 from orch.runtime.detached import start_detached
 
 log: Final = logging.getLogger("orch.server")
 
 POLL_SECONDS: Final = 0.5
 RETRY_SECONDS: Final = 5.0
-START_SECONDS: Final = 60.0
 SCAN_SECONDS: Final = 0.02
 """The least time between two comparisons of the routes."""
 SYNC_SECONDS: Final = 5.0
@@ -80,23 +81,32 @@ class IngressKeeper:
     async def _keep(self) -> None:
         if await self._follow():
             return
-        errors = Path(self._config.directory, ERRORS)
         try:
-            await asyncio.to_thread(errors.parent.mkdir, 0o700, exist_ok=True)
-            await asyncio.to_thread(start_detached, "orch.ingress", msgpack.encode(self._config), errors)
-            deadline = time.monotonic() + START_SECONDS
-            while not await self._follow():
-                if lines := (await asyncio.to_thread(errors.read_text, errors="replace")).splitlines():
-                    raise OSError(lines[-1])
-                if time.monotonic() > deadline:
-                    raise OSError(f"the process did not start within {START_SECONDS:g} s")
-                await asyncio.sleep(POLL_SECONDS / 10)
+            await self._start_and_follow()
         except OSError as error:
             if str(error) != self._problem:
                 log.error("cannot start the ingress: %s", error)
             self._problem = str(error)
             await retire(self._config.directory)  # an ingress with other settings would keep outdated routes
             self._broadcast(LoadReport(problem=self._problem))
+
+    async def _start_and_follow(self) -> None:
+        """The process inherits one end of a socket pair, whose close shows its exit. Raises: OSError."""
+        if WINDOWS:
+            raise OSError("an ingress needs Linux or macOS")
+        errors = Path(self._config.directory, ERRORS)
+        await asyncio.to_thread(errors.parent.mkdir, 0o700, exist_ok=True)
+        own, inherited = socket.socketpair()
+        life, writer = await asyncio.open_connection(sock=own)
+        with closing(writer):
+            with inherited:
+                settings = msgpack.encode(self._config)
+                await asyncio.to_thread(start_detached, "orch.ingress", settings, errors, [inherited.fileno()])
+            while not await self._follow():
+                if life.at_eof():
+                    lines = (await asyncio.to_thread(errors.read_text, errors="replace")).splitlines()
+                    raise OSError(lines[-1] if lines else "the process was killed")
+                await asyncio.sleep(POLL_SECONDS / 10)
 
     async def _follow(self) -> bool:
         """Serve the link until it breaks. False if no ingress with the present settings runs."""

@@ -26,6 +26,10 @@ def _log_without_bytes(record: logging.LogRecord) -> bool:
     return False
 
 
+async def _serve(config: Config) -> None:
+    await Ingress(config).run()
+
+
 def main() -> None:
     config = msgpack.decode(detach(), type=Config)
     handler = RotatingFileHandler(Path(config.directory, "ingress.log"), maxBytes=MAX_LOG_BYTES, backupCount=1)
@@ -33,7 +37,7 @@ def main() -> None:
     logging.getLogger("aiohttp.server").addFilter(_log_without_bytes)
     gc.freeze()
     try:
-        asyncio.run(Ingress(config).run())
+        asyncio.run(_serve(config))
     except UserError as error:
         sys.exit(str(error))
 
