@@ -68,6 +68,7 @@ nav:
       - reference/job.md
       - reference/python.md
       - reference/environment.md
+      - reference/endpoints.md
       - configuration.md
       - metrics.md
       - logs.md
