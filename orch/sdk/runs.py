@@ -74,22 +74,21 @@ def submit_run(run: PreparedRun) -> JobHandle:
         is_sent = True
         return register(client, document)[0]
     except (OrchError, KeyboardInterrupt) as error:
-        may_be_registered = is_sent and isinstance(error, SystemFailure | KeyboardInterrupt)
-        if not may_be_registered and not release:  # a release expires, since its job may have another in flight
-            _discard(client, job, has_secrets=bool(secrets))
+        if not is_sent or not isinstance(error, SystemFailure | KeyboardInterrupt):  # or the job may yet be registered
+            _discard(client, job, release, has_secrets=bool(secrets))
         raise
 
 
-def _discard(client: Client, job: tuple[str, str], *, has_secrets: bool) -> None:
+def _discard(client: Client, job: tuple[str, str], release: str, *, has_secrets: bool) -> None:
     try:
-        api.delete_blobs(namespace=job[0], job=job[1]).send(client)
+        api.delete_blobs(namespace=job[0], job=job[1], release=release or None).send(client)
     except Conflict:  # the job was registered despite the error, and needs its secrets
         return
     except OrchError:
         pass  # the servers let such an upload expire
     if has_secrets:
         with suppress(OrchError):
-            api.delete_var(variable_path(job[1]), namespace=job[0]).send(client)
+            api.delete_var(variable_path(job[1], release), namespace=job[0]).send(client)
 
 
 def run_script(script: str | Path, *args: str, **settings: Unpack[ProgramSettings]) -> JobHandle:
