@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Start a cluster on this machine, and show a service, a sweep, and a training run that survives an interruption.
+# Start a cluster on this machine, and show a service, a sweep, and a model's life: data, training, evaluation, a request.
 # Needs no root. Installs only into .venv.
 #
 #   scripts/demo.sh           ends the cluster and its tasks at the end
@@ -55,10 +55,13 @@ title "map: one durable call for each learning rate"
 sed -n '/^@orch.function/,$p' examples/sweep.py
 show python examples/sweep.py
 
-title "orch run: a training script that saves checkpoints"
-cp -r examples/resume "$work/project"
+title "data: a run publishes a data set under a name"
+cp -r examples/lifecycle "$work/project"
 cd "$work/project"
-job=$(show orch run -detach -checkpoint checkpoints -output model.json train.py)
+show orch run -publish points:data prepare.py </dev/null
+
+title "training: a run reads that data set, and saves checkpoints"
+job=$(show orch run -detach -input points:data -checkpoint saved -publish line:out train.py </dev/null)
 has_reached() { grep -q "step $1:" <<<"$(orch job logs "$job")"; }
 wait_for "the third step" has_reached 3
 show orch job logs "$job"
@@ -71,8 +74,15 @@ title "the node returns, and the run continues from its checkpoint"
 show orch node eligibility -enable "$node"
 show python -c "import orch; orch.job('$job').wait('complete', timeout=120)"
 show orch job logs "$job"
-show orch job outputs "$job"
-show cat model.json
+
+title "evaluation: a run reads the model that the training has published"
+show orch run -input points:data -input line:weights evaluate.py </dev/null
+show orch data list
+
+title "serving: the model gets a URL, and answers a request"
+url=$(show orch serve -name line -replicas 0..2 -input line:weights server.py)
+no_proxy=127.0.0.1 show python -c "from urllib.request import urlopen; print(urlopen('$url/2').read().decode())"
+show orch endpoint list
 
 if [ "${1:-}" = --keep ]; then
     title "the cluster keeps running until Ctrl-C; the web UI is at $ORCH_ADDR/ui/"

@@ -15,7 +15,6 @@ import pytest
 from tests.cluster.hosts import Hosts, fresh_hosts
 from tests.cluster.test_teams_guide import follow
 from tests.manual.examples import examples
-from tests.manual.test_transcripts import copy_model_server
 from tests.manual.transcripts import Reader
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
@@ -28,7 +27,7 @@ PAGES = sorted({block.page for block in examples() if block.language == "console
 
 
 class Laptop:
-    """What a `Reader` needs of a `Shell`. The hosts reach only each other, so no example is adapted."""
+    """What a `Reader` needs of a `Shell`. The hosts reach only each other, so no address is adapted."""
 
     def __init__(self, hosts: Hosts) -> None:
         self.hosts = hosts
@@ -36,7 +35,9 @@ class Laptop:
         self.directory = Path(self.environment["HOME"])
 
     def adapt(self, text: str) -> str:
-        return text
+        """With ACLs, an endpoint needs a token, and the `curl` line that its status shows."""
+        call = 'TOKEN=$(orch endpoint token greeter 2>/dev/null); eval "$(orch endpoint status greeter | grep ^curl)"'
+        return text.replace("curl $(cat url)", call)
 
     def launcher(self, directory: Path) -> list[str]:
         return [*self.hosts.enter("laptop"), "env", "-C", str(directory)]
@@ -68,8 +69,6 @@ def test_a_member_gets_what_a_guide_shows(hosts: Hosts, page: str) -> None:
     hosts.run("a", f"orch team create {team} && orch team invite {team} reader > invite && scp -rp invite laptop:")
     hosts.run("laptop", "orch context add invite")
     reader = Reader(Laptop(hosts), team)
-    if page == "serving.md":
-        copy_model_server(reader)
     try:
         reader.follow(page)
     finally:

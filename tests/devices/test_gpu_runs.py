@@ -147,7 +147,7 @@ def test_the_readmes_commands_work_for_a_team(hosts, tmp_path):
     wheel(project, "")
     write(project, {"train.py": TRAIN, "tune.py": TUNE, "req.txt": "./tiny-1.0-py3-none-any.whl\n"})
     outputs = []
-    for line in re.findall(r"^orch run -.*", (ROOT / "README.md").read_text(), re.MULTILINE)[:3]:
+    for line in re.findall(r"^orch run -.*", (ROOT / "README.md").read_text(), re.MULTILINE)[-3:]:
         words = shlex.split(line.replace("-nodes 4", f"-nodes {NODES}"), comments=True)
         done = cli(hosts, project, *words[1:], env=member, timeout=600)
         assert done.returncode == 0, done.stderr

@@ -31,6 +31,7 @@ class Shell:
     directory: Path
     replacements: dict[str, str] = field(default_factory=dict)
     environment: dict[str, str] = field(default_factory=dict)
+    loop: asyncio.AbstractEventLoop | None = None
 
     def __post_init__(self) -> None:
         address = self.cluster.address.removeprefix("http://")
@@ -123,7 +124,7 @@ def cluster_shell(directory: Path, *, options: Mapping[str, str] | None = None, 
     starting = stack.enter_async_context(local_cluster(directory / "cluster", http=True, options=options, **settings))
     try:
         (directory / "home").mkdir()
-        yield Shell(asyncio.run_coroutine_threadsafe(starting, loop).result(), directory / "home")
+        yield Shell(asyncio.run_coroutine_threadsafe(starting, loop).result(), directory / "home", loop=loop)
     finally:
         asyncio.run_coroutine_threadsafe(stack.aclose(), loop).result()
         loop.call_soon_threadsafe(loop.stop)

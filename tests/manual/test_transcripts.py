@@ -11,8 +11,9 @@ import orch
 from tests.manual.shell import cluster_shell
 from tests.manual.test_jobs import require_driver
 from tests.manual.transcripts import Reader, Step, matches, on_screen, steps
+from tests.support.serving import ingresses
+from tests.support.threaded_cluster import ThreadedCluster
 from tests.support.wait import wait_until
-from tests.tidy.test_docs import ROOT
 
 PLAIN = ("quickstart.md", "tutorial.md", "outcomes.md", "checkpoints.md", "slurm.md", "arrays.md", "named-data.md")
 """Pages that need only a cluster."""
@@ -55,14 +56,8 @@ def test_the_guide_to_large_data(reader: Reader) -> None:
 @pytest.mark.slow
 @pytest.mark.extended
 def test_the_guide_to_serving(reader: Reader) -> None:
-    copy_model_server(reader)
-    reader.follow("serving.md")
-
-
-def copy_model_server(reader: Reader) -> None:
-    (reader.directory / "examples").mkdir()
-    source = (ROOT / "examples/model_server.hcl").read_text()
-    (reader.directory / "examples/model_server.hcl").write_text(source.replace("default = 10", "default = 1"))
+    with ingresses(ThreadedCluster("", reader.shell.cluster, reader.shell.loop)):
+        reader.follow("serving.md")
 
 
 def test_a_block_is_split_into_commands_and_output() -> None:

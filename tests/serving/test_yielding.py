@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import sys
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -24,6 +24,7 @@ from orch.state.quota_admission import QuotaAdmission
 from tests.devices.nvml import FakeNvml
 from tests.quota.world import QuotaWorld, gpu_node
 from tests.sdk.projects import write
+from tests.support.serving import PROGRAM, facts, ingresses
 from tests.support.threaded_cluster import threaded_cluster
 from tests.support.wait import wait_until
 
@@ -260,7 +261,7 @@ TRAINING = """
     first, weight = json.loads(saved.read_text()) if saved.exists() else (0, 1)
     for step in range(first, 100):
         weight = (weight * 31 + step) % 1_000_003
-        if step == PAUSE:
+        if step in PAUSES:
             print("training", flush=True)
             signal.sigwait([signal.SIGTERM])
             saved.write_text(json.dumps([step + 1, weight]))
@@ -274,53 +275,37 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[orch.Cl
     """One node with two GPUs, of which the quota allows one GPU."""
     FakeNvml(tmp_path / "nvml", 2).load(monkeypatch)
     options = {"cpu_total_compute": "20000", "network_interface": "lo"}
-    with threaded_cluster(tmp_path / "cluster", options=options) as running:
+    with threaded_cluster(tmp_path / "cluster", options=options) as running, ingresses(running):
         client = orch.Client(running.address)
         client.put("/v1/quota", {"Name": "q", "Limits": [{"RegionLimit": {"Devices": devices(1, 0)}}]})
         client.put("/v1/namespace", {"Name": "default", "Quota": "q"})
         yield orch.Cluster(client)
 
 
-def scale(cluster: orch.Cluster, count: int) -> None:
-    def running() -> int:
-        return sum(one["ClientStatus"] == RUNNING for one in cluster.client.get("/v1/job/chat/allocations").data)
-
-    cluster.client.put("/v1/job/chat/scale", {"Target": {"Group": "g"}, "Count": count})
-    wait_until(lambda: running() == count, f"{count} replicas", timeout=TIMEOUT)
-
-
-def wake(cluster: orch.Cluster) -> None:
-    scale(cluster, 1)
-
-
-def let_sleep(cluster: orch.Cluster) -> None:
-    scale(cluster, 0)
-
-
 @pytest.mark.slow
+@pytest.mark.parametrize("pauses", [(40,), pytest.param((0, 40, 41, 99), marks=pytest.mark.extended)])
 def test_a_run_that_has_yielded_ends_with_the_result_of_an_undisturbed_run(
-    cluster: orch.Cluster, tmp_path: Path
+    cluster: orch.Cluster, tmp_path: Path, pauses: tuple[int, ...]
 ) -> None:
-    def train(pause: int) -> Any:
-        project = tmp_path / f"project{pause}"
-        write(project, {"main.py": TRAINING.replace("PAUSE", str(pause))})
-        return orch.run_script(
-            project / "main.py", cluster=cluster, working_dir=project, cpu=100, memory=200, gpus=1, retries=0,
-            checkpoint="saved", kill_signal="SIGTERM", yield_to_endpoints=True,
-        )  # fmt: skip
+    project = tmp_path / "project"
+    settings = {"cluster": cluster, "working_dir": project, "cpu": 100, "memory": 200, "gpus": 1}
 
-    config = {"command": sys.executable, "args": ["-m", "http.server", "-b", "127.0.0.1", "${PORT}"]}
-    task = {"Name": "t", "Driver": "raw_exec", "Config": config, "Resources": {"Devices": devices(1, 0)}}
-    cluster.client.put("/v1/jobs", {"Job": endpoint("chat", task)})
-    wake(cluster)
-    let_sleep(cluster)
-    (undisturbed,) = train(pause=100).wait("complete", TIMEOUT).logs()
+    def train(*steps: int) -> Any:
+        write(project, {"main.py": TRAINING.replace("PAUSES", str(steps))})
+        saving = {"checkpoint": "saved", "kill_signal": "SIGTERM", "yield_to_endpoints": True}
+        return orch.run_script(project / "main.py", retries=0, **saving, **settings)
 
-    run = train(pause=40)
-    assert next(run.logs(follow=True)) == "training"
-    wake(cluster)
-    (preempted,) = run.allocations()
-    assert preempted["ClientStatus"] != RUNNING
-    assert "an endpoint took back the GPUs" in preempted["DesiredDescription"]
-    let_sleep(cluster)
-    assert list(run.wait("complete", TIMEOUT).logs()) == ["training", undisturbed]
+    (undisturbed,) = train().wait("complete", TIMEOUT).logs()
+    shutil.copy(PROGRAM, project / "app.py")
+    chat = orch.serve(project / "app.py", name="chat", replicas="0..1", idle_timeout="2s", network="host", **settings)
+    wait_until(lambda: chat.status()["State"] == "sleeping", timeout=TIMEOUT, interval=0.1)
+    run = train(*pauses)
+    lines = run.logs(follow=True)
+    for _ in pauses:
+        assert next(lines) == "training"
+        attempt = run.allocations()[0]["ID"]
+        assert facts(chat.url)["env"]["NVIDIA_VISIBLE_DEVICES"].startswith("GPU-")
+        (preempted,) = (one for one in run.allocations() if one["ID"] == attempt)
+        assert preempted["ClientStatus"] != RUNNING
+        assert "an endpoint took back the GPUs" in preempted["DesiredDescription"]
+    assert list(run.wait("complete", TIMEOUT).logs()) == [*["training"] * len(pauses), undisturbed]
