@@ -124,7 +124,8 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     kept = stop_surplus(
         classified, canaries, counted, view, admission, is_canarying=progress.is_canarying, into=changes
     )
-    classified = replace(classified, due=kept.due)
+    if classified.due:
+        classified = replace(classified, due=kept.due)
 
     marked = kept.untainted.updated(classified.silent)  # an update in place must not undo the status unknown
     updates = update_outdated(marked, view, admission, into=changes)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Final
+
+from msgspec import Struct, field
 
 from orch.model.evaluation import SchedulerConfig
 from orch.model.node import NodePool
@@ -28,8 +29,7 @@ def _built_in_pools() -> Mapping[str, NodePool]:
     return {name: NodePool(name=name) for name in (DEFAULT_NODE_POOL, ALL_NODE_POOLS)}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ServerSettings:
+class ServerSettings(Struct, frozen=True, kw_only=True):
     """The cluster state and configuration that determine whether a job is accepted.
 
     The identity fields are the default workload identities of tasks and services; None if no default is configured.

@@ -275,6 +275,8 @@ def _check_identity(identity: Identity, *, into: Faults) -> None:
 
 
 def _check_actions(task: Task, *, into: Faults) -> None:
+    if not task.actions:
+        return
     for at, action in enumerate(task.actions):
         inner = into.inside(f"Actions[{at}]")
         if not action.command:
