@@ -20,7 +20,7 @@ from orch.model.deployment import (
     GroupDeployment,
 )
 from orch.model.job import SYSTEM, Job
-from orch.model.job_releases import count_of, earlier_versions
+from orch.model.job_releases import count_of, earlier_versions, has_same_content
 from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission
 from orch.reconcile.facts import is_older
@@ -43,15 +43,20 @@ class GroupProgress:
 
 
 def has_run_stable(admission: Admission, versions: Iterable[Job], *, has_nodes: bool) -> bool:
-    """Whether the group has a stable version, and has had a slot since the job was last stopped.
+    """Whether the group has a stable version, and has had a slot since that content arrived and the last stop.
 
     Without any ready node that is assumed, because garbage collection deletes dead nodes with their allocations.
     """
     if admission.stable is None or not has_nodes:
         return admission.stable is not None
-    stops = (version.version for version in earlier_versions(admission.job, versions) if version.stop)
-    last_stop = next(stops, -1)
-    return any(alloc.job_version > last_stop or not alloc.is_terminal for alloc in admission.holders.values())
+    stable, name = admission.stable, admission.group.name
+    ends = (
+        version.version
+        for version in earlier_versions(admission.job, versions)
+        if version.stop or (version.version < stable.version and not has_same_content(version, stable, name))
+    )
+    last_end = next(ends, -1)
+    return any(alloc.job_version > last_end or not alloc.is_terminal for alloc in admission.holders.values())
 
 
 def deployment_for(job: Job, known: Deployment | None) -> Deployment | None:
