@@ -51,7 +51,7 @@ class Routes:
 
     def __init__(self) -> None:
         self._sent: dict[str, Route] = {}
-        self._marks: dict[str, tuple[int, ...]] = {}
+        self._marks: dict[str, tuple[int, int, int]] = {}
         self._index: int | None = None
 
     def changes(self, state: Snapshot) -> Update | None:
