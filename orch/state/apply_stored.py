@@ -315,6 +315,8 @@ def carried_records(before: Snapshot, restored: Snapshot) -> list[DataRecord]:
             continue
         if (row := before.rows(HISTORY).get(record.owner)) is not None and row.is_checkpoint_evicted:
             continue  # this generation would hide the snapshot's checkpoint
+        if releases.is_of_unnamed_release(restored, record):
+            continue  # the restored state may lack that release's variable
         if stored.owner_of(restored, record.owner[:2]) == record.owner:
             carried.append(replace(record, is_history=record.job_id == DIRECTORY))
         elif record.is_history and _has_history(record.owner, restored):

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from orch.model.errors import BadRequest
 from orch.model.job import Job
-from orch.model.run_data import RELEASES_FROM_LEVEL, release_of, variable_path
-from orch.model.stored import JobKey, release_in, upload_name
+from orch.model.run_data import PACKAGES_PREFIX, RELEASES_FROM_LEVEL, release_of, variable_path
+from orch.model.stored import RELEASE, DataRecord, JobKey, release_in, upload_name
 from orch.state import stored
 from orch.state.snapshot import Snapshot
 
@@ -17,6 +17,13 @@ from orch.state.snapshot import Snapshot
 def named_releases(state: Snapshot, job: JobKey) -> set[str]:
     """The releases that a replica or a revert may need."""
     return {release_of(version) for version in (*state.job_versions(*job), *state.kept_versions(*job))} - {""}
+
+
+def is_of_unnamed_release(state: Snapshot, record: DataRecord) -> bool:
+    """Whether the record has the upload or the package versions of a release that no job version names."""
+    is_packages = record.name.startswith(PACKAGES_PREFIX)
+    release = record.name.removeprefix(PACKAGES_PREFIX) if is_packages else release_in(record.name)
+    return bool(RELEASE.fullmatch(release)) and release not in named_releases(state, record.owner[:2])
 
 
 def has_upload(state: Snapshot, job: JobKey, release: str) -> bool:

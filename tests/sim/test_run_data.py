@@ -67,6 +67,12 @@ def test_names_keep_their_promises_while_deletions_race_with_commits() -> None:
     assert events["version put"] and events["version published"] and events["deletion during an upload"], events
 
 
+def test_a_service_has_exactly_the_releases_that_its_versions_name() -> None:
+    options = replace(short_run("crash_leader", "restore", servers=1), has_releases=True, gangs=1)
+    events = Counter(simulate_run_data(options, None))
+    assert events["release deleted"] and events["release expired"] and events["snapshot restored"], events
+
+
 @pytest.mark.extended
 def test_the_invariants_hold() -> None:
     result = hunt(RUNDATA, range(60))

@@ -25,6 +25,7 @@ from orch.model.arrays import holds_items
 from orch.model.errors import BadRequest, Conflict, DataLost, NotFound, Unavailable
 from orch.model.generations import StoredGeneration, by_slot, listed
 from orch.model.item_records import IN_MANIFEST
+from orch.model.levels import FINALIZE
 from orch.model.record import Record
 from orch.model.run_data import RELEASES_FROM_LEVEL
 from orch.model.run_summary import shortened_command
@@ -194,7 +195,7 @@ async def commit(server: Server, query: Query) -> None:
         if (level := server.state().level) < RELEASES_FROM_LEVEL:
             raise BadRequest(
                 f"the release of an endpoint needs feature level {RELEASES_FROM_LEVEL}, but the cluster is at level "
-                f"{level}: finish the cluster's upgrade first"
+                f"{level}: upgrade all hosts, then run `{FINALIZE}`"
             )
     elif server.state().job(*job) is not None:
         raise Conflict(f"job {job[1]!r} is registered already, so its upload is fixed")

@@ -32,6 +32,7 @@ from orch.sim.rundata.checkers import NAMESPACE
 from orch.sim.rundata.client import Client
 from orch.sim.rundata.names import JOB_PREFIX
 from orch.sim.rundata.ranks import Attempt
+from orch.sim.rundata.releases import SERVICE_ID
 from orch.sim.rundata.segments import new_record
 from orch.state.job_history import histories
 
@@ -98,7 +99,7 @@ class Jobs:
         self._attempts = [attempt for attempt in self._attempts if not attempt.is_abandoned and not attempt.has_ended]
 
     def _gangs(self) -> list[Job]:
-        return [job for job in self._state().jobs() if not job.id.startswith(JOB_PREFIX)]
+        return [job for job in self._state().jobs() if not job.id.startswith((JOB_PREFIX, SERVICE_ID))]
 
     def _is_wanted(self, attempt: Attempt) -> bool:
         return not attempt.is_stopping and not attempt.is_lost

@@ -21,7 +21,7 @@ from orch.rundata.server.scrubs import Scrubs
 from orch.rundata.server.store import RunDataStore
 from orch.rundata.server.sweeps import Sweeps
 from orch.sim.planted import Mutant, altered, always, called_with, instead
-from orch.state import apply_named, apply_segments, apply_stored, named_data, restoring, stored
+from orch.state import apply_jobs, apply_named, apply_segments, apply_stored, named_data, restoring, stored
 from orch.state.undone_exits import UndoneExits
 
 
@@ -76,6 +76,8 @@ RUN_DATA_MUTANTS: Final = (
     Mutant("a job succeeds without publishing", apply_named, "_publish", always("")),
     Mutant("a failed job publishes", apply_named, "failure_of", always("")),
     Mutant("a restore frees the numbers of versions", restoring, "keep_numbers", always(None)),
+    Mutant("a missing release is registered", apply_jobs, "check_release", always(None)),
+    Mutant("a job does not own its releases", apply_stored, "_follow_releases", always(None)),
     Mutant("a peer that sends other content is asked again", swarm.Swarm, "shun", always(False)),
     Mutant("each node ranks its peers in another order", swarm.Swarm, "_asks", instead(_asking_all)),
     Mutant("one ticket opens every node", tracker.Tracker, "_secret_of", always(b"secret")),

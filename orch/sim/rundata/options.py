@@ -46,6 +46,7 @@ class RunDataOptions:
     latency: float
     loss: float
     has_names: bool = False
+    has_releases: bool = False
     peers: int = 0
     """Nodes that restore generations from each other."""
     fold_rows: int = 256
@@ -68,6 +69,7 @@ def draw_run_data_options(seed: int) -> RunDataOptions:
         latency=rng.choice((0.001, 0.005, 0.02)),
         loss=rng.choice((0.0, 0.0, 0.002, 0.02)),
         has_names=seed % 2 == 1,
+        has_releases=seed % 4 == 2,
         peers=rng.choice((0, 3, 6)),
         fold_rows=rng.choice((2, 4, 256)),
     )

@@ -27,6 +27,7 @@ from orch.sim.rundata.jobs import Jobs
 from orch.sim.rundata.names import Names
 from orch.sim.rundata.options import DELETION_DELAY, RunDataOptions
 from orch.sim.rundata.peers import Peers
+from orch.sim.rundata.releases import Releases
 from orch.sim.rundata.servers import Servers
 from orch.sim.story import Story
 
@@ -65,6 +66,7 @@ class _Run:
         client = Client(servers, self._checkers)
         self._jobs = Jobs(client)
         self._names = Names(client, self._jobs.offer)
+        self._releases = Releases(client, self._jobs.offer)
         self._peers = Peers(client)
         servers.on_server = lambda server: server.observe(lambda *_: self._applied(server))
 
@@ -76,6 +78,8 @@ class _Run:
         self._jobs.begin()
         if servers.options.has_names:
             self._names.begin()
+        if servers.options.has_releases:
+            self._releases.begin()
         servers.spawn(self._peers.run())
         nemesis = Nemesis(servers, checkers)
         faults = servers.spawn(nemesis.run())
@@ -84,6 +88,7 @@ class _Run:
         self._wait("liveness", self._jobs.stalled)
         self._jobs.halt()
         self._names.halt()
+        self._releases.halt()
         self._peers.is_calm = True
         self._wait("liveness", self._peers.unfinished)
         damage = servers.spawn(nemesis.damage_at_rest())
@@ -98,6 +103,7 @@ class _Run:
             try:
                 self._checkers.applied(server)
                 self._names.check(is_restore=restored != self._checkers.restored)
+                self._releases.check(is_restore=restored != self._checkers.restored)
             except Violation as violation:
                 self._servers.errors.append(violation)
             self._jobs.follow_state(is_restore=restored != self._checkers.restored)
