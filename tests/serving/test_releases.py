@@ -4,15 +4,21 @@ import os
 
 import pytest
 
+import orch
+from orch.api.runs.labels import is_run
 from orch.client import api
 from orch.client.sync_client import Client
 from orch.model.errors import BadRequest, Conflict, Forbidden
-from orch.model.run_data import INPUT_KEY, variable_path
+from orch.model.run_data import INPUT_KEY, PACKAGES_PREFIX, variable_path
+from orch.model.stalls import is_watched
 from orch.rundata.core.rules import UPLOAD_SECONDS
 from orch.state.jobs import TRACKED_VERSIONS
 from tests.history.conftest import world_of
 from tests.serving.releases import Service
+from tests.support.packages import launch, make_wheel, serving
 from tests.support.wait import wait_until
+
+pytestmark = pytest.mark.slow
 
 NOWHERE = {"Datacenters": ["nowhere"]}
 
@@ -69,6 +75,7 @@ def test_pruned_releases_go_but_a_submission_in_flight_stays(service):
 
 def test_a_kept_version_keeps_its_release_until_its_allocations_are_collected(service):
     old = service.roll_out(service.upload("old"))
+    service.world.do(service.world.parts.server.run_data.write(service.key, PACKAGES_PREFIX + old, b"kit==1"))
     service.scale(0)
     service.put("job/{}/stable", {"JobID": service.name, "JobVersion": 0, "Stable": False})
     service.put("job/{}/stable", {"JobID": service.name, "JobVersion": 1, "Stable": False})
@@ -77,7 +84,7 @@ def test_a_kept_version_keeps_its_release_until_its_allocations_are_collected(se
     assert old not in {version["Meta"][INPUT_KEY] for version in service.get("job/{}/versions")["Versions"]}
     assert old in service.stored()
     wait_until(lambda: service.put("system/gc") or not service.allocs())
-    assert old not in service.stored()
+    assert old not in service.stored() and PACKAGES_PREFIX + old not in service.records()
 
 
 def test_an_unregistered_release_is_discarded_or_expires(service, world):
@@ -97,6 +104,14 @@ def test_an_unregistered_release_is_discarded_or_expires(service, world):
     assert service.stored() == {used}
 
 
+def test_a_cluster_below_the_level_rejects_a_release(service, monkeypatch):
+    level = service.world.cluster.read(lambda state: state.level)
+    monkeypatch.setattr("orch.api.endpoints.run_data.RELEASES_FROM_LEVEL", level + 1)
+    with pytest.raises(BadRequest, match=rf"the cluster is at level {level}.*finalize"):
+        service.upload("early")
+    assert service.stored() == set()
+
+
 def test_releases_count_for_the_quota_and_go_with_the_namespace(service):
     for word in ("one", "two"):
         service.submit(service.upload(word), **NOWHERE)
@@ -109,3 +124,72 @@ def test_releases_count_for_the_quota_and_go_with_the_namespace(service):
     wait_until(lambda: service.get("job/{}")["Status"] == "dead")
     service.client.delete(f"/v1/namespace/{service.namespace}")
     assert service.stored() == set()
+
+
+def test_a_sleeping_endpoint_and_its_stable_version_use_their_inputs(service, tmp_path):
+    data = orch.Cluster(Client(service.world.address, token=service.world.token, namespace=service.namespace)).data
+    for text in ("old", "new"):
+        (tmp_path / "weights").write_text(text)
+        data.put("model", tmp_path / "weights")
+    service.roll_out(service.upload("one"), task={"Orch": {"Inputs": ["model@1:local/model"]}})
+    service.scale(0)
+    wait_until(lambda: service.put("system/gc") or not service.allocs())
+    with pytest.raises(Conflict, match="in use by chat"):
+        data.delete("model@1")
+    service.submit(service.upload("two"), task={"Orch": {"Inputs": ["model@2:local/model"]}}, **NOWHERE)
+    with pytest.raises(Conflict, match="in use by chat"):
+        data.delete("model@1")
+
+
+def test_an_endpoint_has_the_label_of_its_release_but_is_no_run(service, world):
+    for word in ("one", "two"):
+        service.submit(service.upload(word), **NOWHERE)
+    assert [label["Command"] for label in service.get("runs/labels")] == ["serve two"]
+    job = world.cluster.read(lambda state: state.job(*service.key))
+    assert not is_run(job) and not is_watched(job)
+
+
+POETRY = {
+    "directory": ".",
+    "is_package": False,
+    "is_complete": False,
+    "packages": [{"name": "app", "version": "", "marker": ""}],
+    "constraints": [],
+    "sources": {},
+}
+
+
+@pytest.mark.parametrize("plan", [{"pip": ["app"]}, {"project": "."}, {"pins": {"poetry": POETRY}}], ids=min)
+def test_replicas_get_the_packages_that_the_first_replica_resolved(service, tmp_path, plan):
+    """The launchers use a real replica's task API, each with the cache of another node."""
+    first = service.roll_out(service.upload("one"))
+    secrets = service.runner(service.live()[0]).folders.root / "main/secrets"
+
+    def start(release, node, task, **variables):
+        (tmp_path / task / "code").mkdir(parents=True, exist_ok=True)
+        (tmp_path / task / "code/pyproject.toml").write_text('[project]\nname="p"\nversion="1"\ndependencies=["app"]')
+        variables = {
+            f"NOMAD_META_{INPUT_KEY}": release,
+            "NOMAD_JOB_ID": service.name,
+            "NOMAD_NAMESPACE": service.namespace,
+            "NOMAD_SECRETS_DIR": secrets,
+            "NOMAD_TOKEN": (secrets / "nomad_token").read_text(),
+            "ORCH_PYTHON_CACHE": tmp_path / node,
+            "UV_DEFAULT_INDEX": index,
+            **variables,
+        }
+        process = launch({**plan, "command": ["kit"]}, tmp_path / task, variables)
+        output, errors = process.communicate(timeout=120)
+        assert process.returncode == 0, errors
+        return output.strip(), "installing" in errors
+
+    make_wheel(tmp_path / "index/app", "app", "1.0", needs=["kit"])
+    make_wheel(tmp_path / "index/kit", "kit", "1.0")
+    with serving(tmp_path / "index") as index:
+        assert start(first, "n1", "a") == ("1.0", True)
+        make_wheel(tmp_path / "index/kit", "kit", "2.0")
+        assert start(service.upload("two"), "n2", "b") == ("2.0", True)
+        assert start(first, "n2", "c") == ("1.0", True)
+    assert start(first, "n1", "d") == ("1.0", False)
+    assert start(first, "n2", "c", NOMAD_SECRETS_DIR=tmp_path) == ("1.0", False), "a restart needs no server"
+    assert PACKAGES_PREFIX + first in service.records()

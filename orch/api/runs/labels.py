@@ -5,13 +5,16 @@ from __future__ import annotations
 from orch.api.server.query import Query
 from orch.model.arrays import item_count
 from orch.model.job import Job
-from orch.model.run_data import COMMIT_KEY, INPUT_KEY
+from orch.model.run_data import COMMIT_KEY, INPUT_KEY, release_of
 from orch.model.run_summary import ZIP_RUNNER, RunLabel
 from orch.state.snapshot import Snapshot
 from orch.state.stored import command_of
 
 
 def is_run(job: Job) -> bool:
+    """An endpoint has a label too, but no summary: that would describe attempts and a result."""
+    if release_of(job):
+        return False
     templates = (template for group in job.task_groups for task in group.tasks for template in task.templates)
     return INPUT_KEY in job.meta or any(template.dest_path == ZIP_RUNNER for template in templates)
 
@@ -22,7 +25,7 @@ def may_read_command(query: Query, job: Job) -> bool:
 
 
 def label_of(state: Snapshot, query: Query, job: Job) -> RunLabel:
-    """Empty for a job that is no run."""
+    """Empty for a job without an upload."""
     is_shown = INPUT_KEY in job.meta and may_read_command(query, job)
     command = command_of(state, job) if is_shown else ""
     return RunLabel(

@@ -24,10 +24,14 @@ LAYOUT = 2
 """A part of every key, because the runs of release 0.4.0 change the environments that they use."""
 
 
+def path_of(base: Base, key: Sequence[object], cache: Path) -> Path:
+    interpreter = [base.python, base.version, sysconfig.get_platform(), platform.machine(), platform.libc_ver()]
+    return cache / hashlib.sha256(json.dumps([LAYOUT, interpreter, key], sort_keys=True).encode()).hexdigest()[:24]
+
+
 def cached(base: Base, key: Sequence[object], cache: Path, build: Callable[[Path], None]) -> Path:
     """The environment with this key, built by one task while the others wait."""
-    interpreter = [base.python, base.version, sysconfig.get_platform(), platform.machine(), platform.libc_ver()]
-    target = cache / hashlib.sha256(json.dumps([LAYOUT, interpreter, key], sort_keys=True).encode()).hexdigest()[:24]
+    target = path_of(base, key, cache)
     cache.mkdir(parents=True, exist_ok=True)
     os.set_inheritable(lock(target.with_suffix(".used"), shared=True), True)
     target.with_suffix(".used").touch()

@@ -93,13 +93,13 @@ def replaced(parents: Sequence[str], target: Path) -> list[str]:
     """The parents' packages that `target` hides with another version, such as `torch 2.6.0+cu124 with 2.1.0`."""
     inherited = distributions(parents)
     return [
-        f"{name} {_version(inherited[name])} with {_version(path)}"
+        f"{name} {version_of(inherited[name])} with {version_of(path)}"
         for name, path in distributions([site_packages(target)]).items()
-        if name in inherited and _version(path) != _version(inherited[name])
+        if name in inherited and version_of(path) != version_of(inherited[name])
     ]
 
 
-def _version(distribution: Path) -> str:
+def version_of(distribution: Path) -> str:
     return distribution.stem.partition("-")[2]
 
 

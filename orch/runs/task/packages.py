@@ -17,12 +17,15 @@ from .layers import Base
 from .pins import SURROUNDINGS, Pins, PoetryProject
 from .plan import Plan
 from .private_environment import private_environment
+from .release_packages import agreed_environment, constraint_arguments, constraints_of, release
 from .requirements import Sources, installer_arguments
 
 LOCAL_PACKAGES = "local-packages.txt"
 """In the environment of a project's dependencies: the project's own packages, which each task installs."""
 PROJECT_FILES = ("pyproject.toml", "uv.lock", "uv.toml", "setup.py", "setup.cfg", "requirements*.txt")
 """The files that determine a project's dependencies."""
+UNLOCKED = ".orch-unlocked"
+"""In a replica's `local`: the project's `uv.lock` is the release's resolution, and was not uploaded."""
 
 
 class OwnPackages(NamedTuple):
@@ -67,19 +70,23 @@ def _dependencies(plan: Plan, base: Base, local: Path) -> tuple[Path, list[OwnPa
         try:
             return _with_requirements(base, [*packages, *pins["inline"]], files, local), []
         except InstallFailed as failure:
+            if release():  # or else the replicas would differ
+                raise
             warn(f"{failure}. The run starts without the dependencies in the script's inline metadata")
     return _with_requirements(base, packages, files, local), []
 
 
-def _with_requirements(base: Base, packages: Sequence[str], files: Sequence[str], local: Path) -> Path:
-    """An environment with these packages in front of the packages of the base."""
+def _with_requirements(
+    base: Base, packages: Sequence[str], files: Sequence[str], local: Path, *, is_tool: bool = False
+) -> Path:
+    """An environment with these packages in front of the packages of the base. No release pins a tool."""
     root, includes = Path.cwd(), [word for name in files for word in ("-r", name)]
     sources = Sources(root, [*packages, *(f"-r {name}" for name in files)], os.environ)
     parents = base.site_packages
 
-    def build(target: Path) -> None:
+    def build(target: Path, resolution: str = "") -> None:
         layers.create(target, base, parents)
-        arguments = [*includes, *installer_arguments(packages)]
+        arguments = [*constraint_arguments(resolution, target), *includes, *installer_arguments(packages)]
         what, python = " ".join([*packages, *includes]), str(target / "bin/python")
         uv = _uv(local) if sources.has_pylock else environment.uv()
         if what and uv:
@@ -99,7 +106,11 @@ def _with_requirements(base: Base, packages: Sequence[str], files: Sequence[str]
     inherited = [str(path) for path in layers.distributions(parents).values()]
     content = digest([*sources.paths, *_uv_configuration(root)], root)
     key = [sorted(packages), list(files), sources.settings, parents, inherited, content]
-    made = cached(base, key, local / "packages" if sources.can_change else environment.cache(local), build)
+    cache = local / "packages" if sources.can_change else environment.cache(local)
+    if release() and (packages or files) and not (is_tool or sources.has_pylock):
+        made = agreed_environment(base, key, cache, build, lambda path: constraints_of(path, parents), local)
+    else:
+        made = cached(base, key, cache, build)
     if replaced := layers.replaced(parents, made):
         warn(f"the run's requirements replace the preinstalled {', '.join(replaced)}")
     return made
@@ -118,16 +129,22 @@ def _with_poetry(base: Base, project: PoetryProject, local: Path) -> tuple[Path,
         warning = "The run starts with only the dependencies, as after `poetry install --no-root`"
         own.append(OwnPackages(["-e", str(root / project["directory"])], warning))
 
-    def build(target: Path) -> None:
+    def build(target: Path, resolution: str = "") -> None:
         layers.create(target, base, [])
         if packages:
-            poetry_sources.install_packages(project, packages, _uv(local), target)
+            poetry_sources.install_packages(
+                project, packages, _uv(local), target, constraint_arguments(resolution, target)
+            )
         layers.provide_pip(target, [])
 
     sources = Sources(root, map(poetry_sources.requirement, packages), os.environ)
     key = [project, sources.settings, digest([*sources.paths, *_uv_configuration(root)], root)]
     can_change = not project["is_complete"] and (sources.can_change or editable)
-    made = cached(base, key, local / "packages" if can_change else environment.cache(local), build)
+    cache = local / "packages" if can_change else environment.cache(local)
+    if release() and not project["is_complete"]:
+        made = agreed_environment(base, key, cache, build, constraints_of, local)
+    else:
+        made = cached(base, key, cache, build)
     poetry_sources.repeat_warning(made)
     return made, own
 
@@ -139,10 +156,17 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path) -> tuple[Path,
     selection = [f"--extra={extra}" for extra in pins.get("extras", ())]
     selection += [f"--group={group}" for group in pins.get("groups", ())]
     common = ["--project", str(project), "--python", base.python, *selection]
+    lock = top / "uv.lock"
+    shares_lock = bool(release()) and (not lock.exists() or (local / UNLOCKED).exists())
+    if shares_lock:
+        (local / UNLOCKED).touch()
+        lock.unlink(missing_ok=True)
 
-    def build_dependencies(target: Path) -> None:
+    def build_dependencies(target: Path, resolution: str = "") -> None:
+        if resolution:
+            lock.write_text(resolution, "utf-8")
         # To check the lock, uv may build workspace members that were not uploaded.
-        locked = ["--frozen" if "place" in pins else "--locked"] * (top / "uv.lock").exists()
+        locked = ["--frozen" if resolution or "place" in pins else "--locked"] * lock.exists()
         command = [uv, "sync", *common, *locked, "--no-install-local", "--compile-bytecode"]
         try:
             install("the project's dependencies", command, target)
@@ -157,15 +181,26 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path) -> tuple[Path,
         listed = subprocess.check_output([uv, "export", *common, "--frozen", "--no-annotate"], text=True)
         own = [line for line in listed.replace("\\\n", "").splitlines() if line.startswith(("-e ", ".", "/"))]
         (target / LOCAL_PACKAGES).write_text("\n".join(own))
+        if shares_lock:
+            shutil.copyfile(lock, target / lock.name)
         layers.provide_pip(target, [])
 
     roots = dict.fromkeys([root, local / "code"] if "place" in pins else [root])
     described = [path for pattern in PROJECT_FILES for tree in roots for path in sorted(tree.rglob(pattern))]
     sources = Sources(Path.cwd(), (), os.environ)
     key = [os.path.relpath(project, root), selection, sources.settings, digest([*described, *sources.paths], root)]
-    dependencies = cached(base, key, environment.cache(local), build_dependencies)
+    cache = environment.cache(local)
+    if shares_lock:
+        dependencies = agreed_environment(base, [*key, UNLOCKED], cache, build_dependencies, _lock_of, local)
+        shutil.copyfile(dependencies / lock.name, lock)  # for a program that calls `uv run`
+    else:
+        dependencies = cached(base, key, cache, build_dependencies)
     own = dependencies / LOCAL_PACKAGES
     return dependencies, [OwnPackages(["--directory", str(top), "-r", str(own)])] if own.read_text() else []
+
+
+def _lock_of(dependencies: Path) -> str:
+    return (dependencies / "uv.lock").read_text("utf-8")
 
 
 def _locate(name: str, pins: Pins, local: Path) -> tuple[Path, Path, Path]:
@@ -205,7 +240,8 @@ def _uv(local: Path) -> str:
     found = subprocess.run(command, cwd=local, capture_output=True, text=True, check=False)
     if found.returncode == 0:
         return found.stdout.splitlines()[-1]
-    return str(_with_requirements(Base.of(sys.executable), ["--ignore-installed", "uv"], (), local) / "bin/uv")
+    tools = _with_requirements(Base.of(sys.executable), ["--ignore-installed", "uv"], (), local, is_tool=True)
+    return str(tools / "bin/uv")
 
 
 def _uv_configuration(root: Path) -> list[Path]:

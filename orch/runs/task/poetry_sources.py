@@ -14,12 +14,14 @@ from .pins import PoetryPackage, PoetryProject
 _PRIMARY = ("primary", "default")
 
 
-def install_packages(project: PoetryProject, packages: Sequence[PoetryPackage], uv: str, target: Path) -> None:
+def install_packages(
+    project: PoetryProject, packages: Sequence[PoetryPackage], uv: str, target: Path, options: Sequence[str] = ()
+) -> None:
     """As in Poetry, supplemental sources are the last resort. Raises: InstallFailed."""
     sources = project["sources"]
     constraints = target / "constraints.txt"
     constraints.write_text("\n".join(map(_hashed, project["constraints"])), "utf-8")
-    command = [uv, "pip", "install", "--python", str(target / "bin/python"), "--compile-bytecode"]
+    command = [uv, "pip", "install", "--python", str(target / "bin/python"), "--compile-bytecode", *options]
     if project["constraints"]:
         command += ["-c", constraints.as_uri()]  # uv splits this option's value at spaces
     searched = [name for name in sources if sources[name]["priority"] in _PRIMARY]
