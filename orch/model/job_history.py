@@ -1,4 +1,4 @@
-"""What the servers keep of batch jobs after their nodes and their state are gone.
+"""What the servers keep of batch jobs and endpoints after their nodes and their state are gone.
 
 The replicated state has only an index, one `JobHistory` for each job. The content is in *pieces*, which are blobs in
 one directory for each namespace, and in the archive if there is one.
@@ -51,6 +51,7 @@ class HistoryPiece(Record):
     `name` is empty if the allocations had no output. `allocs` are their short IDs, separated by spaces. A piece that
     `is_partial` was read while its allocations ran. `size` is 0 once the blob has been evicted from the servers.
     `is_cut`: the node had more of a log than the piece has. `kept_on` is a node to which release 0.3.0 moved it.
+    Only an endpoint's record has `allocs`: the ended replicas in that record.
     """
 
     name: str = ""

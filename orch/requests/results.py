@@ -23,9 +23,9 @@ class KeepResult(Operation[WriteResponse]):
         job = snapshot.job(self.namespace, self.job_id)
         row = history_of_job(snapshot, self.namespace, self.job_id)
         if job is not None:
-            if not has_history(job):
+            if not has_history(job) or job.endpoint is not None:
                 raise BadRequest(
-                    f'job "{self.job_id}" has no result to keep: only batch and sysbatch jobs have history'
+                    f'job "{self.job_id}" has no result to keep: only batch and sysbatch jobs have results'
                 )
             key = (job.namespace, job.id, job.create_index)
         elif row is None:

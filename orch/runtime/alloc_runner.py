@@ -172,11 +172,11 @@ class AllocRunner:
         self._finished.set_result(None)
 
     def destroy(self) -> None:
-        """Remove all of a terminal allocation's resources and state from this host. Batch logs move to the spool."""
+        """Remove all of a terminal allocation's resources and state from this host. Logs for history are spooled."""
         for task in self._runners.values():
             task.destroy()
         with hold_prepare_lock():
-            if self.job.type in (BATCH, SYSBATCH):
+            if self.job.type in (BATCH, SYSBATCH) or self.job.endpoint is not None:
                 Spool(self._shared.config.data_dir).keep_logs(self.alloc, self.tasks, self.folders.logs)
             self.folders.destroy()
         self._shared.database.put_later(Write("alloc", self.alloc.id, None), Write("run", self.alloc.id, None))

@@ -416,6 +416,8 @@ class JobHandle(CallResults[R]):
         submitted = self._submitted(progress.job) if self.submitted_index else None
         is_over = progress.is_over and progress.job["Status"] == "dead"
         allocs = self._allocations() if is_over else progress.allocs  # read last, so that none is missed
+        if (options := progress.job.get("Orch")) and options.get("Endpoint") is not None:
+            allocs = [*self._read(partial(api.get_job_allocations, ended_replicas=True)), *allocs]
         previous = previous_attempts(allocs)
         sources = {
             (alloc["ID"], name): previous.get((alloc["ID"], name), "")

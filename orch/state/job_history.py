@@ -51,7 +51,8 @@ def update_history(command: HistoryUpdate, view: Snapshot, *, into: Tables) -> N
     for new in command.added:
         known = table.rows.get(new.key)
         if is_in_state(view, new.key) if known is None else not known.is_purged:
-            table.put(_merged(known, new))
+            merged = _merged(known, new)
+            table.put(_without_old_replicas(merged, new.record, view) if new.record and new.record.allocs else merged)
     for key, names in command.archived:
         if (row := table.rows.get(key)) is not None:
             table.put(_with_pieces(row, partial(_archived, names)))
@@ -161,6 +162,13 @@ def _merged(known: JobHistory | None, new: JobHistory) -> JobHistory:
     return replace(base, logs=(*pieces[:first], *reversed(logs)))
 
 
+def _without_old_replicas(row: JobHistory, record: HistoryPiece, view: Snapshot) -> JobHistory:
+    """The logs of an allocation in the state stay, because the leader would fetch those logs again."""
+    staying = {alloc.id[:SHORT_ID] for alloc in view.allocs_by_job(row.namespace, row.job_id, False)}
+    staying.update(record.allocs.split())
+    return replace(row, logs=tuple(piece for piece in row.logs if not staying.isdisjoint(piece.allocs.split())))
+
+
 def follow_purges(command: Command, *, into: Tables) -> None:
     """A user's purge and the deletion of a namespace end history. Garbage collection does not."""
     if isinstance(command, JobDeregister) and command.purge:
@@ -195,7 +203,7 @@ def is_in_state(state: Snapshot, key: HistoryKey) -> bool:
 
 def has_history(job: Job | None) -> bool:
     """Whether the servers keep the history of this kind of job."""
-    return job is not None and job.type in (BATCH, SYSBATCH) and not job.is_template
+    return job is not None and (job.type in (BATCH, SYSBATCH) or job.endpoint is not None) and not job.is_template
 
 
 def has_checkpoint(job: Job) -> bool:
@@ -229,10 +237,10 @@ def has_logs(state: Snapshot, alloc: Allocation) -> bool:
         or FAKE_ATTRIBUTE in node.attributes
     ):
         return False
-    return _has_started(alloc) and has_history(state.job_of(alloc)) and is_in_state(state, key_of(alloc))
+    return has_started(alloc) and has_history(state.job_of(alloc)) and is_in_state(state, key_of(alloc))
 
 
-def _has_started(alloc: Allocation) -> bool:
+def has_started(alloc: Allocation) -> bool:
     return any(one.started_at for one in alloc.task_states.values())
 
 
@@ -333,7 +341,7 @@ def needed_entries(
         short, alloc = entry.alloc_id[:SHORT_ID], state.alloc(entry.alloc_id)
         if short in saved:
             return has_archive and short in waiting
-        return alloc is not None and is_in_state(state, entry.key) and _has_started(alloc)
+        return alloc is not None and is_in_state(state, entry.key) and has_started(alloc)
 
     return frozenset(at for at, entry in enumerate(entries) if is_needed(entry))
 

@@ -1,4 +1,4 @@
-"""The leader's rounds that store the logs and the final records of batch jobs.
+"""The leader's rounds that store the logs and the final records of batch jobs and endpoints.
 
 What remains to be stored follows from the state, so a new leader continues where the last leader stopped.
 """
@@ -20,6 +20,7 @@ from orch.actors.history.batches import Addition, Batches
 from orch.actors.history.checkpoints import checkpoint_bytes, drop_checkpoints
 from orch.actors.history.losses import record_losses
 from orch.actors.history.pieces import NODE_SECONDS, Pieces
+from orch.actors.history.replicas import endpoint_record
 from orch.actors.messages import CallRequest
 from orch.actors.protocols import to_node, to_server
 from orch.model.alloc import RUNNING, Allocation
@@ -29,7 +30,7 @@ from orch.model.command import Event
 from orch.model.command_history import HistoryUpdate
 from orch.model.errors import DataLost, DiskFull, OrchError, UserError
 from orch.model.holds import dependencies_of
-from orch.model.job import DEAD, Job
+from orch.model.job import DEAD, SERVICE, Job
 from orch.model.job_history import (
     DIRECTORY,
     HISTORY,
@@ -299,7 +300,9 @@ class HistoryKeeper:
     async def _record(self, job_key: tuple[str, str]) -> Addition | None:
         """The record of a job that has finished, unless the stored record is current."""
         state = self._backend.state()
-        if (job := state.job(*job_key)) is None or job.status != DEAD or not index.has_history(job):
+        if (job := state.job(*job_key)) is not None and job.type == SERVICE:
+            return await self._endpoint_record(job)
+        if job is None or job.status != DEAD or not index.has_history(job):
             return None
         key, changed = (*job_key, job.create_index), index.last_change(state, job)
         if (known := index.histories(state).get(key)) is not None and known.record_index >= changed:
@@ -319,6 +322,18 @@ class HistoryKeeper:
         if size > NOTHING_STORED and self._backend.state().level >= RESULTS_FROM_LEVEL:
             row = replace(row, webhooks=tuple(sorted({name for name, _ in subscriptions(job)})))
         return replace(row, record=piece, output_bytes=size, after=dependencies_of(job)), data
+
+    async def _endpoint_record(self, job: Job) -> Addition | None:
+        """Also of a service that is no longer an endpoint, whose record would otherwise never show its end."""
+        key = job.namespace, job.id, job.create_index
+        if job.endpoint is None and key not in index.histories(self._backend.state()):
+            return None
+        try:
+            return await endpoint_record(self._pieces, job, self._row(key))
+        except OrchError as error:
+            self._changed.add(key[:2])
+            self._report(error)
+            return None
 
     async def _calls(self, job: Job) -> OutcomePage | None:
         """The counts and the first failed calls of a function run. Raises: OrchError."""
@@ -446,5 +461,7 @@ class HistoryKeeper:
             shorts = " ".join(one[:SHORT_ID] for one in ids)
             is_cut = any(tail.is_cut for tail in content)
             piece = replace(piece, node_id=node_id, allocs=shorts, is_partial=is_partial, is_cut=is_cut)
+            if piece.awaits_archive and (job := self._backend.state().job(*key[:2])) and job.type == SERVICE:
+                piece = replace(piece, awaits_archive=False)  # the archive's retention starts only at a job's end
             rows.append((replace(self._row(key), logs=(piece,)), data))
         return rows, digests

@@ -204,9 +204,17 @@ def summary(state: Snapshot, query: Query) -> Found:
     return Found(lambda: summary_json(found), found.modify_index)
 
 
-@read("/v1/job/{job_id:.*}/allocations", needs=READ_JOB, gives=list[objects.AllocationListStub], params={"all": bool})
+@read(
+    "/v1/job/{job_id:.*}/allocations",
+    needs=READ_JOB,
+    gives=list[objects.AllocationListStub],
+    params={"all": bool, "ended_replicas": bool},
+)
 def allocations(state: Snapshot, query: Query) -> Found:
-    """The job's allocations; `all` includes those of earlier jobs with the same ID."""
+    """The job's allocations; `all` includes those of earlier jobs with the same ID.
+
+    With `history` and `ended_replicas`, an endpoint's record responds if there is one: with the last ended replicas.
+    """
     key = (query.namespace, query.path["job_id"])
     everything = query.is_set("all")
     return Found(

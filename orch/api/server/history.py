@@ -1,4 +1,4 @@
-"""Serves the reads of a garbage-collected batch job from its final record, with the usual handlers.
+"""Serves the reads of a garbage-collected batch job or replica from its job's record, with the usual handlers.
 
 Nomad's clients rely on a 404 for a job that is gone, so Nomad's routes fall back only with `history=true`.
 """
@@ -15,7 +15,7 @@ from orch.api.server.query import Query
 from orch.api.server.routes import Found, Route
 from orch.model.job_history import FinalRecord, HistoryPiece, JobHistory
 from orch.model.security import ACLToken
-from orch.state.job_history import collected_job, history_of_alloc, is_in_state
+from orch.state.job_history import collected_job, history_of_alloc, history_of_job, holds, is_in_state
 from orch.state.prefixes import find_by_prefix
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
@@ -32,19 +32,23 @@ class _LastRead:
 
 
 def _history_for(state: Snapshot, route: Route, query: Query) -> JobHistory | None:
-    """The collected job that a read is about."""
+    """The history of the collected job or replicas that a read is about."""
     is_asked = route.path.startswith(NOMAD_ROUTES) and query.is_set("history")
     if not (is_asked or route.path.startswith(OWN_ROUTES)) or route.path == "/v1/ui/jobs":
         return None
     if route.path == "/v1/ui/job" and query.is_set("dependencies"):  # the graph has jobs of both the state and history
         return None
     if job_id := query.path.get("job_id") or query.text("job"):
+        if route.path.endswith("/allocations") and query.flag("ended_replicas"):
+            return history_of_job(state, query.namespace, job_id)
         return collected_job(state, query.namespace, job_id)
     prefix = query.path.get("alloc_id") or query.text("prefix")
     if not prefix or next(iter(find_by_prefix(state, "allocs", prefix)), None) is not None:
         return None
     row = history_of_alloc(state, prefix)
-    return None if row is None or is_in_state(state, row.key) else row
+    if row is None or row.record is None:
+        return None
+    return row if holds(row.record, prefix) or not is_in_state(state, row.key) else None
 
 
 async def with_history(

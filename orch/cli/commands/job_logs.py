@@ -59,7 +59,7 @@ def logs(call: Call) -> None:
 
     Each line is prefixed with its allocation and task, and on a terminal with the attempt if a batch job has run an
     allocation more than once. Exits 1 if some logs cannot be read, for example because the node has garbage-collected
-    the allocation.
+    the allocation. Of an endpoint, the logs of the last ended replicas come first, and -f continues while it sleeps.
     """
     kinds = tuple(kind for kind in ("stdout", "stderr") if call.on(kind)) or ("stdout", "stderr")
     if call.has("item"):
@@ -67,6 +67,9 @@ def logs(call: Call) -> None:
         return
     job_id, call.client.namespace = find_job(call, call.args[0])
     streams = _Streams(call, job_id, kinds, group=call.text("group"), task=call.text("task"))
+    with call.trying("Error: cannot list the job allocations"):
+        if _is_endpoint(call.read(api.get_job(job_id))):
+            streams.add_ended_replicas()
     streams.run(follows=call.on("f"))
     if streams.problem:
         raise Failure(streams.problem)
@@ -104,10 +107,15 @@ def _await_outcome(call: Call, job_id: str, watched: Request[object]) -> objects
             time.sleep(BUSY_SECONDS)
 
 
+def _is_endpoint(job: objects.Job) -> bool:
+    options = job.get("Orch")
+    return options is not None and options.get("Endpoint") is not None
+
+
 def _has_finished(call: Call, job_id: str) -> bool:
-    """A batch job has finished when it is dead, after its reschedules; other jobs when no allocation is left."""
+    """A batch job or an endpoint has finished when it is dead; other jobs when no allocation is left."""
     job = call.send(api.get_job(job_id))
-    if job["Status"] == "dead" or job["Type"] in BATCH:
+    if job["Status"] == "dead" or job["Type"] in BATCH or _is_endpoint(job):
         return job["Status"] == "dead"
     allocs = call.send(api.get_job_allocations(job_id))
     return bool(allocs) and all(one["ClientStatus"] in TERMINAL for one in allocs)
@@ -129,6 +137,12 @@ def _attempts(allocs: Sequence[objects.AllocationListStub]) -> list[tuple[object
     ]
 
 
+def _replicas(allocs: Sequence[objects.AllocationListStub]) -> list[tuple[objects.AllocationListStub, str]]:
+    """As `_attempts`, for an endpoint, whose replicas get the same names at each wake."""
+    ordered = sorted(allocs, key=lambda alloc: (alloc["ClientStatus"] not in TERMINAL, alloc["CreateIndex"]))
+    return [(alloc, f" ({alloc['ID'][:8]})") for alloc in ordered]
+
+
 class _Streams:
     """Prints the lines of all log streams of a job's tasks."""
 
@@ -146,6 +160,13 @@ class _Streams:
         self._previous: dict[tuple[str, str], str] = {}
         self._slots = threading.Semaphore(PARALLEL_READS)
         self._errors: dict[str, OrchError] = {}
+        self._ended_replicas: list[objects.AllocationListStub] = []
+        self._labelled = _attempts
+
+    def add_ended_replicas(self) -> None:
+        """Also print the logs of an endpoint's replicas that only history has."""
+        self._ended_replicas = self._call.read(api.get_job_allocations(self._job_id, history=True, ended_replicas=True))
+        self._labelled = _replicas
 
     @property
     def problem(self) -> str:
@@ -186,14 +207,15 @@ class _Streams:
         with self._call.trying("Error: cannot list the job allocations"):
             is_over = not follows or _has_finished(self._call, self._job_id)
             found = self._call.read(api.get_job_allocations(self._job_id))
-        found = [one for one in found if one["JobVersion"] >= self._version]
+        by_id = {one["ID"]: one for one in (*self._ended_replicas, *found)}
+        found = [one for one in by_id.values() if one["JobVersion"] >= self._version]
         self._previous = previous_attempts(found)
         return self._new_streams(found, follows), not is_over
 
     def _new_streams(self, allocs: Sequence[objects.AllocationListStub], follows: bool) -> Iterator[Key]:
         """Yield each stream when its read may start."""
         shown = ""
-        for alloc, attempt in _attempts(allocs):
+        for alloc, attempt in self._labelled(allocs):
             if self._group not in ("", alloc["TaskGroup"]):
                 continue
             if attempt != shown:  # first finish the logs that are not followed

@@ -202,9 +202,14 @@ def get_job_actions(job_id: str, /, **options: Unpack[Options]) -> Request[list[
 
 
 def get_job_allocations(
-    job_id: str, /, *, all: bool | None = None, **options: Unpack[Options]
+    job_id: str, /, *, all: bool | None = None, ended_replicas: bool | None = None, **options: Unpack[Options]
 ) -> Request[list[objects.AllocationListStub]]:
-    return Request("GET", at("job", job_id, "allocations"), {"all": all, **options}, kind="AllocationListStub")
+    return Request(
+        "GET",
+        at("job", job_id, "allocations"),
+        {"all": all, "ended_replicas": ended_replicas, **options},
+        kind="AllocationListStub",
+    )
 
 
 def get_job_deployment(job_id: str, /, **options: Unpack[Options]) -> Request[objects.Deployment | None]:

@@ -1,6 +1,6 @@
 """The part of job history that a node keeps until the servers or the archive have it.
 
-    <data>/spool/<allocation ID>/alloc/logs/    the logs of a batch allocation whose directory was removed
+    <data>/spool/<allocation ID>/alloc/logs/    the logs of a batch allocation or replica whose directory was removed
     <data>/spool/job-<digest>/blobs/            blobs of one job that release 0.3.0 moved here for the archive
 
 Each entry has a file `entry` that describes it. The file is renamed to `dropped` when a full disk costs the content.
