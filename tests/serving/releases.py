@@ -46,6 +46,7 @@ class Service:
         main = {
             "Name": "main",
             "Driver": "raw_exec",
+            "KillSignal": "SIGTERM",
             "Config": {"command": "/bin/sh", "args": ["local/main.sh"]},
             "Resources": {"CPU": 20, "MemoryMB": 200},
             "Identity": {"Env": True, "File": True},

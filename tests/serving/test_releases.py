@@ -77,8 +77,8 @@ def test_a_kept_version_keeps_its_release_until_its_allocations_are_collected(se
     old = service.roll_out(service.upload("old"))
     service.world.do(service.world.parts.server.run_data.write(service.key, PACKAGES_PREFIX + old, b"kit==1"))
     service.scale(0)
-    service.put("job/{}/stable", {"JobID": service.name, "JobVersion": 0, "Stable": False})
-    service.put("job/{}/stable", {"JobID": service.name, "JobVersion": 1, "Stable": False})
+    service.roll_out(service.upload("stable"))
+    service.scale(0)
     for number in range(TRACKED_VERSIONS):
         service.submit(service.upload(f"r{number}"), **NOWHERE)
     assert old not in {version["Meta"][INPUT_KEY] for version in service.get("job/{}/versions")["Versions"]}
