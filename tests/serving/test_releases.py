@@ -83,7 +83,7 @@ def test_a_kept_version_keeps_its_release_until_its_allocations_are_collected(se
         service.submit(service.upload(f"r{number}"), **NOWHERE)
     assert old not in {version["Meta"][INPUT_KEY] for version in service.get("job/{}/versions")["Versions"]}
     assert old in service.stored()
-    wait_until(lambda: service.put("system/gc") or not service.allocs())
+    wait_until(lambda: service.put("system/gc") or all(alloc["JobVersion"] > 1 for alloc in service.allocs()))
     assert old not in service.stored() and PACKAGES_PREFIX + old not in service.records()
 
 
