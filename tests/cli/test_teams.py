@@ -246,6 +246,17 @@ def test_a_revocation_lists_and_stops_the_members_jobs(team: Run, root: Client) 
     assert team("revoke", "leaving", "a").code == 1
 
 
+def test_a_revocation_names_the_members_endpoint_tokens(team: Run, run: Run, root: Client) -> None:
+    actions(team, "serving")
+    for name in "ab":
+        member = Client(root.address, invited(team, "serving", name).token, "serving")
+        submit_waiting(member, "chat", Type="service", Orch={"Endpoint": {}})
+        member.put(f"/v1/endpoint/chat/token/of-{name}", {"Digest": name * 64})
+    (advice,) = re.findall(r"`orch (endpoint .*)`", team("revoke", "serving", "a").err)
+    assert run(*advice.split(), "-address", root.address, "-token", root.token).code == 0
+    assert [token["Owner"] for token in member.get("/v1/endpoint/chat/tokens").data] == ["serving/b"]
+
+
 def test_a_job_without_an_owner_is_found_by_its_token(team: Run, root: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     actions(team, "upgraded")
     monkeypatch.setattr("orch.requests.jobs.owner_of", lambda *_: "")  # as below feature level 5

@@ -156,6 +156,7 @@ def revoke(call: Call) -> None:
     _apply(call, plan.revocations(own), call.say)
     accessors = {token["AccessorID"] for token in own}
     jobs = member_jobs.live_jobs(call, team, member, accessors)  # after the revocation, so that none can follow
+    member_jobs.report_endpoint_tokens(call, team, member)
     if not own and not jobs:
         members = ", ".join(sorted(token["Name"].partition("/")[2] for token in tokens)) or "none"
         raise Failure(f'Nothing was revoked: team "{team}" has no member "{member}". Its members: {members}')

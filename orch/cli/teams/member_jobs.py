@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 
 from orch.acl.members import token_name
 from orch.cli.command import Call
@@ -44,3 +45,16 @@ def report(call: Call, team: str, member: str, jobs: Sequence[objects.JobListStu
         "\nWarning: these jobs keep running or launching, and their tasks keep access to the team's secrets and "
         f"volumes. To stop the jobs, run `{call.program} {shlex.join(words)}`."
     )
+
+
+def report_endpoint_tokens(call: Call, team: str, member: str) -> None:
+    """The team's applications may depend on these tokens, so the operator decides."""
+    with call.trying("Error: cannot list the member's endpoint tokens"), suppress(NotFound):  # 0.4.0 has no endpoints
+        for endpoint in call.send(api.get_endpoints(namespace=team)):
+            for token in call.send(api.get_endpoint_tokens(endpoint["Name"], namespace=team)):
+                if token["Owner"] == token_name(team, member):
+                    words = ["endpoint", "revoke", "-namespace", team, endpoint["Name"], token["Name"]]
+                    call.warn(
+                        f'Warning: a token that the member has made can still call endpoint "{endpoint["Name"]}". '
+                        f"To revoke the token, run `{call.program} {shlex.join(words)}`."
+                    )
