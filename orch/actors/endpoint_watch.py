@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
 from orch.actors.tasks import end_tasks
-from orch.model.endpoint_load import EndpointQuery, EndpointStatus, LoadReport
+from orch.model.endpoint_load import EndpointQuery, EndpointStatus, Load, LoadReport
 from orch.model.endpoints import endpoint_path
 from orch.model.errors import JobModified, SystemFailure, UserError
 from orch.model.job import Job
@@ -158,6 +158,10 @@ class EndpointWatch:
             waiting=sum(load.waiting for load in loads),
             problems=tuple(self._problems(path)),
         )
+
+    def own_loads(self) -> Mapping[str, Load] | None:
+        """The present load of this server's ingress; None while that ingress does not report."""
+        return self.reports[self._id].loads if self._is_heard(self._id) else None
 
     def _is_heard(self, server: int) -> bool:
         return server in self.reports and time.monotonic_ns() - self._autoscaler.heard_at(server) < MISSING_AFTER

@@ -5,7 +5,7 @@ import json
 import sys
 import urllib.error
 import urllib.request
-from contextlib import contextmanager
+from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 
 from orch.actors.protocols import to_server
@@ -17,24 +17,35 @@ from tests.support.wait import TIMEOUT
 PROGRAM = Path(__file__).with_name("model_server.py")
 
 
+async def start_ingresses(cluster, duties=(serve_endpoints,)):
+    for server in cluster.servers.values():
+        server.settings["ingress.port"] = str(free_port())
+        start_duties(server, duties)
+
+
+async def stop_ingresses(cluster):
+    for server in cluster.servers.values():
+        await server.rpc.call(to_server.STOP_INGRESS, None)
+
+
 @contextmanager
 def ingresses(cluster, duties=(serve_endpoints,)):
     """Start the duties of a threaded cluster, with a free port for each ingress, and end the ingresses afterwards."""
-
-    async def start():
-        for server in cluster.parts.servers.values():
-            server.settings["ingress.port"] = str(free_port())
-            start_duties(server, duties)
-
-    async def stop():
-        for server in cluster.parts.servers.values():
-            await server.rpc.call(to_server.STOP_INGRESS, None)
-
-    asyncio.run_coroutine_threadsafe(start(), cluster.loop).result(TIMEOUT)
+    asyncio.run_coroutine_threadsafe(start_ingresses(cluster.parts, duties), cluster.loop).result(TIMEOUT)
     try:
         yield
     finally:
-        asyncio.run_coroutine_threadsafe(stop(), cluster.loop).result(TIMEOUT)
+        asyncio.run_coroutine_threadsafe(stop_ingresses(cluster.parts), cluster.loop).result(TIMEOUT)
+
+
+@asynccontextmanager
+async def local_ingresses(cluster, duties=(serve_endpoints,)):
+    """As `ingresses`, for a cluster on the caller's event loop."""
+    await start_ingresses(cluster, duties)
+    try:
+        yield
+    finally:
+        await stop_ingresses(cluster)
 
 
 def endpoint_job(name, *, env=None, mode="host", group=None, task=None, **endpoint):

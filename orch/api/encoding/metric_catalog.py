@@ -50,6 +50,10 @@ SERVER: Final = {
     "nomad.nomad.plan.submit": "ms from receiving a plan to its result, including the plan queue",
     "nomad.nomad.plan.node_rejected": "nodes for which the plan applier rejected a plan",
     "nomad.orch.plan.conflicts": "plans that the plan applier rejected on at least one node",
+    "nomad.orch.endpoint.requests": "requests that have ended at this server's ingress",
+    "nomad.orch.endpoint.errors": "requests with a status of 500 or more, or whose response broke off",
+    "nomad.orch.endpoint.latency_seconds.{bucket,sum,count}": "seconds until a response began, as a histogram",
+    "nomad.orch.endpoint.{open,waiting}_requests": "requests of this ingress that replicas have, or that wait",
 }
 LEADER: Final = {
     "nomad.nomad.autopilot.healthy": "1 if all servers are healthy",
@@ -78,6 +82,7 @@ LEADER: Final = {
     "nomad.orch.archive.pending_jobs": "jobs with history that the archive has yet to receive",
     "nomad.orch.history.lost_jobs": "jobs that lost history in the last day, before it was stored or archived",
     "nomad.variables.locks.{ttl_timer,delay_timer}.num": "variable locks within their TTL, or in their lock delay",
+    "nomad.orch.endpoint.{wanted,healthy}_replicas": "an endpoint's count, which is 0 while asleep; healthy replicas",
 }
 NODE: Final = {
     "nomad.orch.node.responding": "1 if the node's agent responded to this scrape",

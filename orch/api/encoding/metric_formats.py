@@ -23,6 +23,8 @@ from orch.api.encoding.metric_catalog import CATALOG
 _NO_NAME: Final = re.compile(r"[^a-zA-Z0-9_]")
 _number: Final[Callable[[float], str]] = floatToGoString
 _SPECIAL: Final = re.compile(r'[\\\n"]')
+HISTOGRAM: Final = "histogram"
+"""The kind of the measures `NAME.bucket`, `NAME.sum` and `NAME.count`. In JSON they are counters."""
 RUN: Final = 1000
 """The items that are encoded in one call, which holds the GIL."""
 
@@ -63,7 +65,7 @@ def metrics_json(all_series: Iterable[Series], common: Mapping[str, str] | None 
             totals = {"Count": spread.samples, "Sum": value, "Mean": value / spread.samples}
             extremes = {"Min": spread.lowest, "Max": spread.highest, "Stddev": spread.deviation}
             samples.append({"Name": name, "Labels": labels, **totals, **extremes})
-        elif kind == "counter":
+        elif kind in ("counter", HISTOGRAM):
             same = dict.fromkeys(("Sum", "Min", "Max", "Mean", "Rate"), value)
             counters.append({"Name": name, "Labels": labels, "Count": 1, "Stddev": 0, **same})
         else:
@@ -94,7 +96,10 @@ def prometheus_text(all_series: Iterable[Series], common: Mapping[str, str] | No
             continue
         name, value, _, kind, spread = series
         kinds.setdefault(name, kind)
-        if spread is None:
+        if kind == HISTOGRAM:
+            kinds[family := name.rpartition(".")[0]] = kind
+            lines[family].append(f"{_exported(name)}{_braces(labels)} {_number(value)}\n".encode())
+        elif spread is None:
             tables[name,].append((_braces(labels), (value,)))
         else:
             lines[name] += map(str.encode, _summary(_exported(name), labels, value, spread))
@@ -118,7 +123,8 @@ def _exported(name: str) -> str:
 
 def _heading(name: str, kind: str) -> bytes:
     exported = _exported(name)
-    return f"# HELP {exported} {CATALOG.get(name, name)}\n# TYPE {exported} {kind}\n".encode()
+    text = CATALOG.get(f"{name}.bucket" if kind == HISTOGRAM else name, name)
+    return f"# HELP {exported} {text}\n# TYPE {exported} {kind}\n".encode()
 
 
 def _summary(name: str, labels: dict[str, str], total: float, spread: Distribution) -> list[str]:

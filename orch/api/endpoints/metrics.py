@@ -21,6 +21,7 @@ from orch.actors.protocols import to_node, to_server
 from orch.actors.server import Server
 from orch.actors.telemetry import Measure
 from orch.api.encoding.metric_catalog import CATALOG
+from orch.api.encoding.metric_endpoints import ingress_measures
 from orch.api.encoding.metric_formats import Series, metrics_json, names_of, prometheus_text
 from orch.api.encoding.metric_jobs import shown_jobs
 from orch.api.encoding.metric_nodes import node_measures
@@ -78,6 +79,8 @@ async def server_metrics(
     """The server's own series, and on the leader or `with_leader` those of the cluster, without the `host` label."""
     shown = shown_jobs(server.state().jobs(), max_jobs)
     found = await in_time_slices(_collected(server_measures(server.replica, connections=connections, shown=shown)))
+    totals, loads = server.endpoints.own_totals, server.endpoints.own_loads()
+    found += await in_time_slices(_collected(ingress_measures(server.replica.store.lasting(), totals, loads, shown)))
     others = list(federation_measures(server.regions))
     if server.replica.is_leader or with_leader:
         with suppress(NoLeader, Timeout):  # a scrape during an election must still show the rest
