@@ -68,6 +68,10 @@ _tallies: Final[dict[tuple[str, str], tuple[Job, int, int, HealthCounts]]] = {}
 """By namespace and job ID: the job record, the index of its allocations, the expiry time and the health counts."""
 
 
+def _is_sleeping(job: Job) -> bool:
+    return job.endpoint is not None and not job.task_groups[0].count
+
+
 def _count_health(state: Snapshot, job: Job, now: int) -> Steps[HealthCounts]:
     """Count the live allocations, and the terminal allocations of this job version that nothing has replaced."""
     key, index = (job.namespace, job.id), state.job_allocs_index(job.namespace, job.id)
@@ -89,7 +93,7 @@ def _count_health(state: Snapshot, job: Job, now: int) -> Steps[HealthCounts]:
                     broken.append(alloc)
         if len(batch) == STEP:
             yield
-    for alloc in () if job.stop else newest.values():
+    for alloc in () if job.stop or _is_sleeping(job) else newest.values():
         if alloc.is_client_terminal and not alloc.next_allocation:
             status = health(alloc, now)
             is_failure = status == FAILED or (status == LOST and job.type != "system")
@@ -131,6 +135,8 @@ def job_health(state: Snapshot, job: Job, now: int) -> Steps[JobHealth]:
         status = "periodic" if job.is_periodic else "parameterized"
     elif hold is not None:
         status = WAITING
+    elif _is_sleeping(job):
+        status = "sleeping"
     elif counts[CRASH_LOOP]:
         status = CRASH_LOOP
     elif counter.broken or counter.stalled or (missing and counts[RUNNING]):

@@ -1,4 +1,4 @@
-// Charts of resource use. A chart opens with the history that the node keeps, and then adds live samples.
+// Charts over time. A chart of resource use opens with the history that the node keeps, and then adds live samples.
 import { mhz, mib, millis, now, number } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/html.js";
 import uPlot from "../vendor/uplot.js";
@@ -6,6 +6,7 @@ import uPlot from "../vendor/uplot.js";
 export const SAMPLE_MS = 2000;
 const MAX_SAMPLES = 1800;
 const BINARY_STEPS = Array.from({ length: 30 }, (_, power) => 2 ** (power - 2));
+const WHOLE_STEPS = Array.from({ length: 30 }, (_, at) => [1, 2, 5][at % 3] * 10 ** Math.floor(at / 3));
 export const UNITS = { cpu: mhz, memory: mib, percent: (value) => `${number(value)}%` };
 
 /** A theme colour, resolved for a canvas. */
@@ -17,17 +18,9 @@ export function themeColour(name) {
   return color;
 }
 
-/** Adds a point whenever `sample` is a new object. `past` are earlier `[ns, value]` pairs. `limit` is a dashed line. */
-export function Chart({ title, sample, past = [], value, limit, limitLabel = "reserved", unit }) {
+/** A plot of `columns`, which change in place: times in seconds, a solid line, and optionally a dashed line. */
+function usePlot(columns, { unit, tickSteps, line }) {
   const element = useRef();
-  const [columns] = useState(() => {
-    const earlier = past.filter(([time]) => millis(time) < now());
-    return [
-      earlier.map(([time]) => millis(time) / 1000),
-      earlier.map(([, point]) => point ?? null),
-      earlier.map(() => limit),
-    ];
-  });
   const plot = useRef();
   useEffect(() => {
     const axis = {
@@ -50,15 +43,15 @@ export function Chart({ title, sample, past = [], value, limit, limitLabel = "re
           {
             ...axis,
             size: 76,
-            ...(unit === UNITS.memory && { incrs: BINARY_STEPS }),
+            ...(tickSteps && { incrs: tickSteps }),
             values: (_, ticks) => ticks.map(unit),
           },
         ],
         series: [
           {},
-          { stroke: () => themeColour("start"), width: 2 },
-          { stroke: () => themeColour("muted"), dash: [6, 4], points: { show: false } },
-        ],
+          { stroke: () => themeColour("start"), width: 2, ...line },
+          { stroke: () => themeColour("muted"), dash: [6, 4], points: { show: false }, ...line },
+        ].slice(0, columns.length),
       },
       columns,
       element.current,
@@ -67,15 +60,46 @@ export function Chart({ title, sample, past = [], value, limit, limitLabel = "re
     observer.observe(element.current);
     return () => (observer.disconnect(), plot.current.destroy());
   }, []);
+  return [element, () => plot.current.setData(columns)];
+}
+
+/** Adds a point whenever `sample` is a new object. `past` are earlier `[ns, value]` pairs. `limit` is a dashed line. */
+export function Chart({ title, sample, past = [], value, limit, limitLabel = "reserved", unit }) {
+  const [columns] = useState(() => {
+    const earlier = past.filter(([time]) => millis(time) < now());
+    return [
+      earlier.map(([time]) => millis(time) / 1000),
+      earlier.map(([, point]) => point ?? null),
+      earlier.map(() => limit),
+    ];
+  });
+  const [element, redraw] = usePlot(columns, { unit, tickSteps: unit === UNITS.memory && BINARY_STEPS });
   useEffect(() => {
     [now() / 1000, value ?? null, limit].forEach((point, at) => {
       if (columns[at].push(point) > MAX_SAMPLES) columns[at].shift();
     });
-    plot.current.setData(columns);
+    redraw();
   }, [sample]);
   return html`<figure class="card chart">
     <figcaption><b>${title}</b> ${value === undefined ? "not measured" : `${unit(value)}${limitLabel && ` of ${unit(limit)} ${limitLabel}`}`}</figcaption>
     <div ref=${element} aria-hidden="true" data-earlier-points=${past.length} />
+  </figure>`;
+}
+
+/** One or two `lines`, whose values each last for `step` ns from their `times`. The children are the caption. */
+export function StepChart({ title, times, step, lines, unit, isCount, children }) {
+  const [columns] = useState(() => [[], ...lines.map(() => [])]);
+  const line = { points: { show: false } };
+  const [element, redraw] = usePlot(columns, { unit, tickSteps: isCount && WHOLE_STEPS, line });
+  useEffect(() => {
+    // Two points for each step, so that a value between two gaps is visible.
+    const edges = times.flatMap((time) => [time / 1e9, (time + 0.999 * step) / 1e9]);
+    Object.assign(columns, [edges, ...lines.map((values) => values.flatMap((value) => [value, value]))]);
+    redraw();
+  }, [times, lines]);
+  return html`<figure class="card chart">
+    <figcaption><b>${title}</b> ${children}</figcaption>
+    <div ref=${element} aria-hidden="true" />
   </figure>`;
 }
 

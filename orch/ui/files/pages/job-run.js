@@ -15,7 +15,7 @@ const MAX_DOWNLOAD_BYTES = 2 ** 30; // the browser holds the whole file before i
 export function useRun(job, health) {
   const params = { job: job.ID, namespace: job.Namespace, status: job.Status };
   const every = job.Status === "dead" ? FINISHED_POLL_MS : POLL_MS;
-  return useApi(health.IsRun && "runs/summary", params, { every, keep: true });
+  return useApi(health.IsRun && !job.Orch?.Endpoint && "runs/summary", params, { every, keep: true });
 }
 
 /** When the run's outputs and checkpoint may be evicted. */

@@ -29,6 +29,7 @@ import { Editor } from "./editor.js";
 import { EvaluationTable } from "./evaluations.js";
 import { GangLog } from "./gang-log.js";
 import { JobActions, Revert, Scale, isParent } from "./job-actions.js";
+import { Endpoint } from "./job-endpoint.js";
 import { useIsCollected } from "./job-history.js";
 import { Pipeline } from "./job-pipeline.js";
 import { RunDetails, RunHead, useRun } from "./job-run.js";
@@ -67,8 +68,8 @@ function Summary({ job, health, isCollected }) {
     ${health.IsRun && html`<${RunHead} job=${job} health=${health} run=${run} />`}
     ${cause && !(isDeploying && isAboutDeployment(health)) && html`<p class="callout ${toneOf(health.Status)}">${exception && html`<b class="exception">${exception}</b>`}${rounded(cause)} ${link}</p>`}
     ${hasCalls && html`<${Calls} key="${job.Version} ${isCollected}" job=${job} health=${health} isCollected=${isCollected} failures=${run.data?.Calls} />`}
-    ${health.IsRun && html`<${RunDetails} job=${job} run=${run} />`}
-    ${health.IsRun && html`<h2>Job</h2>`}
+    ${job.Orch?.Endpoint ? html`<${Endpoint} job=${job} />` : health.IsRun && html`<${RunDetails} job=${job} run=${run} />`}
+    ${(health.IsRun || job.Orch?.Endpoint) && html`<h2>Job</h2>`}
     <${Facts} facts=${{
       Type: job.Type,
       Owner: !health.IsRun && health.Owner,
