@@ -22,7 +22,7 @@ from orch.agent.settings import ClusterSettings
 from orch.model.errors import UserError
 from orch.model.volume import ClientHostVolume
 from orch.options.node import NETWORK_INTERFACE
-from orch.options.server import KEYRING_FILE
+from orch.options.server import INGRESS_CERT_FILE, KEYRING_FILE
 from orch.platform import WINDOWS
 from orch.runtime.fs.deadlines import PathHangs, responds, within_deadline
 from orch.runtime.fs.disk_health import STALL_SECONDS
@@ -107,7 +107,7 @@ def _check_server(settings: ClusterSettings, needs_port: bool) -> None:
         from orch.storage.keyring import read_master
 
         read_master(keyring_file)
-    if is_tls_on(settings.server_options):
+    if is_tls_on(settings.server_options) or INGRESS_CERT_FILE.text(settings.server_options):
         from orch.api.server.tls import check_files
 
         check_files(settings.server_options)

@@ -21,6 +21,7 @@ from orch.agent.settings import ClusterSettings
 from orch.cluster.changes import Changes
 from orch.cluster.shutdown import down
 from orch.cluster.startup import Running, up
+from orch.options.server import INGRESS_CERT_FILE
 from orch.storage.data_dir import own_directory
 
 
@@ -33,7 +34,7 @@ def dev(settings: ClusterSettings | None = None, *, data_dir: str = "") -> Itera
     set_ray_environment()
     settings = settings or ClusterSettings()
     check_port(resolve_address(settings.http_host), settings.http_port)
-    if is_tls_on(settings.server_options):
+    if is_tls_on(settings.server_options) or INGRESS_CERT_FILE.text(settings.server_options):
         from orch.api.server.tls import check_files
 
         check_files(settings.server_options)

@@ -25,7 +25,7 @@ from orch.actors.leadership.findings import CERTIFICATE_NOTICE
 from orch.actors.server_options import is_tls_on
 from orch.model.errors import UserError
 from orch.model.values import SECOND
-from orch.options.server import TLS_VERIFY_CLIENT
+from orch.options.server import INGRESS_CERT_FILE, INGRESS_KEY_FILE, TLS_VERIFY_CLIENT
 
 log: Final = logging.getLogger("orch.api")
 
@@ -50,6 +50,8 @@ class Files:
     ca: str = ""
     must_verify: bool = False
     """Whether clients must present a certificate from such a CA."""
+    prefix: str = "tls"
+    """Of the options that name the certificate and the key, for messages."""
 
 
 def files_of(options: Mapping[str, object]) -> Files | None:
@@ -62,9 +64,11 @@ def files_of(options: Mapping[str, object]) -> Files | None:
 
 def check_files(options: Mapping[str, str]) -> None:
     """Validate the files that these options name on this host. Raises: UserError that names the invalid file."""
-    files = files_of(options)
-    if files is not None:
-        open_context(files, now=datetime.datetime.now(datetime.UTC))
+    now = datetime.datetime.now(datetime.UTC)
+    if (files := files_of(options)) is not None:
+        open_context(files, now=now)
+    if cert := INGRESS_CERT_FILE.text(options):
+        open_context(Files(cert, INGRESS_KEY_FILE.text(options), prefix="ingress"), now=now)
 
 
 def open_context(files: Files, *, now: datetime.datetime | None = None) -> ssl.SSLContext:
@@ -72,14 +76,14 @@ def open_context(files: Files, *, now: datetime.datetime | None = None) -> ssl.S
 
     Raises: UserError that names the invalid file.
     """
-    chain = _certificates("tls.cert_file", files.cert)
+    chain = _certificates(f"{files.prefix}.cert_file", files.cert)
     try:
         _check_pair(chain[0], files)
     except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension) as error:
         raise UserError(f"{files.cert} and {files.key} cannot be used for TLS: {error}") from None
     ca_certificates = _certificates("tls.ca_file", files.ca) if files.ca else []
     if now is not None:
-        _check_dates("tls.cert_file", files.cert, chain[:1], now)
+        _check_dates(f"{files.prefix}.cert_file", files.cert, chain[:1], now)
         _check_dates("tls.ca_file", files.ca, ca_certificates, now)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -115,20 +119,20 @@ def _certificates(option: str, path: str) -> list[x509.Certificate]:
 
 def _check_pair(certificate: x509.Certificate, files: Files) -> None:
     """Reject an invalid or mismatched key, and a certificate that is not for servers."""
-    data = _bytes("tls.key_file", files.key)
+    data = _bytes(f"{files.prefix}.key_file", files.key)
     try:
         public = load_pem_private_key(data, None).public_key()
     except (ValueError, TypeError):
-        raise UserError(f"tls.key_file: {files.key} holds no key in PEM form without a passphrase") from None
+        raise UserError(f"{files.prefix}.key_file: {files.key} holds no key in PEM form without a passphrase") from None
     if public != certificate.public_key():
-        raise UserError(f"tls.key_file: {files.key} is not the key of the certificate in {files.cert}")
+        raise UserError(f"{files.prefix}.key_file: {files.key} is not the key of the certificate in {files.cert}")
     try:
         uses = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except x509.ExtensionNotFound:
         return
     if not {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE} & set(uses):
         raise UserError(
-            f"tls.cert_file: {files.cert} is a client-only certificate. "
+            f"{files.prefix}.cert_file: {files.cert} is a client-only certificate. "
             "`orch tls cert create -server` creates a server certificate"
         )
 
@@ -169,7 +173,7 @@ def first_expiry(files: Files) -> Expiry | None:
 
 def _read_expiry(files: Files) -> Expiry:
     """The certificates whose dates `open_context` checks: the server's own, and the CAs."""
-    own = [Expiry(_certificates("tls.cert_file", files.cert)[0].not_valid_after_utc, files.cert)]
+    own = [Expiry(_certificates(f"{files.prefix}.cert_file", files.cert)[0].not_valid_after_utc, files.cert)]
     authorities = _certificates("tls.ca_file", files.ca) if files.ca else []
     return min(own + [Expiry(one.not_valid_after_utc, files.ca) for one in authorities])
 

@@ -14,6 +14,8 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
+from orch.agent.host_checks import _check_server
+from orch.agent.settings import ClusterSettings
 from orch.api.server.tls import Certificates, Files, check_files, files_of, open_context
 from orch.model.errors import UserError
 from tests.support.certificates import CLIENT, SERVER, make, server_options
@@ -69,6 +71,11 @@ def test_invalid_certificate_files_are_named_in_the_error(
             options[f"tls.{option}_file"] = str(directory / f"{name}.pem")
     with pytest.raises(UserError, match=complaint.replace("DIRECTORY", re.escape(str(directory)))):
         check_files(options)
+    if not ca:  # the ingress's certificate, beside an API without TLS
+        of_ingress = {f"ingress.{name}_file": options[f"tls.{name}_file"] for name in ("cert", "key")}
+        expected = complaint.replace("tls.", "ingress.").replace("DIRECTORY", re.escape(str(directory)))
+        with pytest.raises(UserError, match=expected):
+            _check_server(ClusterSettings(server_options=of_ingress), needs_port=False)
 
 
 def test_the_log_warns_before_a_certificate_expires(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
