@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from orch.cli.command import Call
@@ -48,13 +48,18 @@ def show_problems(call: Call, health: objects.Health) -> None:
     _show(call, [_problem(health, one) for one in health["Problems"] or ()], health["ProblemCount"])
 
 
-def show_cluster(call: Call, jobs: Sequence[objects.JobListStub], degraded: Sequence[objects.Health]) -> None:
+def show_cluster(
+    call: Call,
+    jobs: Sequence[objects.JobListStub],
+    degraded: Sequence[objects.Health],
+    sleeping: Collection[tuple[str, str]],
+) -> None:
     """Print the state of the cluster, as far as the token may read it, and what needs attention."""
     peers, nodes = call.optional(api.get_status_peers()), call.optional(api.get_nodes())
     parts = [f"{len(peers)} server{'s' * (len(peers) != 1)}"] if peers else []
     if nodes is not None:
         parts.append(f"nodes: {_counts(Counter(one['Status'] for one in nodes))}")
-    detail_of = job_details(degraded)
+    detail_of = job_details(degraded, sleeping)
     parts.append(f"jobs: {_counts(Counter(detail_of(one) or one['Status'] for one in jobs))}")
     call.say(f"{call.bold('Cluster')}  {'; '.join(parts)}")
     since = time.time_ns() - RECENT

@@ -32,7 +32,7 @@ def write_group(out: HelpFormatter, group: str, program: str) -> None:
         sections = {
             "Getting started": list(first),
             "Common commands": [name for name in tree.COMMON if name in names],
-            "Cluster commands": [name for name in tree.OWN if name in names],
+            "Cluster commands": [name for name in tree.OWN if name in names and name not in tree.COMMON],
             "Other commands": [name for name in names if name not in (*tree.OWN, *tree.COMMON)],
         }
     for title, listed in sections.items():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from orch.cli.render import age, moment, nanoseconds, pairs, short, table
@@ -25,10 +25,11 @@ def job_list(
     with_namespace: bool = False,
     with_owner: bool = False,
     health: Sequence[objects.Health] = (),
+    sleeping: Collection[tuple[str, str]] = (),
     runs: Mapping[tuple[str, str], str] | None = None,
 ) -> str:
     """Jobs as a table. `health` is that of the degraded jobs, and `runs` describes runs by namespace and ID."""
-    detail_of = job_details(health)
+    detail_of = job_details(health, sleeping)
     space = ("Namespace",) if with_namespace else ()
     rows: list[tuple[object, ...]] = [("ID", *space, "Type", "Priority", "Status", "Submit Date")]
     if with_owner:
@@ -48,9 +49,12 @@ def job_list(
     return table(rows)
 
 
-def job_details(degraded: Sequence[objects.Health]) -> Callable[[objects.JobListStub], str]:
-    """A function that gives a listed job's outcome, or its health if the job is among the `degraded`."""
-    health = {(one["Namespace"], one["JobID"]): one["Status"] for one in degraded}
+def job_details(
+    degraded: Sequence[objects.Health], sleeping: Collection[tuple[str, str]]
+) -> Callable[[objects.JobListStub], str]:
+    """A function that gives a listed job's outcome, or else whether the job is `degraded` or `sleeping`."""
+    health = dict.fromkeys(sleeping, "sleeping")
+    health |= {(one["Namespace"], one["JobID"]): one["Status"] for one in degraded}
     return lambda job: job.get("Outcome") or health.get((job["Namespace"], job["ID"]), "")
 
 

@@ -20,7 +20,7 @@ def _group(line: str) -> Entry:
     return Entry("", line)
 
 
-COMMON: Final = ("run", "stop", "status", "alloc", "job", "node", "agent")
+COMMON: Final = ("run", "serve", "stop", "status", "alloc", "job", "node", "agent")
 """Listed first in help, in this order."""
 OWN: Final = (
     "up",

@@ -175,3 +175,10 @@ def test_starting_a_script_imports_neither_asyncio_nor_pathspec() -> None:
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "[]"
+
+
+def test_serve_is_a_common_command_that_nomad_lacks(run: Run) -> None:
+    text = run("-h").out
+    assert text.count("\n  serve ") == 1
+    assert text.index("Common commands") < text.index("\n  serve ") < text.index("Cluster commands")
+    assert "\n  serve " not in run("-h", program="nomad").out

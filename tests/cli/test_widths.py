@@ -18,18 +18,20 @@ from orch.cli.columns import fitted
 from orch.cli.render import NONE
 from orch.cli.terminal import Output
 from orch.client.contexts import Context, Contexts
+from orch.model.endpoints import token_digest
 from tests.cli.conftest import Run
 from tests.cli.test_advice import use_terminal
 from tests.history.conftest import World, batch, world_of
+from tests.support.serving import endpoint_job, ingresses
 from tests.support.wait import wait_until
 
 LONG = "language-model-pretraining-ablation-2026"
 PROSE = "Everything that the pretraining team runs on the large GPUs, including the nightly sweeps and their evaluation"
-SERVICE, FAILED, WAITING = (f"{LONG}-{kind}" for kind in ("service", "failed", "waiting"))
+SERVICE, FAILED, WAITING, ENDPOINT = (f"{LONG}-{kind}" for kind in ("service", "failed", "waiting", "endpoint"))
 LISTINGS = (
     "acl auth-method list", "acl binding-rule list", "acl policy list", "acl role list", "acl token list",
     "alloc checks {alloc}", "alloc fs {alloc}", "alloc status -stats {alloc}", "alloc status -verbose {alloc}",
-    "context list", "data list", f"data show {LONG}",
+    "context list", "data list", f"data show {LONG}", "endpoint list", f"endpoint status {ENDPOINT}",
     "deployment list", "deployment list -verbose", "deployment status -verbose {deployment}",
     f"eval explain {WAITING}", "eval list", "eval list -verbose", "eval status -verbose {eval}",
     f"job allocs {SERVICE}", f"job deployments {SERVICE}", f"job scaling-events -verbose {SERVICE}",
@@ -75,14 +77,21 @@ def fill(world: World, data: Path) -> None:
     }
     world.submit(batch(SERVICE, "exec sleep 300", group=group, Type="service", NodePool=LONG))
     world.submit(batch(WAITING, "true", task={"Resources": {"MemoryMB": 9_000_000}}, NodePool=LONG))
+    world.submit({**endpoint_job(ENDPOINT), "NodePool": LONG})
+    put(f"/v1/endpoint/{ENDPOINT}/token/{LONG}-{LONG[:14]}", {"Digest": token_digest(LONG)})
     world.finish(batch(FAILED, "exit 3", group={"Name": LONG}, NodePool=LONG))
     put(f"/v1/job/{SERVICE}/scale", {"Target": {"Group": LONG}, "Message": PROSE})
     wait_until(lambda: world.client.get("/v1/services").data and world.client.get("/v1/queue").data)
+    wait_until(lambda: world.client.get(f"/v1/job/{ENDPOINT}").data["Stable"], interval=0.1)
+    wait_until(lambda: world.client.get(f"/v1/endpoint/{ENDPOINT}").data["URLs"], interval=0.1)
 
 
 @pytest.fixture
 def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
-    with world_of(tmp_path_factory.mktemp("widths"), {"acl_enabled": "1"}, is_started=False, node_pool=LONG) as made:
+    with (
+        world_of(tmp_path_factory.mktemp("widths"), {"acl_enabled": "1"}, is_started=False, node_pool=LONG) as made,
+        ingresses(made.cluster),
+    ):
         fill(made, tmp_path_factory.mktemp("data"))
         yield made
 
@@ -102,7 +111,7 @@ def test_every_listing_fits_80_columns(world: World, run: Run, monkeypatch: pyte
     monkeypatch.setenv("ORCH_ADDR", world.address)
     monkeypatch.setenv("ORCH_TOKEN", world.token)
     [alloc] = world.client.get(f"/v1/job/{SERVICE}/allocations").data
-    deployment = world.client.get("/v1/deployments").data[0]["ID"]
+    deployment = world.client.get(f"/v1/job/{SERVICE}/deployment").data["ID"]
     ids = {"alloc": alloc["ID"], "node": alloc["NodeID"], "eval": alloc["EvalID"], "deployment": deployment}
     use_terminal(monkeypatch)
     monkeypatch.setenv("LINES", "50")
@@ -122,7 +131,7 @@ def test_every_listing_fits_80_columns(world: World, run: Run, monkeypatch: pyte
         else:
             assert words(piped.out) <= words(shown.out), listing
         if listing == "job list":
-            assert [len(one) > 80 for one in piped.out.splitlines()] == [True] * 4
+            assert [len(one) > 80 for one in piped.out.splitlines()] == [True] * 5
 
 
 def test_a_wide_table_gives_way_step_by_step() -> None:

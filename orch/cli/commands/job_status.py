@@ -57,17 +57,42 @@ def show_list(call: Call, *, with_cluster: bool = False) -> None:
         if call.prints_data(lambda: [_facts(call, job["ID"], job["Namespace"]) for job in jobs]):
             return
     degraded = attention.degraded_jobs(call) if call.is_terminal else ()
+    sleeping = _sleeping(call, jobs)
     if with_cluster and call.is_terminal and call.program != "nomad":
-        attention.show_cluster(call, jobs, degraded)
+        attention.show_cluster(call, jobs, degraded, sleeping)
     runs = {}
     if call.is_terminal and call.program != "nomad" and any(job["Type"] == "batch" for job in jobs):
         from orch.cli.run_summary import listed_runs
 
         runs = listed_runs(call, jobs)
     with_owner = call.is_terminal and call.program != "nomad" and any(job.get("Owner") for job in jobs)
-    listing = job_list(jobs, with_namespace=call.namespace == "*", with_owner=with_owner, health=degraded, runs=runs)
+    listing = job_list(
+        jobs, with_namespace=call.namespace == "*", with_owner=with_owner, health=degraded, sleeping=sleeping, runs=runs
+    )
     call.say(listing if jobs else "No running jobs")
     call.hint("All jobs in the web UI", "jobs")
+
+
+def _sleeping(call: Call, jobs: Sequence[objects.JobListStub]) -> set[tuple[str, str]]:
+    """The namespaces and IDs of the sleeping endpoints. Most lists need no request for that."""
+    if call.program == "nomad" or not any(map(_may_sleep, jobs)):
+        return set()
+    found = call.optional(api.get_endpoints()) or ()
+    return {(one["Namespace"], one["Name"]) for one in found if one["State"] == "sleeping"}
+
+
+def _may_sleep(job: objects.JobListStub) -> bool:
+    summary = job["JobSummary"]
+    groups = (summary["Summary"] or {}).values() if summary else ()
+    return (job["Type"], job["Status"]) == ("service", "running") and not any(one["Running"] for one in groups)
+
+
+def _endpoint(call: Call, job: objects.Job) -> objects.EndpointStatus | None:
+    """None for a job that is no endpoint, and under the name `nomad`."""
+    options = job.get("Orch")
+    if call.program == "nomad" or not (options and options.get("Endpoint")):
+        return None
+    return call.optional(api.get_endpoint(job["ID"], namespace=job["Namespace"]))
 
 
 def _facts(call: Call, job_id: str, namespace: str) -> dict[str, object]:
@@ -92,7 +117,9 @@ def _one(call: Call, prefix: str) -> None:
         job = call.read(api.get_job(job_id, namespace=namespace))
         summary = read_or_none(call, api.get_job_summary(job_id, namespace=namespace))
         health = attention.job_health(call, job)
-        fields = _head(job, finished_outcome(call, job), health) + ([("Region", region)] if region else [])
+        fields = _head(job, finished_outcome(call, job), health, _endpoint(call, job))
+        if region:
+            fields.append(("Region", region))
         if (owner := job.get("Owner")) and call.program != "nomad":
             fields.append(("Owner", owner))
         if job["Type"] in ("batch", "sysbatch") and call.program != "nomad":
@@ -141,8 +168,14 @@ def _show_run(call: Call, job_id: str, fields: Sequence[tuple[str, object]], run
         show_sections(call, job_id, run)
 
 
-def _head(job: objects.Job, outcome: objects.Outcome | None, health: objects.Health | None) -> list[tuple[str, object]]:
+def _head(
+    job: objects.Job,
+    outcome: objects.Outcome | None,
+    health: objects.Health | None,
+    endpoint: objects.EndpointStatus | None,
+) -> list[tuple[str, object]]:
     is_periodic, is_parameterized = job["Periodic"] is not None, job["ParameterizedJob"] is not None
+    detail = "sleeping" if endpoint and endpoint["State"] == "sleeping" else ""
     facts: list[tuple[str, object]] = [
         ("ID", job["ID"]),
         ("Name", job["Name"]),
@@ -152,7 +185,7 @@ def _head(job: objects.Job, outcome: objects.Outcome | None, health: objects.Hea
         ("Datacenters", ",".join(job["Datacenters"] or ())),
         ("Namespace", job["Namespace"]),
         ("Node Pool", job["NodePool"]),
-        ("Status", job_status(job, outcome["Status"] if outcome else "")),
+        ("Status", job_status(job, outcome["Status"] if outcome else detail)),
         ("Periodic", is_periodic),
         ("Parameterized", is_parameterized),
     ]
@@ -164,6 +197,9 @@ def _head(job: objects.Job, outcome: objects.Outcome | None, health: objects.Hea
         facts.append(("Health", health["Status"]))
     if health and (stored := health.get("Stored")):
         facts.append(("Last Stored", f"{age(stored['Time'])}, {size(stored['Size'])}"))
+    if endpoint:
+        facts += [("URL", url) for url in endpoint["URLs"] or ()]
+        facts += [("Problem", problem) for problem in endpoint["Problems"] or ()]
     tag = job.get("VersionTag")
     if tag:
         facts.append(("Version Tag", tag["Name"]))
