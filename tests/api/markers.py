@@ -12,9 +12,11 @@ from orch.actors.secrets import active_key
 from orch.api.server.routes import ROUTES
 from orch.model.command import HostVolumeRegister
 from orch.model.command_csi import CSIVolumeRegister
+from orch.model.endpoints import EndpointToken, EndpointTokenCreate, token_digest
 from orch.model.volume import CSIVolume, HostVolume
 from tests.support.cluster import until
 from tests.support.secured import Secured, job_of, shell_task
+from tests.support.serving import endpoint_job
 
 MANAGEMENT: Final = "management"
 JOB_READERS: Final = {"read-job"}
@@ -26,6 +28,8 @@ READERS: Final[Mapping[str, set[str]]] = {
     "job-env": JOB_READERS,
     "job-template": JOB_READERS,
     "job-source": JOB_READERS,
+    "endpoint-check": JOB_READERS,
+    "endpoint-token-name": JOB_READERS,
     "job-meta": {"read-job", "list-jobs"},
     "scaling-policy": {"read-job", "read-scaling-policy"},
     "task-log": {"read-logs", "read-fs"},
@@ -35,7 +39,9 @@ READERS: Final[Mapping[str, set[str]]] = {
     "host-volume-parameter": {"host-volume-read", "host-volume-create", "host-volume-register", "host-volume-write"},
 }
 """The capabilities that reveal each marker. Management tokens see all of them."""
-WRITE_ONLY: Final = ("task-secret", "csi-secret", "csi-mount-flag", "oidc-secret", "node-secret", "root-key")
+WRITE_ONLY: Final = (
+    "task-secret", "csi-secret", "csi-mount-flag", "oidc-secret", "node-secret", "root-key", "endpoint-token-digest",
+)  # fmt: skip
 """Markers that no response has, not even for a management token. A snapshot of the whole state is the exception."""
 LOCK_ID: Final = "5ec4e710-c41d-4000-8000-000000000001"
 HOST_VOLUME: Final = "00000000-0000-4000-8000-000000000002"
@@ -82,12 +88,16 @@ def _victim() -> dict[str, Any]:
 
 
 async def plant_once(api: Secured) -> dict[str, str]:
-    """Create what only management tokens can change. Returns every marker's value by its name."""
+    """Create what no request of a walk changes. Returns every marker's value by its name."""
     await api.ok("PUT", "/v1/namespace/other", {"Name": "other"})
     config = {"OIDCDiscoveryURL": "http://127.0.0.1:1", "OIDCClientID": "c", "OIDCClientSecret": mark("oidc-secret")}
     method = {"Name": "victim", "Type": "OIDC", "TokenLocality": "local", "MaxTokenTTL": "1h", "Config": config}
     await api.ok("PUT", "/v1/acl/auth-method", method)
     token = await api.token("victim", 'agent { policy = "deny" }')
+    served = {**endpoint_job("served", Check=f"/{mark('endpoint-check')}"), "Datacenters": ["nowhere"]}
+    await api.ok("PUT", "/v1/jobs", {"Job": served})
+    caller = EndpointToken("default", "served", mark("endpoint-token-name"), mark("endpoint-token-digest"))
+    await api.cluster.server.replica.propose(EndpointTokenCreate(token=caller))  # the audit log would have the name
     key = active_key(api.state)
     assert key is not None
     return {name: mark(name) for name in (*READERS, *WRITE_ONLY)} | {
@@ -167,6 +177,8 @@ def _variants(method: str, path: str, ids: Mapping[str, str]) -> Iterator[tuple[
             yield {**ids, "verb": verb}, f"task=t&type=stdout&plain=true&follow=false&offset=0&path={file}"
     elif path.startswith("/v1/blob"):
         yield {"name": "part-0"}, "job=victim"
+    elif path.startswith("/v1/endpoint/"):
+        yield {"name": "served"}, ""
     elif path == "/v1/volumes":
         yield from ((ids, "type=csi"), (ids, "type=host"))
     elif path.endswith("/purge"):  # the cluster has only this node
@@ -185,5 +197,5 @@ def _body(ids: Mapping[str, str]) -> dict[str, Any]:
         "JobID": "victim", "DeploymentID": ids["deployment_id"], "HealthyAllocationIDs": [ids["alloc_id"]],
         "Namespace": "default", "Items": {"k": "new"}, "Context": "all", "Text": "mk-", "Signal": "SIGCONT",
         "Target": {"Group": "g"}, "Volumes": [volume], "Volume": {**volume, "ID": HOST_VOLUME, "Name": "victim"},
-        "TaskName": "none", "Payload": b64encode(b"x").decode(),
+        "TaskName": "none", "Payload": b64encode(b"x").decode(), "Digest": token_digest("new"),
     }  # fmt: skip

@@ -10,6 +10,7 @@ from hypothesis import HealthCheck, Phase, given, settings
 
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
+from tests.support.serving import endpoint_job
 from tests.support.wait import wait_until
 from tests.vectors.api.playing import plain_cluster
 
@@ -55,12 +56,13 @@ def _known(client: Client) -> dict[str, str]:
     response = client.register_job(JOB)
     wait_until(lambda: _runs(client), "the job to run", timeout=60)
     alloc = client.job_allocations("contract")[0]
+    client.register_job({**endpoint_job("default"), "Datacenters": ["nowhere"]})  # for the parameter `name`
     return {
         "job_id": "contract",
         "alloc_id": alloc["ID"],
         "node_id": alloc["NodeID"],
         "eval_id": response["EvalID"],
-        "deployment_id": client.deployments()[0]["ID"],
+        "deployment_id": client.get("/v1/job/contract/deployment").data["ID"],
         "policy_id": client.get("/v1/scaling/policies").data[0]["ID"],
         "name": "default",
     }

@@ -27,6 +27,7 @@ from orch.api.server.router import Router
 from orch.api.server.routes import ROUTES, Route, Undocumented
 from orch.model.command import CSIVolumeClaim, DeploymentStatusUpdateRequest, NodeRegister
 from orch.model.deployment import DeploymentStatusUpdate
+from orch.model.endpoints import token_digest
 from orch.model.node import Node
 from orch.model.stored import INPUT_NAME, Content, DataRecord
 from orch.model.volume import CSIClaim, CSIInfo
@@ -35,6 +36,7 @@ from tests.actors.test_csi_volumes import VOLUME, plugin_job
 from tests.support.cluster import local_cluster, until
 from tests.support.issuer import Issuer, new_key, signed
 from tests.support.secured import Secured, job_of, shell_task
+from tests.support.serving import endpoint_job
 
 WRITERS: Final = range(3)
 AUDITED: Final = {"acl_enabled": "1", "audit.enabled": "1"}
@@ -181,6 +183,17 @@ async def write_named_data(writers: Writers) -> None:
         await writers.all(method, lambda n: f"data/tag/d?tag=w{n}")
         await writers.race(method, "data/share/d?reader=reader")
     await writers.all("DELETE", lambda n: f"data/name/{made[n]['Ref']}")
+
+
+async def write_endpoint_tokens(writers: Writers) -> None:
+    await writers.api.ok("PUT", "/v1/jobs", {"Job": {**endpoint_job("e"), "Datacenters": ["nowhere"]}})
+    made = await writers.all("PUT", lambda n: f"endpoint/e/token/w{n}", lambda n: {"Digest": token_digest(f"w{n}")})
+    assert len({one["Index"] for one in made}) == len(WRITERS)
+    tried = await writers.race("PUT", "endpoint/e/token/shared", lambda n: {"Digest": token_digest(str(n))})
+    assert sorted(one.status for one in tried) == [200, 409, 409]
+    await writers.all("DELETE", lambda n: f"endpoint/e/token/w{n}")
+    assert [one.name for one in writers.api.state.endpoint_tokens("default", "e")] == ["shared"]
+    await writers.api.ok("DELETE", "/v1/job/e?purge=true")
 
 
 async def write_access_control(writers: Writers) -> None:
@@ -357,6 +370,7 @@ async def test_every_write_gets_its_own_response_and_a_retry_gets_the_same(tmp_p
             write_settings,
             write_access_control,
             write_named_data,
+            write_endpoint_tokens,
             write_jobs,
             write_deployments,
             write_claims,

@@ -20,12 +20,13 @@ import msgspec
 import zstandard
 
 import orch
-from orch.agent.server import start_duties
+from orch.agent.server import DUTIES, serve_endpoints, start_duties
 from orch.client.async_client import AsyncClient
 from orch.client.sync_client import Client
 from orch.model.codec import to_json
 from orch.model.command import ClusterMetadata
 from orch.model.command_history import DegradedJobsUpdate
+from orch.model.endpoints import token_digest
 from orch.model.usage import DAY
 from orch.model.webhook import DegradedJob
 from orch.spec.load import load
@@ -129,6 +130,26 @@ JOBS = {
           driver = "raw_exec"
           config { command = "/bin/true" }
           orch { inputs = ["future:local/in"] }
+        }""",
+    "chat": """orch {
+          endpoint {
+            port = 8000
+            check = "/health"
+            min_replicas = 0
+            max_replicas = 2
+          }
+        }
+        task "t" {
+          driver = "raw_exec"
+          config { command = "/bin/true" }
+          resources { memory = 9000000 }
+        }""",
+    "yielding": """type = "batch"
+        orch { yield_to_endpoints = true }
+        task "t" {
+          driver = "raw_exec"
+          config { command = "/bin/true" }
+          resources { memory = 9000000 }
         }""",
     "watched": """orch {
           notify = ["team"]
@@ -298,6 +319,13 @@ async def fill(cluster, client):
     )
 
 
+async def add_endpoint(client):
+    """The replica fits on no node, so no relay starts."""
+    for name in ("chat", "yielding"):
+        await client.put("/v1/jobs", {"Job": load(f'job "{name}" {{\n{JOBS[name]}\n}}').to_json()})
+    await client.put("/v1/endpoint/chat/token/laptop", {"Digest": token_digest("sesame")})
+
+
 async def purge_a_running_job(cluster, client):
     """Its allocation has a row only until the task has stopped, so this comes last."""
     state = cluster.server.state
@@ -362,7 +390,7 @@ async def record(out):
     acl = {"acl_enabled": "1", "authoritative_region": "global"}
     async with local_regions(HOME) as world:
         cluster = await world.start("global", options={**acl, "archive.url": str(HOME / "archive")})
-        start_duties(cluster.server)
+        start_duties(cluster.server, [duty for duty in DUTIES if duty is not serve_endpoints])  # starts no ingress
         cluster.start_scheduler("scheduler-1")
         cluster.start_node("n1", options=options, network_interface="lo")
         await until(lambda: [one.status for one in cluster.server.state().nodes()] == ["ready"])
@@ -375,6 +403,7 @@ async def record(out):
         await recorder.add_history()
         await fill(cluster, client)
         await add_owned_job(cluster, client)
+        await add_endpoint(client)
         await recorder.add_runs()
         await asyncio.to_thread(queue_with_upload, Client(cluster.address, token), "sharded", shards(range(300)))
         runs = await asyncio.to_thread(run_python, cluster.address, token)

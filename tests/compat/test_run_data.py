@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 import orch
-from orch.agent.server import start_duties
+from orch.agent.server import DUTIES, serve_endpoints, start_duties
 from orch.api.server.http import serve
 from tests.compat.test_data import PINNED, read_expected, unpack
 from tests.sdk.projects import cli
@@ -40,7 +40,7 @@ async def start_server(cluster, options):
     server = cluster.start_server(1, options={"acl_enabled": "1", "job_gc_threshold": FOREVER, **options})
     server.regions.links.route = lambda address: f"127.0.0.1:{closed_port}"  # the fixture's other region
     server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
-    start_duties(server)
+    start_duties(server, [duty for duty in DUTIES if duty is not serve_endpoints])  # an ingress would outlive the test
     await until(lambda: _listens(port) and server.replica.is_leader)
 
 

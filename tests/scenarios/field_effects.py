@@ -17,6 +17,7 @@ _VAULT: Final = "tests/runtime/vault/test_tokens.py::test_"
 _SECRETS: Final = "tests/runtime/vault/test_secrets.py::test_"
 _MESH: Final = "tests/runtime/consul/test_mesh.py::test_"
 _CONSUL: Final = "tests/runtime/consul/test_services.py::test_"
+_ENDPOINTS: Final = "tests/serving/test_endpoints.py::test_"
 _TEMPLATES: Final = "tests/runtime/templates/test_scenarios.py::"
 
 OBSERVED: Final = {
@@ -116,6 +117,18 @@ OBSERVED: Final = {
     "::test_a_drained_script_resumes_on_another_node_with_its_checkpoint_and_outputs": "OrchTask.checkpoint",
     "tests/sdk/test_readiness.py::test_an_update_under_load_loses_no_request": (
         "TaskGroup.orch  OrchGroup.list_passing_only"
+    ),
+    # Endpoints
+    _ENDPOINTS + "an_endpoint_sleeps_survives_collection_and_wakes_with_a_release_from_meanwhile": (
+        "OrchJob.endpoint  OrchEndpoint.min_replicas idle_timeout"
+    ),
+    _ENDPOINTS + "no_request_fails_through_updates_a_bad_release_and_a_drain": "OrchEndpoint.check start_timeout",
+    _ENDPOINTS + "the_count_follows_open_streams_and_a_scale_down_cuts_none": "OrchEndpoint.max_replicas concurrency",
+    "tests/serving/test_serve.py::test_releases_keep_their_url_and_each_has_its_own_code_secret_and_model": (
+        "OrchEndpoint.port"
+    ),
+    "tests/serving/test_settings.py::test_a_job_file_bounds_the_queue_and_the_bodies": (
+        "OrchEndpoint.max_queue max_request_size"
     ),
     # Gangs, dependencies and limits
     "tests/batch/test_gangs.py::test_gang_holds_nothing_until_all_groups_fit": "Job.orch  OrchJob.gang",

@@ -134,6 +134,20 @@ NAMED: Final = {
     "history/test_results.py::test_a_result_shows_its_expiry_and_one_command_keeps_it": "job keep -undo",
     "sdk/test_runs.py::test_a_gang_can_restore_only_each_ranks_own_files": "run -restore-own-files",
     "sdk/test_streams.py::test_other_kinds_of_input": "run -stdin",
+    "serving/test_serve.py::test_releases_keep_their_url_and_each_has_its_own_code_secret_and_model": (
+        "serve -name -port -check -input -secret"
+    ),
+    "serving/test_serve.py::test_the_flags_reach_the_job": (
+        "serve -detach -replicas -concurrency -idle-timeout -start-timeout -drain-timeout -max-queue -max-request-size "
+        "-gpus -network -retries, endpoint list -json -t, endpoint status -json -t"
+    ),
+    "serving/test_settings.py::test_the_flags_of_runs_reach_the_job": (
+        "serve -node-pool -priority -meta -notify -after -disk -cpus -memory -gpu-model -tpus -fpgas -rdma -image "
+        "-volume -kill-signal -kill-timeout"
+    ),
+    "serving/test_settings.py::test_a_replica_gets_its_packages_and_the_chosen_files": (
+        "serve -env -pip -requirements -project -extra -group -python -include -exclude"
+    ),
     "survival/test_leaving.py::test_a_host_is_drained_when_it_leaves_and_rejoins_when_ray_restarts": (
         "down -address -deadline"
     ),
