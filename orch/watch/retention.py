@@ -13,7 +13,7 @@ from orch.model.node import READY
 from orch.model.slots import holders
 from orch.state.progress import index_in_name
 from orch.state.snapshot import Snapshot
-from orch.watch.rollout import is_healthy
+from orch.watch.rollout import is_healthy, is_unhealthy
 from orch.watch.successors import may_still_run
 
 
@@ -24,6 +24,7 @@ class Retention:
     def __init__(self, snapshot: Snapshot) -> None:
         self._snapshot = snapshot
         self._holders: dict[tuple[str, str], frozenset[str]] = {}
+        self._witnesses: dict[tuple[str, str], frozenset[str]] = {}
 
     def keeps_alloc(self, alloc: Allocation, job: Job | None) -> bool:
         """Whether a decision about the allocation's slot would change without the allocation."""
@@ -53,7 +54,7 @@ class Retention:
         if job.type == BATCH:
             return alloc.job_version == job.version or (alloc.client_status == COMPLETE and job.status != DEAD)
         if job.type in (SYSTEM, SYSBATCH) and self._snapshot.node(alloc.node_id) is None:
-            return False
+            return self._is_unproven(job) and alloc.id in self._witness_ids(job)
         if job.type == SYSBATCH:
             return True
         group = job.group(alloc.task_group)
@@ -65,6 +66,10 @@ class Retention:
             return alloc.job_version == job.version
         deployment = self._snapshot.latest_deployment(job.namespace, job.id)
         return deployment is not None and (deployment.is_active or deployment.status == deployments.FAILED)
+
+    def _is_unproven(self, job: Job) -> bool:
+        """Whether the job has deployments, and its current version is not stable."""
+        return not job.stable and self._snapshot.latest_deployment(job.namespace, job.id) is not None
 
     def _sets_deadline(self, alloc: Allocation) -> bool:
         """An active deployment's deadline counts from the end of a healthy allocation (R-768)."""
@@ -83,3 +88,15 @@ class Retention:
             slots = holders(self._snapshot.allocs_by_job(*key), job)
             self._holders[key] = frozenset(alloc.id for alloc in slots.values())
         return self._holders[key]
+
+    def _witness_ids(self, job: Job) -> frozenset[str]:
+        """Of the slots on deleted nodes, one for each version and health: repair uses releases that have had a slot."""
+        key = (job.namespace, job.id)
+        if key not in self._witnesses:
+            witnesses = {
+                (alloc.task_group, alloc.job_version, is_unhealthy(alloc)): alloc.id
+                for alloc in holders(self._snapshot.allocs_by_job(*key), job).values()
+                if self._snapshot.node(alloc.node_id) is None
+            }
+            self._witnesses[key] = frozenset(witnesses.values())
+        return self._witnesses[key]
