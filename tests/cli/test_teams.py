@@ -188,7 +188,7 @@ def test_an_invitation_is_repeated_replaced_and_revoked(team: Run, run: Run, roo
 
 def submit_waiting(client: Client, name: str, **fields: object) -> None:
     task = {"Name": "t", "Driver": "exec", "Config": {"command": "true"}}
-    job = job_of(name, task, Namespace=client.namespace, Type="batch", Datacenters=["none"], **fields)
+    job = job_of(name, task, Namespace=client.namespace, Datacenters=["none"], **{"Type": "batch", **fields})
     client.put("/v1/jobs", {"Job": job})
 
 
