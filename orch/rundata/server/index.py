@@ -25,8 +25,8 @@ T = TypeVar("T")
 Found = dict[bytes, list[Chunk]]
 """By digest. Only after a restore can a digest have several chunks, which are twins."""
 
-LOAD_SEGMENTS: Final = 256
-"""The index objects of one transaction."""
+LOAD_SEGMENTS: Final = 512
+"""The index objects of one transaction, which rewrites nearly every page of keys, and holds its entries in memory."""
 READS: Final = 4
 WAIT_SECONDS: Final = 10.0
 """How long a request waits for work on the index. The work continues afterwards."""
