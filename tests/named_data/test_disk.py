@@ -9,7 +9,6 @@ from orch.rundata.remote import Remote
 from tests.named_data.conftest import failure, output
 from tests.rundata.runs import PINNED
 from tests.support.marks import needs_root
-from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -26,12 +25,6 @@ def small_disk(world):
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=100m", "tmpfs", directory], check=True)
     yield directory
     subprocess.run(["umount", "--lazy", directory], check=True)
-
-
-def test_a_private_copy_ends_with_its_allocation(team, world):
-    team.put("model", {"weights": "abc"})
-    assert output(read(team, "model")) == "3"
-    wait_until(lambda: not list(world.parts.nodes["n1"].client.data_dir.glob("alloc/**/weights")), timeout=10)
 
 
 @needs_root

@@ -12,7 +12,7 @@ from orch.rundata.remote import Remote
 from orch.state import stored
 from tests.history.test_history import maintain
 from tests.named_data.conftest import Team, failure, output
-from tests.rundata.runs import GANG, PINNED
+from tests.rundata.runs import GANG
 from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until
 
@@ -126,14 +126,6 @@ def test_a_function_reads_and_publishes(team):
 
     convert.submit().wait("complete", 60)
     assert team.read("upper") == {"result.txt": b"ABC"}
-
-
-def test_a_task_without_mounts_cannot_change_the_shared_tree(team):
-    team.put("corpus", {"a/text": "intact"})
-    options = {"Inputs": ["corpus:local/data"]}
-    script = "cat data/a/text; echo; chmod u+w data/a/text; echo damaged >> data/a/text; touch data/lock"
-    assert [output(team.submit(name, script, options, **PINNED)) for name in ("first", "second")] == ["intact"] * 2
-    assert len(team.trees()) == 1
 
 
 @needs_isolation

@@ -22,12 +22,16 @@ MS_BIND, MS_REC, MS_PRIVATE, MS_SHARED = 0x1000, 0x4000, 0x40000, 0x100000
 TABLE: Final = Path("/proc/self/mountinfo")
 
 
-def mount_points(directory: Path) -> tuple[str, ...]:
-    """The mount points at or below a directory, bind mounts included, the innermost last."""
+def mount_points(directory: Path, of: str = "") -> tuple[str, ...]:
+    """The mount points at or below a directory, bind mounts included, the innermost last.
+
+    `of` selects the bind mounts whose sources have this text in their paths.
+    """
     if not LINUX:
         return ()
     root = str(directory)
-    points = (line.split(" ", 5)[4] for line in TABLE.read_text(errors="surrogateescape").splitlines())
+    rows = (line.split(" ", 5) for line in TABLE.read_text(errors="surrogateescape").split("\n") if line)
+    points = (row[4] for row in rows if of in row[3])
     names = (re.sub(r"\\(\d{3})", lambda found: chr(int(found[1], 8)), point) for point in points)
     return tuple(sorted(name for name in names if name == root or name.startswith(f"{root.rstrip('/')}/")))
 
@@ -72,6 +76,27 @@ def pin_read_only(source: str, target: Path) -> None:
             with contextlib.suppress(FileNotFoundError), files.open(point) as found:  # another mount may cover it
                 kept = os.fstatvfs(found.handle.fd).f_flag & (MS_NOSUID | MS_NODEV | MS_NOEXEC)
                 _mount(None, f"/proc/self/fd/{found.handle.fd}".encode(), MS_REMOUNT | MS_BIND | MS_RDONLY | kept)
+
+
+def bind_read_only(source: Path, target: handles.Handle, pins: Path) -> None:
+    """Show a directory at an open directory. `pins` is a temporary directory that no task can change. Raises: OSError.
+
+    The mount is the copy of a read-only pin, so it is never writable, nor in the namespaces to which it propagates.
+    """
+    unpin(pins)
+    try:
+        pin_read_only(str(source), pins / "source")
+        _mount(bytes(pins / "source"), f"/proc/self/fd/{target.fd}".encode(), MS_BIND)
+    finally:
+        unpin(pins)
+
+
+def unbind(directory: Path, of: str) -> None:
+    """Detach these `mount_points`, without following a link that a task puts in the way meanwhile."""
+    real = directory.resolve()
+    for point in reversed(mount_points(real, of)):
+        with contextlib.suppress(OSError), Confined(real, follow=False).parent(point) as (parent, name):
+            unmount(f"/proc/self/fd/{parent.fd}/{name}")
 
 
 def unpin(directory: Path) -> None:

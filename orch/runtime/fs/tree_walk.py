@@ -13,7 +13,10 @@ Statuses = Generator[os.stat_result | None, None, None]
 
 
 def statuses(root: str) -> Statuses:
-    """The status of each file below `root`, and None for each part that exists but cannot be read."""
+    """The status of each file below `root`, and None for each part that exists but cannot be read.
+
+    Read-only mounts, such as a task's inputs, are not a part of a writable tree.
+    """
     try:
         yield from _by_paths(root) if sys.platform == "win32" else _by_descriptors(root)
     except (FileNotFoundError, NotADirectoryError):
@@ -46,10 +49,12 @@ def _by_paths(root: str) -> Statuses:
 def _by_descriptors(root: str) -> Statuses:
     cursor = _Cursor(root)
     try:
+        is_writable = _is_writable(cursor.descriptor)
         while True:
             level = cursor.levels[-1]
             try:
-                for name, status in _entries(cursor.descriptor):
+                is_foreign = is_writable and not _is_writable(cursor.descriptor)
+                for name, status in () if is_foreign else _entries(cursor.descriptor):
                     yield status
                     if stat.S_ISDIR(status.st_mode) and status.st_dev == level.status.st_dev:
                         level.waiting.append(name)
@@ -61,6 +66,12 @@ def _by_descriptors(root: str) -> Statuses:
             yield None
     finally:
         os.close(cursor.descriptor)
+
+
+def _is_writable(descriptor: int) -> bool:
+    if sys.platform == "win32":
+        raise NotImplementedError
+    return not os.fstatvfs(descriptor).f_flag & os.ST_RDONLY
 
 
 class _Level(NamedTuple):

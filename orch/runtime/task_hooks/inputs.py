@@ -1,4 +1,4 @@
-"""A task's inputs: the node's shared trees, mounted read-only, or copied for a task that cannot have mounts."""
+"""A task's inputs: the node's shared trees, mounted read-only, or copied where the node cannot mount."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from orch.model.data_refs import Input, OutputRef, cache_key, inputs_of
 from orch.model.errors import DataLost, OrchError, UserError
 from orch.model.sizes import MIB
 from orch.model.stored import DataRecord
-from orch.platform import users
+from orch.platform import LINUX, users
 from orch.rundata.core import protocol
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.core.data_trees import contest_warning, tree_entries
@@ -29,10 +29,11 @@ from orch.rundata.core.manifest import Entry, Kind, Manifest
 from orch.rundata.core.tree import ancestors, check_depth, shown
 from orch.rundata.transfer import read_manifest
 from orch.runtime.context import SetupFailed, TaskContext
+from orch.runtime.fs import mounts
 from orch.runtime.fs.confined import Confined
 from orch.runtime.run_data.declared import state_file
 from orch.runtime.run_data.input_room import InputRoom
-from orch.runtime.run_data.input_trees import LEASE, TreeID
+from orch.runtime.run_data.input_trees import LEASE, PREFIX, TreeID
 from orch.runtime.run_data.restore import MAX_MANIFEST_BYTES, ownership_of
 from orch.runtime.run_data.scanner import MAX_PATH_BYTES, Cursor
 from orch.runtime.run_data.transfers import Notices, Transfer
@@ -42,6 +43,7 @@ from orch.runtime.task_hooks.base import TaskHook
 WAITING: Final = "The task waits for its inputs"
 COPY: Final = "input-copy"
 """The kind of the state file that is the draft of a private copy."""
+PINS: Final = "input-pins"
 
 
 @final
@@ -51,7 +53,7 @@ class InputsHook(TaskHook):
     def __init__(self, context: TaskContext) -> None:
         super().__init__(context)
         self._trees = context.shared.inputs
-        self._mounted: list[TreeID] = []
+        self._mounted: list[tuple[Input, TreeID]] = []
 
     @cached_property
     def _notices(self) -> Notices:
@@ -64,10 +66,13 @@ class InputsHook(TaskHook):
 
     def prestart(self) -> None:
         """A task that restarts keeps its mounts without asking the servers, but gets new copies."""
-        if not self.may_block or self._mounted:
+        if not self.may_block or (self._mounted and self.context.has_own_root):
             return
         try:
-            self._provide(inputs_of(self.context.task))
+            if self._mounted:
+                self._bind(self._mounted)
+            else:
+                self._provide(inputs_of(self.context.task))
         except (OrchError, OSError) as error:
             self._check()
             event = events.setup_failure(f"cannot get the task's inputs: {error}")
@@ -82,7 +87,7 @@ class InputsHook(TaskHook):
         return Transfer(self.context, self._notices, WAITING, lambda _: False, self._check, namespace=namespace)
 
     def _provide(self, inputs: Sequence[Input]) -> None:
-        context, alloc = self.context, self.context.alloc.alloc
+        alloc = self.context.alloc.alloc
         request = protocol.FindInputs(
             job=(alloc.namespace, alloc.job_id), sources=tuple(str(given.source) for given in inputs)
         )
@@ -95,21 +100,49 @@ class InputsHook(TaskHook):
         with ExitStack() as held:
             for tree in trees:
                 held.enter_context(self._trees.holding(tree))
-            mounts = []
             for given, files, tree in zip(inputs, found, trees, strict=True):
                 with self._transfer(files.records[0].namespace) as transfer:
                     fill = partial(self._fetch, transfer, given, files.records, self._trees.path(tree))
-                    source = self._trees.obtain(tree, fill, partial(self._wait, transfer))
-                    path = self._clear(given)
-                    if context.has_own_root:
-                        context.files.directory(path, create=True).close()
-                        mounts.append(Mount(host_path=str(source), task_path=f"/{path}", read_only=True))
-                    else:
-                        self._copy(transfer, source, path)
-            if mounts:
-                state_file(context, LEASE).write_text("\n".join(map(str, trees)))
-                context.grants["inputs"] = DeviceReservation(mounts=tuple(mounts))
-                self._mounted = trees
+                    self._trees.obtain(tree, fill, partial(self._wait, transfer))
+            self._attach(list(zip(inputs, trees, strict=True)))
+
+    def _attach(self, inputs: list[tuple[Input, TreeID]]) -> None:
+        lease = state_file(self.context, LEASE)
+        lease.write_text("\n".join(str(tree) for _, tree in inputs))
+        if self.context.has_own_root:
+            self.context.grants["inputs"] = DeviceReservation(mounts=tuple(self._for_driver(*one) for one in inputs))
+        elif reason := self._try_bind(inputs):
+            lease.unlink()
+            text = f"The task gets a private copy of its inputs, because the node cannot mount them read-only: {reason}"
+            self.context.note(events.hook_message(text))
+            with self._transfer() as transfer:
+                for given, tree in inputs:
+                    self._copy(transfer, self._trees.path(tree), self._clear(given))
+            return
+        self._mounted = inputs
+
+    def _for_driver(self, given: Input, tree: TreeID) -> Mount:
+        path = self._clear(given)
+        self.context.files.directory(path, create=True).close()
+        return Mount(host_path=str(self._trees.path(tree)), task_path=f"/{path}", read_only=True)
+
+    def _try_bind(self, inputs: Sequence[tuple[Input, TreeID]]) -> str:
+        """Returns why nothing is mounted, or else an empty string."""
+        if not (LINUX and users.is_root()):
+            return "that needs root on Linux"
+        try:
+            self._bind(inputs)
+        except OSError as error:  # as for root in a container
+            _unbind(self.context.directory)
+            return os.strerror(error.errno) if error.errno else str(error)
+        return ""
+
+    def _bind(self, inputs: Sequence[tuple[Input, TreeID]]) -> None:
+        """Mount on the host. An earlier run of the task may have moved its mounts, by renaming their parents."""
+        _unbind(self.context.directory)
+        for given, tree in inputs:
+            with self.context.files.directory(self._clear(given), create=True) as target:
+                mounts.bind_read_only(self._trees.path(tree), target, state_file(self.context, PINS))
 
     def _wait(self, transfer: Transfer) -> None:
         """Another task fetches the same tree."""
@@ -179,20 +212,25 @@ class InputsHook(TaskHook):
         self.context.files.move_in(draft, path)
 
     def close(self) -> None:
-        """End the lease or delete the private copies, also those of an earlier agent."""
+        """End the lease and the mounts, or delete the private copies, also those of an earlier agent."""
         if not self.may_block:
             return
-        for tree in self._mounted:
+        for _, tree in self._mounted:
             self._trees.touch(tree)
         self._mounted = []
         with suppress(OSError):
             state_file(self.context, LEASE).unlink()
         if not self.context.has_own_root:
             with suppress(OSError):
+                _unbind(self.context.alloc.directories.root)
                 draft = state_file(self.context, COPY)
                 Confined(draft.parent).remove(draft.name)
                 for given in inputs_of(self.context.task):
                     self.context.files.remove(posixpath.normpath(given.path))
+
+
+def _unbind(directory: Path) -> None:
+    mounts.unbind(directory, of=f"/{PREFIX}")
 
 
 def _content_hash(records: Sequence[DataRecord]) -> str:

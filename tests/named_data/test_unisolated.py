@@ -1,0 +1,66 @@
+"""The inputs of tasks that have no root file system of their own."""
+
+import errno
+import os
+
+import pytest
+
+from orch.runtime.fs.disk_space import used_bytes
+from orch.runtime.fs.mounts import mount_points
+from tests.named_data.conftest import output
+from tests.rundata.runs import PINNED
+from tests.support.marks import needs_root
+from tests.support.wait import wait_until
+
+pytestmark = pytest.mark.slow
+
+
+def directory_of(world, job):
+    return world.parts.nodes["n1"].client.runner(job.allocations()[0]["ID"]).folders.root
+
+
+def mentions_copy(job):
+    return "private copy of its inputs" in str(job.allocations()[0]["TaskStates"])
+
+
+@needs_root
+def test_readers_share_a_read_only_mount_which_the_next_agent_removes(team, world):
+    team.put("model", {"w": os.urandom(3 << 20)})
+    script = "touch a/in/lock || chmod 0 a/in/w || rm a/in/w || mv a moved$$; stat -c %i moved$$/in/w; exec sleep 600"
+    jobs = [team.submit(name, script, {"Inputs": ["model:local/a/in"]}, **PINNED) for name in ("first", "second")]
+    wait_until(lambda: all(list(job.wait().logs()) for job in jobs))
+    world.client.put(f"/v1/client/allocation/{jobs[0].allocations()[0]['ID']}/restart", {}, namespace=team.name)
+    wait_until(lambda: len(list(jobs[0].logs())) == 2)
+    (tree,) = team.trees()
+    assert {line for job in jobs for line in job.logs()} == {str((tree / "w").stat().st_ino)}
+    roots = [directory_of(world, job) for job in jobs]
+    assert [len(mount_points(root / "main/local")) for root in roots] == [1, 1]
+    assert used_bytes(str(roots[0])) < 1 << 20 and not mentions_copy(jobs[0])
+    options = dict(world.parts.nodes["n1"].client._shared.config.options)
+
+    async def restart():
+        await world.parts.nodes["n1"].close()
+        world.parts.start_node("n1", options=options)
+
+    world.do(restart())
+    trees = world.parts.nodes["n1"].client.inputs
+    trees.free_space(lambda: True)
+    for job in jobs:
+        job.stop()
+    wait_until(lambda: not any(map(mount_points, roots)))
+    assert (tree / "w").stat().st_size == 3 << 20
+    wait_until(lambda: trees.free_space(lambda: True) or not team.trees())
+
+
+def test_a_node_that_cannot_mount_says_so_and_makes_copies_that_end_with_their_allocations(team, world, monkeypatch):
+    def deny(*_):
+        raise OSError(errno.EPERM, "denied")
+
+    monkeypatch.setattr("orch.runtime.fs.mounts._mount", deny)
+    team.put("corpus", {"a/text": "intact"})
+    script = "cat data/a/text; echo; chmod u+w data/a/text; echo damaged >> data/a/text; touch data/lock"
+    for name in ("first", "second"):
+        job = team.submit(name, script, {"Inputs": ["corpus:local/data"]}, **PINNED)
+        assert output(job) == "intact" and mentions_copy(job)
+    assert len(team.trees()) == 1
+    wait_until(lambda: not list(directory_of(world, job).rglob("text")))
