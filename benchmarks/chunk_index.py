@@ -1,10 +1,12 @@
 """The cost of the store's index at a platform's size, with synthetic chunks in a mock of S3.
 
-    python -m benchmarks.chunk_index [--gigabytes 100000] [--generation-gigabytes 1000] [--only records,generation]
+    python -m benchmarks.chunk_index [--gigabytes 100000] [--generation-gigabytes 1000] [--migration-gigabytes 2000]
 
 records     `orch dev` restores a snapshot with a generation of 64 ranks for each terabyte, and builds its SQLite file.
             Then it does three rounds of upkeep, saves a snapshot, takes an upload of 32 GiB, and purges a job.
             A pause is the response time of a request that is sent every 10 ms.
+migration   `orch dev` restores a row for each chunk, as level 4 has, and folds the rows while a client reserves chunks.
+            Half of the bytes are a generation of 64 ranks, and half are one upload that two runs share.
 generation  64 ranks have resumed from a save, so each rank lists all of its files. A log grows on one rank, and then on
             all ranks. Counts the messages to the servers, apart from a cut's barriers, and the requests to the bucket.
 """
@@ -18,9 +20,9 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from http.server import ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Final
@@ -39,7 +41,7 @@ from orch.model.codec import pack
 from orch.model.segments import INDEX_SPACE, MAX_MEMBERS, STRIDE, Cohort, Segment, Use
 from orch.model.stored import Chunk, DataRecord, Part, split_digests
 from orch.rundata.bucket import Bucket
-from orch.rundata.core import index_objects
+from orch.rundata.core import folds, index_objects
 from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
 from orch.rundata.core.manifest import Entry, Manifest, chunks_of
 from orch.rundata.core.protocol import batches
@@ -55,6 +57,8 @@ from tests.rundata.store.world import World, world_of
 
 RANKS: Final = 64
 MIB: Final = 1 << 20
+
+Phase = Callable[[str], AbstractContextManager[None]]
 
 
 class SyntheticBucket(test_archive.Bucket):
@@ -137,8 +141,12 @@ def grown_snapshot(client: Client, gigabytes: int, objects: dict[str, bytes]) ->
             content = stored.Content(size=count * stored.DIGEST_BYTES, chunks=os.urandom(stored.DIGEST_BYTES))
             folded = {"content": content, "spans": spans.pack_spans(added), "fingerprint": os.urandom(32)}
             rows[stored.RECORDS].append(DataRecord(name=part.name, kind="generation", part=part, **folded, **place))
-    parts += [pack(Piece(name, msgspec.Raw(pack(some)))) for name in rows for some in batches(rows[name])]
-    with pack_parts(parts, index=head.index, term=1).file as file:
+    return snapshot_with(parts, rows, head.index)
+
+
+def snapshot_with(parts: list[bytes], rows: dict[str, list[Any]], index: int) -> bytes:
+    added = [pack(Piece(name, msgspec.Raw(pack(some)))) for name in rows for some in batches(rows[name])]
+    with pack_parts([*parts, *added], index=index, term=1).file as file:
         return file.read()
 
 
@@ -155,7 +163,9 @@ def probe(address: str, pid: int, flag: Path) -> tuple[float, int]:
     return longest, memory
 
 
-def measure_records(gigabytes: int, directory: Path) -> None:
+@contextmanager
+def probed_server(gigabytes: int, directory: Path) -> Iterator[tuple[Client, Any, Phase]]:
+    """A client, the bucket, and a context manager that reports the pauses and the memory of a named phase."""
     with (
         synthetic_bucket() as bucket,
         ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as prober,
@@ -183,6 +193,11 @@ def measure_records(gigabytes: int, directory: Path) -> None:
             report(f"index.{name}.longest_pause", pause * 1e3, "ms", **config)
             report(f"index.{name}.memory_growth", (memory - empty) / MIB, "MiB", **config)
 
+        yield client, bucket, phase
+
+
+def measure_records(gigabytes: int, directory: Path) -> None:
+    with probed_server(gigabytes, directory) as (client, bucket, phase):
         snapshot = grown_snapshot(client, gigabytes, bucket.objects)
         report("index.snapshot", len(snapshot) / MIB, "MiB", gigabytes=gigabytes)
         with phase("restore"):
@@ -199,6 +214,52 @@ def measure_records(gigabytes: int, directory: Path) -> None:
         assert not health["LossCount"] and not health["Servers"][0]["Error"], health
         size = sum(path.stat().st_size for path in directory.rglob("index.sqlite*"))
         report("index.file", size / MIB, "MiB", gigabytes=gigabytes)
+
+
+# --- the migration from level 4 --------------------------------------------------------------------------------------
+
+
+def unfolded_snapshot(client: Client, count: int) -> bytes:
+    """The cluster's snapshot, with so many rows for a generation, and as many for an upload."""
+    for number in range(2):
+        client.register_job(job(f"run-{number}", kind="batch", Datacenters=["nowhere"]))
+    parts = list(unpack_snapshot(io.BytesIO(b"".join(client.read("/v1/operator/snapshot")))).parts)
+    head, tables = read_pieces(parts)
+    space = f"{tables['namespaces'][0].create_index}-default"
+    places = [
+        {"namespace": "default", "job_id": owner["ID"], "job_index": owner["CreateIndex"], "space": space}
+        for owner in client.get("/v1/jobs").data
+    ]
+    upload = os.urandom(count * stored.DIGEST_BYTES)
+    records = [DataRecord(name=stored.INPUT_NAME, kind="input", needs=upload, **place) for place in places]
+    for part in (Part(number=1, rank=rank, ranks=RANKS) for rank in range(RANKS)):
+        needs = os.urandom(count // RANKS * stored.DIGEST_BYTES)
+        records.append(DataRecord(name=part.name, kind="generation", part=part, needs=needs, **places[0]))
+    common: dict[str, Any] = {"space": space, "size": CHUNK_BYTES, "incarnation": "0", "is_in_bucket": True}
+    uses = Counter(digest for record in records for digest in record.digests)
+    chunks = [Chunk(digest=digest, references=users, live_references=users, **common) for digest, users in uses.items()]
+    usage = stored.DataUsage(namespace="default", total=len(chunks) * CHUNK_BYTES, live=len(chunks) * CHUNK_BYTES)
+    return snapshot_with(parts, {stored.CHUNKS: chunks, stored.RECORDS: records, stored.USAGE: [usage]}, head.index)
+
+
+def measure_migration(gigabytes: int, directory: Path) -> None:
+    count = -(-gigabytes * 10**9 // (2 * CHUNK_BYTES * RANKS)) * RANKS
+    with probed_server(gigabytes, directory) as (client, bucket, phase):
+
+        def folded() -> int:
+            sizes = (len(content) for name, content in bucket.objects.copy().items() if INDEX_SPACE in name)
+            return sum(sizes) // index_objects.ENTRY_BYTES
+
+        client.request("PUT", "/v1/operator/snapshot", unfolded_snapshot(client, count), {})
+        waits: list[float] = []
+        with phase("migration"), open_remote(client, ("default", "new"), patiently) as remote:
+
+            def reserve() -> bool:
+                waits.append(seconds_of(lambda: synthetic_file(remote, "weights", 4)))
+                return 2 * count - folded() < folds.MIN_ROWS
+
+            poll(reserve, "the migration", interval=0.2, timeout=3600)
+        report("index.migration.longest_reservation", max(waits) * 1e3, "ms", rows=2 * count, reservations=len(waits))
 
 
 # --- the requests of a generation ------------------------------------------------------------------------------------
@@ -252,14 +313,17 @@ def measure_generation(gigabytes: int, directory: Path) -> None:
 
 
 def main() -> None:
-    parser = argument_parser(__doc__, gigabytes=100_000, generation_gigabytes=1000)
-    add_only(parser, ("records", "generation"))
+    parser = argument_parser(__doc__, gigabytes=100_000, generation_gigabytes=1000, migration_gigabytes=2000)
+    add_only(parser, ("records", "migration", "generation"))
     wanted = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="orch-benchmark-") as directory:
-        if "records" in wanted.only:
-            measure_records(wanted.gigabytes, Path(directory))
-        if "generation" in wanted.only:
-            measure_generation(wanted.generation_gigabytes, Path(directory))
+    for name, measure, gigabytes in (
+        ("records", measure_records, wanted.gigabytes),
+        ("migration", measure_migration, wanted.migration_gigabytes),
+        ("generation", measure_generation, wanted.generation_gigabytes),
+    ):
+        if name in wanted.only:
+            with tempfile.TemporaryDirectory(prefix="orch-benchmark-") as directory:
+                measure(gigabytes, Path(directory))
 
 
 if __name__ == "__main__":

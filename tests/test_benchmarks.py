@@ -23,7 +23,7 @@ SMALL_RUNS = (
     "recovery --tasks 2 --runs 1",
     "storage {directory} 2000",
     "reconcile",
-    "chunk_index --gigabytes 200 --generation-gigabytes 150",
+    "chunk_index --gigabytes 200 --generation-gigabytes 150 --migration-gigabytes 20",
     "leader_cores",
     "job_files",
     "overload --hosts 20 --only both --loads 3 --seconds 4 --capacity-seconds 4 --percent 100",

@@ -9,15 +9,15 @@ from __future__ import annotations
 import hashlib
 import struct
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
 
 from orch.model.segments import STRIDE, Place
-from orch.model.stored import DataRecord, split_digests
+from orch.model.stored import DIGEST_BYTES, DataRecord, split_digests
 
 _SPAN: Final = struct.Struct("<QI")
+_BLOCK_BYTES: Final = 256 * DIGEST_BYTES
 
 
 def fingerprint(digests: Iterable[bytes]) -> bytes:
@@ -45,50 +45,64 @@ def masks_in(spans: bytes | None) -> dict[int, int]:
     return masks
 
 
-def _stretches(record: DataRecord) -> Iterator[range | list[bytes]]:
-    digests = iter(record.row_digests)
-    if not record.spans:
-        yield list(digests)
-        return
-    for start, length in _SPAN.iter_unpack(record.spans):
-        yield range(start, start + length) if start else list(islice(digests, length))
+def _stretches(spans: bytes | None, needs: bytes) -> Iterator[range | memoryview]:
+    """Addresses, or the concatenated digests of rows."""
+    rest = memoryview(needs)
+    for start, length in _SPAN.iter_unpack(spans) if spans else [(0, len(needs) // DIGEST_BYTES)]:
+        if start:
+            yield range(start, start + length)
+        else:
+            yield rest[: length * DIGEST_BYTES]
+            rest = rest[length * DIGEST_BYTES :]
+
+
+def _row_bytes(record: DataRecord) -> bytes:
+    """The concatenation of `row_digests`."""
+    if record.spans:
+        return record.needs
+    listed = record.content.chunks + record.needs
+    starts = memoryview(listed).cast("Q")[:: DIGEST_BYTES // 8]
+    return listed if len(set(starts)) == len(starts) else b"".join(record.digests)
 
 
 def places_of(record: DataRecord) -> list[Place]:
     """In the order of the record's digests."""
     places: list[Place] = []
-    for stretch in _stretches(record):
-        places += stretch
+    for stretch in _stretches(record.spans, _row_bytes(record)):
+        places += stretch if isinstance(stretch, range) else split_digests(bytes(stretch))
     return places
 
 
 def moved(record: DataRecord, rows: Mapping[bytes, int], members: Mapping[int, Mapping[int, int]]) -> DataRecord:
-    """The record with new addresses: for `rows` by digest, and for `members` by segment and old address."""
+    """The record with new addresses: for `rows` by digest, and for `members` by segment and old address.
+
+    A migration folds a large record from its front, so the search ends as soon as all `rows` are found.
+    """
+    listed = _row_bytes(record)
     spans: list[tuple[int, int]] = []
-    needs: list[bytes] = []
-    for stretch in _stretches(record):
+    needs: list[bytes | memoryview] = []
+    unfound = len(rows)
+    for stretch in _stretches(record.spans, listed):
         if not isinstance(stretch, range):
-            spans += _spans_of_rows(stretch, rows)
-            needs += [digest for digest in stretch if digest not in rows]
+            for start in range(0, len(stretch), _BLOCK_BYTES):
+                block = stretch[start : start + _BLOCK_BYTES]
+                count = len(block) // DIGEST_BYTES
+                digests = struct.unpack(f"{DIGEST_BYTES}s" * count, block) if unfound else ()
+                if rows.keys().isdisjoint(digests):
+                    spans.append((0, count))
+                    needs.append(block)
+                else:
+                    spans += [(rows.get(digest, 0), 1) for digest in digests]
+                    needs += (kept := [digest for digest in digests if digest not in rows])
+                    unfound -= count - len(kept)
         elif addresses := members.get(stretch.start // STRIDE):
             spans += [(addresses.get(address, address), 1) for address in stretch]
         else:
             spans.append((stretch.start, len(stretch)))
     if not any(start for start, _ in spans):
         return record
-    whole = record.fingerprint or fingerprint(record.digests)
+    whole = record.fingerprint or fingerprint([listed])
     return replace(record, spans=pack_spans(spans), needs=b"".join(needs), fingerprint=whole)
-
-
-def _spans_of_rows(digests: Sequence[bytes], rows: Mapping[bytes, int]) -> Iterator[tuple[int, int]]:
-    done = 0
-    for at in [at for at, digest in enumerate(digests) if digest in rows]:
-        if at > done:
-            yield 0, at - done
-        yield rows[digests[at]], 1
-        done = at + 1
-    if done < len(digests):
-        yield 0, len(digests) - done
 
 
 def unfolded(record: DataRecord, digests: Sequence[bytes]) -> DataRecord:

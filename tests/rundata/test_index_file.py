@@ -51,7 +51,8 @@ def test_no_flipped_bit_makes_a_careful_search_wrong(tmp_path):
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_record_keeps_the_order_of_its_chunks_through_moves(seed):
+def test_a_record_keeps_the_order_of_its_chunks_through_moves(seed, monkeypatch):
+    monkeypatch.setattr(spans, "_BLOCK_BYTES", 4 * len(DIGESTS[0]))
     rng = Random(seed)
     record = original = DataRecord(name="a", content=Content(chunks=DIGESTS[0]), needs=b"".join(DIGESTS[1:30]))
     places = DIGESTS[:30]
@@ -64,6 +65,12 @@ def test_a_record_keeps_the_order_of_its_chunks_through_moves(seed):
         assert spans.masks_in(record.spans) == masks_of(place for place in places if isinstance(place, int))
     assert record.fingerprint == spans.fingerprint(DIGESTS[:30])
     assert spans.unfolded(record, DIGESTS[:30]) == original
+
+
+def test_a_record_has_one_place_for_each_chunk():
+    record = DataRecord(name="a", content=Content(chunks=DIGESTS[0]), needs=b"".join(DIGESTS[:300] * 2))
+    assert spans.places_of(spans.moved(record, {DIGESTS[0]: STRIDE}, {})) == [STRIDE, *DIGESTS[1:300]]
+    assert spans.places_of(DataRecord(name="empty")) == []
 
 
 def test_a_node_knows_an_unreadable_index_as_an_error_to_retry():

@@ -91,6 +91,10 @@ class Commits:
         if any(size for _, size in request.chunks):
             await self._ownership.confirm(will_write=True)
         space = request.scope.space or stored.space_of(self._host.state(), request.scope.namespace)
+        with self._folding.yielding(space):
+            return await self._reserve(space, request)
+
+    async def _reserve(self, space: str, request: Reserve) -> Reserved:
         while True:
             with suppress(PreconditionFailed):  # a fold came between the lookup and the log entry
                 known = await self._find_known(space, request)
@@ -215,6 +219,11 @@ class Commits:
         if not request.records:
             raise BadRequest("a commit needs a record")
         rules.check_sizes(request.records)
+        self._durability.term()
+        with self._folding.yielding(stored.space_of(self._host.state(), request.job[0])):
+            return await self._commit(request)
+
+    async def _commit(self, request: Commit) -> Done:
         is_exempt = request.is_import or request.job[1] == DIRECTORY
         limit, cached = (0, 0) if is_exempt else await self._limit(request.job[0])
         while True:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -36,6 +36,8 @@ FOLDS: Final = 4
 """The folds of commits that run at once."""
 PLANS: Final = 8
 """The plans of one round, so that the round's other work goes on during a migration."""
+YIELD_SECONDS: Final = 2.0
+"""The longest time for which a fold of a round waits for requests."""
 
 
 @final
@@ -51,6 +53,20 @@ class Folding:
         self._durability = durability
         self._ownership = ownership
         self._turns = asyncio.Semaphore(FOLDS)
+        self._requests: dict[asyncio.Future[None], str] = {}
+
+    @contextmanager
+    def yielding(self, space: str) -> Iterator[None]:
+        """The next fold of a round waits for this block. A fold outdates the lookups of a request, which then starts
+        again, so an unbroken series of folds would starve the request.
+        """
+        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._requests[done] = space
+        try:
+            yield
+        finally:
+            del self._requests[done]
+            done.set_result(None)
 
     async def fold_rows(self) -> None:
         """Fold the rows that have accumulated. After an upgrade from level 4, those are the rows of all chunks."""
@@ -61,6 +77,8 @@ class Folding:
             rows, records = list(stored.chunks(state).values()), list(stored.records(state).values())
             count = 0
             for fold in await self._workers.on_thread(folds.plan, rows, records):
+                if requests := [done for done, space in self._requests.items() if space == fold.rows[0].space]:
+                    await asyncio.wait(requests, timeout=YIELD_SECONDS)
                 count += await self._fold(fold)
             if count < folds.PLAN_ROWS // 2:
                 return

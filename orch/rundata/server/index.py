@@ -99,7 +99,8 @@ class ChunkIndex:
             if segment is not None and segment.space == space and segment.condition != "lost":
                 for chunk in index_objects.as_chunks(segment, by_segment[segment.id]):
                     found.setdefault(chunk.digest, []).append(chunk)
-        return found, not self._not_among(space, searched)
+        has_all = all(digest in found for digest in digests) and not self._host.state().restored_segments(space)
+        return found, has_all or not self._not_among(space, searched)
 
     def _rows(self, space: str, digests: Iterable[bytes]) -> Found:
         rows = stored.chunks(self._host.state())
