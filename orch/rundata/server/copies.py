@@ -290,9 +290,15 @@ class Copies:
         try:
             if not await self._workers.on_thread(self._holds, self.disk, chunk):
                 with suppress(NotFound, DataLost):
-                    await self._workers.on_thread(self.own_copy, chunk, await self.get(chunk.key))
+                    await self._workers.on_thread(self.own_copy, chunk, await self._get_named(chunk))
         finally:
             del self._fetches[chunk.name]
+
+    async def _get_named(self, chunk: Chunk) -> bytes:
+        """As `get`. The rebuilding of a segment spreads members that the index cannot find yet."""
+        if chunk.address and not await self._known(chunk.key) and (data := await self.read(chunk)):
+            return data
+        return await self.get(chunk.key)
 
     # --- the bucket --------------------------------------------------------------------------------------------------
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from orch.model import spans
 from orch.model.errors import BadRequest, PreconditionFailed, Unavailable
-from orch.model.segments import STRIDE, Condition, Segment, SegmentsMark
+from orch.model.segments import INDEX_SPACE, STRIDE, Condition, Segment, SegmentsMark, masks_of
 from orch.model.stored import Chunk, DataRecord, namespace_of, split_digests
 from orch.rundata.core import chunks, folds, index_objects
 from orch.rundata.core import manifest as manifests
@@ -30,7 +30,10 @@ from orch.state import stored
 log: Final = logging.getLogger("orch.rundata")
 
 DOUBT_SECONDS = 600.0
-"""How long an index object or a manifest must read badly before the leader does without that object."""
+"""How long an index object or a manifest must read badly before the leader does without that object.
+
+The leader reads the manifests of lost segments again at the same interval.
+"""
 
 
 @final
@@ -49,6 +52,7 @@ class IndexRepair:
         self._listings = listings
         self._running: dict[str, asyncio.Task[None]] = {}
         self._doubted_since: dict[int, float] = {}
+        self._retried_at: dict[str, float] = {}
 
     async def settle(self, space: str) -> None:
         """Afterwards this server knows every chunk of the space, and no chunk has a twin."""
@@ -72,6 +76,46 @@ class IndexRepair:
         lost = [segment for segment in self._host.state().data_segments(space) if segment.condition == "lost"]
         back = [one.id for one in lost if one.index_key not in self._copies.lost and await self._index.read(one)]
         await self._mark(back, "restored", index)
+        now = asyncio.get_running_loop().time()
+        if lost and now >= self._retried_at.setdefault(space, now) + DOUBT_SECONDS:
+            self._retried_at[space] = now
+            with suppress(Unavailable, PreconditionFailed):  # a server that is down must not block the space
+                await self._retry_manifests([one for one in lost if self._copies.has_bucket or not one.is_in_bucket])
+
+    async def _retry_manifests(self, lost: Sequence[Segment]) -> None:
+        """A manifest that was missing or read badly may read well again."""
+        records = list(stored.records(self._host.state()).values())
+        named: set[int] = set()
+        for record in await self._workers.on_thread(_users, records, lost):
+            named.update(masks_of((await self._addresses(record, lost[0])).values()))
+        for segment in lost:
+            if segment.id in named:
+                await self._rebuild(segment.id)
+
+    async def may_return(self, space: str) -> bool:
+        """On any server: whether files that the index lacks right now may yet prove to be members of a lost segment.
+
+        That is so while the segment's index object or a whole manifest exists anywhere, however badly either reads.
+        """
+        state = self._host.state()
+        lost = [one for one in state.data_segments(space) if one.condition == "lost" and not one.is_in_bucket]
+        if not lost:
+            return False
+        users = await self._workers.on_thread(_users, list(stored.records(state).values()), lost)
+        contents = [set(split_digests(record.content.chunks)) for record in users]
+        try:
+            if await self._existing(INDEX_SPACE, [segment.digest for segment in lost]):
+                return True
+            existing = await self._existing(space, sorted({digest for content in contents for digest in content}))
+        except Unavailable:
+            return True
+        return any(content <= existing for content in contents)
+
+    async def _existing(self, space: str, digests: Sequence[bytes]) -> set[bytes]:
+        found: set[bytes] = set()
+        for is_in_bucket in (False, True):
+            found.update(await self._listings.find(space, digests, is_in_bucket=is_in_bucket, needs_all_voters=True))
+        return found
 
     async def _settle(self, space: str) -> None:
         try:
@@ -153,11 +197,13 @@ class IndexRepair:
     async def _find(self, segment: Segment, space: str, digests: list[bytes], is_in_bucket: bool) -> dict[bytes, str]:
         """What a quorum lacks after a restore was deleted. Otherwise a server that is down may have the last copy."""
         return await self._listings.find(
-            space, digests, is_in_bucket=is_in_bucket, needs_all_voters=not segment.condition
+            space, digests, is_in_bucket=is_in_bucket, needs_all_voters=segment.condition != "restored"
         )
 
     def _doubt(self, segment: Segment) -> None:
         """An object exists, but reads badly. The fault may be in the read."""
+        if segment.condition == "lost":
+            return
         now = asyncio.get_running_loop().time()
         if (left := self._doubted_since.setdefault(segment.id, now) + DOUBT_SECONDS - now) > 0:
             raise Unavailable(
@@ -215,3 +261,8 @@ class IndexRepair:
                     return content
                 self._doubt(segment)
         return b""
+
+
+def _users(records: Collection[DataRecord], segments: Collection[Segment]) -> list[DataRecord]:
+    ids = {segment.id for segment in segments}
+    return [record for record in records if not ids.isdisjoint(spans.masks_in(record.spans))]

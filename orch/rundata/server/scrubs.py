@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Any, Final, final
@@ -13,9 +13,9 @@ from orch.rundata.core import rules
 from orch.rundata.core.protocol import MAX_BATCH, Unreadable
 from orch.rundata.server.copies import Copies
 from orch.rundata.server.host import Host, Workers
+from orch.rundata.server.index_repair import IndexRepair
 from orch.rundata.server.listings import by_space
 from orch.rundata.server.tours import Tour
-from orch.state import stored
 
 SCRUB_BYTES: Final = 128 << 20
 SCRUB_CHUNKS: Final = 200
@@ -28,11 +28,14 @@ CLEAN_PAGES: Final = 4
 class Scrubs:
     """Methods raise OrchError."""
 
-    def __init__(self, host: Host, workers: Workers, copies: Copies, settings: Mapping[str, Any]) -> None:
+    def __init__(
+        self, host: Host, workers: Workers, copies: Copies, repair: IndexRepair, settings: Mapping[str, Any]
+    ) -> None:
         self._host = host
         self._workers = workers
         self._copies = copies
         self._index = copies.index
+        self._index_repair = repair
         self._is_reader = bool(settings.get("is_reader"))
         self._reading = Tour(host, copies.index, is_in_bucket=False)
         self._counting = Tour(host, copies.index, is_in_bucket=False)
@@ -41,7 +44,16 @@ class Scrubs:
         """The file that was compared with the index last."""
         self._reread = ""
         """The bucket's suspect that was read last."""
-        self.lacking_bytes = 0
+        self._urgent_bytes = 0
+        self._taken_bytes = 0
+        """What is lacking of the pages that this pass has taken."""
+        self._ahead_bytes = 0
+        """What is lacking of the later pages, as counted ahead or left by the last pass."""
+
+    @property
+    def lacking_bytes(self) -> int:
+        """The known backlog. The pages include the urgent chunks that are suspects."""
+        return max(self._urgent_bytes, self._taken_bytes + self._ahead_bytes)
 
     async def delete_files(self) -> None:
         """Delete the files of this server's disk that no chunk has."""
@@ -53,20 +65,14 @@ class Scrubs:
             deleted = 0
             for names in by_space(page):
                 with suppress(Unreadable):
-                    if (unknown := await self._index.unknown(names)) and not await self._may_be_members(unknown[0]):
+                    unknown = await self._index.unknown(names)
+                    if unknown and not await self._index_repair.may_return(unknown[0].partition("/")[0]):
                         await self._workers.on_thread(self._delete, unknown)
                         deleted += len(unknown)
             clean_pages += deleted < MAX_BATCH // 16
             self._listed = page[-1] if len(page) == MAX_BATCH else ""
             if not self._listed:
                 return
-
-    async def _may_be_members(self, name: str) -> bool:
-        """Whether an unknown file may belong to a lost segment whose index object only reads badly."""
-        state = self._host.state()
-        segments = state.data_segments(name.partition("/")[0])
-        names = [stored.chunks(state)[one.index_key].name for one in segments if one.condition == "lost"]
-        return bool(names) and await self._workers.on_thread(any, map(self._copies.disk.has, names))
 
     def _delete(self, names: Sequence[str]) -> None:
         for name in names:
@@ -77,21 +83,42 @@ class Scrubs:
         if read := await self._reading.take(SCRUB_CHUNKS, SCRUB_BYTES):
             await self._workers.on_thread(self._verify, read)
         urgent = [*self._copies.lost.values(), *await self._suspects()]
-        try:
-            await self._repair([chunk for chunk in urgent if not chunk.is_in_bucket])
-        except StorageError:  # a chunk that cannot be fetched must not hold up the other chunks
-            unfetched_bytes = self.lacking_bytes
-            await self._repair_next_pages()
-            self.lacking_bytes = unfetched_bytes
-            raise
-        await self._repair_next_pages()
+        lacking = await self._find_lacking([chunk for chunk in urgent if not chunk.is_in_bucket])
+        self._urgent_bytes = _size(lacking)
+        error = await self._copies.fetch(lacking) if lacking else ""
+        if not error:
+            self._urgent_bytes = 0
+        await self._repair_next_pages()  # a chunk that cannot be fetched must not hold up the other chunks
+        if error:
+            raise StorageError(error)
 
     async def _repair_next_pages(self) -> None:
+        if self._counting.is_over:
+            self._taken_bytes, self._ahead_bytes = 0, self._taken_bytes
+        async for lacking in self._next_lacking(self._counting):
+            size = _size(lacking)
+            self._taken_bytes += size
+            is_unexpected = size > self._ahead_bytes
+            self._ahead_bytes = max(self._ahead_bytes - size, 0)
+            if is_unexpected and not self._counting.is_over:
+                async for later in self._next_lacking(self._counting.fork()):
+                    self._ahead_bytes += _size(later)
+            if error := await self._copies.fetch(lacking):
+                self._taken_bytes -= size - _size(await self._find_lacking(lacking))
+                raise StorageError(error)
+            self._taken_bytes -= size
+        if self._counting.is_over:
+            self._ahead_bytes = 0
+
+    async def _next_lacking(self, tour: Tour) -> AsyncIterator[list[Chunk]]:
+        """What each page of one round lacks. A new server has no clean page, so its round covers all chunks."""
         clean_pages = 0
         while clean_pages < CLEAN_PAGES:
-            page = [chunk for chunk in await self._counting.take(MAX_BATCH) if chunk.key not in self._copies.lost]
-            clean_pages += not await self._repair(page)
-            if self._counting.is_over:
+            page = [chunk for chunk in await tour.take(MAX_BATCH) if chunk.key not in self._copies.lost]
+            if lacking := await self._find_lacking(page):
+                yield lacking
+            clean_pages += not lacking
+            if tour.is_over:
                 return
 
     def _verify(self, chunks: Sequence[Chunk]) -> None:
@@ -105,17 +132,13 @@ class Scrubs:
         wanted = {chunk.name: chunk for chunk in chunks if rules.is_replicated(chunk)}
         return [one for name, one in wanted.items() if name in self._copies.suspects or not self._copies.disk.has(name)]
 
-    async def _repair(self, chunks: Sequence[Chunk]) -> bool:
-        """Returns whether any copy was lacking."""
+    async def _find_lacking(self, chunks: Sequence[Chunk]) -> list[Chunk]:
+        """The other chunks no longer count as lost."""
         needs_copies = not self._is_reader or self._host.id in self._host.conf().voters
         lacking = await self._workers.on_thread(self._lacking, chunks) if chunks and needs_copies else []
         for key in {chunk.key for chunk in chunks} - {chunk.key for chunk in lacking}:
             self._copies.lost.pop(key, None)
-        self.lacking_bytes = sum(chunk.size for chunk in lacking)
-        if lacking and (error := await self._copies.fetch(lacking)):
-            raise StorageError(error)
-        self.lacking_bytes = 0
-        return bool(lacking)
+        return lacking
 
     async def tend_bucket(self) -> None:
         """Look for the lost objects again, and on the leader for some others."""
@@ -157,3 +180,7 @@ class Scrubs:
             size += chunk.size
             if size >= SCRUB_BYTES:
                 break
+
+
+def _size(chunks: Sequence[Chunk]) -> int:
+    return sum(chunk.size for chunk in chunks)

@@ -31,6 +31,12 @@ class Tour:
         """Whether the next call begins a pass."""
         return not (self._stops or self._chunks)
 
+    def fork(self) -> Tour:
+        """An independent tour that continues from the same chunk."""
+        fork = Tour(self._host, self._index, is_in_bucket=self._is_in_bucket)
+        fork._stops, fork._chunks = self._stops.copy(), self._chunks.copy()
+        return fork
+
     async def take(self, count: int, size: float = float("inf")) -> list[Chunk]:
         """Up to so many chunks and about so many bytes. A chunk may be deleted by now. Raises: SystemFailure."""
         if self.is_over:

@@ -55,7 +55,7 @@ class Upkeep:
         self._repair = repair
         self._listings = listings
         self._sweeps = Sweeps(host, workers, copies, settings)
-        self._scrubs = Scrubs(host, workers, copies, settings)
+        self._scrubs = Scrubs(host, workers, copies, repair, settings)
         self._error = ""
 
     async def round(self, seconds: int) -> None:
