@@ -77,7 +77,7 @@ class BackupChunks:
 
         def copy(chunk: Chunk) -> bool:
             try:
-                self._files.put(_name(chunk), chunks.encode(remotes[chunk.space].get(chunk.digest)))
+                self._files.put(_name(chunk), chunks.encode(bytes(remotes[chunk.space].get(chunk.digest))))
             except DataLost:
                 return False
             return True

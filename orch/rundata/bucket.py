@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 
 from orch.model.errors import Unavailable
 from orch.rundata.core import marker
+from orch.rundata.core.chunks import Buffer
 from orch.rundata.core.protocol import BucketSettings, Listed
 from orch.rundata.disk import DRAFT, MISWRITTEN
 from orch.rundata.shared_directory import SharedDirectory
@@ -121,6 +122,16 @@ class Bucket:
         if not stored:
             self._check_marker()
         return stored
+
+    def view(self, name: str) -> Buffer:
+        """As `get`, without the copy into `bytes`, which takes fresh pages and holds the interpreter lock."""
+        if self._directory is not None:
+            return self.get(name)
+        with self._cloud() as store, suppress(FileNotFoundError):
+            if stored := memoryview(store.get(name).bytes()):
+                return stored
+        self._check_marker()
+        return b""
 
     def has(self, name: str) -> bool:
         if self._directory is not None:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from orch.model.errors import BadRequest, DataLost
 from orch.model.stored import DIGEST_BYTES, split_digests
-from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
+from orch.rundata.core.chunks import CHUNK_BYTES, Buffer, digest_of
 from orch.rundata.core.manifest import PACKED_BYTES, Entry, Kind, file_digest
 from orch.rundata.transfer import Sender, Source, fetch
 
@@ -111,7 +111,7 @@ class Salvage:
     def prepare(self, digests: Sequence[bytes]) -> None:
         self._source.prepare(digests)
 
-    def get(self, digest: bytes) -> bytes:
+    def get(self, digest: bytes) -> Buffer:
         try:
             return self._source.get(digest)
         except DataLost as error:
@@ -150,7 +150,7 @@ def unpack(source: Source, entries: Iterable[Entry]) -> Generator[tuple[Entry, I
                 yield entry, (pack[entry.offset : entry.offset + entry.size],)
 
 
-def _large_file(entry: Entry, contents: Iterator[bytes]) -> Iterator[memoryview]:
+def _large_file(entry: Entry, contents: Iterator[Buffer]) -> Iterator[memoryview]:
     has_gap = False
     for start in range(0, entry.size, CHUNK_BYTES):
         content = next(contents)

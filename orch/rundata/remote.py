@@ -16,6 +16,7 @@ from orch.model.method import Method, Q, R
 from orch.model.stored import DataRecord, JobKey
 from orch.rundata.bucket import Bucket, is_throttling
 from orch.rundata.core import chunks, protocol
+from orch.rundata.core.chunks import Buffer
 from orch.rundata.core.detour import Detour
 from orch.rundata.core.protocol import JobData, Scope, Transfer
 from orch.rundata.wire import Address, Header, Link, Unreachable
@@ -122,7 +123,7 @@ class Remote:
             names = self.call(protocol.LOCATE, protocol.Locate(scope=self._scope, digests=batch))
             self._objects.update(zip(batch, names, strict=True))
 
-    def get(self, digest: bytes) -> bytes:
+    def get(self, digest: bytes) -> Buffer:
         """See `Source`."""
         return self._retry(lambda: self._get(digest))
 
@@ -142,11 +143,11 @@ class Remote:
                 return
         self._control(protocol.PUT, Transfer(scope=self._scope, digest=digest, stored=stored))
 
-    def _get(self, digest: bytes) -> bytes:
+    def _get(self, digest: bytes) -> Buffer:
         name = self._objects.get(digest)
         if name and (bucket := self._direct()) is not None:
             try:
-                if content := chunks.decode(digest, bucket.get(name)):
+                if content := chunks.decode(digest, bucket.view(name)):
                     self._detour.note_success()
                     return content  # otherwise a server looks at the object, and records the loss
             except SystemFailure as error:

@@ -11,7 +11,7 @@ from typing import Final, Protocol, Self, final
 from orch.model.errors import BadRequest
 from orch.model.stored import Content, DataRecord, Generation, Part, RecordKind, split_digests
 from orch.rundata.core import manifest as manifests
-from orch.rundata.core.chunks import CHUNK_BYTES, INLINE_BYTES, digest_of
+from orch.rundata.core.chunks import CHUNK_BYTES, INLINE_BYTES, Buffer, digest_of
 from orch.rundata.core.manifest import Manifest
 from orch.rundata.core.protocol import MAX_BATCH
 from orch.rundata.core.swarm import WINDOW
@@ -29,7 +29,7 @@ class Source(Protocol):
     def prepare(self, digests: Sequence[bytes]) -> Lookahead | None:
         """These chunks will be read next. A source may say how many of them should be in flight."""
 
-    def get(self, digest: bytes) -> bytes:
+    def get(self, digest: bytes) -> Buffer:
         """A chunk's verified content. Raises: DataLost, NotFound if the chunk was deleted, SystemFailure."""
 
 
@@ -128,14 +128,14 @@ class Sender:
             self._progress(size)
 
 
-def fetch(source: Source, digests: Sequence[bytes]) -> Generator[bytes, None, None]:
+def fetch(source: Source, digests: Sequence[bytes]) -> Generator[Buffer, None, None]:
     """The content of these chunks, in order. Later chunks are fetched while the caller handles earlier chunks."""
     lookahead = source.prepare(digests)
     if len(digests) <= 1:
         yield from map(source.get, digests)
         return
     pool = ThreadPoolExecutor(WINDOW + 1 if lookahead else THREADS, "orch-fetch")
-    fetching: deque[Future[bytes]] = deque()
+    fetching: deque[Future[Buffer]] = deque()
     try:
         for digest in digests:
             fetching.append(pool.submit(source.get, digest))
@@ -158,7 +158,7 @@ def read_content(source: Source, content: Content) -> Iterator[bytes]:
             size += len(part)
             if size > content.size:
                 raise BadRequest(f"the chunks of a stored record have more than its {content.size} bytes")
-            yield part
+            yield bytes(part)
 
 
 def read_manifest(source: Source, record: DataRecord) -> Manifest:

@@ -77,7 +77,7 @@ class Contents:
 
         with open_store(self._client, self._job, OUTAGE_SECONDS) as remote:
             remote.prepare([digest])
-            return remote.get(digest)
+            return bytes(remote.get(digest))
 
 
 @dataclass(frozen=True, slots=True)

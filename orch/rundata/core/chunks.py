@@ -6,10 +6,13 @@ enough. The digest tells the two apart, so the stored form needs no header, and 
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, TypeAlias, TypeVar
 
 import zstandard
 from blake3 import blake3
+
+Buffer: TypeAlias = bytes | memoryview
+B = TypeVar("B", bound=Buffer)
 
 CHUNK_BYTES: Final = 8 << 20
 SMALL_BYTES: Final = 256 << 10
@@ -22,7 +25,7 @@ WORTHWHILE: Final = 0.85
 """Floating-point weights shrink by less than this ratio, which does not pay for the CPU time."""
 
 
-def digest_of(content: bytes | memoryview) -> bytes:
+def digest_of(content: Buffer) -> bytes:
     """The name of a chunk with this content."""
     return blake3(content).digest()
 
@@ -38,7 +41,7 @@ def encode(content: bytes) -> bytes:
     return frame if len(frame) <= WORTHWHILE * len(content) else content
 
 
-def decode(digest: bytes, stored: bytes) -> bytes | None:
+def decode(digest: bytes, stored: B) -> B | bytes | None:
     """The content of a stored form; None if that is not the chunk with this digest."""
     if digest_of(stored) == digest:
         return stored

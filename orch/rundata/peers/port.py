@@ -89,6 +89,6 @@ class Port:
             return
         try:
             content = topic.find(request.digest)
-            connection.send(wire.Header(), chunks.encode(content) if content else b"")
+            connection.send(wire.Header(), chunks.encode(bytes(content)) if content else b"")
         finally:
             self._sends.release()

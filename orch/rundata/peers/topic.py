@@ -11,6 +11,7 @@ from typing import Final, Protocol, final
 
 from orch.model.errors import Unavailable
 from orch.rundata.core import chunks
+from orch.rundata.core.chunks import Buffer
 from orch.rundata.core.protocol import Peer
 from orch.rundata.core.swarm import WINDOW, Ask, Failure, Progress, Swarm
 from orch.rundata.peers.requests import Requests
@@ -67,11 +68,11 @@ class Topic:
         with self.changed:
             self.trees = [tree, *self.trees][:MAX_TREES]
 
-    def in_memory(self, digest: bytes) -> bytes | None:
+    def in_memory(self, digest: bytes) -> Buffer | None:
         with self.changed:
             return next((fetch.unwritten[digest][1] for fetch in self.fetches if digest in fetch.unwritten), None)
 
-    def find(self, digest: bytes) -> bytes | None:
+    def find(self, digest: bytes) -> Buffer | None:
         """A chunk's verified content, if this node has the chunk."""
         if content := self.in_memory(digest):
             return content
@@ -102,7 +103,7 @@ class Fetch:
 
     def __init__(self, topic: Topic, store: Source, check: Callable[[], None], begin: Callable[[], None]) -> None:
         self.progress = Progress(())
-        self.unwritten: dict[bytes, tuple[int, bytes]] = {}
+        self.unwritten: dict[bytes, tuple[int, Buffer]] = {}
         """The position and the content of the chunks that the caller may not have written yet."""
         self.is_over = False
         self._widest = THREADS
@@ -135,7 +136,7 @@ class Fetch:
         self.is_over = True
         self.unwritten = {}
 
-    def get(self, digest: bytes) -> bytes:
+    def get(self, digest: bytes) -> Buffer:
         """See `Source`."""
         topic = self._topic
         with topic.changed:
@@ -172,13 +173,13 @@ class Fetch:
         while not self._topic.changed.wait_for(is_ready, CHECK_SECONDS):
             self._raise_if_over()
 
-    def _load(self, digest: bytes, position: int) -> bytes:
+    def _load(self, digest: bytes, position: int) -> Buffer:
         topic = self._topic
         tried: set[str] = set()
         while (ask := self._next_ask(digest, position, tried)) is not None:
             tried.add(ask.peer.node_id)
-            if content := self._ask(ask, digest):
-                return content
+            if received := self._ask(ask, digest):
+                return received
         began = time.monotonic()
         content = self._store.get(digest)
         with topic.changed:

@@ -21,7 +21,7 @@ from orch.model.run_data import NodeCache
 from orch.model.shares import furthest_over
 from orch.model.stored import split_digests
 from orch.platform import WINDOWS, disk, users
-from orch.rundata.core.chunks import digest_of
+from orch.rundata.core.chunks import Buffer, digest_of
 from orch.rundata.core.manifest import Entry, file_digest
 from orch.rundata.core.tree import Status
 from orch.rundata.packing import digest_of_file
@@ -79,7 +79,7 @@ class UploadCache:
             self._sizes[directory].move_to_end(path)
         return content
 
-    def write(self, directory: Path, digest: bytes, content: bytes) -> None:
+    def write(self, directory: Path, digest: bytes, content: Buffer) -> None:
         """Add a chunk. No draft is needed, because a reader takes a partial chunk for a miss."""
         path = directory / digest.hex()
         with suppress(OSError):
@@ -199,8 +199,8 @@ class CachedSource:
     def prepare(self, digests: Sequence[bytes]) -> Lookahead | None:
         return self._source.prepare([digest for digest in digests if not (self._directory / digest.hex()).exists()])
 
-    def get(self, digest: bytes) -> bytes:
-        content = self._cache.read(self._directory, digest)
+    def get(self, digest: bytes) -> Buffer:
+        content: Buffer | None = self._cache.read(self._directory, digest)
         if content is None:
             content = self._source.get(digest)
             self._cache.write(self._directory, digest, content)
