@@ -87,6 +87,7 @@ def test_the_backlog_covers_all_pages_also_while_copying_fails(three, monkeypatc
 
 
 def test_a_migration_does_not_starve_a_reservation_that_is_slower_than_a_fold(single, monkeypatch):
+    monkeypatch.setattr("orch.rundata.server.folding.YIELD_SECONDS", 60)
     store_as_rows(single, shards(range(120)), monkeypatch)
     run_data = single.parts.server.run_data
     attempts = []
