@@ -36,7 +36,7 @@ function Traffic({ endpoint: { Points, Step, Healthy } }) {
       ${last ? `last median ${latency(last.LatencyMedian)}, p99 (dashed) ${latency(last.LatencyP99)}` : "no response in the last hour"}
     <//>
     ${counted("Errors")}
-    <${StepChart} ...${steps} title="Replicas" lines=${[column("Replicas")]} unit=${whole} isCount>${number(Healthy)} healthy<//>
+    <${StepChart} ...${steps} title="Replicas" lines=${[column("Replicas")]} unit=${whole} isCount>${Healthy ? `${number(Healthy)} healthy` : "none now"}<//>
   </div>`;
 }
 
@@ -47,7 +47,7 @@ export function Endpoint({ job }) {
     ${endpoint.Problems.map((problem) => html`<p class="callout warn">${problem}</p>`)}
     <${Facts} facts=${{
       State: chip(endpoint.State),
-      Replicas: `${number(endpoint.Healthy)} of ${number(endpoint.Count)} healthy`,
+      Replicas: endpoint.Count ? `${number(endpoint.Healthy)} of ${number(endpoint.Count)} healthy` : "none",
       Range: `${number(endpoint.MinReplicas)} to ${number(endpoint.MaxReplicas)}`,
       Requests: `${number(endpoint.Open)} open, ${number(endpoint.Waiting)} waiting`,
       URL: endpoint.URLs.length > 0 && endpoint.URLs.map((url) => html`<div class="select-all">${url}</div>`),
