@@ -7,7 +7,8 @@ import pytest
 
 from orch.runtime.fs.disk_space import used_bytes
 from orch.runtime.fs.mounts import mount_points
-from tests.named_data.conftest import output
+from tests.history.conftest import world_of
+from tests.named_data.conftest import Team, output
 from tests.rundata.runs import PINNED
 from tests.support.marks import needs_root
 from tests.support.wait import wait_until
@@ -64,3 +65,16 @@ def test_a_node_that_cannot_mount_says_so_and_makes_copies_that_end_with_their_a
         assert output(job) == "intact" and mentions_copy(job)
     assert len(team.trees()) == 1
     wait_until(lambda: not list(directory_of(world, job).rglob("text")))
+
+
+@needs_root
+def test_the_items_of_an_array_read_the_shared_tree(tmp_path):
+    with world_of(tmp_path / "cluster", {"acl_enabled": "true"}, node={"python.isolate": "0"}) as world:
+        team = Team(world, tmp_path)
+        team.put("raw", {"text": "raw"})
+        flags = ["-array", "0-1", "-max-parallel", "1", "-memory", "100MiB", "-input", "raw:in", "-publish", "ids:out"]
+        script = "mkdir out; touch in/lock || stat -c %i in/text > out/$ORCH_ARRAY_INDEX"
+        team.cli("run", *flags, "--", "sh", "-ec", script)
+        (tree,) = team.trees()
+        assert team.read("ids") == dict.fromkeys("01", b"%d\n" % (tree / "text").stat().st_ino)
+        wait_until(lambda: not mount_points(tmp_path))
