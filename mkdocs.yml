@@ -1,79 +1,22 @@
+# The navigation comes from the tables of docs/index.md, through the hook.
 site_name: orch
 theme:
-  name: readthedocs
-  highlightjs: false
+  name: material
+  font: false # the site loads nothing from other hosts
+  features:
+    - content.code.copy
+    - navigation.footer
+    - search.highlight
+extra_css:
+  - site.css
+exclude_docs: "*.dot"
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
 hooks:
   - scripts/docs/hooks.py
 validation:
   omitted_files: warn
   anchors: warn
-nav:
-  - index.md
-  - Tutorials:
-      - install.md
-      - quickstart.md
-      - tutorial.md
-      - teams.md
-      - concepts.md
-      - slurm.md
-  - Running work:
-      - scripts.md
-      - arrays.md
-      - environment.md
-      - checkpoints.md
-      - large-data.md
-      - named-data.md
-      - serving.md
-      - python.md
-      - interactive.md
-      - jobs.md
-      - batch.md
-      - task-rules.md
-      - stalls.md
-      - outcomes.md
-      - health.md
-      - guarantees.md
-      - history.md
-      - run-data.md
-      - notifications.md
-      - ui.md
-      - drivers.md
-      - devices.md
-      - templates.md
-      - artifacts.md
-      - troubleshooting.md
-  - Operating a cluster:
-      - deployment.md
-      - platforms.md
-      - queue.md
-      - quotas.md
-      - namespaces.md
-      - shares.md
-      - overload.md
-      - nodes.md
-      - bad-hosts.md
-      - storage.md
-      - plugins.md
-      - vault.md
-      - consul.md
-      - federation.md
-      - multiregion.md
-      - security.md
-      - recovery.md
-      - upgrades.md
-      - migration.md
-      - clients.md
-  - Reference:
-      - reference/cli.md
-      - reference/job.md
-      - reference/python.md
-      - reference/environment.md
-      - reference/endpoints.md
-      - configuration.md
-      - metrics.md
-      - logs.md
-      - public.md
-  - Internals:
-      - semantics.md
-      - ledger.md
-      - benchmarks.md

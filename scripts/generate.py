@@ -12,6 +12,7 @@ GENERATORS: Final = (
     "scripts.client.generate",
     "scripts.docs.generate",
     "scripts.level_schema",
+    "scripts.docs.diagrams",
 )
 """Each imports what the earlier generators write, and therefore runs in a new process."""
 

@@ -1,11 +1,66 @@
-"""mkdocs hook: the built manual has no source files, so links to them become plain paths."""
+"""MkDocs hooks that make a site of pages which are written to be read in the repository.
+
+The navigation is the list of contents in docs/index.md. The pages that the list names in the repository's root appear
+below `project/`. The site has no source files, so a link to a source file becomes plain text.
+"""
 
 from __future__ import annotations
 
+import posixpath
 import re
-from typing import Any
+from pathlib import Path
+from typing import Any, Final
+
+from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.structure.files import File, Files
+from mkdocs.structure.pages import Page
+
+ROOT: Final = Path(__file__).parents[2]
+PROJECT: Final = "project/"
 
 
-def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:
-    outside = r"\.\./" * (page.file.src_uri.count("/") + 1)
-    return re.sub(rf"\[([^\]]+)\]\({outside}[^)]+\)", r"\1", markdown)
+def contents() -> dict[str, dict[str, str]]:
+    """For each part of the manual, its pages' titles and their paths in the repository."""
+    parts = {}
+    for section in (ROOT / "docs/index.md").read_text("utf-8").split("\n## ")[1:]:
+        rows = re.findall(r"^\| \[(.+?)\]\((.+?)\) \|", section, re.MULTILINE)
+        parts[section.partition("\n")[0]] = {title: posixpath.normpath(f"docs/{link}") for title, link in rows}
+    return parts
+
+
+def site_path(path: str) -> str | None:
+    """Where the site has a file of the repository, or None for a source file."""
+    if path.startswith("docs/"):
+        return path.removeprefix("docs/")
+    return PROJECT + path if re.fullmatch(r"\w+\.md", path) else None
+
+
+def with_site_links(markdown: str, page: str) -> str:
+    """`page` is a path in the site."""
+    directory = "" if page.startswith(PROJECT) else posixpath.dirname(f"docs/{page}")
+
+    def rewrite(link: re.Match[str]) -> str:
+        text, path, anchor = link.groups("")
+        target = site_path(posixpath.normpath(posixpath.join(directory, path)))
+        if target is None:
+            return text
+        return f"[{text}]({posixpath.relpath(target, posixpath.dirname(page) or '.')}{anchor})"
+
+    return re.sub(r"\[([^\]]+)\]\(([\w./-]+)(#[\w-]+)?\)", rewrite, markdown)
+
+
+def on_config(config: MkDocsConfig) -> None:
+    parts = [{part: [{title: site_path(path)} for title, path in pages.items()]} for part, pages in contents().items()]
+    config.nav = [{"Contents": "index.md"}, *parts]
+    config.watch += [str(page) for page in ROOT.glob("*.md")]
+
+
+def on_files(files: Files, config: MkDocsConfig) -> None:
+    for pages in contents().values():
+        for path in pages.values():
+            if not path.startswith("docs/"):
+                files.append(File.generated(config, PROJECT + path, abs_src_path=str(ROOT / path)))
+
+
+def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
+    return with_site_links(markdown, page.file.src_uri)

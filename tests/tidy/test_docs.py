@@ -19,7 +19,7 @@ from orch.drivers.configs import CONFIGS
 from orch.drivers.schema import check_config
 from orch.model.errors import JobFileError
 from orch.spec.load import load as load_job
-from scripts.docs import generate
+from scripts.docs import diagrams, generate
 
 ROOT: Final = Path(__file__).parents[2]
 RULE: Final = re.compile(r"\b[RT]-\d{3,4}\b")
@@ -36,8 +36,9 @@ class Block(NamedTuple):
 
 
 def pages() -> list[Path]:
-    """The project's own Markdown files."""
-    return [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").glob("*.md"))]
+    """The project's own Markdown files, without the generated reference."""
+    reference = set(ROOT.glob("docs/reference/*.md")) - {generate.DOCS / path for path in generate.PAGES}
+    return [*sorted(ROOT.glob("*.md")), *sorted(ROOT.glob("docs/*.md")), *sorted(reference)]
 
 
 def blocks(*languages: str) -> Iterator[Block]:
@@ -102,9 +103,7 @@ def test_modules_that_pages_name_exist() -> None:
     missing = []
     for page in pages():
         for name in re.findall(r"`((?:[\w.-]+/)+(?:[\w*-]+\.py)?|\w+\.py)`", page.read_text(encoding="utf-8")):
-            if page.parent.name == "docs" and not name.startswith(
-                ("orch/", "tests/", "benchmarks/", "deploy/", "examples/")
-            ):
+            if page.parent != ROOT and not name.startswith(("orch/", "tests/", "benchmarks/", "deploy/", "examples/")):
                 continue  # the manual also names users' files and the directories of tasks
             if not any(next(found, None) for found in (ROOT.glob(name), (ROOT / "orch").glob(f"**/{name}"))):
                 missing.append(f"{page.relative_to(ROOT)}: {name}")
@@ -114,6 +113,10 @@ def test_modules_that_pages_name_exist() -> None:
 def test_generated_pages_are_current() -> None:
     stale = [path for path, render in generate.PAGES.items() if (generate.DOCS / path).read_text() != render()]
     assert not stale, "run `python -m scripts.generate`"
+
+
+def test_diagrams_are_current() -> None:
+    assert not list(diagrams.outdated()), "run `python -m scripts.generate`"
 
 
 # --- commands --------------------------------------------------------------------------------------------------------
