@@ -1,6 +1,6 @@
 """What a generation's parts say together: its origin, which generation an attempt starts from, and which stay.
 
-A sequence of generations is of one slot, and newest first. docs/checkpoints.md has the rules.
+A sequence of generations is of one slot, and newest first. docs/reference/generations.md has the rules.
 """
 
 from __future__ import annotations

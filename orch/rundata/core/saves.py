@@ -1,4 +1,7 @@
-"""Tells from successive listings whether a program is in the middle of a save. docs/checkpoints.md has the rules."""
+"""Tells from successive listings whether a program is in the middle of a save.
+
+docs/reference/generations.md has the rules.
+"""
 
 from __future__ import annotations
 
