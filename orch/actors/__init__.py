@@ -2,7 +2,8 @@
 
 | class | number | state |
 |---|---|---|
-| `server.Server` | 1, 3 or 5 | a Raft replica and the store; on the leader also `leadership/` |
+| `server.Server` | 1, 3, 5 or 7 | a Raft replica and the store; on the leader also `leadership/` |
+| `broker.Broker` | one per server | nothing durable: on the leader's host, the evaluations to assign |
 | `scheduler.Scheduler` | 1 or more per server host | nothing durable: a view of the cluster that can be reloaded |
 | `node.NodeAgent` | one per host | the host's allocations, through `runtime.client.Client` |
 

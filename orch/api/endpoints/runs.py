@@ -1,4 +1,4 @@
-"""What the CLI and the web UI show of runs. These routes are not part of the stable API."""
+"""What the CLI and the web UI show of runs. Of these routes, only `/v1/runs/output` is part of the stable API."""
 
 from __future__ import annotations
 
