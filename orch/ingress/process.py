@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import ssl
 import time
+from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, final
 
 from msgspec.structs import replace
 
-from orch.ingress.connections import HEAD_SECONDS
 from orch.ingress.control import retire
 from orch.ingress.front import Front
 from orch.ingress.messages import SOCKET, Config, Done, Measured, Update, receive, send
+from orch.ingress.tls import TlsLayer
 from orch.model.endpoint_load import LoadReport
 from orch.model.errors import UserError
 from orch.model.values import host_port
@@ -43,15 +43,10 @@ class Ingress:
 
     async def run(self) -> None:
         """Replace the directory's present ingress, and serve until retired. Raises: UserError."""
-        context = self._load_certificate()
+        accept = self._protocol_factory()
         await retire(self._config.directory)
         self._public = await asyncio.get_running_loop().create_server(
-            self._front.connections.accept,
-            sock=self._listen(),
-            backlog=BACKLOG,
-            ssl=context,
-            ssl_handshake_timeout=HEAD_SECONDS if context else None,
-            start_serving=False,
+            accept, sock=self._listen(), backlog=BACKLOG, start_serving=False
         )
         self._control = await asyncio.start_server(self._serve_link, sock=sockets.listen(str(self._socket_path)))
         self._tasks += [asyncio.create_task(self._keep_reporting()), asyncio.create_task(self._retire_when_orphaned())]
@@ -80,22 +75,17 @@ class Ingress:
         probe_when_quiet(listener)
         return listener
 
-    def _load_certificate(self) -> ssl.SSLContext | None:
-        """Each handshake gets the newest valid content of the files."""
-        config = self._config
+    def _protocol_factory(self) -> Callable[[], asyncio.Protocol]:
+        """Each handshake gets the newest valid content of the certificate's files."""
+        config, accept = self._config, self._front.connections.accept
         if not config.cert_file:
-            return None
+            return accept
         from orch.api.server.tls import Certificates, Files  # slow to import
 
         files = Files(config.cert_file, config.key_file, config.client_ca_file, bool(config.client_ca_file))
         certificates = Certificates(files)
-
-        def use_newest(connection: ssl.SSLObject | ssl.SSLSocket, name: str | None, context: ssl.SSLContext) -> None:
-            connection.context = certificates.context
-
-        certificates.context.sni_callback = use_newest
         self._tasks.append(asyncio.create_task(certificates.keep()))
-        return certificates.context
+        return lambda: TlsLayer(certificates.context, accept())
 
     async def _serve_link(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError), closing(writer):
