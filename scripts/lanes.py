@@ -31,6 +31,7 @@ LANES: Final = {
     ),
     "gangs": Lane(("cluster/test_gang_recovery.py",), ("frameworks",)),
     "real-size": Lane(("cluster/test_real_size.py", "named_data/test_real_pipeline.py"), ("frameworks", "stores")),
+    "serving": Lane(("serving/test_real_model.py", "serving/test_benchmark.py"), ("llama", "serve")),
     "peers": Lane(("cli/test_migrate.py", "deploy/", "history/", "rundata/"), ("nomad", "stores", "tofu")),
     "plugins": Lane(("plugin/",), ("nomad", "podman_plugin", "protocols")),
     "job-fields": Lane(("scenarios/test_documented.py",)),

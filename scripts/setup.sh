@@ -236,6 +236,10 @@ if [ -n "$packages" ]; then
         install_beside_lock --requirement examples/requirements.txt
     fi
     ! is_needed serve || install_beside_lock "ray[serve]" uvloop
+    if is_needed llama; then
+        install_program llama-server "llama.cpp=*=cpu*"
+        install_beside_lock gguf huggingface-hub openai
+    fi
     ! is_needed poetry || install_poetry
     ! is_needed nomad || install_program nomad
     ! is_needed podman_plugin || install_program nomad-driver-podman

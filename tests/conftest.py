@@ -60,6 +60,7 @@ _SHARED_GROUPS = {
     "ray": (
         "tests/actors/rpc/test_on_ray.py", "tests/campaign/", "tests/cluster/", "tests/ledger/", "tests/survival/",
         "tests/procedures/", "tests/test_ray_tls.py", "tests/test_tls.py", "tests/named_data/test_real_pipeline.py",
+        "tests/serving/test_real_model.py", "tests/serving/test_benchmark.py",
     ),
     "docker": (
         "tests/drivers/", "tests/hosts/test_forwarding.py", "tests/platform/", "tests/runtime/consul/test_mesh.py",
