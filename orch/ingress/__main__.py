@@ -17,6 +17,8 @@ from orch.model.errors import UserError
 from orch.runtime.detached import detach
 
 MAX_LOG_BYTES: Final = 1 << 20
+GC_THRESHOLD: Final = 10_000
+"""With Python's default, the objects of a few open requests would start a collection."""
 
 
 def _log_without_bytes(record: logging.LogRecord) -> bool:
@@ -36,6 +38,7 @@ def main() -> None:
     logging.basicConfig(handlers=[handler], format="%(asctime)s [%(levelname)s] %(message)s")
     logging.getLogger("aiohttp.server").addFilter(_log_without_bytes)
     gc.freeze()
+    gc.set_threshold(GC_THRESHOLD)
     try:
         asyncio.run(_serve(config))
     except UserError as error:
