@@ -115,6 +115,8 @@ def server_on(team: Team, host: str) -> psutil.Process | None:
 
 def election(team: Team) -> None:
     """The leader's process hangs until another server leads, and is then killed. The first host's server watches."""
+    for host in HOSTS:  # without a route to this documentation range, every server gives its address as 127.0.0.1
+        team.run(host, "ip route add 192.0.2.0/24 dev eth0")
     peers = cycle((2, 3, 1))
     while (old := wait_until(lambda: leader_of(team), "a leader", interval=1)) == HOSTS[0]:
         team.operator(f"orch operator raft transfer-leadership -peer-id={next(peers)}")
