@@ -26,7 +26,7 @@ from tests.support.wait import TIMEOUT, wait_until
 MAX_EXTRA_SECONDS: Final = 1.0
 SETTLE_SECONDS: Final = 1.0
 """For the clean-up after the previous replica, which would compete for the cores."""
-SERVE: Final = "orch serve -memory 1GiB -port 8000 -check /health -replicas 0..1 -idle-timeout 1s"
+SERVE: Final = "orch serve -memory 1GiB -port 8000 -check /health -replicas 0..1 -idle-timeout 2s"
 
 
 def is_healthy(url: str, token: str = "", trust: ssl.SSLContext | None = None) -> bool:
