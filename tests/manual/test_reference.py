@@ -27,6 +27,7 @@ INTERNAL = {
     "ORCH_DEDICATED",
     "ORCH_SSH_KNOWN_HOSTS",
     "NOMAD_PLUGIN_MAGIC_COOKIE",
+    "NOMAD_META_orch_input",
     "NOMAD_envoy_version",
 }
 """orch passes these to its own helper processes or plugins, or replaces them in an image's name."""
