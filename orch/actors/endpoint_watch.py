@@ -7,23 +7,26 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import Final, final
+from typing import Any, Final, final
 
 from msgspec.structs import replace
 
 from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
 from orch.actors.tasks import end_tasks
+from orch.model.deployment import Deployment
 from orch.model.endpoint_load import EndpointQuery, EndpointStatus, Load, LoadReport
 from orch.model.endpoints import endpoint_path
-from orch.model.errors import JobModified, SystemFailure, UserError
+from orch.model.errors import JobModified, OrchError, SystemFailure, UserError
 from orch.model.job import Job
 from orch.model.values import SECOND
 from orch.options.server import ACL_ENABLED, INGRESS_CERT_FILE, TLS_HTTP
 from orch.raft.membership import members
+from orch.requests.base import Operation
+from orch.requests.deployments import PromoteDeployment
 from orch.requests.endpoints import find_endpoint
 from orch.requests.scaling import ScaleJob
-from orch.watch.autoscale import Autoscaler, replicas_of
+from orch.watch.autoscale import Autoscaler, Replicas, replicas_of, roomless_canary
 from orch.watch.traffic import STEP, Totals, Traffic
 
 log: Final = logging.getLogger("orch.leader")
@@ -41,7 +44,7 @@ class EndpointWatch:
     """`own_totals` has the traffic of this server's ingress, and `reports` the last report of each server."""
 
     def __init__(
-        self, server_id: int, replica: Replica, clock: Clock, execute: Callable[[ScaleJob], Awaitable[object]]
+        self, server_id: int, replica: Replica, clock: Clock, execute: Callable[[Operation[Any]], Awaitable[object]]
     ) -> None:
         self.own_totals: dict[str, Totals] = {}
         self.reports: dict[int, LoadReport] = {}
@@ -67,6 +70,15 @@ class EndpointWatch:
             if load.waiting and (job := self._replica.store.snapshot().job(namespace, job_id)):
                 self._follow(path, job, self.servers)
 
+    def replicas(self, job: Job) -> Replicas:
+        seen = self._ready(endpoint_path(job.namespace, job.id))
+        return replicas_of(self._replica.store.snapshot(), job, max(seen.values(), default=None))
+
+    def _ready(self, path: str) -> dict[int, int]:
+        """By server."""
+        reports = self.reports.items()
+        return {server: one.ready[path] for server, one in reports if path in one.ready and self._is_heard(server)}
+
     def _traffic_of(self, path: str) -> Traffic:
         return self._traffic.get(path) or self._traffic.setdefault(path, Traffic(now=self._clock.now()))
 
@@ -88,9 +100,19 @@ class EndpointWatch:
         servers = self.servers if jobs else []
         for path, job in jobs.items():
             self._follow(path, job, servers)
+            state = self._replica.store.snapshot()
+            if self._replica.is_leader and path not in self._scaling and (deployment := roomless_canary(state, job)):
+                self._scaling[path] = asyncio.create_task(self._skip_canary(path, deployment))
+
+    async def _skip_canary(self, path: str, deployment: Deployment) -> None:
+        with self._replica.telemetry.containing("endpoints"), suppress(OrchError):  # a canary has found room meanwhile
+            try:
+                await self._execute(PromoteDeployment(deployment_id=deployment.id, all=True))
+            finally:
+                del self._scaling[path]
 
     def _follow(self, path: str, job: Job, servers: list[int]) -> None:
-        replicas = replicas_of(self._replica.store.snapshot(), job)
+        replicas = self.replicas(job)
         self._traffic_of(path).set_replicas(replicas.healthy, now=self._clock.now())
         if job.endpoint is None:
             return
@@ -138,7 +160,7 @@ class EndpointWatch:
 
     def _status(self, job: Job, options: Mapping[str, object]) -> EndpointStatus:
         assert job.endpoint is not None, "the caller has found an endpoint"
-        path, replicas = endpoint_path(job.namespace, job.id), replicas_of(self._replica.store.snapshot(), job)
+        path, replicas = endpoint_path(job.namespace, job.id), self.replicas(job)
         reports = [self.reports[server] for server in self.servers if self._is_heard(server)]
         loads = [report.loads[path] for report in reports if path in report.loads]
         awake = "ready" if replicas.healthy else "starting"
@@ -156,7 +178,7 @@ class EndpointWatch:
             healthy=replicas.healthy,
             open=sum(load.open for load in loads),
             waiting=sum(load.waiting for load in loads),
-            problems=tuple(self._problems(path)),
+            problems=tuple(self._problems(path, job)),
         )
 
     def own_loads(self) -> Mapping[str, Load] | None:
@@ -166,7 +188,13 @@ class EndpointWatch:
     def _is_heard(self, server: int) -> bool:
         return server in self.reports and time.monotonic_ns() - self._autoscaler.heard_at(server) < MISSING_AFTER
 
-    def _problems(self, path: str) -> Iterator[str]:
+    def _problems(self, path: str, job: Job) -> Iterator[str]:
+        unready = [str(server) for server, ready in sorted(self._ready(path).items()) if not ready]
+        if unready and replicas_of(self._replica.store.snapshot(), job, None).healthy:
+            yield (
+                f"no replica is ready at the ingress of server {', '.join(unready)}: the program fails its check, "
+                "or a firewall closes the nodes' dynamic ports"
+            )
         if path in self._rejections:
             yield self._rejections[path]
         for server in self.servers:

@@ -151,14 +151,17 @@ class IngressKeeper:
 
     async def _pass_reports(self, reader: asyncio.StreamReader, is_applied: asyncio.Event) -> None:
         url = url_of(self._server.settings, self._config, self._server.run_data.gateway.host)
-        quiet_until = 0.0
+        quiet_until, last = 0.0, LoadReport()
         while True:
             message = await receive(reader)
             if not isinstance(message, Measured):
                 is_applied.set()
-            elif message.report.loads or (time.monotonic() >= quiet_until and self._is_needed()):
-                quiet_until = 0.0 if message.report.loads else time.monotonic() + QUIET_REPORT_SECONDS
-                self._broadcast(replace(message.report, url=url))
+                continue
+            before, last = last, message.report
+            has_news = last.loads or before.loads or last.ready != before.ready
+            if has_news or (time.monotonic() >= quiet_until and self._is_needed()):
+                quiet_until = time.monotonic() + QUIET_REPORT_SECONDS
+                self._broadcast(replace(last, url=url))
 
     def _broadcast(self, report: LoadReport) -> None:
         async def deliver(server_id: int) -> None:

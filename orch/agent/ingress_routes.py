@@ -80,6 +80,8 @@ def _route(state: Snapshot, job: Job) -> Route:
         max_queue=job.endpoint.max_queue,
         max_request_bytes=min(parse_bytes(job.endpoint.max_request_size), 1 << 62),
         wait_seconds=job.endpoint.start_timeout / SECOND,
+        concurrency=job.endpoint.concurrency,
+        max_replicas=job.endpoint.max_replicas,
         is_stopped=job.stop,
         targets=() if job.stop else tuple(_targets(state, job)),
         digests=frozenset(token.digest for token in state.endpoint_tokens(job.namespace, job.id)),

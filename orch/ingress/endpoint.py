@@ -15,6 +15,9 @@ from orch.ingress.refusal import Refusal
 from orch.ingress.relays import Replica
 from orch.model.endpoint_load import LATENCY_BOUNDS, Load
 
+GROWTH_SECONDS = 15.0
+"""The time in which a load above `concurrency` is averaged, and gets a replica placed if there is room."""
+
 
 @dataclass(eq=False, slots=True)
 class Call:
@@ -39,8 +42,7 @@ class Endpoint:
         self.calls: set[Call] = set()
         self.replicas: dict[Target, Replica] = {}
         self._wake, self._retire = wake, retire
-        self._waiting = 0
-        self._changed = asyncio.Event()
+        self._waiting: dict[Call, asyncio.Future[Replica | None]] = {}
         self._counted_at = time.monotonic()
         self._reset_counts()
         self.update(route)
@@ -52,41 +54,72 @@ class Endpoint:
             self._retire(self.replicas.pop(target))
         for target in route.targets:
             if target not in self.replicas:
-                self.replicas[target] = Replica(target, self._changed.set)
+                self.replicas[target] = Replica(target, self._dispatch)
         for call in self.calls:
             if call.digest and call.digest not in route.digests:
                 call.abort()
-        self._changed.set()
+        self._dispatch()
 
-    def pick(self) -> Replica | None:
+    async def acquire(self, call: Call) -> Replica:
+        """A replica for the call, to be given to `release`. Waiting calls keep their order. Raises: Refusal."""
+        is_full = len(self._waiting) >= self.route.max_queue
+        if (is_full or not self._waiting) and (replica := self._take(call, may_hold=not is_full)):
+            return replica
+        if is_full:
+            raise Refusal(
+                503, f"no replica is ready, and {len(self._waiting)} requests are waiting already (max_queue)"
+            )
+        if not self._waiting and not self.replicas:
+            self._wake()
+        self._waiting[call] = granted = asyncio.get_running_loop().create_future()
+        self._dispatch()
+        try:
+            await asyncio.wait([granted], timeout=call.began + self.route.wait_seconds - time.monotonic())
+        except asyncio.CancelledError:
+            if granted.done() and (replica := granted.result()):
+                self.release(replica)
+            raise
+        finally:
+            self._waiting.pop(call, None)
+        if replica := granted.result() if granted.done() else self._take(call, may_hold=False):
+            return replica
+        if self.route.is_stopped:
+            raise Refusal(503, "the endpoint is stopped")
+        raise Refusal(503, f"no replica became ready within {self.route.wait_seconds:g} s: see `orch job status`")
+
+    def release(self, replica: Replica) -> None:
+        replica.open -= 1
+        self._dispatch()
+
+    def _dispatch(self) -> None:
+        """Also runs at each heartbeat of a ready replica, which ends the holds that are too old."""
+        while self._waiting:
+            call = next(iter(self._waiting))
+            replica = self._take(call, may_hold=not self.route.is_stopped)
+            if replica is None and not self.route.is_stopped:
+                return
+            self._waiting.pop(call).set_result(replica)
+
+    def _take(self, call: Call, *, may_hold: bool) -> Replica | None:
         """The ready replica with the fewest open requests. Equals take turns."""
         best = None
         for replica in self.replicas.values():
             if replica.is_ready and (best is None or replica.open < best.open):
                 best = replica
-        if best is not None:
-            self.replicas[best.target] = self.replicas.pop(best.target)
+        if best is None or (0 < self.route.concurrency <= best.open and may_hold and self._expects_replica(call)):
+            return None
+        self.replicas[best.target] = self.replicas.pop(best.target)
+        best.open += 1
         return best
 
-    async def wait_for_replica(self, call: Call) -> None:
-        """Return once a replica is ready. Raises: Refusal."""
-        if self._waiting >= self.route.max_queue:
-            raise Refusal(503, f"no replica is ready, and {self._waiting} requests are waiting already (max_queue)")
-        if not self._waiting and not self.replicas:
-            self._wake()
-        self._waiting += 1
-        try:
-            async with asyncio.timeout(call.began + self.route.wait_seconds - time.monotonic()):
-                while not any(replica.is_ready for replica in self.replicas.values()):
-                    if self.route.is_stopped:
-                        raise Refusal(503, "the endpoint is stopped")
-                    self._changed.clear()
-                    await self._changed.wait()
-        except TimeoutError:
-            seconds = self.route.wait_seconds
-            raise Refusal(503, f"no replica became ready within {seconds:g} s: see `orch job status`") from None
-        finally:
-            self._waiting -= 1
+    def _expects_replica(self, call: Call) -> bool:
+        """If a burst went to the present replicas at once, the replicas that it starts would get none of it."""
+        may_grow = len(self.replicas) < self.route.max_replicas and time.monotonic() - call.began < GROWTH_SECONDS
+        return may_grow or self.ready < len(self.replicas)
+
+    @property
+    def ready(self) -> int:
+        return sum(replica.is_ready for replica in self.replicas.values())
 
     # --- measurements ------------------------------------------------------------------------------------------------
 
@@ -119,8 +152,8 @@ class Endpoint:
             return None
         self._count_busy_time()
         load = Load(
-            open=len(self.calls) - self._waiting,
-            waiting=self._waiting,
+            open=len(self.calls) - len(self._waiting),
+            waiting=len(self._waiting),
             busy_seconds=self._busy_seconds,
             requests=self._requests,
             errors=self._errors,

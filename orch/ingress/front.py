@@ -80,6 +80,9 @@ class Front:
     def take_loads(self) -> dict[str, Load]:
         return {path: load for path, endpoint in self.endpoints.items() if (load := endpoint.take_load()) is not None}
 
+    def count_ready(self) -> dict[str, int]:
+        return {path: endpoint.ready for path, endpoint in self.endpoints.items() if endpoint.replicas}
+
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         connection = self.connections.by_transport.get(request.transport)
         if connection is None:
@@ -112,14 +115,13 @@ class Front:
         endpoint.begin(call)
         try:
             if not has_room:
-                await self._pace.turn("")
                 raise Refusal(503, "the endpoint has used up its share of this ingress's open requests")
-            await self._pace.turn(prefix)
             path, headers = f"/{rest}", to_replica(request, prefix, secret)
             if is_websocket(request):
                 return await self._deliver(Tunnel(connection, path, headers, call), endpoint, call)
             return await self._deliver(Exchange(request, endpoint.route, path, headers, call), endpoint, call)
         except Refusal as refusal:
+            await self._pace.turn(prefix)
             call.responds(refusal.status)
             raise
         finally:
@@ -139,16 +141,14 @@ class Front:
 
     async def _deliver(self, exchange: Exchange | Tunnel, endpoint: Endpoint, call: Call) -> web.StreamResponse:
         while True:
-            while (replica := endpoint.pick()) is None:
-                await endpoint.wait_for_replica(call)
-                await self._pace.turn(endpoint.route.path)
-            replica.open += 1
+            replica = await endpoint.acquire(call)
             try:
+                await self._pace.turn(endpoint.route.path)
                 return await exchange.send(replica)
             except NotSent:
                 replica.is_ready = False  # until its relay says otherwise
             finally:
-                replica.open -= 1
+                endpoint.release(replica)
 
 
 def _bearer(request: web.BaseRequest) -> str:

@@ -47,6 +47,8 @@ class Route(Record):
     is_stopped: bool = False
     targets: tuple[Target, ...] = ()
     digests: frozenset[str] = frozenset()
+    concurrency: int = 0
+    max_replicas: int = 0
 
 
 class Update(Record, tag=True):

@@ -120,14 +120,15 @@ class Ingress:
             self._front.has_news.clear()
             if (link := self._link) and not link.is_closing() and not link.transport.get_write_buffer_size():
                 before, self._reported_at = self._reported_at, time.monotonic()
-                send(link, Measured(LoadReport(seconds=self._reported_at - before, loads=self._front.take_loads())))
+                loads, ready = self._front.take_loads(), self._front.count_ready()
+                send(link, Measured(LoadReport(seconds=self._reported_at - before, loads=loads, ready=ready)))
 
     async def _retire_when_orphaned(self) -> None:
         """The directory goes when its server is removed. Such an ingress would never learn of a revoked token."""
         useful_at = time.monotonic()
         while time.monotonic() - max(useful_at, self._reported_at) < ORPHAN_SECONDS:
             await asyncio.sleep(REPORT_SECONDS)
-            if any(one.is_ready for endpoint in self._front.endpoints.values() for one in endpoint.replicas.values()):
+            if any(self._front.count_ready().values()):
                 useful_at = time.monotonic()
             with suppress(OSError):  # a failing disk is no reason to stop serving
                 if not await asyncio.to_thread(self._socket_path.exists):

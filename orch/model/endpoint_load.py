@@ -41,6 +41,8 @@ class LoadReport(Record):
     url: str = ""
     problem: str = ""
     """Why the server's host has no ingress."""
+    ready: Mapping[str, int] = {}
+    """For each endpoint with replicas, how many of them take this ingress's requests."""
 
 
 class LoadPoint(Record, omit_defaults=False):

@@ -18,7 +18,7 @@ from orch.model.command_history import HistoryUpdate
 from orch.model.errors import BadRequest, Conflict, Forbidden, JobModified, NotFound, UserError
 from orch.model.history import JobSubmission
 from orch.model.holds import dependencies_of
-from orch.model.job import SERVICE, Job, Task, TaskGroup
+from orch.model.job import RUNNING, SERVICE, Job, Task, TaskGroup
 from orch.model.job_policies import ScalingPolicy
 from orch.model.security import policy_of
 from orch.model.write_responses import JobDeregisterResponse, JobRegisterResponse
@@ -196,7 +196,9 @@ def check_dependencies(snapshot: Snapshot, job: Job, existing: Job | None) -> No
         return
     if problem := dependency_problem(snapshot, job, existing):
         raise BadRequest(problem)
-    if job.type == SERVICE and snapshot.live_alloc_count(job.namespace, job.id) and (names := unmet(snapshot, job)):
+    may_wake = existing is not None and existing.endpoint is not None and existing.status == RUNNING
+    is_running = may_wake or snapshot.live_alloc_count(job.namespace, job.id)
+    if job.type == SERVICE and is_running and (names := unmet(snapshot, job)):
         raise Conflict(
             f'after: service "{job.id}" is running, so its update cannot be held; '
             f'submit the update when job "{names[0]}" has succeeded'

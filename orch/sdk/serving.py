@@ -14,7 +14,6 @@ from orch.client.sync_client import Client
 from orch.model.errors import BadRequest, Conflict, NotFound, OrchError
 from orch.model.run_data import INPUT_KEY
 from orch.runs.retries import patiently
-from orch.runs.run_options import PreparedRun
 from orch.runs.serve_options import ServeOptions
 from orch.runs.task.plan import Plan
 from orch.sdk.cluster import current
@@ -28,6 +27,9 @@ from orch.spec.serve_settings import ServeSettings
 log: Final = logging.getLogger("orch.sdk")
 
 REMINDER_SECONDS: Final = 15.0
+NO_ROOM: Final = (
+    "no further replica fits, so an old replica first finishes its requests and stops; new requests may wait"
+)
 NO_BRIDGE: Final = "no node can give a replica a network of its own, which needs root and iptables on Linux"
 
 
@@ -56,36 +58,25 @@ def submit_release(settings: ServeSettings, program: str, args: Sequence[str]) -
             raise BadRequest(f"{NO_BRIDGE}. With -network host, the program's port is open to callers without a token")
         log.warning("%s, so the replicas use their hosts' networks", NO_BRIDGE)
         options.settings["network"] = "host"
-    is_update = _has_replicas(client, namespace, options.name)
+    _check_name(client, namespace, options.name)
     needed = (Path(program).resolve(),) * is_script
     run = options.prepare(Path(program).stem, plan, {}, needed, shown_as="", connect=lambda: client)
     run.job.checked()
-    if is_update and not _has_room(run):
-        log.warning("no further replica fits, so an old replica stops before the new release starts; requests may wait")
-        run.document["Update"] = {"Canary": 0}
     return EndpointHandle(submit_run(run)), options.release
 
 
-def _has_replicas(client: Client, namespace: str, name: str) -> bool:
+def _check_name(client: Client, namespace: str, name: str) -> None:
     """Raises: Conflict for a job that is no endpoint."""
     with suppress(NotFound):
         job = api.get_job(name, namespace=namespace).send(client)
         if not (job.get("Orch") or {}).get("Endpoint"):
             raise Conflict(f"job {name!r} is no endpoint: choose another name, or run `orch job stop -purge {name}`")
-        return not job["Stop"] and bool(job["TaskGroups"][0]["Count"])
-    return False
-
-
-def _has_room(run: PreparedRun) -> bool:
-    """Whether the scheduler can place the release's first replica beside the old replicas."""
-    namespace, name = run.key
-    plan = api.put_job_plan(name, {"Job": run.document}, namespace=namespace).send(run.client)
-    return not plan["FailedTGAllocs"]
 
 
 def follow_release(endpoint: EndpointHandle, release: str, tell: Callable[[str], None]) -> None:
     """Return once the release takes the requests. Raises: OrchError if the release fails or is replaced."""
     job, index, told, told_at = endpoint.job, 0, "", time.monotonic()
+    has_warned = False
 
     def read() -> tuple[Progress, int, list[objects.Deployment]]:
         return *job._progress(index, POLL_SECONDS), job._read(api.get_job_deployments)
@@ -94,6 +85,10 @@ def follow_release(endpoint: EndpointHandle, release: str, tell: Callable[[str],
         progress, index, deployments = patiently(read)
         own = [one for one in deployments if one["CreateIndex"] > job.submitted_index]
         replicas = [one for one in progress.allocs if one["CreateIndex"] > job.submitted_index]
+        groups = [group for one in own for group in (one["TaskGroups"] or {}).values()]
+        if not has_warned and any(group["Promoted"] and not group["PlacedCanaries"] for group in groups):
+            log.warning(NO_ROOM)
+            has_warned = True
         is_current = (progress.job["Meta"] or {}).get(INPUT_KEY) == release
         if is_current and (any(one["Status"] == "successful" for one in own) or _lacks_only_room(progress, replicas)):
             endpoint._status(sync=True)

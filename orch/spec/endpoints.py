@@ -36,7 +36,8 @@ def with_endpoint(job: Job) -> Job:
     if endpoint is None or len(job.task_groups) != 1:
         return job
     group = job.task_groups[0]
-    network, *others = group.networks or (NetworkResource.trusted({"Mode": BRIDGE}),)
+    network, *others = group.networks or (NetworkResource.trusted({}),)
+    network = network.changed(mode=network.mode or BRIDGE)
     group = group.changed(
         networks=(_with_ports(network, endpoint), *others),
         constraints=with_constraint(group.constraints, NOT_WINDOWS, same_attribute=False),

@@ -73,7 +73,8 @@ def promote(command: DeploymentPromote, view: Snapshot, *, into: Tables) -> None
     found = active_deployment(command.deployment_id, view)
     chosen = {name: group for name, group in found.task_groups.items() if command.all or name in command.groups}
     ready = _healthy_canaries(found, chosen, view)
-    _check_canaries(chosen, ready)
+    if not _is_endpoint_without_canaries(found, view):
+        _check_canaries(chosen, ready)
     promoted = {name: _promote_group(group, command.promoted_at) for name, group in chosen.items()}
     into.deployment.put(
         replace(
@@ -88,6 +89,13 @@ def promote(command: DeploymentPromote, view: Snapshot, *, into: Tables) -> None
     for alloc in ready:
         into.allocs.put(_accept(alloc, view.index))
     into.allocs.touch()
+
+
+def _is_endpoint_without_canaries(found: Deployment, view: Snapshot) -> bool:
+    """Where no canary fits, a promotion lets an endpoint's release replace the old replicas one by one."""
+    job = view.job(found.namespace, found.job_id)
+    has_canaries = any(group.placed_canaries for group in found.task_groups.values())
+    return job is not None and job.endpoint is not None and not has_canaries
 
 
 def _healthy_canaries(found: Deployment, chosen: dict[str, GroupDeployment], view: Snapshot) -> list[Allocation]:

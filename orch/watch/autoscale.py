@@ -12,22 +12,24 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
+from orch.model.deployment import RUNNING, Deployment
 from orch.model.endpoint_load import LoadReport
 from orch.model.job import Job
 from orch.model.job_options import Endpoint
 from orch.model.job_releases import releases_of
 from orch.model.values import SECOND
+from orch.model.waiting import INFEASIBLE
 from orch.state.snapshot import Snapshot
-from orch.watch.rollout import is_healthy, lacks_health
+from orch.watch.rollout import is_healthy, lacks_health, wants_canaries
 
 WINDOW: Final = 10 * SECOND
 """The time over which concurrency is averaged."""
-TOLERANCE: Final = 0.02
-"""Of a replica. Without a tolerance, a load of exactly `concurrency` would add a replica by a rounding error."""
+TOLERANCE: Final = 0.1
+"""Of a request. Without a tolerance, a load of exactly `concurrency` would add a replica by a rounding error."""
 
 
 class Replicas(NamedTuple):
-    """`is_starting`: a placed replica has no health result yet. `is_unproven`: a new release has no verdict yet."""
+    """`is_starting`: a placed replica may yet become ready. `is_unproven`: a new release has no verdict yet."""
 
     wanted: int
     healthy: int = 0
@@ -35,15 +37,31 @@ class Replicas(NamedTuple):
     is_unproven: bool = False
 
 
-def replicas_of(state: Snapshot, job: Job) -> Replicas:
-    """What the state says about an endpoint's replicas."""
+def replicas_of(state: Snapshot, job: Job, ready: int | None) -> Replicas:
+    """`ready` is what the ingresses see now, if any reports. The state has only each replica's first result."""
     key, wanted = (job.namespace, job.id), 0 if job.stop else job.task_groups[0].count
     allocs = state.allocs_by_job(*key, any_create_index=False) if state.live_alloc_count(*key) else ()
     live = [alloc for alloc in allocs if not alloc.is_terminal]
     is_unproven = state.job_hold(*key) is not None
     if wanted and (deployment := state.latest_deployment(*key)) and deployment.is_active:
         is_unproven = not releases_of(job, state.job_versions(*key))[0].is_stable
-    return Replicas(wanted, sum(map(is_healthy, live)), any(map(lacks_health, live)), is_unproven)
+    healthy = sum(map(is_healthy, live)) if ready is None else min(ready, len(live))
+    is_mixed = 0 < healthy < sum(not alloc.is_canary for alloc in live)  # a scale-down might stop the ready replicas
+    return Replicas(wanted, healthy, is_mixed or any(map(lacks_health, live)), is_unproven)
+
+
+def roomless_canary(state: Snapshot, job: Job) -> Deployment | None:
+    """The endpoint's deployment, if that promotes by itself but has no room for a canary beside the old replicas."""
+    key = job.namespace, job.id
+    blocked = state.blocked_evals_by_job(*key)
+    deployment = state.latest_deployment(*key) if blocked else None
+    if deployment is None or deployment.status != RUNNING or deployment.job_version != job.version:
+        return None
+    if state.stopping(*key) or any(one.waiting and one.waiting.reason == INFEASIBLE for one in blocked):
+        return None
+    groups = deployment.task_groups.values()
+    is_stuck = all(wants_canaries(group) and group.auto_promote and not group.placed_canaries for group in groups)
+    return deployment if is_stuck else None
 
 
 class _Sample(NamedTuple):
@@ -104,7 +122,7 @@ class Autoscaler:
         """The count that the endpoint should have. `servers` are all those that may have an ingress."""
         demand = self._demands.get(path) or self._demands.setdefault(path, _Demand())
         concurrency = demand.concurrency(min(WINDOW, endpoint.idle_timeout), now)
-        needed = 0 if concurrency is None else max(math.ceil(concurrency / endpoint.concurrency - TOLERANCE), 1)
+        needed = 0 if concurrency is None else max(math.ceil((concurrency - TOLERANCE) / endpoint.concurrency), 1)
         needed = endpoint.nearest_count(max(needed, int(replicas.is_unproven)))
         demand.needed_at[needed] = now
         if replicas.wanted > demand.seen.wanted or replicas.healthy > demand.seen.healthy:

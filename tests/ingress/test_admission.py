@@ -9,6 +9,7 @@ import pytest
 from aiohttp import web
 from msgspec.structs import replace
 
+from orch.ingress.forwarding import Exchange
 from orch.ingress.messages import Target
 from orch.runtime.relay.wire import Order, State
 from tests.ingress.conftest import HEAD, Held, says
@@ -83,6 +84,40 @@ async def test_requests_wait_in_a_bounded_queue_until_the_check_passes(rig):
     assert paths.count("/") == 2
 
 
+async def test_a_burst_waits_for_the_replicas_that_it_starts(rig):
+    limits = {"concurrency": 1, "max_replicas": 3}
+    endpoint = await rig.serve(held := Held(), **limits)
+    burst = asyncio.gather(*(rig.text() for _ in range(6)))
+    await until(lambda: len(endpoint.calls) == 6)
+    rig.route(*endpoint.replicas, await rig.replica(says("new")), **limits)
+    await until(lambda: len(endpoint.calls) == 1)
+    held.release.set()
+    assert (await burst).count((200, "new")) == 5
+
+
+@pytest.mark.parametrize(("most", "seconds", "passed"), [(1, 60, 6), (3, 0.05, 6), (3, 60, 4)])
+async def test_a_ready_endpoint_rejects_nothing_for_its_concurrency(rig, monkeypatch, most, seconds, passed):
+    monkeypatch.setattr("orch.ingress.endpoint.GROWTH_SECONDS", seconds)
+    await rig.serve(held := Held(), concurrency=1, max_replicas=most, max_queue=2)
+    burst = asyncio.gather(*(rig.text() for _ in range(6)))
+    await until(lambda: held.open == passed)
+    held.release.set()
+    assert await burst == [(200, "first\nlast\n")] * 6
+
+
+async def test_a_redirect_to_a_failing_check_does_not_pass(rig):
+    paths = []
+
+    async def program(request):
+        paths.append(request.path)
+        if request.path == "/health":
+            return web.Response(status=307, headers={"Location": f"{request.url}/"})
+        return web.Response(status=200 if len(paths) > 4 else 503)
+
+    rig.route(await rig.replica(program, check="/health"))
+    assert (await rig.text())[0] == 200
+
+
 async def test_a_stop_answers_the_waiting_requests(rig):
     endpoint = rig.route()
     waiting = asyncio.create_task(rig.text())
@@ -134,16 +169,16 @@ async def test_silent_connections_give_way_to_a_request(rig, monkeypatch):
 
 async def test_a_flood_takes_neither_all_seats_nor_another_endpoints_turn(rig, monkeypatch):
     monkeypatch.setattr("orch.ingress.front.SEATS", 400)
-    order, real = [], rig.front._deliver
-    monkeypatch.setattr(rig.front, "_deliver", lambda *given: order.append(given[1].route.path) or real(*given))
+    order, send = [], Exchange.send
+    monkeypatch.setattr(Exchange, "send", lambda self, replica: order.append(replica) or send(self, replica))
     await rig.serve(held := Held())
-    await rig.serve(says("fine"), path="/team/other")
+    (other,) = (await rig.serve(says("fine"), path="/team/other")).replicas.values()
     *flood, (reader, writer) = [await rig.raw("") for _ in range(251)]
     await until(lambda: len(rig.front.connections.idle) == 251)
     for _, one in flood:
         one.write(f"GET /team/chat/ HTTP/1.1\r\n{HEAD}\r\n".encode())
     writer.write(f"GET /team/other/ HTTP/1.1\r\n{HEAD}\r\n".encode())
     await reader.readuntil(b"fine")
-    assert order.index("/team/other") < 50
+    assert order.index(other) < 50
     statuses = [int((await one.readline()).split()[1]) for one, _ in flood]
     assert (statuses.count(200), statuses.count(503), held.open) == (200, 50, 200)

@@ -122,6 +122,20 @@ async def test_a_body_streams_in_both_directions_and_a_slow_reader_holds_back_th
     assert ahead < 96 << 20  # the kernel buffers six connections
 
 
+async def test_a_response_before_the_end_of_an_upload_reaches_the_caller(rig):
+    async def program(request):
+        request.transport.write(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno")
+        request.transport.abort()
+        return web.Response()
+
+    await rig.serve(program)
+    for _ in range(10):
+        reader, _ = await rig.raw(
+            f"POST /team/chat/ HTTP/1.1\r\n{HEAD}Content-Length: 9000000\r\n\r\n" + "x" * 4_000_000
+        )
+        assert (await reader.readline()).split()[1] == b"403"
+
+
 async def test_a_response_that_breaks_off_does_not_look_whole(rig):
     async def program(request):
         response = web.StreamResponse()

@@ -14,6 +14,7 @@ import orch
 from orch.agent.server import serve_endpoints, start_duties
 from orch.model.values import SECOND
 from tests.support.marks import needs_root
+from tests.support.ports import free_port
 from tests.support.serving import endpoint_job, facts, ingresses, request, status_of
 from tests.support.threaded_cluster import threaded_cluster
 from tests.support.wait import wait_until
@@ -81,6 +82,10 @@ def test_an_endpoint_sleeps_survives_collection_and_wakes_with_a_release_from_me
     endpoint = start(cluster, "sleepy", MinReplicas=0, env={"RELEASE": "1"})
     wait_for_sleep(endpoint)
     cluster.client.put("/v1/system/gc")
+    cluster.submit({**endpoint_job("train"), "Type": "batch", "Orch": None, "Datacenters": ["none"]})
+    later = endpoint_job("sleepy", MinReplicas=0)
+    with pytest.raises(orch.OrchError, match="cannot be held"):
+        cluster.submit({**later, "Orch": {**later["Orch"], "After": ["train"]}})
     version = endpoint.job.describe()["Version"]
     cluster.submit(endpoint_job("sleepy", MinReplicas=0, env={"RELEASE": "1"}))
     assert (endpoint.job.status(), endpoint.job.describe()["Version"]) == ("running", version)
@@ -129,14 +134,36 @@ def test_a_failed_scale_up_leaves_the_service_alone_and_heals(cluster, tmp_path)
     program = endpoint_job("")["TaskGroups"][0]["Tasks"][0]["Config"]
     arguments = ["-c", f'test ! -e {tmp_path}/broken && exec "$@"', "-", program["command"], *program["args"]]
     task = {"Config": {"command": "/bin/sh", "args": arguments}}
-    endpoint = start(cluster, "fragile", MaxReplicas=2, Concurrency=1, task=task)
+    endpoint = start(cluster, "fragile", MaxReplicas=2, IdleTimeout=600 * SECOND, task=task)
     (first,) = running(endpoint)
     (tmp_path / "broken").touch()
-    with traffic(endpoint.url), request(f"{endpoint.url}/stream?/never"), request(f"{endpoint.url}/stream?/never"):
+    with traffic(endpoint.url):
+        cluster.client.put("/v1/job/fragile/scale", {"Target": {"Group": "main"}, "Count": 2})
         wait_until(lambda: any(one["ClientStatus"] == "failed" for one in endpoint.job.allocations()), interval=0.1)
         (tmp_path / "broken").unlink()
         wait_until(lambda: endpoint.status()["Healthy"] == 2, timeout=90, interval=0.1)
         assert first["ID"] in [one["ID"] for one in running(endpoint)]
+
+
+def test_a_replica_that_fails_its_check_later_no_longer_counts(cluster, tmp_path):
+    (tmp_path / "loaded").touch()
+    endpoint = start(cluster, "ailing", env={"LOADED": f"{tmp_path}/loaded"})
+    wait_until(lambda: endpoint.status()["State"] == "ready", interval=0.1)
+    (tmp_path / "loaded").unlink()
+    wait_until(lambda: not endpoint.status()["Healthy"], interval=0.2)
+    assert "fails its check" in endpoint.status()["Problems"][0]
+
+
+def test_a_draining_replica_with_a_static_port_does_not_close_its_node(cluster):
+    group = {"Constraints": [{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": "n1"}]}
+    fields = {"Port": free_port(), "group": group}
+    endpoint = start(cluster, "static", **fields)
+    with request(f"{endpoint.url}/stream?/never"):
+        update = cluster.submit(endpoint_job("static", env={"RELEASE": "2"}, **fields))
+        wait_until(lambda: len(running(endpoint)) == 2, interval=0.1)
+        cluster.submit(endpoint_job("neighbour", group=group)).wait("healthy", 30)
+    update.wait("healthy", 90)
+    assert facts(endpoint.url)["env"]["RELEASE"] == "2"
 
 
 @needs_root

@@ -60,6 +60,11 @@ def test_a_job_that_cannot_work_is_rejected(document, words):
     assert words in prepare(document).error
 
 
+def test_a_further_port_keeps_the_closed_network():
+    job = stored(endpoint_job("chat", group={"Networks": [{"DynamicPorts": [{"Label": "metrics"}]}]}))
+    assert job.task_groups[0].networks[0].mode == "bridge"
+
+
 def test_a_caller_needs_a_token_with_acls_and_otherwise_what_the_api_needs():
     place = {"data_dir": "/data", "http_host": "0.0.0.0", "http_port": 4646, "http_advertise": ""}
     tls = {"tls.http": "1", "tls.cert_file": "/c", "tls.ca_file": "/ca", "tls.verify_https_client": "1"}

@@ -104,6 +104,8 @@ def test_a_release_rolls_out_where_only_one_replica_fits(team, cli, caplog):
     with pytest.raises(orch.OrchError, match=r"(?s)start_timeout"):
         orch.serve("sleep", "600", start_timeout="3s", **settings)
     assert facts(endpoint.url, token, team.trust)["env"]["RELEASE"] == "2"
+    cli("job", "revert", "large", "0", code=2)  # the first evaluation has found no room
+    assert facts(endpoint.url, token, team.trust)["env"]["RELEASE"] == "1"
 
 
 def test_a_token_is_good_for_one_endpoint_and_nothing_else(team, cli):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from orch.actors.telemetry import Measure
@@ -13,7 +13,7 @@ from orch.model.endpoint_load import LATENCY_BOUNDS, Load
 from orch.model.endpoints import endpoint_path
 from orch.model.job import Job
 from orch.state.snapshot import Snapshot
-from orch.watch.autoscale import replicas_of
+from orch.watch.autoscale import Replicas
 from orch.watch.traffic import Totals
 
 _LOAD: Final = ("nomad.orch.endpoint.open_requests", "nomad.orch.endpoint.waiting_requests")
@@ -39,9 +39,9 @@ def ingress_measures(
         yield from _gauges(_LOAD, ((job, (load.open, load.waiting)) for job, load in present), shown)
 
 
-def replica_measures(state: Snapshot, shown: Shown) -> Iterator[Series | None]:
+def replica_measures(state: Snapshot, replicas_of: Callable[[Job], Replicas], shown: Shown) -> Iterator[Series | None]:
     """The wanted and the healthy replicas of each endpoint."""
-    found = ((job, replicas_of(state, job)) for job in tuple(state.endpoints()))
+    found = ((job, replicas_of(job)) for job in tuple(state.endpoints()))
     return _gauges(_REPLICAS, ((job, (replicas.wanted, replicas.healthy)) for job, replicas in found), shown)
 
 

@@ -13,7 +13,6 @@ from orch.actors.leadership.findings import CERTIFICATE, SERVER_KINDS, TOLERANCE
 from orch.actors.regions.service import Regions
 from orch.actors.status import GroupHealth
 from orch.actors.telemetry import Measure
-from orch.api.encoding.metric_endpoints import replica_measures
 from orch.api.encoding.metric_formats import Series
 from orch.api.encoding.metric_jobs import Shown, blocked_measures, queue_measures, status_measures, summary_measures
 from orch.model.job import DEAD
@@ -60,7 +59,6 @@ def cluster_measures(state: Snapshot, now: int, shown: Shown = None) -> Iterator
     yield from status_measures(state, now, shown)
     yield from queue_measures(state, now)
     yield from blocked_measures(state, shown)
-    yield from replica_measures(state, shown)
     yield from _quotas(state)
     waiting = sum(bool(pieces_to_upload(state, row)) for row in histories(state).values() if row.awaits_archive)
     yield Measure("nomad.orch.archive.pending_jobs", waiting, {})

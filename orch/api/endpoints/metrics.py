@@ -21,7 +21,7 @@ from orch.actors.protocols import to_node, to_server
 from orch.actors.server import Server
 from orch.actors.telemetry import Measure
 from orch.api.encoding.metric_catalog import CATALOG
-from orch.api.encoding.metric_endpoints import ingress_measures
+from orch.api.encoding.metric_endpoints import ingress_measures, replica_measures
 from orch.api.encoding.metric_formats import Series, metrics_json, names_of, prometheus_text
 from orch.api.encoding.metric_jobs import shown_jobs
 from orch.api.encoding.metric_nodes import node_measures
@@ -83,6 +83,8 @@ async def server_metrics(
     found += await in_time_slices(_collected(ingress_measures(server.replica.store.lasting(), totals, loads, shown)))
     others = list(federation_measures(server.regions))
     if server.replica.is_leader or with_leader:
+        replicas = replica_measures(server.replica.store.lasting(), server.endpoints.replicas, shown)
+        found += await in_time_slices(_collected(replicas))
         with suppress(NoLeader, Timeout):  # a scrape during an election must still show the rest
             of_leader = await server.rpc.call(to_server.LEADER_METRICS, LeaderOperation(what="metrics"))
             others += of_leader

@@ -82,6 +82,8 @@ def _curl(call: Call, found: objects.EndpointStatus) -> str:
         words += ["--cacert", shlex.quote(tls.ca)]
     if found["NeedsToken"]:
         words += ["-H", '"Authorization: Bearer $TOKEN"']
+    elif tls and tls.cert:
+        words += ["--cert", shlex.quote(tls.cert), "--key", shlex.quote(tls.key or tls.cert)]
     return " ".join((*words, shlex.quote(url + (found["Check"] or "/"))))
 
 

@@ -17,6 +17,8 @@ FAILURES: Final = 3
 FASTEST_POLL: Final = 0.02
 SLOWEST_POLL: Final = 0.25
 CONNECT_RETRY: Final = 0.05
+MAX_REDIRECTS: Final = 5
+_REDIRECT: Final = re.compile(rb"(?is)HTTP/1\.\d 3\d\d.*?\r\nlocation: *(?:http://localhost)?(/(?!/)[!-~]*)")
 _PASSING: Final = re.compile(rb"HTTP/1\.\d [23]\d\d")
 
 
@@ -87,18 +89,30 @@ class Program:
             await asyncio.sleep(poll if failures else CHECK_INTERVAL)
 
     async def _passes(self) -> bool:
-        passes = False
-        with suppress(OSError, ValueError):
+        """A redirect within the program is followed, since frameworks answer `/health` with one to `/health/`."""
+        path = self._check.encode()
+        with suppress(OSError, EOFError, asyncio.LimitOverrunError):
             async with asyncio.timeout(CHECK_TIMEOUT):
-                if (connection := await self._dial()) is None:
-                    return False
-                reader, writer = await asyncio.open_connection(sock=connection)
-                with closing(writer):
-                    if not self._check:
+                for _ in range(MAX_REDIRECTS):
+                    if (connection := await self._dial()) is None:
+                        return False
+                    if not path:
+                        connection.close()
                         return True
-                    writer.write(f"GET {self._check} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n".encode())
-                    passes = bool(_PASSING.match(await reader.readline()))
-                    async with asyncio.timeout(SLOWEST_POLL):  # or the program would log a broken pipe
-                        while await reader.read(1 << 16):
-                            pass
-        return passes
+                    head = await _response_head(connection, path)
+                    if not (redirect := _REDIRECT.match(head)):
+                        return bool(_PASSING.match(head))
+                    path = redirect[1]
+        return False
+
+
+async def _response_head(connection: socket.socket, path: bytes) -> bytes:
+    reader, writer = await asyncio.open_connection(sock=connection)
+    with closing(writer):
+        writer.write(b"GET %b HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n" % path)
+        head = await reader.readuntil(b"\r\n\r\n")
+        with suppress(OSError):
+            async with asyncio.timeout(SLOWEST_POLL):  # or the program would log a broken pipe
+                while await reader.read(1 << 16):
+                    pass
+        return head

@@ -10,13 +10,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, cast, final
 
-from orch.runtime.relay.pipe import Pipe
+from orch.runtime.relay.pipe import Pipe, ResponsePipe
 from orch.runtime.relay.program import Program
 from orch.runtime.relay.wire import GREETING_BYTES, HALF, HEARTBEAT_SECONDS, Order, Settings, State
 
 BACKLOG: Final = 4096
 GREETING_SECONDS: Final = 10.0
-MAX_STRANGERS: Final = 8192
+MAX_UNVERIFIED: Final = 8192
 """Connections that have not sent the key yet. The oldest gives way."""
 
 
@@ -26,7 +26,7 @@ class Relay:
 
     def __init__(self, settings: Settings) -> None:
         self.key = bytes.fromhex(settings["key"])
-        self.strangers: dict[asyncio.Transport, None] = {}
+        self.unverified: dict[asyncio.Transport, None] = {}
         self._settings = settings
         self._program = Program(settings["addresses"], settings["port"], settings["check"], self._announce)
         self._watchers: set[asyncio.Transport] = set()
@@ -45,7 +45,7 @@ class Relay:
         finally:
             server.close()
             self._program.pause()
-            for transport in (*self.strangers, *self._watchers, *self._connections):
+            for transport in (*self.unverified, *self._watchers, *self._connections):
                 transport.close()
 
     def _has_directory(self) -> bool:
@@ -84,8 +84,8 @@ class Relay:
             self._respond(caller, State.BUSY)
             caller.close()
             return
-        program, _ = await asyncio.get_running_loop().create_connection(lambda: Pipe(caller), sock=connection)
-        if caller.is_closing():
+        program, _ = await asyncio.get_running_loop().create_connection(lambda: ResponsePipe(caller), sock=connection)
+        if caller.is_closing() or program.is_closing():
             program.close()
             return
         caller.set_protocol(Pipe(program, lambda: self.forget(caller)))
@@ -93,7 +93,7 @@ class Relay:
 
     def forget(self, caller: asyncio.Transport) -> None:
         """The caller's connection has closed."""
-        self.strangers.pop(caller, None)
+        self.unverified.pop(caller, None)
         self._watchers.discard(caller)
         if connecting := self._connections.pop(caller, None):
             connecting.cancel()
@@ -111,12 +111,12 @@ class _Caller(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
         transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._deadline = asyncio.get_running_loop().call_later(GREETING_SECONDS, self._transport.abort)
-        strangers = self._relay.strangers
-        if len(strangers) >= MAX_STRANGERS:
-            oldest = next(iter(strangers))
-            del strangers[oldest]
+        unverified = self._relay.unverified
+        if len(unverified) >= MAX_UNVERIFIED:
+            oldest = next(iter(unverified))
+            del unverified[oldest]
             oldest.abort()
-        strangers[self._transport] = None
+        unverified[self._transport] = None
 
     def data_received(self, data: bytes) -> None:
         self._received += data
@@ -128,7 +128,7 @@ class _Caller(asyncio.Protocol):
             self._transport.abort()
             return
         self._deadline.cancel()
-        self._relay.strangers.pop(self._transport, None)
+        self._relay.unverified.pop(self._transport, None)
         self._relay.obey(self._transport, self._received[HALF])
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -33,7 +33,10 @@ class NodeUse:
             self._take_ports(self.allocs)
 
     def _take_ports(self, allocs: Iterable[Allocation]) -> None:
-        if self.ports is not None and self.ports.add_allocs(allocs):
+        """A replacement shares its static ports with the allocation that it waits for, which is no collision."""
+        if self.ports is None or not self.ports.add_allocs(allocs):
+            return
+        if PortsInUse(self.node).add_allocs(alloc for alloc in self.allocs if not alloc.is_server_terminal):
             self.problem = "network: port collision"
 
     def add(self, allocs: Iterable[Allocation]) -> None:
