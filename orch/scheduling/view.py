@@ -137,7 +137,7 @@ class ClusterView:
     def use_of(self, row: int) -> NodeUse:
         """Ports, devices and cores in use there. Read-only; cached for recently used rows."""
         use = self._uses.get(row)
-        if use is None:
+        if use is None or use.problem:  # a cached collision may be with an allocation that has been stopped since
             node = self.nodes[row]
             assert node is not None, "a free row has no node"
             if len(self._uses) >= MAX_USES:

@@ -14,6 +14,7 @@ from orch.model.job_releases import differ_only_in_counts
 from orch.model.resources import NetworkResource, Port, PortMapping
 from orch.model.stopping import DEFAULT_STOP_LIMITS
 from orch.model.values import MINUTE, SECOND
+from orch.spec.gangs import DISTINCT_HOSTS
 from orch.spec.implied import with_constraint
 from orch.spec.networks import BRIDGE
 
@@ -38,9 +39,12 @@ def with_endpoint(job: Job) -> Job:
     group = job.task_groups[0]
     network, *others = group.networks or (NetworkResource.trusted({}),)
     network = network.changed(mode=network.mode or BRIDGE)
+    constraints = with_constraint(group.constraints, NOT_WINDOWS, same_attribute=False)
+    if endpoint.port and network.mode != BRIDGE:  # a static port could be assigned again, on the host's next address
+        constraints = with_constraint(constraints, DISTINCT_HOSTS, same_attribute=False)
     group = group.changed(
         networks=(_with_ports(network, endpoint), *others),
-        constraints=with_constraint(group.constraints, NOT_WINDOWS, same_attribute=False),
+        constraints=constraints,
         shutdown_delay=DEFAULT_STOP_LIMITS.ordinary if group.shutdown_delay is None else group.shutdown_delay,
     )
     return job.changed(task_groups=(group,))

@@ -10,10 +10,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final
 
+from msgspec.structs import replace
+
 from orch.lifecycle import events
 from orch.lifecycle.alloc import AllocMachine
 from orch.lifecycle.health import CheckStatus
-from orch.model.endpoints import RELAY_PORT, relay_key
+from orch.model.endpoints import PROGRAM_PORT, RELAY_PORT, relay_key
 from orch.model.errors import DriverError
 from orch.model.job_options import Endpoint
 from orch.model.values import MILLISECOND, SECOND
@@ -24,6 +26,7 @@ from orch.runtime.detached import start_detached
 from orch.runtime.dial import LOOPBACK
 from orch.runtime.networking import firewall
 from orch.runtime.networking.network import in_namespace
+from orch.runtime.networking.ports import prove_free
 from orch.runtime.relay import wire
 from orch.runtime.relay.wire import Order, State
 from orch.spec.durations import format_duration
@@ -79,6 +82,8 @@ class EndpointHook(AllocHook):
                 if network.namespace:
                     declared = [inside for _, _, inside in network.ports.values()]
                     in_namespace(network.namespace, lambda: firewall.close_namespace(declared))
+                elif port := port_of(self.context.alloc, PROGRAM_PORT):  # the relay must find no other program there
+                    prove_free([replace(port, host_ip=LOOPBACK[0])], self.context.cancellation.wait)
                 try:
                     self._ask(Order.PAUSE)
                 except OSError:
