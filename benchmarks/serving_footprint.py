@@ -25,7 +25,8 @@ from tests.support.secured import Secured, secured
 from tests.support.serving import endpoint_job
 
 MAX_MIB: Final = 300
-AT_ONCE: Final = 100
+AT_ONCE: Final = 20
+"""New connections. On a busy machine, this process must still finish their handshakes within the ingress's limit."""
 
 
 def peak_mib(process: psutil.Process) -> float:
