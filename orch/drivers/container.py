@@ -331,6 +331,8 @@ class ContainerDriver(WatchedDriver):
         try:
             if not self._client.images(IMAGE):
                 self._client.import_image_from_data(pause_archive(), *IMAGE.split(":"))
+                with contextlib.suppress(APIError):  # only podman drops the tag of an import
+                    self._client.tag(f"{IMAGE.partition(':')[0]}:latest", *IMAGE.split(":"))
             with contextlib.suppress(APIError):  # the container exists already
                 request = {
                     "Image": IMAGE,

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import Any, Final, final
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 import aiohttp
 from aiohttp.connector import Connection
@@ -23,6 +24,8 @@ CONNECT_SECONDS: Final = 5.0
 SILENT_SECONDS: Final = 3 * wire.HEARTBEAT_SECONDS
 REUSE_SECONDS: Final = 0.5
 """Far below the time after which web servers close an idle connection, so that no request meets such a close."""
+MAX_AGE = 1.0
+"""Seconds. A connection that callers kept busy would otherwise occupy a server with one thread for good."""
 BUFFER_BYTES: Final = 1 << 16
 MAX_HEADER_BYTES: Final = 1 << 16
 
@@ -112,25 +115,30 @@ class _Connector(aiohttp.TCPConnector):
     def __init__(self, key: bytes) -> None:
         super().__init__(limit=0, keepalive_timeout=REUSE_SECONDS)
         self._relay_key = key
-        self._greeted: WeakSet[asyncio.Transport] = WeakSet()
+        self._greeted_at: WeakKeyDictionary[asyncio.Transport, float] = WeakKeyDictionary()
 
     async def connect(
         self, req: aiohttp.ClientRequest, traces: list[Any], timeout: aiohttp.ClientTimeout
     ) -> Connection:
         try:
-            connection = await super().connect(req, traces, timeout)
+            while self._is_old(connection := await super().connect(req, traces, timeout)):
+                connection.close()
             try:
                 if connection.transport is None:
                     raise ConnectionResetError
-                if (transport := connection.transport) not in self._greeted:
+                if (transport := connection.transport) not in self._greeted_at:
                     await _greet(transport, self._relay_key)
-                    self._greeted.add(transport)
+                    self._greeted_at[transport] = time.monotonic()
             except BaseException:
                 connection.close()
                 raise
         except (aiohttp.ClientError, OSError):
             raise NotSent from None
         return connection
+
+    def _is_old(self, connection: Connection) -> bool:
+        now = time.monotonic()
+        return connection.transport is not None and now - self._greeted_at.get(connection.transport, now) > MAX_AGE
 
 
 async def _greet(transport: asyncio.Transport, key: bytes) -> None:

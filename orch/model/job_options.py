@@ -95,7 +95,7 @@ class Endpoint(JobBlock):
         replaces_tasks=True,
     )
     check: str = about(
-        "Path that responds with a status below 400 once the program is ready. Unset: an open port suffices.",
+        "Path that responds with a status below 400 once the program is ready. Unset: any response suffices.",
         replaces_tasks=True,
     )
     min_replicas: int = about("Fewest replicas. With 0, an idle endpoint sleeps.", default=1)

@@ -125,7 +125,7 @@ def _block(job: objects.Job) -> Any:
 
 def _readiness(job: objects.Job) -> str:
     block = _block(job)
-    action = f"pass the check {block['Check']}" if block["Check"] else "listen"
+    action = f"pass the check {block['Check']}" if block["Check"] else "respond"
     return f"{action} on port {block['Port'] or '$PORT'}"
 
 
@@ -133,6 +133,9 @@ def _waiting_for(job: JobHandle, progress: Progress, replicas: Sequence[objects.
     starting = next((one for one in replicas if _health(one) is None and one["ClientStatus"] not in OVER), None)
     if starting is None:
         return f"Waiting for the rollout: {job._state(progress)}"
+    is_draining = any(one["DesiredStatus"] != "run" and one["ClientStatus"] == "running" for one in progress.allocs)
+    if is_draining and not any(state["Events"] for state in (starting["TaskStates"] or {}).values()):
+        return "Waiting for an old replica to finish its open requests, for at most the -drain-timeout of its release"
     if starting["ClientStatus"] != "running":
         events = [event for state in (starting["TaskStates"] or {}).values() for event in state["Events"] or ()]
         last = "".join(f": {event['DisplayMessage']}" for event in events[-1:])

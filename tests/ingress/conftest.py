@@ -25,6 +25,9 @@ class Rig:
         self.stack = stack
         self.front = Front(needs_token=True)
         self.programs = {}
+        self.probes = 0
+        self.is_loaded = asyncio.Event()
+        self.is_loaded.set()
 
     async def start(self):
         server = await asyncio.get_running_loop().create_server(
@@ -41,7 +44,14 @@ class Rig:
         )
 
     async def replica(self, handler, check=""):
-        parser = web.Server(handler, handler_cancellation=True, auto_decompress=False)
+        async def respond(request):
+            if request.method != "OPTIONS":
+                return await handler(request)
+            self.probes += 1
+            await self.is_loaded.wait()
+            return web.Response(status=405)
+
+        parser = web.Server(respond, handler_cancellation=True, auto_decompress=False)
         program = await asyncio.get_running_loop().create_server(parser, "127.0.0.1")
         self.stack.push_async_callback(parser.shutdown, 0.01)
         self.stack.callback(program.close)

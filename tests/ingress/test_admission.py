@@ -118,6 +118,15 @@ async def test_a_redirect_to_a_failing_check_does_not_pass(rig):
     assert (await rig.text())[0] == 200
 
 
+async def test_without_a_check_an_open_port_is_not_ready_before_its_first_response(rig):
+    rig.is_loaded.clear()
+    rig.route(target := await rig.replica(says("loaded")))
+    await until(lambda: rig.probes)
+    assert await rig.order(target, Order.OPEN) is State.IDLE
+    rig.is_loaded.set()
+    assert await rig.text() == (200, "loaded")
+
+
 async def test_a_stop_answers_the_waiting_requests(rig):
     endpoint = rig.route()
     waiting = asyncio.create_task(rig.text())

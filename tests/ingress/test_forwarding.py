@@ -53,7 +53,7 @@ async def test_compression_cookies_and_redirects_belong_to_the_caller(rig):
     assert cookies == [None] * 4
 
 
-async def test_a_head_request_keeps_its_length_and_connections_are_reused(rig):
+async def test_a_head_request_keeps_its_length_and_connections_are_reused_for_a_while(rig, monkeypatch):
     peers = set()
 
     async def program(request):
@@ -64,7 +64,9 @@ async def test_a_head_request_keeps_its_length_and_connections_are_reused(rig):
     for _ in range(20):
         async with rig.client.head("/team/chat/") as response:
             assert response.content_length == 5
-    assert len(peers) < 20
+    assert (before := len(peers)) < 20
+    monkeypatch.setattr("orch.ingress.relays.MAX_AGE", 0)
+    assert (await rig.text(), len(peers)) == ((200, "12345"), before + 1)
 
 
 async def test_150_streams_pass_at_once_and_a_disconnect_reaches_the_program(rig):

@@ -4,6 +4,7 @@ import contextlib
 import os
 import random
 import re
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -20,6 +21,8 @@ from tests.sdk.projects import cli, package, release, write
 from tests.sdk.test_run_as import check_a_mapped_run, start_lab
 from tests.sdk.test_streams import LINES, check_a_stop
 from tests.support.docker import IMAGE, docker_daemon
+from tests.support.serving import PROGRAM, facts, ingresses
+from tests.support.threaded_cluster import ThreadedCluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 PYTHON_IMAGE = "orch-test-python:1"
@@ -145,3 +148,14 @@ def test_calls_in_an_image_share_no_files(running, tmp_path):
     (tmp_path / "data").write_text("uploaded")
     function = orch.function(append, cluster=running.cluster, image=PYTHON_IMAGE, working_dir=tmp_path)
     assert function.map(range(3), max_parallel=1).results(120) == [["uploaded"]] * 3
+
+
+@pytest.mark.extended
+def test_an_endpoint_runs_in_an_image(running, remote, tmp_path):
+    script = shutil.copy(PROGRAM, tmp_path)
+    with ingresses(ThreadedCluster(running.address, running.local, running._loop)):
+        settings = {"cluster": running.cluster, "working_dir": tmp_path, "image": PYTHON_IMAGE, "memory": 200}
+        endpoint = orch.serve(script, name="in-image", replicas=2, port=8123, **settings)
+        token = endpoint.create_token("test")
+        assert {facts(endpoint.url, token)["env"]["NOMAD_ALLOC_INDEX"] for _ in range(4)} == {"0", "1"}
+        endpoint.job.stop()

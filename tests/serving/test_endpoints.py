@@ -13,7 +13,9 @@ import pytest
 import orch
 from orch.agent.server import serve_endpoints, start_duties
 from orch.model.values import SECOND
+from tests.support.docker import IMAGE
 from tests.support.marks import needs_root
+from tests.support.podman import podman_service
 from tests.support.ports import free_port
 from tests.support.serving import endpoint_job, facts, ingresses, request, status_of
 from tests.support.threaded_cluster import threaded_cluster
@@ -231,3 +233,19 @@ def test_a_port_in_use_is_named_and_taken_once_free(tmp_path, monkeypatch):
             endpoint = orch.EndpointHandle(cluster.submit(endpoint_job("late")))
             wait_until(lambda: "set the server option ingress.port" in str(endpoint.status()["Problems"]), interval=0.1)
         assert status_of(f"{endpoint.url}-not") == 404
+
+
+@needs_root
+@pytest.mark.extended
+def test_a_podman_container_is_served_from_its_bridge(tmp_path):
+    task = {
+        "Driver": "podman",
+        "Config": {"image": IMAGE, "command": "httpd", "args": ["-f", "-p", "${PORT}", "-h", "/"]},
+    }
+    with (
+        podman_service() as address,
+        threaded_cluster(tmp_path, options={**NODE, "podman.socket": address}) as world,
+        ingresses(world),
+    ):
+        endpoint = start(orch.Cluster(orch.Client(world.address)), "files", mode="bridge", Check="", task=task)
+        assert status_of(f"{endpoint.url}/bin/busybox") == 200

@@ -65,6 +65,10 @@ def test_a_further_port_keeps_the_closed_network():
     assert job.task_groups[0].networks[0].mode == "bridge"
 
 
+def test_a_deadline_that_undercuts_the_start_timeout_is_named():
+    assert "start_timeout" in prepare(endpoint_job("chat", group={"Update": {"HealthyDeadline": 10**10}})).warnings
+
+
 def test_a_caller_needs_a_token_with_acls_and_otherwise_what_the_api_needs():
     place = {"data_dir": "/data", "http_host": "0.0.0.0", "http_port": 4646, "http_advertise": ""}
     tls = {"tls.http": "1", "tls.cert_file": "/c", "tls.ca_file": "/ca", "tls.verify_https_client": "1"}

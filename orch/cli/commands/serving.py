@@ -37,7 +37,7 @@ def serve(call: Call) -> int:
     """Serve a program that listens for HTTP, and print its lasting URL.
 
     The current directory is uploaded, as for `run`. Repeating the command rolls out a new release. If the release does
-    not become ready, the previous release keeps the requests, and the command fails with the end of the log.
+    not become ready, the job returns to the previous release, and the command fails with the end of the log.
 
     Example:
       $ orch serve -name chat -gpus 1 -replicas 0..8 -check /health -input model:weights -- vllm serve weights

@@ -175,7 +175,7 @@ class EndpointHook(AllocHook):
     def _problem(self) -> str:
         """What a program that is not ready has failed to do."""
         port = program_port(self._endpoint, self.context.alloc)
-        missing = f"passed the check {self._endpoint.check}" if self._endpoint.check else "listened"
+        missing = f"passed the check {self._endpoint.check}" if self._endpoint.check else "responded"
         return f"The program has not {missing} on port {port}"
 
     def postrun(self) -> None:

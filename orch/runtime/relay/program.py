@@ -97,19 +97,25 @@ class Program:
                     if (connection := await self._dial()) is None:
                         return False
                     if not path:
-                        connection.close()
-                        return True
-                    head = await _response_head(connection, path)
+                        return await self._speaks_http(connection)
+                    head = await _response_head(connection, b"GET", path)
                     if not (redirect := _REDIRECT.match(head)):
                         return bool(_PASSING.match(head))
                     path = redirect[1]
         return False
 
+    async def _speaks_http(self, connection: socket.socket) -> bool:
+        """gunicorn opens its port before it loads the application. Once the program is ready, the port suffices."""
+        if self.is_ready:
+            connection.close()
+            return True
+        return (await _response_head(connection, b"OPTIONS", b"/")).startswith(b"HTTP/")
 
-async def _response_head(connection: socket.socket, path: bytes) -> bytes:
+
+async def _response_head(connection: socket.socket, method: bytes, path: bytes) -> bytes:
     reader, writer = await asyncio.open_connection(sock=connection)
     with closing(writer):
-        writer.write(b"GET %b HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n" % path)
+        writer.write(b"%b %b HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n" % (method, path))
         head = await reader.readuntil(b"\r\n\r\n")
         with suppress(OSError):
             async with asyncio.timeout(SLOWEST_POLL):  # or the program would log a broken pipe

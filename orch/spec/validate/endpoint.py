@@ -36,6 +36,16 @@ def check_endpoint(job: Job, endpoint: Endpoint, *, into: Faults) -> None:
     _check_fields(endpoint, into=into)
 
 
+def warn_endpoint(job: Job, *, into: Faults) -> None:
+    """A job that `job inspect` has printed states the deadline that an earlier `start_timeout` implied."""
+    if job.endpoint is None or not job.task_groups or (update := job.task_groups[0].update) is None:
+        return
+    if update.healthy_deadline < job.endpoint.start_timeout:
+        deadline = format_duration(update.healthy_deadline)
+        text = f"healthy_deadline fails a release after {deadline}, which is sooner than the endpoint's start_timeout"
+        into.add(text, "TaskGroups[0].Update.HealthyDeadline", "Remove healthy_deadline, or raise it.")
+
+
 def _check_fields(endpoint: Endpoint, *, into: Faults) -> None:
     for name, field, value, least in (
         ("min_replicas", "MinReplicas", endpoint.min_replicas, 0),

@@ -16,6 +16,7 @@ from orch.model.stopping import DEFAULT_STOP_LIMITS
 from orch.spec.durations import format_duration
 from orch.spec.faults import Faults
 from orch.spec.settings import ServerSettings
+from orch.spec.validate.endpoint import warn_endpoint
 from orch.spec.validate.placement import warn_unknown_targets
 from orch.spec.validate.references import warn_references
 
@@ -32,6 +33,7 @@ def warn(job: Job, settings: ServerSettings, *, into: Faults) -> None:
     _warn_constraints(job, into=into)
     if job.periodic is not None and job.periodic.spec:
         into.add('cron is obsolete: write crons = ["..."]', "Periodic.Spec")
+    warn_endpoint(job, into=into)
     _warn_no_launch(job, into=into)
     _warn_gang_containers(job, into=into)
     for at, group in enumerate(job.task_groups):
