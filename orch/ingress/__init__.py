@@ -19,5 +19,5 @@ side, and `runtime/relay/` the replica's side.
     forwarding   one HTTP exchange
     websockets   one upgraded connection
     headers      the headers that change on the way
-    refusal      the ingress's own responses
+    rejection    the ingress's own responses
 """

@@ -9,7 +9,7 @@ from typing import Final, cast, final
 
 from aiohttp import StreamReader
 
-from orch.ingress.refusal import Refusal
+from orch.ingress.rejection import Rejection
 
 HEAD_SECONDS = 10.0
 """From the first byte of a request to the end of its headers."""
@@ -109,14 +109,14 @@ class Connection(asyncio.Protocol):
         """Bytes that have only just arrived may be a body, whose request aiohttp has yet to begin."""
         head_seconds = now - (self._head_since or now)
         if head_seconds > HEAD_SECONDS:
-            self._refuse(Refusal(408, f"the request's headers did not arrive within {HEAD_SECONDS:g} s"))
+            self._reject(Rejection(408, f"the request's headers did not arrive within {HEAD_SECONDS:g} s"))
         elif head_seconds > HEAD_SECONDS / 5 and self._head_bytes > MAX_HEAD_BYTES:
-            self._refuse(Refusal(431, f"the request's headers have more than {MAX_HEAD_BYTES} bytes"))
+            self._reject(Rejection(431, f"the request's headers have more than {MAX_HEAD_BYTES} bytes"))
         elif self._unread_since and now - self._unread_since > UNREAD_SECONDS:
             self.transport.abort()
         elif self._idle_since and not self._head_since and now - self._idle_since > IDLE_SECONDS:
             self.close()
 
-    def _refuse(self, refusal: Refusal) -> None:
-        self.transport.write(_RESPONSE % (refusal.status, len(refusal.body), refusal.body))
+    def _reject(self, rejection: Rejection) -> None:
+        self.transport.write(_RESPONSE % (rejection.status, len(rejection.body), rejection.body))
         self.close()

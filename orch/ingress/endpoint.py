@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import final
 
 from orch.ingress.messages import Route, Target
-from orch.ingress.refusal import Refusal
+from orch.ingress.rejection import Rejection
 from orch.ingress.relays import Replica
 from orch.model.endpoint_load import LATENCY_BOUNDS, Load
 
@@ -61,12 +61,12 @@ class Endpoint:
         self._dispatch()
 
     async def acquire(self, call: Call) -> Replica:
-        """A replica for the call, to be given to `release`. Waiting calls keep their order. Raises: Refusal."""
+        """A replica for the call, to be given to `release`. Waiting calls keep their order. Raises: Rejection."""
         is_full = len(self._waiting) >= self.route.max_queue
         if (is_full or not self._waiting) and (replica := self._take(call, may_hold=not is_full)):
             return replica
         if is_full:
-            raise Refusal(
+            raise Rejection(
                 503, f"no replica is ready, and {len(self._waiting)} requests are waiting already (max_queue)"
             )
         if not self._waiting and not self.replicas:
@@ -84,8 +84,8 @@ class Endpoint:
         if replica := granted.result() if granted.done() else self._take(call, may_hold=False):
             return replica
         if self.route.is_stopped:
-            raise Refusal(503, "the endpoint is stopped")
-        raise Refusal(503, f"no replica became ready within {self.route.wait_seconds:g} s: see `orch job status`")
+            raise Rejection(503, "the endpoint is stopped")
+        raise Rejection(503, f"no replica became ready within {self.route.wait_seconds:g} s: see `orch job status`")
 
     def release(self, replica: Replica) -> None:
         replica.open -= 1

@@ -15,7 +15,7 @@ from yarl import URL
 from orch.ingress.endpoint import Call
 from orch.ingress.headers import to_caller
 from orch.ingress.messages import Route
-from orch.ingress.refusal import Refusal, too_large
+from orch.ingress.rejection import Rejection, too_large
 from orch.ingress.relays import Replica
 
 BODY_SECONDS = 30.0
@@ -31,14 +31,14 @@ class Exchange:
         self, request: web.BaseRequest, route: Route, path: str, headers: CIMultiDict[str], call: Call
     ) -> None:
         self._request, self._route, self._path, self._headers, self._call = request, route, path, headers, call
-        self._body_error: Refusal | None = None
+        self._body_error: Rejection | None = None
         is_whole = request.body_exists and request.content.is_eof() and request.content.exception() is None
         self._whole_body = request.content.read_nowait() if is_whole else None
         if max(request.content_length or 0, len(self._whole_body or b"")) > route.max_request_bytes:
             raise too_large(route.max_request_bytes)
 
     async def send(self, replica: Replica) -> web.StreamResponse:
-        """Raises: NotSent, Refusal."""
+        """Raises: NotSent, Rejection."""
         request = self._request
         body = self._stream_body() if request.body_exists and self._whole_body is None else self._whole_body
         url = URL(replica.origin + self._path, encoded=True)
@@ -46,10 +46,10 @@ class Exchange:
             received = await replica.session.request(
                 request.method, url, headers=self._headers, data=body, allow_redirects=False
             )
-        except Refusal as refusal:
-            raise self._body_error or refusal from None
+        except Rejection as rejection:
+            raise self._body_error or rejection from None
         except ValueError:
-            raise Refusal(400, "the request's path or headers have characters that HTTP does not allow") from None
+            raise Rejection(400, "the request's path or headers have characters that HTTP does not allow") from None
         try:
             return await self._respond(received)
         finally:
@@ -64,8 +64,8 @@ class Exchange:
                 if (size := size + len(part)) > self._route.max_request_bytes:
                     raise too_large(self._route.max_request_bytes)
                 yield part
-        except Refusal as refusal:  # aiohttp reports a broken connection instead
-            self._body_error = refusal
+        except Rejection as rejection:  # aiohttp reports a broken connection instead
+            self._body_error = rejection
             raise
 
     async def _read(self) -> bytes:
@@ -73,9 +73,9 @@ class Exchange:
             async with asyncio.timeout(BODY_SECONDS):
                 return await self._request.content.readany()
         except TimeoutError:
-            raise Refusal(408, f"the request's body has paused for {BODY_SECONDS:g} s") from None
+            raise Rejection(408, f"the request's body has paused for {BODY_SECONDS:g} s") from None
         except (web.RequestPayloadError, HttpProcessingError):
-            raise Refusal(400, "the request's body is not valid HTTP") from None
+            raise Rejection(400, "the request's body is not valid HTTP") from None
 
     async def _respond(self, received: aiohttp.ClientResponse) -> web.StreamResponse:
         content, headers = received.content, to_caller(received.headers, self._request, self._route.path)

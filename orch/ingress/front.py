@@ -17,7 +17,7 @@ from orch.ingress.endpoint import Call, Endpoint
 from orch.ingress.forwarding import Exchange
 from orch.ingress.headers import to_replica
 from orch.ingress.messages import Update
-from orch.ingress.refusal import Refusal
+from orch.ingress.rejection import Rejection
 from orch.ingress.relays import BUFFER_BYTES, NotSent, Replica
 from orch.ingress.websockets import Tunnel, is_websocket
 from orch.model.endpoint_load import Load
@@ -90,8 +90,8 @@ class Front:
         connection.begin_request(request.content)
         try:
             response = await self._route(request, connection)
-        except Refusal as refusal:
-            response = refusal.response()
+        except Rejection as rejection:
+            response = rejection.response()
         finally:
             connection.end_request()
         if self.is_retiring or not request.content.is_eof():
@@ -115,14 +115,14 @@ class Front:
         endpoint.begin(call)
         try:
             if not has_room:
-                raise Refusal(503, "the endpoint has used up its share of this ingress's open requests")
+                raise Rejection(503, "the endpoint has used up its share of this ingress's open requests")
             path, headers = f"/{rest}", to_replica(request, prefix, secret)
             if is_websocket(request):
                 return await self._deliver(Tunnel(connection, path, headers, call), endpoint, call)
             return await self._deliver(Exchange(request, endpoint.route, path, headers, call), endpoint, call)
-        except Refusal as refusal:
+        except Rejection as rejection:
             await self._pace.turn(prefix)
-            call.responds(refusal.status)
+            call.responds(rejection.status)
             raise
         finally:
             endpoint.end(call)
@@ -132,12 +132,12 @@ class Front:
         for holder in holders:
             self._seats[holder] += seats
 
-    def _unknown(self, secret: str) -> Refusal:
+    def _unknown(self, secret: str) -> Rejection:
         """A caller without a token does not learn which endpoints exist."""
         if not self._needs_token:
-            return Refusal(404, "no endpoint has this URL: `orch endpoint list` shows the URLs")
+            return Rejection(404, "no endpoint has this URL: `orch endpoint list` shows the URLs")
         problem = "the token is not valid for this URL" if secret else "send the header `Authorization: Bearer TOKEN`"
-        return Refusal(401, f"{problem}; `orch endpoint token NAME` creates a token")
+        return Rejection(401, f"{problem}; `orch endpoint token NAME` creates a token")
 
     async def _deliver(self, exchange: Exchange | Tunnel, endpoint: Endpoint, call: Call) -> web.StreamResponse:
         while True:

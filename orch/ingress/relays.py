@@ -14,7 +14,7 @@ import aiohttp
 from aiohttp.connector import Connection
 
 from orch.ingress.messages import Target
-from orch.ingress.refusal import no_response
+from orch.ingress.rejection import no_response
 from orch.model.backoff import Backoff
 from orch.model.values import host_port
 from orch.runtime.relay import wire

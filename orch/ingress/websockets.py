@@ -13,7 +13,7 @@ from multidict import CIMultiDict
 
 from orch.ingress.connections import Connection
 from orch.ingress.endpoint import Call
-from orch.ingress.refusal import no_response
+from orch.ingress.rejection import no_response
 from orch.ingress.relays import MAX_HEADER_BYTES, Replica
 from orch.runtime.relay.pipe import Pipe
 
@@ -44,7 +44,7 @@ class Tunnel:
         self._is_closed = asyncio.Event()
 
     async def send(self, replica: Replica) -> web.StreamResponse:
-        """Returns when either side has closed. Raises: NotSent, Refusal."""
+        """Returns when either side has closed. Raises: NotSent, Rejection."""
         with closing(await replica.connect()) as program:
             program.set_protocol(_Head(lambda received: self._join(program, received)))
             program.write(self._handshake)

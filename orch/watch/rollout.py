@@ -164,20 +164,20 @@ def rollback(snapshot: Snapshot, deployment: Deployment, because: str) -> tuple[
     if stable is None:
         return None, f"{because} - no stable job version to auto revert to"
     current = job_of(snapshot, deployment)
-    refusal = f"{because} - not rolling back to stable job version {stable.version}"
+    problem = f"{because} - not rolling back to stable job version {stable.version}"
     if current is not None and not differ_only_in_counts(current, versions[0]):  # no scheduler has seen the change yet
-        return None, f"{refusal} as the job has changed since"
+        return None, f"{problem} as the job has changed since"
     if stable.endpoint is not None:  # the count follows the load, and is never reverted
         back = with_count(stable, versions[0].task_groups[0].count)
     else:
         history = snapshot.scaling_events(deployment.namespace, deployment.job_id)
         back = _with_counts(stable, _scaled_counts(stable, versions, history))
     if versions[0].asks_same(back):
-        return None, f"{refusal} as current job has same specification"
+        return None, f"{problem} as current job has same specification"
     try:  # the tag stays on the old version, since a tag names at most one version
         back = admitted(back.changed(version_tag=None), snapshot.namespace(back.namespace))
     except UserError as error:
-        return None, f"{refusal}: {error}"
+        return None, f"{problem}: {error}"
     return back, f"{because} - rolling back to job version {stable.version}"
 
 

@@ -386,6 +386,7 @@ BLOCK_MODULES: Final[Mapping[str, str]] = {
     "job_blocks": "Job",
     "health_blocks": "Health",
     "storage_blocks": "StoredGeneration RunDataHealth HistoryHealth CollectedJob",
+    "endpoint_blocks": "EndpointStatus EndpointTokenInfo EndpointTokenResponse IngressInfo",
     "other_blocks": "",
 }
 """The same for the other types. Released types name these lazily, so that a client does not import them."""

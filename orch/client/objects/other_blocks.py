@@ -84,53 +84,6 @@ class DataInfo(TypedDict, total=False):
     Versions: list[DataVersionInfo] | None
 
 
-class LoadPoint(TypedDict, total=False):
-    """One step of an endpoint's plots. `time` is the step's start in ns. A latency is in seconds, or 0 if unknown."""
-
-    Time: int
-    Requests: int
-    Errors: int
-    LatencyMedian: float
-    LatencyP99: float
-    Replicas: int
-
-
-class EndpointStatus(TypedDict, total=False):
-    """`state` is `stopped`, `sleeping`, `starting` or `ready`. `urls` has a URL for each ingress that listens."""
-
-    Namespace: str
-    Name: str
-    State: str
-    URLs: list[str] | None
-    NeedsToken: bool
-    HasClusterCertificate: bool
-    Check: str
-    MinReplicas: int
-    MaxReplicas: int
-    Count: int
-    Healthy: int
-    Open: int
-    Waiting: int
-    Problems: list[str] | None
-    Step: int
-    Points: list[LoadPoint] | None
-
-
-class EndpointTokenResponse(TypedDict, total=False):
-    """`unconfirmed` has the servers whose ingresses may lack the change, until these servers are reachable again."""
-
-    Index: int
-    Unconfirmed: list[int] | None
-
-
-class EndpointTokenInfo(TypedDict, total=False):
-    """A token without its digest. `owner` is the member of a team who has created the token."""
-
-    Name: str
-    Owner: str
-    CreateTime: int
-
-
 class Reason(TypedDict, total=False):
     """A readable explanation of the decision about one allocation."""
 
@@ -170,13 +123,6 @@ class ResultExpiry(TypedDict, total=False):
     IsKept: bool
     IsStored: bool
     Eviction: HistoryLoss | None
-
-
-class IngressInfo(TypedDict, total=False):
-    """What a client needs to know before the client submits an endpoint."""
-
-    NeedsToken: bool
-    HasBridge: bool
 
 
 class RejectedJob(TypedDict, total=False):

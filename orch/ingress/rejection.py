@@ -11,7 +11,7 @@ _HEADERS: Final = {401: {"WWW-Authenticate": "Bearer"}, 503: {"Retry-After": "2"
 
 
 @final
-class Refusal(Exception):
+class Rejection(Exception):
     """Ends a request whose response has not begun. After status 503, no replica has seen the request."""
 
     def __init__(self, status: int, message: str) -> None:
@@ -27,9 +27,9 @@ class Refusal(Exception):
         return web.Response(status=self.status, body=self.body, headers=headers, content_type="application/json")
 
 
-def too_large(limit: int) -> Refusal:
-    return Refusal(413, f"the request's body has more than {limit} bytes, which is the endpoint's max_request_size")
+def too_large(limit: int) -> Rejection:
+    return Rejection(413, f"the request's body has more than {limit} bytes, which is the endpoint's max_request_size")
 
 
-def no_response() -> Refusal:
-    return Refusal(502, "the replica got the request, but gave no valid response: see `orch job logs`")
+def no_response() -> Rejection:
+    return Rejection(502, "the replica got the request, but gave no valid response: see `orch job logs`")
