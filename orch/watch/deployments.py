@@ -229,6 +229,8 @@ def _is_held(snapshot: Snapshot, deployment: Deployment) -> bool:
     part = part_of(snapshot, *key)
     if part is None or not part.is_held:
         return False
+    if (deployment.job_create_index, deployment.job_version) < (part.job_create_index, part.job_version):
+        return True  # a newer rollout has started, and the scheduler has yet to cancel the deployment
     since = range(part.job_version, deployment.job_version)
     if any(job.stable and job.version in since for job in snapshot.job_versions(*key)):
         return False

@@ -20,6 +20,10 @@ def test_a_job_behind_a_reservation_stays_blocked() -> None:
     assert REGIONS.violation_of(REGIONS.draw(60)) is None
 
 
+def test_a_newer_rollout_does_not_release_a_blocked_deployment() -> None:
+    assert REGIONS.violation_of(REGIONS.draw(501846532)) is None
+
+
 @pytest.mark.parametrize("seed", [1229, 1625, 1944], ids=["runs again", "runs elsewhere", "stopped while waiting"])
 def test_a_second_submission_may_cross_a_stop(seed: int) -> None:
     assert REGIONS.violation_of(REGIONS.draw(seed)) is None
