@@ -24,6 +24,10 @@ def test_a_newer_rollout_does_not_release_a_blocked_deployment() -> None:
     assert REGIONS.violation_of(REGIONS.draw(501846532)) is None
 
 
+def test_an_automatic_revert_may_use_a_staged_jobs_version_number() -> None:
+    assert REGIONS.violation_of(REGIONS.draw(519977749)) is None
+
+
 @pytest.mark.parametrize("seed", [1229, 1625, 1944], ids=["runs again", "runs elsewhere", "stopped while waiting"])
 def test_a_second_submission_may_cross_a_stop(seed: int) -> None:
     assert REGIONS.violation_of(REGIONS.draw(seed)) is None

@@ -122,7 +122,7 @@ class Checkers:
             self._check_failure(rollout, fails)
             return
         found = {name: job and (job.meta.get("submission"), job.version, job.stable) for name, job in jobs.items()}
-        if set(found.values()) != {(_submission(rollout), rollout.version, True)}:
+        if found != {name: (_submission(rollout), _version(rollout, one), True) for name, one in self._regions.items()}:
             raise Violation("one version", f"{rollout.job_id} is {rollout.status} ({rollout.description}): {found}")
 
     def _check_failure(self, rollout: RegionRollout, fails: list[bool]) -> None:
@@ -144,3 +144,12 @@ class Checkers:
 
 def _submission(rollout: RegionRollout) -> str:
     return str(documents.request_of(rollout.request).job["Meta"]["submission"])
+
+
+def _version(rollout: RegionRollout, region: Region) -> int:
+    """The rollout's version number, or the next number if an automatic revert has used it before the region's turn."""
+    earlier = region.state.deployments_by_job("default", rollout.job_id)
+    reverts = {one.job_version + 1 for one in earlier if "- rolling back" in one.status_description}
+    job = region.state.job_version("default", rollout.job_id, rollout.version)
+    is_other = job is not None and job.meta.get("submission") != _submission(rollout)
+    return rollout.version + (is_other and rollout.version in reverts)
