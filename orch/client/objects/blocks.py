@@ -3,7 +3,15 @@
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-_MODULES = ("shared", "service_blocks", "job_blocks", "health_blocks", "storage_blocks", "other_blocks")
+_MODULES = (
+    "shared",
+    "service_blocks",
+    "job_blocks",
+    "health_blocks",
+    "storage_blocks",
+    "endpoint_blocks",
+    "other_blocks",
+)
 
 if TYPE_CHECKING:
     from orch.client.objects.health_blocks import *  # noqa: F403
