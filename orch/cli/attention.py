@@ -52,7 +52,7 @@ def show_cluster(
     call: Call,
     jobs: Sequence[objects.JobListStub],
     degraded: Sequence[objects.Health],
-    sleeping: Collection[tuple[str, str]],
+    sleeping: Collection[tuple[str, str]] = (),
 ) -> None:
     """Print the state of the cluster, as far as the token may read it, and what needs attention."""
     peers, nodes = call.optional(api.get_status_peers()), call.optional(api.get_nodes())

@@ -110,7 +110,9 @@ OBSERVED: Final = {
     "tests/scheduling/test_gpu_choice.py::test_a_model_is_named_by_whole_words": "OrchTask.gpu_model",
     "tests/scheduling/test_gpu_choice.py::test_cpu_and_memory_follow_the_share_of_each_host": "OrchTask.host_share",
     "tests/ledger/test_with_ray.py::test_a_task_can_be_a_ray_driver": "OrchTask.ray_driver",
-    "tests/named_data/test_runs.py::test_a_task_without_mounts_cannot_change_the_shared_tree": "OrchTask.inputs",
+    "tests/named_data/test_unisolated.py::test_readers_share_a_read_only_mount_which_the_next_agent_removes": (
+        "OrchTask.inputs"
+    ),
     "tests/named_data/test_runs.py::test_a_gang_publishes_the_files_of_all_ranks": "OrchTask.publish",
     "tests/sdk/test_runs.py::test_a_job_file_has_the_same_settings": "OrchJob.nodes  OrchTask.outputs",
     "tests/sdk/test_runs.py"

@@ -14,6 +14,7 @@ _MODULES = (
 )
 
 if TYPE_CHECKING:
+    from orch.client.objects.endpoint_blocks import *  # noqa: F403
     from orch.client.objects.health_blocks import *  # noqa: F403
     from orch.client.objects.job_blocks import *  # noqa: F403
     from orch.client.objects.other_blocks import *  # noqa: F403
