@@ -34,12 +34,14 @@ def undone_exits(before: Snapshot, restored: Snapshot, rewound: Collection[Owner
     saved = _exits(restored)
     for key in sorted(saved.keys() | present.keys()):
         owner = key[0]
-        if stored.owner_of(restored, owner[:2]) != owner:
-            continue
         now = present.get(key, ())
         then = saved.get(key, ())
         commits = {record.index for record in now}
         is_same_start = all(record.index in commits for record in then)
+        if stored.owner_of(restored, owner[:2]) != owner:
+            if restored.level >= 5 and not is_same_start:  # a collected job keeps the exits that the snapshot has
+                result.dropped.extend(replace(record, is_history=True) for record in now if record not in then)
+            continue
         # A rank of the later start that has finished by itself does not run again.
         continues = restored.level >= 5 and owner not in rewound and all(_runs(record, restored) for record in then)
         if continues and not is_same_start:

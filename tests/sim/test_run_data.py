@@ -82,3 +82,12 @@ def test_the_invariants_hold() -> None:
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_the_checkers_find_an_injected_bug(mutant: Mutant) -> None:
     assert hunt(RUNDATA, range(200), mutant=mutant).seed is not None
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "seed",
+    [pytest.param(513922350, id="a commit follows a removal"), pytest.param(513922356, id="exits of a collected job")],
+)
+def test_what_hunts_have_found(seed: int) -> None:
+    assert RUNDATA.violation_of(RUNDATA.draw(seed)) is None

@@ -111,16 +111,18 @@ class Checkers:
         self.acknowledged = {job_id: age for job_id, age in self.acknowledged.items() if self.has_job(job_id)}
         self._undoable = {key: clock for key, clock in self._undoable.items() if clock > stored.clock(state)}
         self._needed = needed
+        voters = tuple(server.replica.core.status().conf.voters)
+        if has_new_voters := self.voters != voters:
+            self._servers.trace(f"#{state.index} has the voters {voters}")
+            self.voters = voters
+            self.unspread.update(self._servers.bad_io.misread)
         for record in stored.records(state).values():
             if record.index == state.index and not record.job_id.startswith(OWNER_PREFIX):  # a version only copies
                 self._servers.trace(f"#{state.index} commits {record.name} of {record.job_id}")
                 keys = {(record.space, digest) for digest in digests_of(record)}
                 self.unpromised -= keys
                 self._check_durable(keys)
-        if self.voters != (voters := tuple(server.replica.core.status().conf.voters)):
-            self._servers.trace(f"#{state.index} has the voters {voters}")
-            self.voters = voters
-            self.unspread.update(self._servers.bad_io.misread)
+        if has_new_voters:
             self.check_copies()
 
     def _note_segments(self, state: Snapshot) -> None:
