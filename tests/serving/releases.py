@@ -11,10 +11,12 @@ from orch.state import stored
 from tests.support.wait import wait_until
 
 LISTENER = """
-import os, socket
+import contextlib, os, socket
 server = socket.create_server(("127.0.0.1", int(os.environ["PORT"])))
 while True:
-    server.accept()[0].close()
+    with contextlib.suppress(OSError), server.accept()[0] as caller:
+        if caller.recv(65536):
+            caller.sendall(b"HTTP/1.0 204 No Content\\r\\n\\r\\n")
 """
 SERVE = f"exec {sys.executable} -S local/listen.py"
 
