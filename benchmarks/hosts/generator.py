@@ -18,6 +18,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, final
+from unittest.mock import create_autospec
 
 import msgspec
 import psutil
@@ -37,6 +38,7 @@ from orch.agent.host.settings import AgentSettings
 from orch.agent.options import limits
 from orch.drivers.catalog import open_client
 from orch.entry import SCHEDULER_NICENESS
+from orch.interfaces import Servers
 from orch.model.codec import pack, unpack
 from orch.model.node import Node
 from orch.model.run_data import NodeCache
@@ -186,7 +188,7 @@ def fingerprint(region: str) -> Node:
             options=NODE_OPTIONS,
             **limits(NODE_OPTIONS),
         )
-        client = open_client(config, servers=None, on_updates=lambda _: None)
+        client = open_client(config, servers=create_autospec(Servers), on_updates=lambda _: None)
         try:
             return client.fingerprint()
         finally:
