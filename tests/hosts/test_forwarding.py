@@ -289,10 +289,17 @@ def test_a_shell_has_the_runs_environment_and_ends_its_job(running: Running, tmp
         script = (
             "cat note; python -c \"import os; print(os.environ['WORD'], os.environ['OMP_NUM_THREADS'])\" >out; exit 7\n"
         )
-        output = process.communicate(script, timeout=120)[0]
+        output = re.sub(r"Uploading: .*\n", "", process.communicate(script, timeout=120)[0])  # progress, if slow
     assert (process.returncode, output.splitlines()[1:]) == (7, ["uploaded"]), output
     assert (tmp_path / "out").read_text() == "it's 1\n"
     assert running.cluster.job(output.split()[2].rstrip(",")).outcome()["Status"] == "complete"
+
+
+def test_a_shell_that_leaves_a_background_process_has_its_own_exit_code(running: Running, tmp_path: Path) -> None:
+    """The process keeps the session open until the task's end kills the session."""
+    with cli(running, tmp_path, "shell") as process:
+        output = process.communicate("sleep 600 & echo last; exit 7\n", timeout=120)[0]
+    assert (process.returncode, output.splitlines()[-1]) == (7, "last"), output
 
 
 def test_a_shell_ends_at_the_time_limit_of_its_namespace(running: Running, tmp_path: Path) -> None:
@@ -308,7 +315,8 @@ def test_a_shell_whose_client_dies_ends_its_job(running: Running, tmp_path: Path
         assert process.stdin
         assert process.stdout
         print("echo here; sleep 300", file=process.stdin, flush=True)
-        started = running.cluster.job(process.stdout.readline().split()[2].rstrip(","))
+        starting = next(line for line in process.stdout if not line.startswith("Uploading: "))
+        started = running.cluster.job(starting.split()[2].rstrip(","))
         assert process.stdout.readline() == "here\n"
         process.kill()
     started.wait("complete", 60)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import math
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from threading import Thread
 from typing import TYPE_CHECKING, Final
 
@@ -14,7 +15,9 @@ from orch.cli.commands.script_run import STOPPED, name_left_files
 from orch.cli.failure import Failure
 from orch.cli.render import go_duration
 from orch.cli.run_flags import RUN_FLAGS, settings_of
+from orch.cli.websocket import WebSocket
 from orch.client import api
+from orch.client.request import at
 from orch.lang.durations import parse_duration
 from orch.model.errors import OrchError
 from orch.model.run_data import SHELL_KEY
@@ -25,15 +28,23 @@ if TYPE_CHECKING:
 
 TIME_LIMIT: Final = "4h"
 READY: Final = "the shell is ready"
+EXITED: Final = "the shell has exited with "
 HOLD: Final = (
     'd=$NOMAD_SECRETS_DIR; rm -f "$d/shell.open"; { export -p; echo \'cd "$NOMAD_TASK_DIR/code"\'; } > "$d/shell.env"; '
-    f'mkfifo "$d/shell.open" && echo {READY} && exec cat "$d/shell.open"'
+    f'mkfifo "$d/shell.open" || exit; echo {READY}; read -r code < "$d/shell.open" || exit 0; echo {EXITED}$code; '
+    'n=0; while [ -p "$d/shell.open" ] && [ $((n += 1)) -le 50 ]; do sleep 0.1 2>/dev/null || sleep 1; done'
 )
-"""The run's command. It exits when the session closes the FIFO, so a client that dies leaves no GPU held."""
+"""The run's command. A session that dies closes the FIFO, so a client that dies leaves no GPU held.
+
+A task's end kills its sessions. So after the shell's own exit the command logs the exit code, and waits about 5 s for
+`RELEASE`, which the client sends when it has the last output. A background process can keep the session open for longer.
+"""
 ATTACH: Final = (
     'd=$NOMAD_SECRETS_DIR; until [ -p "$d/shell.open" ]; do sleep 1; done; . "$d/shell.env"; exec 9> "$d/shell.open"; '
-    'TERM=$1 "$(command -v bash || command -v sh)" 9>&-; exit $?'
+    'TERM=$1 "$(command -v bash || command -v sh)" 9>&-; code=$?; echo $code >&9; exit $code'
 )
+RELEASE: Final = 'rm -f "$NOMAD_SECRETS_DIR/shell.open"'
+KILLED: Final = 137
 STORE_SECONDS: Final = 600.0
 """How long the node may take to store the outputs."""
 _EXIT_RULES: Final = ("fail-on-exit-code", "requeue-on-exit-code")
@@ -119,7 +130,22 @@ def _attach(call: Call, job: JobHandle) -> int:
         raise Failure(f"The shell did not start: see `{call.program} job status {job.id}`")
     first = next(one for one in job.allocations() if one["Name"].endswith("[0]"))
     session = {"task": "main", "command": ["sh", "-c", ATTACH, "sh", call.environment.get("TERM") or "dumb"]}
-    return run_in(call, first["ID"], session, True, has_terminal(), "~")
+    code = run_in(call, first["ID"], session, True, has_terminal(), "~")
+    _release(call, first["ID"])
+    if code == KILLED:
+        with suppress(OrchError):
+            return next((int(line.partition(EXITED)[2]) for line in job.logs() if EXITED in line), code)
+    return code
+
+
+def _release(call: Call, alloc_id: str) -> None:
+    """Let the run's command exit. The task may have ended already, as at its time limit."""
+    where = at("client", "allocation", alloc_id, "exec")
+    release = json.dumps(["sh", "-c", RELEASE])
+    with suppress(OrchError, OSError), closing(WebSocket(call.client, where, task="main", command=release)) as socket:
+        for message in socket.messages():
+            if message.get("exited"):
+                return
 
 
 def _end(call: Call, job: JobHandle) -> str:
