@@ -87,7 +87,11 @@ def test_the_checkers_find_an_injected_bug(mutant: Mutant) -> None:
 @pytest.mark.extended
 @pytest.mark.parametrize(
     "seed",
-    [pytest.param(513922350, id="a commit follows a removal"), pytest.param(513922356, id="exits of a collected job")],
+    [
+        pytest.param(513922350, id="a commit follows a removal"),
+        pytest.param(513922356, id="exits of a collected job"),
+        pytest.param(513922346, id="a stale server writes a deleted object"),
+    ],
 )
 def test_what_hunts_have_found(seed: int) -> None:
     assert RUNDATA.violation_of(RUNDATA.draw(seed)) is None

@@ -99,6 +99,8 @@ class Copies:
 
     async def put(self, key: ChunkKey, data: bytes) -> None:
         """Store a reserved chunk durably. Raises: ChunksMissing, BadRequest, SystemFailure."""
+        if self.has_bucket:  # a stale state may name a deleted object, and only the disks' orphans are deleted
+            await self._host.read_barrier()
         chunk = await self.find(key)
         if chunk is None:
             raise ChunksMissing(f"chunk {key[1].hex()[:16]} is not reserved: send the data again")

@@ -1,14 +1,16 @@
-"""The removal of an unreachable server that has the only copy of a chunk."""
+"""The removal of a server that has the only copy of a chunk, or that still gets requests."""
 
 import asyncio
+from functools import partial
 
 import pytest
 
 from orch.cli.main import main
-from orch.model.errors import Conflict, CopiesPending, DataLost, SystemFailure
+from orch.model.errors import Conflict, CopiesPending, DataLost, NoLeader, SystemFailure
 from orch.raft.messages import Change, ChangeKind
+from orch.state import stored
 from orch.watch.autopilot import Autopilot
-from tests.rundata.store.world import MIB, files_of, noise
+from tests.rundata.store.world import DAY, MIB, files_of, noise, world_of
 from tests.support.wait import wait_until
 
 FILES = {"weights": noise(MIB)}
@@ -117,3 +119,24 @@ def test_a_non_voter_keeps_its_place_until_its_last_copy_has_moved(three, monkey
     three.rounds()
     assert remove(three) == 0
     assert read(three) == FILES
+
+
+def test_a_removed_server_does_not_write_a_deleted_object_again(tmp_path, monkeypatch):
+    bucket = tmp_path / "bucket"
+    bucket.mkdir()
+    with world_of(tmp_path, 3, {"run_data.url": str(bucket)}) as world:
+        world.register()
+        world.store(FILES)
+        chunk = max(world.cluster.read(stored.chunks).values(), key=lambda chunk: chunk.size)
+        path = bucket / chunk.name
+        data = path.read_bytes()
+        removed = world.parts.servers[3]
+        world.do(removed.replica.read_barrier())
+        assert remove(world) == 0
+        world.purge()
+        wait_until(lambda: world.do(world.parts.server.run_data.upkeep.round(DAY)) or not path.exists())
+
+        monkeypatch.setattr(removed.replica, "read_barrier", partial(removed.replica.read_barrier, timeout=0.1))
+        with pytest.raises(NoLeader):
+            world.do(removed.run_data.copies.put(chunk.key, data))
+        assert not path.exists()
