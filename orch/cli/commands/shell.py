@@ -37,7 +37,7 @@ HOLD: Final = (
 """The run's command. A session that dies closes the FIFO, so a client that dies leaves no GPU held.
 
 A task's end kills its sessions. So after the shell's own exit the command logs the exit code, and waits about 5 s for
-`RELEASE`, which the client sends when it has the last output. A background process can keep the session open for longer.
+`RELEASE`, which the client sends when it has the last output. A background process can hold the session open.
 """
 ATTACH: Final = (
     'd=$NOMAD_SECRETS_DIR; until [ -p "$d/shell.open" ]; do sleep 1; done; . "$d/shell.env"; exec 9> "$d/shell.open"; '
