@@ -8,7 +8,8 @@ is a service of one allocation. A kind's capacity is what clients that wait for 
 runs. `both` sends each kind at half of its rate. Fifty clients send to all servers, and give up after 10 s.
 
 Goodput is that of a run's second half, as a share of the capacity. Another team writes a variable and renews a lock
-twice a second. With `--retries`, each load also runs with clients that retry. Each figure is one JSON line.
+twice a second. With `--retries`, each load also runs with clients that retry, until the run's end. Each figure is one
+JSON line.
 """
 
 from __future__ import annotations

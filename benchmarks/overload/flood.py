@@ -10,6 +10,7 @@ import uuid
 from collections import Counter, defaultdict
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count
 from typing import Any, Final, final
 
@@ -121,7 +122,7 @@ class Flood:
 
     async def _request(self, kind: str, number: int, retries: bool) -> None:
         user = self._users[number % USERS]
-        send = user.send_with_retries if retries else user.send
+        send = partial(user.send_with_retries, until=self._end) if retries else user.send
         status = await send(self._servers[number % len(self._servers)], REQUESTS[kind]())
         self._outcome.statuses[status] += 1
         if status == OK and self._half < time.monotonic() <= self._end:

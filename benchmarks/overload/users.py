@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections import defaultdict
 from typing import Final, NamedTuple, cast, final
@@ -105,9 +106,9 @@ class User:
                 connection.transport.abort()
         return status
 
-    async def send_with_retries(self, server: Address, request: Request) -> int:
+    async def send_with_retries(self, server: Address, request: Request, *, until: float = math.inf) -> int:
         """The last status. The pauses and the budget are the SDK's, which this client applies to every failure."""
-        until = time.monotonic() + RETRY_SECONDS
+        until = min(until, time.monotonic() + RETRY_SECONDS)
         retries = 0
         while (status := await self.send(server, request)) != OK:
             if (pause := self._budget.pause(retries, None, until=until)) is None:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
+from orch.actors.consensus.read_lease import ReadLease
 from orch.actors.messages import ClaimVolume
 from orch.actors.protocols import to_server
 from orch.api.endpoints import volumes
 from orch.api.server import callers, lists
+from orch.api.server.freshness import Freshness
 from orch.api.server.routes import ROUTES
 from orch.client import overload
 from orch.client.async_client import AsyncClient
@@ -104,6 +107,37 @@ async def test_only_a_read_that_takes_long_needs_a_seat_for_lists(tmp_path, shor
         assert len(await api.ok("GET", "/v1/vars")) == 1
         async with taken(api.cluster.server, WorkClass.LIST):
             assert len(await api.ok("GET", "/v1/vars")) == 1, "the list was short the last time"
+
+
+async def test_a_rejected_list_costs_no_read_barrier(tmp_path, short_deadlines, monkeypatch):
+    monkeypatch.setattr(callers, "LIST_SECONDS", 0.0)
+    async with secured(tmp_path) as api:
+        await api.ok("GET", "/v1/vars?consistent")
+        catch_up = create_autospec(Freshness.catch_up, side_effect=Freshness.catch_up)
+        monkeypatch.setattr(Freshness, "catch_up", catch_up)
+        async with taken(api.cluster.server, WorkClass.LIST):
+            assert (await api.raw("GET", "/v1/vars?consistent"))[0] == 429
+        assert catch_up.call_count == 0
+        await api.ok("GET", "/v1/vars?consistent")
+        assert catch_up.call_count == 1
+
+
+async def test_a_read_barrier_serves_only_the_requests_that_arrived_before_it_began():
+    clock = asyncio.get_running_loop().time
+    arrivals = []
+
+    async def read_barrier(timeout):
+        arrivals.append(clock())
+
+    follower = Mock(is_leader=False, read_barrier=read_barrier)
+    lease = ReadLease(follower)
+    queued = clock() - 1
+    await lease.confirm(since=queued)
+    await lease.confirm(since=queued)
+    [during_barrier] = arrivals
+    await lease.confirm(since=during_barrier)
+    await lease.confirm()
+    assert len(arrivals) == 3
 
 
 async def test_a_blocking_query_waits_without_a_seat(tmp_path):

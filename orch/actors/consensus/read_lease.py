@@ -8,6 +8,7 @@ covers the reads of the next `LEASE_TICKS`, during which the followers that conf
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import Final
 
 from orch.actors.consensus.replica import READ_SECONDS, Replica
@@ -23,14 +24,22 @@ class ReadLease:
         self._replica = replica
         self._term = 0
         self._until = 0.0
+        self._confirmed = -math.inf
+        """When the newest successful check began."""
 
-    async def confirm(self, timeout: float = READ_SECONDS) -> None:
-        """Return once the state has every write that was acknowledged before this call. Raises: NoLeader."""
+    async def confirm(self, timeout: float = READ_SECONDS, *, since: float = math.inf) -> None:
+        """Return once the state has every write that was acknowledged before this call. Raises: NoLeader.
+
+        A request that has waited needs only the writes from before its arrival, `since`, so a queue shares its checks.
+        """
+        if since < self._confirmed:
+            return
         clock = asyncio.get_running_loop().time
         began, term = clock(), self._leading_term()
         if term and ((term == self._term and began < self._until) or self._needs_no_quorum()):
             return
         await self._replica.read_barrier(timeout)
+        self._confirmed = max(self._confirmed, began)
         if term and term == self._leading_term():
             self._term, self._until = term, began + LEASE_TICKS * self._replica.tick_seconds
 

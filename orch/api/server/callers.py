@@ -48,6 +48,8 @@ LIST_SECONDS: Final = 0.003
 LIST_GAP: Final = 0.001
 """Seconds between two slices of lists while callers compete. A loop that never sleeps keeps the interpreter lock from
 Ray's threads, and so delays every message."""
+LIST_GAPS: Final = 4
+"""A gap that other work has filled is followed by another gap, up to this many: lists come last, but never starve."""
 KNOWN_LISTS: Final = 1024
 FREE_BYTES: Final = 16 << 10
 """Bytes of each body that are not counted, so that small requests work while large bodies have used up the memory."""
@@ -209,12 +211,15 @@ class Visit:
             self._seat.leave()
             self._seat = None
 
+    def was_list(self, key: Hashable) -> bool:
+        """Whether this read was a long list when it was last served."""
+        return hash((self.namespace, key)) in self.caller.callers.lists
+
     async def begin_read(self, key: Hashable) -> None:
         """A read that was a long list the last time waits for a seat before it costs anything. Raises: Overloaded."""
-        key = hash((self.namespace, key))
-        if key in self.caller.callers.lists:
+        if self.was_list(key):
             await self.enter(WorkClass.LIST)
-        self._read = key
+        self._read = hash((self.namespace, key))
         self._seconds = 0.0
 
     async def become_list(self) -> None:
@@ -316,4 +321,12 @@ async def rest() -> None:
     await visit.caller.turn()
     if visit.work is WorkClass.LIST and visit.caller.callers.are_competing:
         async with visit.caller.callers.list_turn:
-            await asyncio.sleep(LIST_GAP)
+            await _give_way()
+
+
+async def _give_way() -> None:
+    for _ in range(LIST_GAPS):
+        before = time.process_time()  # with Ray's threads
+        await asyncio.sleep(LIST_GAP)
+        if time.process_time() - before < LIST_GAP / 2:
+            return

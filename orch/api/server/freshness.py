@@ -7,7 +7,7 @@ a follower that rejects a new token, accepts a deleted token, or does not find a
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from orch.acl.principals import is_on
 from orch.actors.consensus.read_lease import ReadLease
@@ -25,6 +25,13 @@ TRY_SECONDS: Final = 2.0
 """How long a request that needs no quorum waits for the leader: the longest default election timeout."""
 
 
+class Arrival(NamedTuple):
+    """The event loop's time and the state's index when a request arrived, before any wait for a seat."""
+
+    time: float
+    index: int
+
+
 @final
 class Freshness:
     """One server's rule for how current its state must be for each request."""
@@ -34,13 +41,13 @@ class Freshness:
         self._lease = ReadLease(server.replica)
         self._has_acl = is_on(server.settings)
 
-    async def catch_up(self, route: Route, query: Query) -> None:
+    async def catch_up(self, route: Route, query: Query, *, arrived: float) -> None:
         """Wait for the writes that were acknowledged before the request. Raises: NoLeader, BadRequest."""
         if route.kind == "read":
             if "consistent" in query.values:
                 await self._server.replica.read_barrier()
             elif not query.is_stale_allowed:
-                await self._lease.confirm()
+                await self._lease.confirm(since=arrived)
         elif "lock-renew" in query.values:  # a deposed leader would renew a lock that another client has acquired
             await self._server.replica.read_barrier()
         elif self._can_skip(route, query):
@@ -48,7 +55,7 @@ class Freshness:
         elif query.method == "GET" or route.path.startswith(NEEDS_NO_QUORUM):
             await self.try_to_catch_up()
         else:
-            await self._lease.confirm()
+            await self._lease.confirm(since=arrived)
 
     async def try_to_catch_up(self) -> None:
         """Catch up if a leader responds soon."""

@@ -36,7 +36,7 @@ from orch.api.server.connection_limits import (
 )
 from orch.api.server.cors import allow, check_site, is_preflight, is_shared, share
 from orch.api.server.error_log import log_bug
-from orch.api.server.freshness import Freshness
+from orch.api.server.freshness import Arrival, Freshness
 from orch.api.server.gateway import Gateway
 from orch.api.server.grpc_relay import Relays
 from orch.api.server.history import with_history
@@ -46,7 +46,7 @@ from orch.api.server.owners import namespace_of
 from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import Query
 from orch.api.server.request_body import LONG, MAX_BODY, MAX_PUBLIC_BODY, HalfRead, decoded, read_bytes, read_short
-from orch.api.server.results import call_response, serve_read
+from orch.api.server.results import call_response, serve_read, work_of
 from orch.api.server.router import Place, Router
 from orch.api.server.routes import IGNORES_METHOD, ROUTES, ApiResponse, Route
 from orch.api.server.tls import files_of
@@ -203,6 +203,7 @@ async def _dispatch(
         return allow(request)
     check_site(request, is_guarded=authorizer is not None, is_local=server.settings["http_host"] in LOOPBACK)
     visit = callers.current.get()
+    arrival = Arrival(asyncio.get_running_loop().time(), server.replica.store.index)
     await visit.caller.turn()
     literal = find_literally(router, request)
     place = literal or router.find(path)
@@ -224,10 +225,10 @@ async def _dispatch(
     visit.route, query = route.path, make_query(server, request, method, place)
     if (entry := audit.current.get()) is not None:
         query = entry.begin(route, query)
-    work = route.work if isinstance(route.work, WorkClass) else route.work(query)
+    work = work_of(route, request, query)
     if request.content.is_eof():  # a client that is still sending must not hold a seat
         await visit.enter(work)
-    query = await _caught_up(server, authorizer, route, request, query)
+    query = await _caught_up(server, authorizer, route, request, query, arrival=arrival)
     key = request.headers.get(KEY_HEADER)
     names.set(Names(key, query.token) if key else None)
     if (origin := origin_of(request)).is_server:
@@ -258,17 +259,17 @@ async def _named_region(server: Server, request: web.Request) -> str:
 
 
 async def _caught_up(
-    server: Server, authorizer: Authorizer | None, route: Route, request: web.Request, query: Query
+    server: Server, authorizer: Authorizer | None, route: Route, request: web.Request, query: Query, *, arrival: Arrival
 ) -> Query:
     """Bring the state up to date, and look again for a token or an ID that was unknown. Raises: NoLeader."""
-    index, visit = server.replica.store.index, callers.current.get()
+    visit = callers.current.get()
     try:
-        await request.app[FRESHNESS].catch_up(route, query)
+        await request.app[FRESHNESS].catch_up(route, query, arrived=arrival.time)
     except NoLeader:
         if not server.regions.peers():
             raise
         return replace(query, lacks_leader=True)
-    if server.replica.store.index == index:
+    if server.replica.store.index == arrival.index:
         return query
     if visit.caller.is_anonymous:
         visit.caller = _caller_of(authorizer, request)

@@ -23,13 +23,24 @@ from orch.model.work import WorkClass
 from orch.platform.jitter import JITTER
 
 
+def work_of(route: Route, request: web.Request, query: Query) -> WorkClass:
+    """A request's class. A known list waits as a list from the start, so its rejection costs no read barrier."""
+    work = route.work if isinstance(route.work, WorkClass) else route.work(query)
+    may_be_list = work is WorkClass.READ and route.kind == "read" and "index" not in query.values
+    return WorkClass.LIST if may_be_list and callers.current.get().was_list(_read_key(request, query)) else work
+
+
+def _read_key(request: web.Request, query: Query) -> tuple[str, ...]:
+    return request.path, *sorted(query.values.keys() - {"index", "wait"})
+
+
 async def serve_read(
     server: Server, queries: BlockingQueries, route: Route, request: web.Request, query: Query
 ) -> web.StreamResponse:
     """The response to a read. Raises: the handler's error, Overloaded."""
     visit = callers.current.get()
-    begin = partial(visit.begin_read, (request.path, *sorted(query.values.keys() - {"index", "wait"})))
-    is_measured = visit.work is WorkClass.READ
+    begin = partial(visit.begin_read, _read_key(request, query))
+    is_measured = visit.work in (WorkClass.READ, WorkClass.LIST)
     if is_measured and not query.min_index:
         await begin()
     if query.min_index:  # one change may wake thousands of watchers, and none of them sends more before its response
