@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from benchmarks.clusters import CLIENTS, poll
@@ -47,17 +47,22 @@ def join(fleet: Fleet) -> None:
 def idle(fleet: Fleet) -> None:
     """Hosts without tasks: heartbeats, cache reports and discovery."""
     seconds = fleet.wanted.idle_seconds or fleet.wanted.seconds
-    before = _node_indexes(fleet)
-    with fleet.metered("idle", seconds=seconds):
+    with _counting_expiries(fleet, "idle"), fleet.metered("idle", seconds=seconds):
         pause(seconds, "idle")
     for role in ("leader", "central"):
         added = fleet.figures[f"idle.cpu.{role}"] - fleet.figures[f"empty.cpu.{role}"]
         hosts = fleet.size.hosts if role == "central" else max(fleet.hosts.values())
         fleet.report(f"idle.each_host.{role}", added / hosts * 1e6, "us/s", seconds=seconds)
-    expired = _node_indexes(fleet).items() - before.items()  # nothing else writes the record of an idle node
-    fleet.report("idle.false_expiries", len(expired), "hosts", seconds=seconds)
     counts = fleet.counts()
     fleet.report("idle.ray_calls_for_each_poll", counts["ray calls"] / counts["polls"], "calls")
+
+
+@contextmanager
+def _counting_expiries(fleet: Fleet, name: str) -> Iterator[None]:
+    """Nothing but a change of status writes the record of a hollow node."""
+    before = _node_indexes(fleet)
+    yield
+    fleet.report(f"{name}.false_expiries", len(_node_indexes(fleet).items() - before.items()), "hosts")
 
 
 def _node_indexes(fleet: Fleet) -> dict[str, int]:
@@ -68,6 +73,11 @@ def _node_indexes(fleet: Fleet) -> dict[str, int]:
 
 def busy(fleet: Fleet) -> None:
     """A steady rate of short batch tasks, until the servers have stored their logs."""
+    with _counting_expiries(fleet, "busy"):
+        _run_batch_tasks(fleet)
+
+
+def _run_batch_tasks(fleet: Fleet) -> None:
     wanted = fleet.wanted
     rate = wanted.rate / wanted.slow
     total = max(round(rate * wanted.seconds / JOB_SIZE), 1)
@@ -141,7 +151,7 @@ def templates(fleet: Fleet) -> None:
 
 
 def _run_everywhere(fleet: Fleet, name: str, document: jobs.Document) -> None:
-    with fleet.metered(name):
+    with _counting_expiries(fleet, name), fleet.metered(name):
         began = time.monotonic()
         for region in fleet.regions:
             fleet.submit(region, document)
