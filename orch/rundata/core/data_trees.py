@@ -23,7 +23,7 @@ def subtree(manifest: Manifest, root: bytes) -> Manifest:
     def moved(entries: Iterable[Entry]) -> Iterator[Entry]:
         for entry in entries_below(entries, [root]):
             if entry.path != top:
-                yield replace(entry, path=entry.path[len(top) + 1 :])
+                yield replace(entry, path=entry.path.removeprefix(top + b"/"))
 
     def relinked(entries: Iterable[Entry]) -> Iterator[Entry]:
         for entry in entries_below(entries, [root]):
