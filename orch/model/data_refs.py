@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Iterator
+from posixpath import normpath
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from orch.model.errors import BadRequest
@@ -159,6 +160,15 @@ def inputs_of(task: Task) -> list[Input]:
 
 def published_by(task: Task) -> list[Publish]:
     return [] if task.orch is None else list(map(Publish.parse, task.orch.publish))
+
+
+def stored_paths(task: Task) -> list[str]:
+    """The checkpoint, the outputs and the published paths, which the task's generations hold. Items have their own."""
+    if task.orch is None:
+        return []
+    published = (text.partition(":")[2] for text in task.orch.publish)  # validation passes malformed entries too
+    own = (path for path in published if not normpath(path).startswith(ITEMS))
+    return list(filter(None, (task.orch.checkpoint, *task.orch.outputs, *own)))
 
 
 def tasks_of(job: Job) -> Iterator[Task]:

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from orch.client import api, objects
 from orch.client.sync_client import Client
+from orch.model.data_refs import Publish
 from orch.model.errors import DataLost, Forbidden, NotFound, OrchError
 from orch.model.generations import by_slot, find_generation, warning_of, with_same_files
 from orch.model.stored import Generation, JobKey, Part
@@ -270,10 +271,12 @@ def _is_same_work(manifest: Manifest, earlier: objects.Job, present: objects.Job
     def works(job: objects.Job) -> Iterator[object]:
         for task in (task for group in job["TaskGroups"] for task in group["Tasks"]):
             options = task.get("Orch") or {}
-            paths = (*(options.get("Outputs") or ()), options.get("Checkpoint") or "")
+            published = (Publish.parse(text).path for text in options.get("Publish") or ())
+            paths = (*(options.get("Outputs") or ()), *published, options.get("Checkpoint") or "")
             if {os.fsencode(posixpath.normpath(path)) for path in paths} & {*manifest.outputs, manifest.checkpoint}:
                 yield (
                     job["Meta"],
+                    options.get("Inputs") or [],
                     [task.get(key) for key in ("Name", "Config", "Env", "Meta", "Templates", "Artifacts")],
                 )
 

@@ -231,7 +231,8 @@ class RunOptions:
         if self.job.get("regions"):
             raise BadRequest("a checkpoint is stored in one region, so resume cannot be combined with regions")
         wanted = self.settings.get("generation") or ""
-        client, start = find_start(client, (namespace, self._earlier_id), kept.get("outputs", ()), wanted)
+        outputs = [*kept.get("outputs", ()), *(f"{CODE}/{one.path}" for one in self._data.published)]
+        client, start = find_start(client, (namespace, self._earlier_id), outputs, wanted)
         if start.note:
             log.warning("%s", start.note)
         if self.settings.get("checkpoint") is None and start.checkpoint.startswith(f"{CODE}/"):

@@ -8,13 +8,13 @@ from contextlib import suppress
 from pathlib import Path
 from stat import S_ISREG
 
+from orch.model.data_refs import stored_paths
 from orch.runtime.context import TaskContext
 
 
 def files_mark(context: TaskContext) -> int:
-    """A number that changes with every write to the task's checkpoint or outputs."""
-    options = context.task.orch
-    found = _statuses(context, (options.checkpoint, *options.outputs) if options is not None else ())
+    """A number that changes with every write to the task's checkpoint, outputs or published paths."""
+    found = _statuses(context, stored_paths(context.task))
     return sum(hash((one.st_ino, one.st_size, one.st_mtime_ns, one.st_ctime_ns)) for one in found)
 
 

@@ -12,6 +12,7 @@ from orch.model.alloc import Allocation
 from orch.model.calls import ITEM_OUTPUTS_KEY
 from orch.model.command import Command, JobDeregister, NamespaceDelete
 from orch.model.command_history import HistoryUpdate, ResultKeep
+from orch.model.data_refs import stored_paths, tasks_of
 from orch.model.errors import NotFound
 from orch.model.history import StoredSubmission
 from orch.model.job import BATCH, DEAD, SYSBATCH, Job
@@ -212,9 +213,8 @@ def has_checkpoint(job: Job) -> bool:
 
 
 def has_generations(job: Job) -> bool:
-    """Whether a task of the job names a checkpoint or outputs."""
-    tasks = (task for group in job.task_groups for task in group.tasks)
-    return has_checkpoint(job) or any(task.orch and task.orch.outputs for task in tasks)
+    """Whether a task of the job names a checkpoint, outputs or a path to publish."""
+    return any(map(stored_paths, tasks_of(job)))
 
 
 def has_unrecorded_result(state: Snapshot, job: Job) -> bool:

@@ -154,7 +154,8 @@ class Restore:
         if in_slot and not any(own) and self._earlier is None:
             self._notices.tell(
                 f"The task starts without the checkpoint and outputs of version {parts_of(in_slot[0])[0].job_version}, "
-                "which has another config, env, meta, template or artifact. Reverting to that version restores them"
+                "which has another config, env, meta, input, template or artifact. "
+                "Reverting to that version restores them"
             )
         return list(filter(None, own))
 

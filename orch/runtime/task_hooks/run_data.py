@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from orch.lifecycle import events
 from orch.lifecycle.restart import ExitResult
+from orch.model.data_refs import stored_paths
 from orch.model.errors import BadRequest, DataLost, OrchError
 from orch.model.job import SYSTEM
 from orch.model.run_data import INPUT_KEY
@@ -193,8 +194,7 @@ class RunDataHook(TaskHook):
     @property
     def works_at_exit(self) -> bool:
         """Whether the task has a checkpoint or outputs."""
-        options = self.context.task.orch
-        return options is not None and bool(options.checkpoint or options.outputs or published_paths(self.context.task))
+        return bool(stored_paths(self.context.task))
 
     def exited(self, result: ExitResult, *, was_stopped: bool) -> ExitResult:
         """A task that succeeded fails if its outputs are missing or cannot be stored."""

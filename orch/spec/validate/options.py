@@ -9,6 +9,7 @@ from typing import Final
 
 from orch.lang.quoting import quoted
 from orch.model.arrays import has_items
+from orch.model.data_refs import stored_paths, tasks_of
 from orch.model.job import BATCH, SERVICE, Job, JobOptions, Task
 from orch.model.stalls import watched_tasks
 from orch.model.values import SECOND
@@ -133,8 +134,7 @@ def _check_gang(job: Job, options: JobOptions, *, into: Faults) -> None:
             "Orch.GangWithin",
             'Write it as in a constraint, such as "${meta.rack}" or "${node.datacenter}".',
         )
-    tasks = (task.orch for group in job.task_groups for task in group.tasks if task.orch)
-    if options.restore_own_files and not (options.gang and any(task.checkpoint or task.outputs for task in tasks)):
+    if options.restore_own_files and not (options.gang and any(map(stored_paths, tasks_of(job)))):
         advice = "A run becomes a gang with -nodes, and gets a checkpoint with -checkpoint."
         into.add("restore_own_files needs a gang with a checkpoint or outputs", "Orch.RestoreOwnFiles", advice)
     if options.gang and options.max_parallel and job.parameterized_job is None:
