@@ -19,7 +19,7 @@ from orch.model.command import Command, JobRegister
 from orch.model.data_refs import DataRef, OutputRef, published_by, sources_of, tasks_of
 from orch.model.errors import Conflict, NotFound, UserError, short_list
 from orch.model.holds import JobHold
-from orch.model.job import DEAD, Job
+from orch.model.job import DEAD, RUNNING, Job
 from orch.model.named_data import (
     NAMES_FROM_LEVEL,
     DataName,
@@ -41,6 +41,7 @@ from orch.state import input_pins, named_data, stored
 from orch.state.apply_holds import write_hold
 from orch.state.apply_stored import copy_record, drop_records
 from orch.state.holds import failure_of
+from orch.state.job_history import collected_job
 from orch.state.outcome import standing_allocs
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
@@ -81,7 +82,7 @@ def delete_versions(command: DataVersionsDelete, view: Snapshot, *, into: Tables
     namespace = command.namespace
     name = named_data.find_name(view, namespace, DataRef(command.name))
     versions = [named_data.find_version(view, namespace, DataRef(name.name, number)) for number in command.numbers]
-    users = named_data.users_of(view, name)
+    users = named_data.users_of(view, name, input_pins.next_pin)
     for version in versions:
         if version.number in users:
             jobs = short_list(named_data.user_names(users[version.number], namespace))
@@ -142,14 +143,30 @@ def follow_jobs(command: Command, view: Snapshot, start: int, *, into: Tables) -
     for key, before in reversed(earlier.items()):
         job = view.job(*key)
         if job is None:
-            into.data_publications.delete(key)
             into.data_reading_jobs.delete(key)
             _set_waits(key, (), into=into)
             continue
         if (before is None or before.job_modify_index != job.job_modify_index) and not job.stop:
-            _register(job, view, is_submitted=isinstance(command, JobRegister) and not _is_launched(job), into=into)
+            is_submitted = isinstance(command, JobRegister) and not _is_launched(job) and not _keeps_inputs(before, job)
+            _register(job, view, is_submitted=is_submitted, into=into)
         if job.status == DEAD and (_publishes(job) or into.waits_by_producer.find(key)) and not failure_of(view, job):
             _succeed(job, view, into=into)
+
+
+def drop_publications(view: Snapshot, start: int, *, into: Tables) -> None:
+    """A publication lasts as long as its job's history, so a dependant learns that the job's version was deleted."""
+    if not into.data_publications.rows or view.index not in (into.jobs.modified, into.job_history.modified):
+        return
+    for table, key, before, _ in into.journal.changes[start:]:
+        if (table is into.jobs or table is into.job_history) and key[:2] in into.data_publications.rows:
+            is_namesake = table is into.jobs and before is None
+            if is_namesake or (view.job(*key[:2]) is None and collected_job(view, *key[:2]) is None):
+                into.data_publications.delete(key[:2])
+
+
+def _keeps_inputs(before: Job | None, job: Job) -> bool:
+    """As when a running job is scaled. Its inputs may no longer be shared, and the job must still be able to shrink."""
+    return before is not None and before.status == RUNNING and not before.stop and sources_of(before) == sources_of(job)
 
 
 def _is_launched(job: Job) -> bool:
@@ -232,8 +249,8 @@ def _publish(job: Job, view: Snapshot, *, into: Tables) -> str:
     """Publish all of a successful job's names, once for each run, or else return why there are no files to publish."""
     allocs = sorted(standing_allocs(view, job), key=lambda alloc: (len(alloc.name), alloc.name))
     known = named_data.publication(view, job.namespace, job.id)
-    if not allocs or (known is not None and known.job_version == allocs[0].job_version):
-        return ""
+    if not allocs or (known is not None and (is_array(job) or known.job_version == allocs[0].job_version)):
+        return ""  # scaling a complete array starts workers, but runs no item again
     run = view.job_of(allocs[0]) or job
     by_name = {
         publish.name: _candidates(run, publish.name, [one for one in allocs if one.task_group == group.name], view)

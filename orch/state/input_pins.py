@@ -67,6 +67,15 @@ def pin_inputs(state: Snapshot, job: Job) -> Pinned:
     return Pinned(_with_sources(job, pins) if pins else job, tuple(dict.fromkeys(producers)))
 
 
+def next_pin(state: Snapshot, template: Job, ref: DataRef) -> int:
+    """The number of the version that the template's next child would read; 0 if no such version exists."""
+    try:
+        pin = _pin_name(state, template, ref)
+    except (BadRequest, NotFound):
+        return 0
+    return pin.number if isinstance(pin, DataRef) else 0
+
+
 def _with_sources(job: Job, pins: Mapping[Source, Source]) -> Job:
     def pinned(task: Task) -> Task:
         if task.orch is None or not task.orch.inputs:
@@ -129,8 +138,8 @@ def _publishes(job: Job | None, name: str) -> bool:
 
 def _published(state: Snapshot, namespace: str, ancestor: _Ancestor, name: str) -> int:
     """The number of the version that the job has published last; 0 if there is none."""
-    if ancestor.job is not None:
-        row = named_data.publication(state, namespace, ancestor.job_id)
+    row = named_data.publication(state, namespace, ancestor.job_id)
+    if row is not None or ancestor.job is not None:
         return 0 if row is None else dict(row.versions).get(name, 0)
     known = named_data.names(state).get((namespace, name))
     versions = [] if known is None else named_data.versions_of(state, known)

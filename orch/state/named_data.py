@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from difflib import get_close_matches
 from operator import attrgetter
 from typing import Final
@@ -95,22 +95,28 @@ def find_version(state: Snapshot, reader: str, ref: DataRef) -> DataVersion:
     return version
 
 
-def users_of(state: Snapshot, name: DataName) -> dict[int, list[Job]]:
-    """By the number of a version, the jobs that read the version, or will."""
+def users_of(
+    state: Snapshot, name: DataName, next_pin: Callable[[Snapshot, Job, DataRef], int]
+) -> dict[int, list[Job]]:
+    """By the number of a version, the jobs that read the version, or will. See `input_pins.next_pin`."""
     users: dict[int, list[Job]] = {}
-    tags = dict(name.tags)
     for key in state.rows(READING_JOBS):
-        if (job := state.job(*key)) is None or job.status == DEAD or not is_readable(state, name, job.namespace):
+        if (job := state.job(*key)) is None or _is_finished(job) or not is_readable(state, name, job.namespace):
             continue
         refs = (source for version in _active_versions(state, job) for source in sources_of(version))
         own = (ref for ref in refs if isinstance(ref, DataRef) and ref.name == name.name)
         numbers = set()
         for ref in (ref for ref in own if (ref.namespace or job.namespace) == name.namespace):
             if ref.number or job.is_template:  # each child of a template pins the name again
-                numbers.add(ref.number or tags.get(ref.tag) or max(name.numbers, default=0))
+                numbers.add(ref.number or next_pin(state, job, ref))
         for number in sorted(numbers):
             users.setdefault(number, []).append(job)
     return users
+
+
+def _is_finished(job: Job) -> bool:
+    """A service with count 0 is dead too, but needs its inputs when it is scaled up."""
+    return job.status == DEAD and (job.stop or job.type != SERVICE or any(group.count for group in job.task_groups))
 
 
 def _active_versions(state: Snapshot, job: Job) -> Iterator[Job]:

@@ -232,6 +232,7 @@ class StateStore:
             release_starts(self._view, into=self._tables)
             account(part, into=self._tables)
             job_history.follow_purges(part, into=self._tables)
+            apply_named.drop_publications(self._view, before, into=self._tables)
             apply_stored.follow_jobs(part, self._view, before, into=self._tables)
             notifications.notify(self._view, before, into=self._tables)
             parts.append((type(part), changes[before:]))

@@ -193,6 +193,16 @@ def test_each_child_of_a_template_pins_the_name_again(log):
     assert (log.inputs("nightly"), log.inputs("nightly/dispatch-1")) == (["corpus"], ["corpus@2"])
 
 
+def test_a_template_uses_the_version_that_its_dependency_has_published(log):
+    log.register("train", publish=["model"])
+    log.run("train", "model")
+    log.register("nightly", inputs=["model"], after=["train"], ParameterizedJob={})
+    log.put("model")
+    with pytest.raises(Conflict, match="model@1 is in use by nightly"):
+        log.delete("model", 1)
+    log.delete("model", 2)
+
+
 def test_another_team_prevents_a_deletion_only_while_the_name_is_shared(log):
     log.put("corpus")
     log.apply(NamespaceUpsert(namespaces=(Namespace(name="team"),)))

@@ -37,6 +37,7 @@ from orch.rundata.core import manifest as manifests
 from orch.rundata.core.chunks import CHUNK_BYTES
 from orch.rundata.core.data_trees import tree_entries, unpacked
 from orch.state import named_data
+from orch.state.input_pins import next_pin
 from orch.state.snapshot import Snapshot
 
 LIST: Final = permissions.READ_JOB
@@ -124,7 +125,7 @@ async def show_data(server: Server, query: Query) -> Any:
     shown = named_data.versions_of(state, name)
     if ref.number or ref.tag:
         shown = [named_data.find_version(state, reader, ref)]
-    return msgspec.to_builtins(_info(state, name, reader, shown, named_data.users_of(state, name)))
+    return msgspec.to_builtins(_info(state, name, reader, shown, named_data.users_of(state, name, next_pin)))
 
 
 @call("/v1/data/lineage/{ref:.*}", methods=("GET",), needs=LIST, gives=list[DataVersionInfo])
