@@ -22,7 +22,7 @@ from orch.actors import protocols
 from orch.actors.rpc.batching import Batch, Reply
 from orch.actors.supervisor import Shell
 from orch.agent import settings
-from orch.agent.host.discovery import Status
+from orch.agent.host.status import Status
 from orch.agent.survey import Report
 from orch.model.command import CODES
 from orch.model.document import Document
@@ -31,6 +31,9 @@ from orch.model.method import Method
 from orch.model.schemas import is_record, records_in
 from orch.raft.messages import ConfChange, Entry, HardState, Message, SnapshotMeta
 from orch.state.pieces import ROWS, Head, Piece
+
+PINNED_NAMES = {"agent.host.status.Status": "agent.host.discovery.Status"}
+"""A type that has moved keeps the name that a released level's pin has."""
 
 ROOT: Final = Path(__file__).parents[1]
 PINS: Final = ROOT / "tests" / "compat" / "levels"
@@ -66,6 +69,7 @@ def sent() -> Facts:
     for kind in records_in(roots):
         if kind not in known:
             prefix = f"{kind.__module__.removeprefix('orch.')}.{kind.__name__}"
+            prefix = PINNED_NAMES.get(prefix, prefix)
             facts |= {f"{prefix}.{name}": text for name, text in _fields(kind)}
     return facts
 

@@ -13,14 +13,15 @@ from orch.agent.host import daemon, discovery
 from orch.agent.host.election import Election, Head
 from orch.agent.host.joining import Joining
 from orch.agent.host.settings import AgentSettings
+from orch.agent.host.status import runtime, versions
 
 IDLE_SECONDS: Final = 30.0
 """Between two steps of an agent whose view is unchanged. A real agent takes a step each second, and sends nothing."""
 RAY_START_SECONDS: Final = 5.0
 """Stands in for the start of a raylet."""
 
-_versions: Final = cache(discovery.versions)
-_runtime: Final = cache(discovery.runtime)
+_versions: Final = cache(versions)
+_runtime: Final = cache(runtime)
 
 
 @final

@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import Any, Final
 
 import requests
-from docker import APIClient
 from docker.errors import APIError, DockerException, NotFound
 from docker.tls import TLSConfig
 from docker.utils import version_gte
 
 from orch.drivers.container_api import CreateRequest, HostConfig
 from orch.drivers.container_cgroups import lacks_soft_limit, uses_host_systemd
+from orch.drivers.container_client import DaemonClient
 from orch.drivers.container_disk import ContainerDisk, open_disk
 from orch.drivers.container_files_limit import add_open_files, has_few_files
 from orch.drivers.container_mounts import ignored_options, pin_read_only_binds, pin_sources
@@ -29,6 +29,7 @@ from orch.drivers.container_network import driver_network, ignored_keys, with_ow
 from orch.drivers.container_options import READABLE_LOGS, ContainerPolicy, container_request
 from orch.drivers.container_schema import DOCKER, ContainerConfig
 from orch.drivers.container_session import ContainerSession
+from orch.drivers.container_stats import usage_of
 from orch.drivers.cores import Cores
 from orch.drivers.images import Images, explain, image_name
 from orch.drivers.pause import IMAGE, PROGRAM, pause_archive
@@ -47,44 +48,16 @@ from orch.runtime.fs import mounts
 from orch.runtime.run_directory import is_supervised, read_exit
 from orch.runtime.supervisor.follow import ContainerState, nanoseconds
 from orch.runtime.supervisor.messages import Container
-from orch.runtime.usage import CpuTime
 
 API_TIMEOUT: Final = 120
 PROBE_TIMEOUT: Final = 5
 MAX_CONNECTIONS: Final = 64
-RETRY_DELAYS: Final = (0.01, 0.1, 0.5)
 INSTALL_TOOLKIT: Final = "install the NVIDIA Container Toolkit on this node and restart the daemon"
 GENERATE_CDI: Final = "run `nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml` on this node"
 REMOVED: Final[ContainerState] = {"Running": False, "Pid": 0, "StartedAt": "", "FinishedAt": ""}
 """The state of a container that was removed outside orch. Its supervisor still has a record of the exit."""
 REAP_GRACE: Final = 300.0
 """Seconds after which a container of this node that no task owns is removed."""
-
-
-class DaemonClient(APIClient):
-    """Connects to the daemon directly, as image pulls and log streams do: proxy variables do not apply."""
-
-    def request(self, *arguments: Any, **options: Any) -> requests.Response:
-        self.trust_env = False  # here, because the constructor already requests the API version
-        return super().request(*arguments, **options)
-
-    def inspect_container(self, *arguments: Any, **options: Any) -> Any:
-        return _with_retries(partial(super().inspect_container, *arguments, **options))
-
-    def remove_container(self, *arguments: Any, **options: Any) -> None:
-        _with_retries(partial(super().remove_container, *arguments, **options))
-
-
-def _with_retries(request: Callable[[], Any]) -> Any:
-    """Retry a server error: podman 4.3 responds with one if the container's process exits during the request."""
-    for delay in RETRY_DELAYS:
-        try:
-            return request()
-        except APIError as error:
-            if not error.is_server_error():
-                raise
-        time.sleep(delay)
-    return request()
 
 
 class ContainerDriver(WatchedDriver):
@@ -403,28 +376,7 @@ class ContainerDriver(WatchedDriver):
                 found = self._client.stats(_container(handle), stream=False, one_shot=True)
             except requests.JSONDecodeError:  # podman sends an empty body for an exited container
                 raise DriverError("the task is not running") from None
-        cpu, memory = found.get("cpu_stats") or {}, found.get("memory_stats") or {}
-        times = cpu.get("cpu_usage") or {}
-        used = [int(times.get(key, 0)) for key in ("total_usage", "usage_in_usermode", "usage_in_kernelmode")]
-        throttling = cpu.get("throttling_data") or {}
-        details = memory.get("stats") or {}
-        now = time.time_ns()
-        percent = self._meter.percent(handle.id, CpuTime(*used), now)
-        return TaskUsage(
-            timestamp=now,
-            cpu_total_ns=used[0],
-            cpu_percent=percent.total,
-            cpu_user_percent=percent.user,
-            cpu_system_percent=percent.system,
-            memory_swap=int(details.get("swap") or 0),
-            memory_rss=int(details.get("rss") or details.get("anon") or 0),
-            memory_cache=int(details.get("cache") or details.get("file") or 0),
-            memory_usage=int(memory.get("usage", 0)),
-            memory_max=int(memory.get("max_usage", 0)),
-            throttled_periods=int(throttling.get("throttled_periods", 0)),
-            throttled_ns=int(throttling.get("throttled_time", 0)),
-            pids=int((found.get("pids_stats") or {}).get("current", 0)),
-        )
+        return usage_of(found, self._meter, handle.id)
 
     def signal(self, handle: TaskHandle, signal: str) -> None:
         _check_signal(signal)

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Final, final
 
@@ -47,6 +45,7 @@ from orch.runtime.reporter import Reporter, cannot_run, never_ran, report_of
 from orch.runtime.run_data.cache import UploadCache
 from orch.runtime.run_data.input_trees import InputTrees
 from orch.runtime.run_state import EarlierStarts, RunState, job_key, last_boot_id, remembered_by_servers, stored_allocs
+from orch.runtime.runner_table import RunnerTable
 from orch.runtime.timers import Timers
 from orch.runtime.vault.host import VaultHost
 from orch.runtime.workers import Workers, containing, fault
@@ -102,13 +101,11 @@ class Client:
         self._next_search = 0.0
         self._is_complete = False
         """Whether the servers have sent the full list of this node's allocations."""
-        self._removing: set[str] = set()
         self._contention = Contention()
         self._removers = Workers(MAX_REMOVERS, "remover")
         self._earlier_starts = EarlierStarts(start_times or {})
-        self._runners: dict[str, AllocRunner] = {}
-        self._alloc_ids_by_job: dict[tuple[str, str], set[str]] = {}
-        self._lock = threading.Lock()
+        self._table = RunnerTable(store, self._removers)
+        self._runners: Mapping[str, AllocRunner] = self._table.by_id
         self.data_dir = config.data_dir
         self.meta = NodeMeta(config.meta, store)
         self.node = Node(id=self.node_id, secret_id=self.secret_id, name=config.name)
@@ -131,10 +128,10 @@ class Client:
         self._shared = self._share(config, drivers, disabled_drivers or {}, servers, vaults, consuls or {})
         self.counters = self._shared.counters
         self.disk = self._shared.disk
-        self._collector = Collector(self._shared, self.runners, self._destroy, self._removers)
+        self._collector = Collector(self._shared, self.runners, self._table.destroy, self._removers)
         self._disconnect = DisconnectWatch(self._shared.timers)
         self.poll_wait_ms = self._disconnect.poll_wait_ms
-        self._disk_watch = DiskWatch(self._shared, self.runners, self._destroy)
+        self._disk_watch = DiskWatch(self._shared, self.runners, self._table.destroy)
 
     def _share(
         self,
@@ -209,7 +206,7 @@ class Client:
                 )
                 if last_boot != self._shared.boot_id:
                     runner.state.store()  # the next agent finds this boot as the last
-                self._track(runner)
+                self._table.track(runner)
                 self._recover(runner)
                 self._disconnect.watch(runner)
         self._database.put_later(Write("boot", "host", self._shared.boot_id))
@@ -238,11 +235,13 @@ class Client:
         removed = set(wanted.removed)
         if wanted.full:
             removed |= self._runners.keys() - {alloc.id for alloc in wanted.allocs}
-        removed = (removed & self._runners.keys()) - self._removing  # the servers repeat pending removals
-        self._removing |= removed
+        removed = (removed & self._runners.keys()) - self._table.removing  # the servers repeat pending removals
+        self._table.removing |= removed
         for alloc_id in removed:
-            pool = self._shared.workers if self._is_unfinished(alloc_id) else self._removers  # no stop waits in line
-            pool.submit(self._remove, alloc_id)
+            pool = (
+                self._shared.workers if self._table.is_unfinished(alloc_id) else self._removers
+            )  # no stop waits in line
+            pool.submit(self._table.remove, alloc_id)
         failed = 0
         # New allocations come last, since a replacement waits for its predecessor to stop.
         for alloc in sorted(wanted.allocs, key=lambda one: one.id not in self._runners):
@@ -258,9 +257,9 @@ class Client:
         self._is_complete = self._is_complete or wanted.full
         if self._is_complete and time.monotonic() >= self._next_search:
             self._next_search = time.monotonic() + ORPHAN_PERIOD
-            self._shared.workers.submit(self._remove_orphans, self._knows_task)
-            self._shared.workers.submit(self._shared.networks.remove_leftovers, self._is_unfinished)
-            self._shared.workers.submit(self.storage_volumes.remove_leftovers, self._is_unfinished)
+            self._shared.workers.submit(self._remove_orphans, self._table.knows_task)
+            self._shared.workers.submit(self._shared.networks.remove_leftovers, self._table.is_unfinished)
+            self._shared.workers.submit(self.storage_volumes.remove_leftovers, self._table.is_unfinished)
         if failed:
             raise RuntimeError(f"{failed} allocations were not updated")
 
@@ -280,10 +279,10 @@ class Client:
         """
         wanted = {alloc.id for alloc in restored.allocs if not alloc.is_terminal}
         stopped = {runner.alloc.id for runner in self.runners() if runner.alloc.is_server_terminal}
-        for alloc_id in (wanted & stopped) - self._removing:
-            self._removing.add(alloc_id)
-            self._shared.workers.submit(self._remove, alloc_id)
-        if wanted & self._removing:
+        for alloc_id in (wanted & stopped) - self._table.removing:
+            self._table.removing.add(alloc_id)
+            self._shared.workers.submit(self._table.remove, alloc_id)
+        if wanted & self._table.removing:
             return None
         fresh = wanted - self._runners.keys()
         allocs = (
@@ -293,15 +292,7 @@ class Client:
 
     def deleted_but_running(self) -> frozenset[str]:
         """The allocations that the servers have deleted, and that still hold resources."""
-        return frozenset(filter(self._is_unfinished, self._removing.copy()))
-
-    def _is_unfinished(self, alloc_id: str) -> bool:
-        runner = self._runners.get(alloc_id)
-        return runner is not None and not runner.is_finished
-
-    def _knows_task(self, task: str) -> bool:
-        """Whether a driver's task ID belongs to an allocation of this node."""
-        return task.partition(".")[0] in self._runners
+        return frozenset(filter(self._table.is_unfinished, self._table.removing.copy()))
 
     def _add(self, alloc: Allocation, job: Job | None) -> None:
         if alloc.is_terminal:
@@ -316,7 +307,7 @@ class Client:
         was_here = alloc.client_status == RUNNING or has_started  # so the node database was lost
         known = self._earlier_starts.add_to(remembered_by_servers(alloc, job) if was_here else RunState(), alloc, job)
         runner = AllocRunner(alloc, job, self._shared, known)
-        self._track(runner)
+        self._table.track(runner)
         self._disconnect.watch(runner)
         self._database.put_later(Write("job", job_key(alloc), job), Write("alloc", alloc.id, alloc))
         if known.handles:
@@ -357,48 +348,7 @@ class Client:
             raise NotFound(f"allocation {alloc_id} is not terminal on this node")
         for runner in chosen:
             runner.wait_until_finished(CLEAN_UP_TIMEOUT)
-            self._destroy(runner)
-
-    def _destroy(self, runner: AllocRunner) -> None:
-        if self._runners.get(runner.alloc.id) is not runner:  # removed meanwhile
-            return
-        runner.destroy()
-        if runner.alloc.is_client_terminal:  # otherwise its terminal status has yet to be reported
-            self._drop(runner.alloc)
-
-    def _track(self, runner: AllocRunner) -> None:
-        alloc = runner.alloc
-        with self._lock:
-            self._runners[alloc.id] = runner
-            self._alloc_ids_by_job.setdefault((alloc.namespace, alloc.job_id), set()).add(alloc.id)
-
-    def _drop(self, alloc: Allocation) -> None:
-        """Remove a destroyed allocation's runner, and the stored job with the last allocation of that job."""
-        with self._lock:  # `_add` stores the job again after it has added a runner
-            self._runners.pop(alloc.id, None)
-            others = self._alloc_ids_by_job.get((alloc.namespace, alloc.job_id), set())
-            others.discard(alloc.id)
-            if not others:
-                self._alloc_ids_by_job.pop((alloc.namespace, alloc.job_id), None)
-                self._database.put_later(Write("job", job_key(alloc), None))
-
-    def _remove(self, alloc_id: str) -> None:
-        """Stop and remove an allocation that the servers have deleted. No thread waits for the stop."""
-        with ExitStack() as at_end:
-            at_end.callback(self._removing.discard, alloc_id)
-            if (runner := self._runners.get(alloc_id)) is None:
-                return
-            runner.stop(no_delay=True)
-            if runner.is_finished:
-                runner.destroy()
-                self._drop(runner.alloc)
-            else:
-                at_end.pop_all()
-                runner.when_finished(self._remove_later)
-
-    def _remove_later(self, alloc_id: str) -> None:
-        with suppress(RuntimeError):  # the agent is shutting down, and the next agent removes the allocation
-            self._removers.submit(self._remove, alloc_id)
+            self._table.destroy(runner)
 
     def reports(self) -> tuple[Allocation, ...]:
         """The state of every allocation."""
@@ -406,7 +356,7 @@ class Client:
 
     def _report(self, alloc_id: str) -> Allocation | None:
         runner = self._runners.get(alloc_id)
-        return report_of(runner) if runner and alloc_id not in self._removing else None
+        return report_of(runner) if runner and alloc_id not in self._table.removing else None
 
     # --- user requests -------------------------------------------------------------------------------------
 

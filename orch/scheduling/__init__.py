@@ -6,10 +6,12 @@
       generic.py, system.py        one attempt: reconcile the job, record stops and updates, place the rest
         stopping.py                when a stopped allocation on an unreachable node counts as lost
         windows.py                 tries only the first empty slots of a large batch job
+        system_placing.py          a system job's allocations, each on the node of its slot
         Placing (placing.py)       the missing allocations: penalties, sticky nodes, job versions, all_at_once
           ranking/select.py        the best feasible node for one allocation
           ranking/bulk.py          the best nodes for a whole group at once
             view.py, overlay.py    the cluster as columns, and the cluster with the plan so far applied
+          new_allocs.py            the records of the placed allocations
           gpu_choice.py            whole cards before lesser GPUs, and one vendor for a gang
           extras.py                a share of the host, and a gang's RDMA adapters, once the nodes are chosen
 

@@ -13,22 +13,20 @@ from typing import Final, final
 import numpy as np
 from msgspec.structs import replace
 
-from orch.model.alloc import FAILED, PENDING, RUN, Allocation, AllocDeploymentStatus, AllocMetric, NodeScore
+from orch.model.alloc import FAILED, Allocation, AllocMetric, NodeScore
 from orch.model.bundle import EvalBundle
 from orch.model.deployment import Deployment
-from orch.model.exit_rules import REQUEUE, rule_of
 from orch.model.job import Job, TaskGroup
 from orch.model.reschedule import last_reschedule_failed
 from orch.model.slots import slots_differ
 from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission
 from orch.reconcile.changes import Placement, Replacement, Standby
-from orch.reconcile.facts import index_of
 from orch.reconcile.names import NameIndex
-from orch.reconcile.reschedule import marked, tracker_of_replacement
+from orch.reconcile.reschedule import marked
 from orch.reconcile.view import VersionKey
 from orch.scheduling.arrays import Bools
-from orch.scheduling.ask import Ask, Grant
+from orch.scheduling.ask import Ask
 from orch.scheduling.assignment.cards import Pin
 from orch.scheduling.assignment.network import Draw
 from orch.scheduling.draft import PlanDraft
@@ -39,6 +37,7 @@ from orch.scheduling.feasibility.feasible import ready_nodes
 from orch.scheduling.feasibility.volumes import volume_check
 from orch.scheduling.in_place import grant_instead_of
 from orch.scheduling.job_versions import Version, Versions
+from orch.scheduling.new_allocs import OK, NewAllocs
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.preemption.borrowed import Borrowed
 from orch.scheduling.preemption.select import Evictions, with_their_gangs
@@ -52,7 +51,6 @@ from orch.scheduling.settings import Settings, settings_for
 from orch.scheduling.view import ClusterView
 
 NO_PLACEMENT: Final = "no placement"
-OK: Final = "ok"
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +93,8 @@ class Placing:
         self.failed: dict[str, AllocMetric] = {}
         self.missing_resources: set[str] = set()
         self.preempted: Counter[str] = Counter()
-        self._now, self._alloc_ids, self._draw = now, many_ids(seed), draw_from(seed)
+        self._draw = draw_from(seed)
+        self._new = NewAllocs(bundle.eval.id, self.view, many_ids(seed), now)
         self._versions = Versions(job, deployment, admissions or {})
         self._exhausted: set[Hashable] = set()  # the `_need` of each placement that found no node
         self._full: set[Placer] = set()  # an update can fit only on the node that its predecessor leaves
@@ -108,8 +107,6 @@ class Placing:
         self._placers: dict[tuple[str, int], Placer] = {}
         self._evictions: dict[tuple[str, int], Evictions] = {}
         self._placed: set[str] = set()
-        self._models: dict[tuple[str, int], Allocation] = {}
-        self._names: dict[str, NameIndex] = {}
         self._shard = shard
         self._quota, self._borrowed = QuotaGate(bundle, draft), Borrowed(bundle, draft)
         self._done: dict[str, list[Done]] = {}
@@ -122,7 +119,7 @@ class Placing:
         standbys: Iterable[Standby] = (),
     ) -> None:
         """Place repairs, then updates, then canaries and added slots. Unused turns go to the updates on standby."""
-        self._names = dict(names)
+        self._new.names = dict(names)
         if self.job.is_gang:
             members = [(item.group, item.stop) for item in replacements] + [(item.group, None) for item in placements]
             self._quota.expect((self._placer(self.job, group).ask, leaving) for group, leaving in members)
@@ -205,7 +202,7 @@ class Placing:
             items = waiting[placed : placed + len(picks)]
             placed += len(picks)
             allocs = [
-                self._allocation(missing, version, group, row, grant, score)
+                self._new.build(missing, version, group, row, grant, score)
                 for missing, (row, _, grant), score in zip(items, picks, node_scores(placer, picks), strict=True)
             ]
             self._put(items, allocs, [row for row, _, _ in picks])
@@ -262,7 +259,7 @@ class Placing:
             self._exhausted.clear()
             self._full.clear()
         score = NodeScore(scores=choice.scores, norm_score=choice.final)
-        alloc = self._allocation(missing, version, group, choice.row, choice.grant, score)
+        alloc = self._new.build(missing, version, group, choice.row, choice.grant, score)
         if choice.victims:
             choice = replace(choice, victims=with_their_gangs(self.view, choice.victims))
             alloc = replace(alloc, preempted_allocations=tuple(victim.id for victim in choice.victims))
@@ -392,68 +389,6 @@ class Placing:
         return replace(
             metric, nodes_in_pool=candidates.count, nodes_available=candidates.by_datacenter, node_pool=job.node_pool
         )
-
-    # --- the allocation ------------------------------------------------------------------------------------
-
-    def _allocation(
-        self, missing: Placement, version: Version, group: TaskGroup, row: int, grant: Grant, score: NodeScore
-    ) -> Allocation:
-        model, node, previous = self._model(version, group), self.view.nodes[row], missing.previous
-        assert node is not None and model.metrics is not None
-        alloc = replace(
-            model,
-            id=next(self._alloc_ids),
-            name=self._name(missing),
-            node_id=node.id,
-            node_name=node.name,
-            allocated_resources=grant.resources,
-            metrics=replace(model.metrics.unpacked(), score_meta_data=(replace(score, node_id=node.id),)),
-        )
-        if missing.is_canary and version.deployment_id:
-            alloc = replace(alloc, deployment_status=AllocDeploymentStatus(canary=True))
-        if previous is None:
-            return alloc
-        tracker, is_requeue = None, missing.is_reschedule and rule_of((previous,)) == REQUEUE
-        if is_requeue:
-            tracker = previous.reschedule_tracker and replace(previous.reschedule_tracker, last_reschedule=OK)
-        elif missing.is_reschedule:
-            tracker = tracker_of_replacement(previous, group.reschedule_policy, self._now)
-        return replace(
-            alloc, previous_allocation=previous.id, reschedule_tracker=tracker, requeues=previous.requeues + is_requeue
-        )
-
-    def _model(self, version: Version, group: TaskGroup) -> Allocation:
-        """The fields that all new allocations of a group share."""
-        job = version.job
-        model = self._models.get((group.name, job.version))
-        if model is None:
-            candidates = ready_nodes(self.view, job)
-            model = self._models[(group.name, job.version)] = Allocation(
-                namespace=job.namespace,
-                eval_id=self.bundle.eval.id,
-                job_id=job.id,
-                job_version=job.version,
-                job_create_index=job.create_index,
-                task_group=group.name,
-                metrics=AllocMetric(
-                    nodes_evaluated=candidates.count,
-                    nodes_in_pool=candidates.count,
-                    nodes_available=candidates.by_datacenter,
-                    node_pool=job.node_pool,
-                ),
-                desired_status=RUN,
-                client_status=PENDING,
-                deployment_id=version.deployment_id,
-            )
-        return model
-
-    def _name(self, missing: Placement) -> str:
-        """The requested name, unless that name is a duplicate and another name is free (R-2371)."""
-        names = self._names.get(missing.group.name)
-        if names is None or missing.previous is None or missing.is_canary:  # a canary shares its slot's name
-            return missing.name
-        name, self._names[missing.group.name] = names.instead_of(missing.name, index_of(missing.previous))
-        return name
 
 
 def placer_for(

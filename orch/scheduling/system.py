@@ -7,19 +7,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import Final, final
 
-import numpy as np
 from msgspec.structs import asdict, replace
 
-from orch.model.alloc import PENDING, RUN, UNKNOWN, Allocation, AllocDeploymentStatus, AllocMetric, NodeScore
+from orch.model.alloc import RUN, UNKNOWN, Allocation
 from orch.model.bundle import EvalBundle
 from orch.model.deployment import Deployment
 from orch.model.evaluation import (
-    BLOCKED,
     NODE_UPDATE,
-    QUEUED_ALLOCS,
     ROLLING_UPDATE,
     DesiredUpdates,
     Evaluation,
@@ -36,25 +32,17 @@ from orch.reconcile.facts import health_of, lost_after
 from orch.reconcile.node import without_needless_trial
 from orch.reconcile.rollout import is_held, is_rolling
 from orch.reconcile.view import Ids, NodeReconcileInput, ids_from, tainted_nodes, version_of, versions_by_key
-from orch.scheduling.arrays import Bools
-from orch.scheduling.ask import Ask
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.draft import PlanDraft
-from orch.scheduling.draw import draw_from
-from orch.scheduling.explanation.metrics import Eligibility, failure, merged, more_failures
 from orch.scheduling.feasibility.feasible import CandidateNodes, candidate_rows, ready_nodes
-from orch.scheduling.feasibility.volumes import volume_check
 from orch.scheduling.in_place import decide_updates
-from orch.scheduling.job_versions import Version, Versions
+from orch.scheduling.job_versions import Versions
 from orch.scheduling.overlay import Overlay
-from orch.scheduling.preemption.borrowed import Borrowed
-from orch.scheduling.preemption.select import Evictions
-from orch.scheduling.quota_gate import Admission, QuotaGate
-from orch.scheduling.quota_wait import waiting_for_quota
-from orch.scheduling.ranking.select import BINPACK, Choice, Placer, Shard
-from orch.scheduling.settings import settings_for
+from orch.scheduling.quota_gate import QuotaGate
+from orch.scheduling.ranking.select import Shard
 from orch.scheduling.stopping import lose_stopped
 from orch.scheduling.system_nodes import awaits_repair, feasible_rows, is_excluded, scope_rows, slot_rows
+from orch.scheduling.system_placing import SystemPlacing
 from orch.scheduling.system_rollout import GroupProgress, deployment_for, has_run_stable, plan_canaries, roll_out
 from orch.scheduling.view import ClusterView
 
@@ -62,7 +50,6 @@ STOP_ORDER: Final = ("stop", "migrate", "")
 """By `Stop.counted_as`: unneeded, migrating and lost allocations."""
 STAGGER: Final = 30 * 10**9
 """The default delay between batches of a rolling update without a deployment (ns)."""
-PLACE_REMAINING: Final = "created to place remaining allocations"
 
 
 def attempt_system(
@@ -109,7 +96,7 @@ def attempt_system(
 
 @final
 class _Run:
-    """The state of one attempt: its placements, its failures, and the counts for annotations."""
+    """The state of one attempt: its stops, updates and repairs, and the counts for annotations."""
 
     def __init__(
         self,
@@ -138,17 +125,9 @@ class _Run:
             for name, omitted in bundle.scope.omitted.items():
                 counts[name]["ignore"] += omitted
         self.counts = {name: numbers for name, numbers in sorted(counts.items()) if numbers.total()}
-        self.queued: Counter[str] = Counter()
-        self.failed: dict[str, AllocMetric] = {}
-        self.filtered: dict[str, AllocMetric] = {}
-        self.blocked: list[Evaluation] = []
-        self.eligibility = Eligibility()
+        self.placing = SystemPlacing(bundle, job, draft, candidates, ids, seed)
         self.kept_groups = {alloc.task_group for alloc in result.ignores}
         self._ids, self._seed = ids, seed
-        self._placers: dict[tuple[str, int], tuple[Placer, Evictions]] = {}
-        self._exhausted: set[tuple[str, str]] = set()
-        self._borrowed = Borrowed(bundle, draft)
-        self._preempts = settings_for(job, self.view.config, None).preempts
 
     def write_stops(self) -> None:
         """All stops and disconnects, in the order in which it must be stored (R-321)."""
@@ -233,7 +212,7 @@ class _Run:
             if row is None or not self.view.ready[row]:
                 continue
             if not feasible[row]:
-                self._skip_node(item, row)
+                self.placing.skip_node(item, row)
                 self.counts[name]["destructive_update"] -= has_nodes
                 version = self.job if has_nodes and not is_waiting else self._version_of(alloc)
                 if not alloc.is_terminal and self._is_excluded(alloc, version):
@@ -255,7 +234,7 @@ class _Run:
         """Stop an allocation if its successor fits on the node, counting the capacity that the stop frees (R-251)."""
         if old.desired_status == RUN:
             self.draft.stop(old, because=descriptions.UPDATING)
-        is_placed = self._place(item, self.versions.current, quota, leaving=old)
+        is_placed = self.placing.place(item, self.versions.current, quota, leaving=old)
         if not is_placed:
             self.draft.take_back_stop(old.id)
         return is_placed
@@ -265,14 +244,14 @@ class _Run:
 
         Nomad leaves them as they are where there is no deployment.
         """
-        if self.deployment is not None or any(found.triggered_by == ROLLING_UPDATE for found in self.blocked):
+        if self.deployment is not None or any(found.triggered_by == ROLLING_UPDATE for found in self.placing.blocked):
             return
         pause = (group.update.stagger if group.update else 0) or self.job.update.stagger or STAGGER
         self._evaluate_after(pause, ROLLING_UPDATE)
 
     def _evaluate_after(self, pause: int, trigger: str) -> None:
         evaluation = self.bundle.eval
-        self.blocked.append(
+        self.placing.blocked.append(
             Evaluation(
                 id=self._ids(f"{trigger}/{pause}"),
                 namespace=evaluation.namespace,
@@ -300,12 +279,12 @@ class _Run:
                 self.progress[name].unfinished += 1
                 continue
             version = self.versions.of(item)
-            is_placed = self._place(item, version, quota)
+            is_placed = self.placing.place(item, version, quota)
             if not is_placed and (fallback := self.versions.fallback(item)) is not None:
-                is_placed = self._may_fall_back(item) and self._place(item, fallback, quota)
+                is_placed = self._may_fall_back(item) and self.placing.place(item, fallback, quota)
             if is_placed or item.is_downgrade:  # a slot that the release was not offered keeps the deployment open
                 self.progress[name].unfinished += 1
-            if not is_placed and (self.is_system or self._is_filtered(item, version)):
+            if not is_placed and (self.is_system or self.placing.is_filtered(item, version)):
                 self.counts[name]["place"] -= 1
         if later:
             self._evaluate_after(min(later) - self.draft.now, NODE_UPDATE)
@@ -318,150 +297,18 @@ class _Run:
             return True
         return not feasible_rows(self.view, self.job, item.group).any()
 
-    def _is_filtered(self, item: Placement, version: Version) -> bool:
-        placer, _ = self._placer(item.group, version.job)
-        return bool(placer.filter_reason(self.view.rows[item.node_id], item.name))
-
-    def _skip_node(self, item: Placement, row: int, job: Job | None = None) -> None:
-        """Record why a node is infeasible. That is reported if the group runs nowhere."""
-        placer, _ = self._placer(item.group, job or self.job)
-        if placer.filter_reason(row, item.name):
-            metric = failure(placer, (row,), Eligibility(), alloc_name=item.name, repeated=False)
-        else:  # the node is in another pool or datacenter
-            metric = AllocMetric(node_pool=self.job.node_pool)
-        self.filtered[item.group.name] = merged(self.filtered.get(item.group.name), metric)
-
-    def _place(self, item: Placement, version: Version, quota: QuotaGate, leaving: Allocation | None = None) -> bool:
-        """Place an allocation of this version on the slot's node, or record why that is impossible."""
-        job = version.job
-        placer, evictions = self._placer(item.group, job)
-        row = self.view.rows[item.node_id]
-        name = item.group.name
-        reach = self.reach if job is self.job else ready_nodes(self.view, job)
-        if not reach.rows[row] or placer.filter_reason(row, item.name):
-            self._skip_node(item, row, job)
-            return False
-        self.queued[name] += 1
-        admission = quota.choose(placer.ask, leaving, partial(self._search, placer, evictions, item.name, row))
-        if admission.choice is None:
-            self._fail(item, placer, quota, admission)
-            return False
-        node, grant, victims = admission.choice.node, admission.choice.grant, admission.choice.victims
-        deployment_id = version.deployment_id
-        alloc = Allocation(
-            id=self._ids(f"alloc/{len(self.draft.new_ids)}"),
-            namespace=self.job.namespace,
-            eval_id=self.bundle.eval.id,
-            name=item.name,
-            node_id=node.id,
-            node_name=node.name,
-            job_id=self.job.id,
-            job_version=job.version,
-            job_create_index=self.job.create_index,
-            task_group=name,
-            allocated_resources=grant.resources,
-            metrics=AllocMetric(
-                nodes_evaluated=1,
-                nodes_in_pool=self.reach.count,
-                nodes_available=self.reach.by_datacenter,
-                node_pool=self.job.node_pool,
-                score_meta_data=(NodeScore(node_id=node.id, scores={BINPACK: 0.0}),),
-            ),
-            desired_status=RUN,
-            client_status=PENDING,
-            previous_allocation=item.previous.id if item.previous else "",
-            deployment_id=deployment_id,
-            deployment_status=AllocDeploymentStatus(canary=True) if item.is_canary and deployment_id else None,
-            preempted_allocations=tuple(victim.id for victim in victims),
-        )
-        self.draft.evict(victims, by=alloc.id)
-        self.draft.put_new((alloc,), (row,))
-        if self.bundle.eval.annotate_plan:
-            self.counts.setdefault(name, Counter())["preemptions"] += len(victims)
-        return True
-
-    def _search(
-        self, placer: Placer, evictions: Evictions, name: str, row: int, only: Bools | None, may_preempt: bool
-    ) -> Choice | None:
-        """What the allocation's own node can give, by preemption if necessary."""
-        node = self.view.nodes[row]
-        if node is None or (only is not None and not only[row]):
-            return None
-        if (grant := placer.ask_row(row, name)) is not None:
-            return Choice(row=row, node=node, grant=grant, final=0.0, scores={})
-        found = evictions.on_row(row) if may_preempt and (self._preempts or self._borrowed) else None
-        if found is None:
-            return None
-        victims = tuple(victim.alloc for victim in found.victims)
-        return Choice(row=row, node=node, grant=found.grant, final=0.0, scores={}, victims=victims)
-
-    def _placer(self, group: TaskGroup, job: Job) -> tuple[Placer, Evictions]:
-        key = (group.name, job.version)
-        if key not in self._placers:
-            group = job.group(group.name) or group
-            settings = settings_for(job, self.view.config, self.view.pools.get(job.node_pool))
-            placer = Placer(
-                self.draft.overlay, Ask(job, group, settings.oversubscribe), np.ones(self.view.size, np.bool_),
-                draw_from(self._seed), volumes=volume_check(self.bundle, group), is_system=True,
-            )  # fmt: skip
-            evictions = Evictions(placer, self.draft, borrowed=self._borrowed, by_priority=self._preempts)
-            self._placers[key] = (placer, evictions)
-        return self._placers[key]
-
-    def _fail(self, item: Placement, placer: Placer, quota: QuotaGate, admission: Admission) -> None:
-        """A group's first failure is explained, and gets an evaluation that waits for the node or quota (R-326)."""
-        name = item.group.name
-        row = self.view.rows[item.node_id]
-        if (item.name, item.node_id) in self._exhausted:  # neither version fits, and the slot counts once
-            self.queued[name] -= 1
-            return
-        self._exhausted.add((item.name, item.node_id))
-        if name in self.failed:
-            more = more_failures(self.failed[name], placer.ask.group)
-            self.failed[name] = replace(more, quota_exhausted=more.quota_exhausted or admission.limits)
-            return
-        own = Eligibility()
-        explain = partial(failure, placer, (row,), own, alloc_name=item.name, repeated=False)
-        self.failed[name] = replace(
-            quota.failure(placer.ask, admission, explain),
-            nodes_in_pool=self.reach.count, nodes_available=self.reach.by_datacenter, node_pool=self.job.node_pool,
-        )  # fmt: skip
-        evaluation = self.bundle.eval
-        self.blocked.append(
-            Evaluation(
-                id=self._ids(f"blocked/{name}"),
-                namespace=evaluation.namespace,
-                priority=evaluation.priority,
-                type=evaluation.type,
-                triggered_by=QUEUED_ALLOCS,
-                job_id=evaluation.job_id,
-                job_modify_index=evaluation.job_modify_index,
-                node_id=item.node_id,
-                status=BLOCKED,
-                status_description=PLACE_REMAINING,
-                failed_tg_allocs=dict(self.failed),
-                class_eligibility=own.by_class(),
-                escaped_computed_class=own.escaped,
-            )
-        )
-
-    def _with_quota(self, blocked: Evaluation) -> Evaluation:
-        """A blocked evaluation also waits for the quota, if the quota stopped any placement."""
-        quota = self.bundle.quota
-        waiting = waiting_for_quota(quota, self.failed)
-        if quota is None or waiting is None or blocked.status != BLOCKED:
-            return blocked
-        return replace(blocked, failed_tg_allocs=dict(self.failed), quota_limit_reached=quota.name, waiting=waiting)
-
     # --- result --------------------------------------------------------------------------------------------
 
     def finish(self) -> Attempt:
         """Build the attempt's result: the plan with its deployment, and the counts."""
+        if self.bundle.eval.annotate_plan:
+            for name, number in self.placing.preempted.items():
+                self.counts.setdefault(name, Counter())["preemptions"] += number
         for alloc in self.result.reconnect_updates:
             self.draft.put_unless_changed(alloc)
-        for name, metric in self.filtered.items():
-            if self.queued[name] <= 0 and name not in self.kept_groups and name not in self.failed:
-                self.failed[name] = metric
+        for name, metric in self.placing.filtered.items():
+            if self.placing.queued[name] <= 0 and name not in self.kept_groups and name not in self.placing.failed:
+                self.placing.failed[name] = metric
         if self.is_system:
             for counts in self.counts.values():
                 counts["place"] += counts["in_place_update"] + counts["ignore"] + counts["destructive_update"]
@@ -485,10 +332,10 @@ class _Run:
         return Attempt(
             plan=plan,
             new_ids=frozenset(self.draft.new_ids),
-            queued={group.name: self.queued[group.name] for group in groups},
-            failed=self.failed,
-            eligibility=self.eligibility,
-            blocked=tuple(map(self._with_quota, self.blocked)),
+            queued={group.name: self.placing.queued[group.name] for group in groups},
+            failed=self.placing.failed,
+            eligibility=self.placing.eligibility,
+            blocked=tuple(map(self.placing.with_quota, self.placing.blocked)),
             deployment_id=named.id if named else "",
             reasons=self.result.reasons,
         )

@@ -17,16 +17,15 @@ from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeVar, final
 
 import numpy as np
-from numpy.typing import NDArray
 
 from orch.model.alloc import Allocation
 from orch.model.bundle import JobFacts, ViewDelta, as_checksum, mark
 from orch.model.errors import SystemFailure
 from orch.model.evaluation import PlanResult, SchedulerConfig
-from orch.model.fit import amounts_of, capacity_of, holds_ports_only, is_plain
+from orch.model.fit import capacity_of
 from orch.model.node import Node, NodePool
 from orch.model.resources import AllocatedResources
-from orch.scheduling.arrays import Bools, Floats, Ints
+from orch.scheduling.arrays import Floats, Ints
 from orch.scheduling.assignment.node_use import NodeUse
 from orch.scheduling.feasibility.targets import UNIQUE_PREFIXES, resolve
 from orch.scheduling.job_allocs import JobAllocs
@@ -34,17 +33,14 @@ from orch.scheduling.known_jobs import KnownJobs
 from orch.scheduling.memo import Memo, recall
 from orch.scheduling.node_kind import kind_key
 from orch.scheduling.ranking.fit_column import FitColumn, Size
+from orch.scheduling.resource_columns import FIRST_ROWS, ResourceColumns
 
-FIRST_ROWS: Final = 64
 MAX_KIND_MEMOS: Final = 512
 MAX_ROW_MEMOS: Final = 64
 SPARE_KINDS: Final = 256
 MAX_FITS: Final = 64
 MAX_STANDING: Final = 64
 MAX_USES: Final = 16384
-MAX_CHANGES: Final = 1 << 16
-HOLDS_MORE: Final = 1 << 32
-"""Added to `special` for an allocation with devices or cores, on top of the 1 for any ports, devices or cores."""
 UNKNOWN_PRIORITY: Final = 1 << 20
 """Allocations of unknown jobs are never preempted."""
 T = TypeVar("T")
@@ -68,7 +64,7 @@ NO_RUN: Final = _Run(None, ("", "", -1), 0, [])
 
 
 @final
-class ClusterView:
+class ClusterView(ResourceColumns):
     """All nodes and their usage, as of `index`."""
 
     def __init__(self) -> None:
@@ -76,20 +72,12 @@ class ClusterView:
         self._clear()
 
     def _clear(self) -> None:
+        super()._clear()
         self.index = self._orphans = 0
         self.rows: dict[str, int] = {}
-        self.nodes: list[Node | None] = []
         self.allocs: dict[str, Allocation] = {}
         self._jobs = KnownJobs()
         self.pools: dict[str, NodePool] = {}
-        self.capacity: Ints = np.zeros((3, FIRST_ROWS), np.int64)
-        self.used: Ints = np.zeros((3, FIRST_ROWS), np.int64)
-        self.max_allocs: Ints = np.zeros(FIRST_ROWS, np.int64)
-        self.counts: Ints = np.zeros(FIRST_ROWS, np.int64)
-        self.special: Ints = np.zeros(FIRST_ROWS, np.int64)
-        self.ready: Bools = np.zeros(FIRST_ROWS, np.bool_)
-        self.exists: Bools = np.zeros(FIRST_ROWS, np.bool_)
-        self.kind_of: Ints = np.zeros(FIRST_ROWS, np.int64)
         self.kinds: list[Node | None] = []
         self._class_of_kind: list[str] = []
         self._kind_codes: dict[Hashable, int] = {}
@@ -97,11 +85,7 @@ class ClusterView:
         self.job_allocs = JobAllocs()
         self._by_job = self.job_allocs.by_job
         self._priorities: dict[str, int] = {}
-        self._counted: dict[int, dict[tuple[int, ...], list[int]]] = {}
-        self._by_priority: dict[int, Ints] = {}
         self.checksum = 0
-        self._changes: list[int] = []
-        self._changes_dropped = 0
         self._fits: dict[Size, FitColumn] = {}
         self._by_kind: dict[Hashable, Memo] = {}
         self._by_row: dict[Hashable, Memo] = {}
@@ -109,11 +93,6 @@ class ClusterView:
         self._uses: dict[int, NodeUse] = {}
 
     # --- reading -------------------------------------------------------------------------------------------
-
-    @property
-    def size(self) -> int:
-        """The number of rows, including unused rows."""
-        return len(self.nodes)
 
     def node(self, node_id: str) -> Node | None:
         """The node with this ID, or None."""
@@ -189,16 +168,6 @@ class ClusterView:
         found: T = known[key]
         return found
 
-    @property
-    def change_count(self) -> int:
-        """The total number of row changes so far."""
-        return self._changes_dropped + len(self._changes)
-
-    def changed_since(self, count: int) -> list[int] | None:
-        """Rows that changed since there had been `count` changes; None means that all rows count as changed."""
-        start = count - self._changes_dropped
-        return None if start < 0 else self._changes[start:]
-
     def fit(self, size: Size) -> Floats:
         """How well more allocations of that size fit on every row. Read-only."""
         column = self._fits.get(size)
@@ -207,17 +176,6 @@ class ClusterView:
                 del self._fits[next(iter(self._fits))]
             column = self._fits[size] = FitColumn(size)
         return column.refresh(self)
-
-    def may_have_below(self, priority: int) -> bool:
-        return any(level < priority for level in self._by_priority)
-
-    def used_below(self, priority: int) -> Ints:
-        """CPU, memory and disk that allocations of jobs below that priority use on every row."""
-        total = np.zeros((3, self.size), np.int64)
-        for level, used in self._by_priority.items():
-            if level < priority:
-                total += used[:, : self.size]
-        return total
 
     # --- writing -------------------------------------------------------------------------------------------
 
@@ -251,9 +209,7 @@ class ClusterView:
             self._drop_unused_rows()
         if len(self.kinds) > 2 * self.size + SPARE_KINDS:
             self._drop_unused_kinds()
-        if len(self._changes) > MAX_CHANGES:
-            self._changes_dropped += len(self._changes)
-            self._changes.clear()
+        self._bound_changes()
 
     def take_over(self, result: PlanResult) -> None:
         """Add a plan's accepted allocations before the next delta brings them.
@@ -333,15 +289,6 @@ class ClusterView:
             self._upsert_node(node)
         self._upsert_allocs(allocs.values())
         self._add_up()
-
-    def _new_row(self) -> int:
-        row = len(self.nodes)
-        self.nodes.append(None)
-        if row == len(self.ready):
-            for name in ("capacity", "used", "max_allocs", "counts", "special", "ready", "exists", "kind_of"):
-                setattr(self, name, _doubled(getattr(self, name)))
-            self._by_priority = {level: _doubled(used) for level, used in self._by_priority.items()}
-        return row
 
     def _delete_node(self, node_id: str) -> None:
         row = self.rows.pop(node_id, None)
@@ -428,48 +375,6 @@ class ClusterView:
         del self._on_row[row][alloc.id]
         self._uses.pop(row, None)
 
-    def _rows_for(self, alloc: Allocation, level: int, sign: int) -> list[int]:
-        """The list that collects the rows of added (1) or removed (-1) allocations until `_add_up`."""
-        resources = alloc.allocated_resources
-        special = 0 if is_plain(resources) else 1 if holds_ports_only(resources) else 1 + HOLDS_MORE
-        change = (*(sign * amount for amount in amounts_of(resources)), sign, sign * special)
-        return self._counted.setdefault(level, {}).setdefault(change, [])
-
-    def _add_up(self) -> None:
-        """Add the counted allocations to the columns in bulk; single updates would take most of a delta's time."""
-        for level, rows_of in self._counted.items():
-            if len(rows_of) == 1:
-                ((change, places),) = rows_of.items()
-                if len(places) == 1:
-                    self._add_one(level, places[0], change)
-                    continue
-            rows = np.array([row for same in rows_of.values() for row in same], np.int64)
-            changes = np.repeat(np.array(list(rows_of), np.int64), [len(same) for same in rows_of.values()], axis=0)
-            cpu, memory, disk, numbers, special = changes.T
-            for used in (self.used, self._used_at(level)):
-                np.add.at(used[0], rows, cpu)
-                np.add.at(used[1], rows, memory)
-                np.add.at(used[2], rows, disk)
-            np.add.at(self.counts, rows, numbers)
-            np.add.at(self.special, rows, special)
-            self._changes += rows.tolist()
-        self._counted.clear()
-
-    def _add_one(self, level: int, row: int, change: tuple[int, ...]) -> None:
-        """The fast path for a single allocation, which is typical of small jobs."""
-        cpu, memory, disk, number, special = change
-        for used in (self.used, self._used_at(level)):
-            used[:, row] += (cpu, memory, disk)
-        self.counts[row] += number
-        self.special[row] += special
-        self._changes.append(row)
-
-    def _used_at(self, level: int) -> Ints:
-        """The resources used on each row by allocations of this priority."""
-        if level not in self._by_priority:
-            self._by_priority[level] = np.zeros_like(self.used)
-        return self._by_priority[level]
-
 
 def _differ_in_ports(one: AllocatedResources | None, other: AllocatedResources | None) -> bool:
     """Whether both have ports, and are known to have the same amounts."""
@@ -490,8 +395,3 @@ def _holds_the_same(known: Allocation, alloc: Allocation) -> bool:
         == (alloc.node_id, alloc.namespace, alloc.job_id, alloc.job_version)
         and known.allocated_resources == alloc.allocated_resources
     )
-
-
-def _doubled(column: NDArray[Any]) -> NDArray[Any]:
-    """A column with twice as many rows."""
-    return np.concatenate([column, np.zeros_like(column)], axis=-1)

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import html
 import logging
 import math
 import secrets
 import time
-from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, aclosing, suppress
 from dataclasses import dataclass, field
@@ -25,11 +23,11 @@ from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Ti
 from orch.model.run_data import INPUT_KEY
 from orch.model.run_summary import ZIP_RUNNER
 from orch.runs import regions, retries, threads
-from orch.sdk import results
+from orch.sdk import job_text, results
 from orch.sdk.call_results import CallResults, R
 from orch.sdk.item_results import Item
-from orch.sdk.logs import Source, follow_logs, log_tail, read_chunks, read_lines
-from orch.sdk.progress import GOALS, Progress, failing_task, last_error, status_of, why_unplaced
+from orch.sdk.logs import Source, follow_logs, read_chunks, read_lines
+from orch.sdk.progress import GOALS, Progress
 from orch.sdk.submission import submit_job
 from orch.sdk.sweeps import CallCounts, Sweep, memory_in_mib, work_of
 
@@ -186,7 +184,9 @@ class JobHandle(CallResults[R]):
                 break
             # The responses are not one snapshot: a replacement may fall between them, so a second look confirms.
             if (reason := progress.dead_end(until)) and reason == suspected:
-                raise OrchError(f"job {self.id!r} will not be {until}: {reason}{self._evidence(progress, reason)}")
+                raise OrchError(
+                    f"job {self.id!r} will not be {until}: {reason}{job_text.evidence(self.client, progress, reason)}"
+                )
             suspected = reason
         return self
 
@@ -248,9 +248,11 @@ class JobHandle(CallResults[R]):
                 raise Timeout(f"job {self.id!r} was not seen {goal} after {timeout:g} s: {error}") from error
             yield progress
             if left <= 0:
-                raise Timeout(f"job {self.id!r} was not {goal} after {timeout:g} s: {self._state(progress)}")
+                raise Timeout(
+                    f"job {self.id!r} was not {goal} after {timeout:g} s: {job_text.state_text(self, progress)}"
+                )
             if not has_warned and time.monotonic() - begun > QUIET_SECONDS and progress.is_waiting:
-                log.warning("job %r is waiting: %s", self.id, self._state(progress))
+                log.warning("job %r is waiting: %s", self.id, job_text.state_text(self, progress))
                 has_warned = True
             is_confirming = bool(progress.dead_end(goal)) and not is_confirming
             index = 0 if is_confirming or not blocks else index
@@ -286,34 +288,12 @@ class JobHandle(CallResults[R]):
         if submitted is not None:
             ended = [one for one in self._read(api.get_job_deployments) if one["JobVersion"] == submitted["Version"]]
             own = Progress(submitted, (), self._allocations())
-            reason = "".join(f" ({one['StatusDescription']})" for one in ended[:1]) + self._evidence(own, "")
+            reason = "".join(f" ({one['StatusDescription']})" for one in ended[:1]) + job_text.evidence(
+                self.client, own, ""
+            )
         raise OrchError(
             f"job {self.id!r} will not be {goal} as submitted: version {job['Version']} replaced it{reason}"
         )
-
-    def _state(self, progress: Progress) -> str:
-        """How the allocations are, and why some are missing or failing."""
-        counts = Counter(map(status_of, progress.newest))
-        text = ", ".join(f"{count} {status}" for status, count in counts.items()) or "nothing was placed yet"
-        text += f"; {progress.description}" if progress.description else ""
-        if unplaced := progress.unplaced:
-            metrics = (unplaced["FailedTGAllocs"] or {}).values()
-            limits = {one for metric in metrics for one in metric["QuotaExhausted"] or ()}
-            if limits:
-                return f"{text}; the namespace's quota is exhausted: {', '.join(sorted(limits))}"
-            with suppress(OrchError):
-                report = api.get_evaluation_explain(unplaced["ID"], namespace=self.namespace or None).send(self.client)
-                text += "".join(why_unplaced(group) for group in report["Groups"] or () if group["Missing"])
-        return text + self._evidence(progress, text)
-
-    def _evidence(self, progress: Progress, said: str) -> str:
-        """The last error of the allocation at fault, unless it was `said`, and the end of its stderr."""
-        if (alloc := progress.culprit) is None:
-            return ""
-        error, task = last_error(alloc), failing_task(alloc) or next(iter(alloc["TaskStates"] or ()), "")
-        tail = log_tail(self.client, (alloc["ID"], task)) if task else ""
-        text = f"; {alloc['Name']}: {error}" if error not in said else ""
-        return f"{text}\nstderr of task {task!r} in allocation {alloc['ID'][:8]}:\n{tail}" if tail else text
 
     def rerun(self) -> JobHandle:
         """Run the job again as a new version. Submitting an unchanged batch job that has finished runs nothing."""
@@ -473,28 +453,8 @@ class JobHandle(CallResults[R]):
 
     # --- display -------------------------------------------------------------------------------------------------
 
-    def _rows(self) -> tuple[str, list[tuple[str, ...]]]:
-        """The job's status, and a row for each allocation. An error becomes the status."""
-        try:
-            status, allocs = self.status(), self._allocations()
-        except NotFound:
-            return "not found", []
-        except OrchError as error:
-            return str(error), []
-        names: Final = ("ID", "Name", "NodeName", "ClientStatus", "ClientDescription")
-        return status, [tuple(str(one.get(name) or "") for name in names) for one in allocs]
-
     def __repr__(self) -> str:
-        status, rows = self._rows()
-        lines = [f"<job {self.id}: {status}>"]
-        lines += [f"  {id[:8]}  {name}  {state:<9} on {node}" for id, name, node, state, _ in rows[:20]]
-        return "\n".join(lines)
+        return job_text.as_text(self)
 
     def _repr_html_(self) -> str:
-        status, rows = self._rows()
-        head = "".join(f"<th>{title}</th>" for title in ("Allocation", "Name", "Node", "Status", ""))
-        body = "".join(
-            "<tr>" + "".join(f"<td>{html.escape(cell)}</td>" for cell in (row[0][:8], *row[1:])) + "</tr>"
-            for row in rows
-        )
-        return f"<b>{html.escape(self.id)}</b>: {html.escape(status)}<table><tr>{head}</tr>{body}</table>"
+        return job_text.as_html(self)

@@ -19,6 +19,7 @@ from orch.runs.task.plan import Plan
 from orch.sdk.cluster import current
 from orch.sdk.endpoints import EndpointHandle
 from orch.sdk.handle import POLL_SECONDS, JobHandle
+from orch.sdk.job_text import state_text
 from orch.sdk.logs import log_tail
 from orch.sdk.progress import OVER, Progress, last_error
 from orch.sdk.runs import script_words, submit_run
@@ -132,7 +133,7 @@ def _readiness(job: objects.Job) -> str:
 def _waiting_for(job: JobHandle, progress: Progress, replicas: Sequence[objects.AllocationListStub]) -> str:
     starting = next((one for one in replicas if _health(one) is None and one["ClientStatus"] not in OVER), None)
     if starting is None:
-        return f"Waiting for the rollout: {job._state(progress)}"
+        return f"Waiting for the rollout: {state_text(job, progress)}"
     is_draining = any(one["DesiredStatus"] != "run" and one["ClientStatus"] == "running" for one in progress.allocs)
     if is_draining and not any(state["Events"] for state in (starting["TaskStates"] or {}).values()):
         return "Waiting for an old replica to finish its open requests, for at most the -drain-timeout of its release"

@@ -16,6 +16,7 @@ from orch.model.errors import BadRequest, SystemFailure, Timeout
 from orch.runs.array_items import check_max_parallel
 from orch.runs.retries import patiently
 from orch.sdk.item_results import Item
+from orch.sdk.job_text import evidence
 from orch.sdk.progress import Progress, failure_of
 from orch.sdk.results import OutcomeReader, RemoteError
 
@@ -37,7 +38,6 @@ class Watched(Protocol):
     def _arrive(self, goal: str, timeout: float) -> float: ...
     def _progress(self) -> tuple[Progress, int]: ...
     def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[Progress]: ...
-    def _evidence(self, progress: Progress, said: str) -> str: ...
 
 
 class CallCounts(NamedTuple):
@@ -117,7 +117,7 @@ class Sweep:
                 yield outcome
                 return
             if reason:
-                reason += self._handle._evidence(state, reason)
+                reason += evidence(self._handle.client, state, reason)
                 for call in range(self.total):
                     if call not in self._seen:
                         yield RemoteError(f"call {call} of job {self._handle.id!r} did not finish: {reason}", "", call)

@@ -13,27 +13,20 @@ from orch.model.evaluation import Evaluation, SchedulerConfig
 from orch.model.history import AutopilotConfig, JobSubmission, JobSummary, LaunchRecord, ScalingHistory
 from orch.model.holds import JobDependency, JobHold
 from orch.model.job import Job
-from orch.model.job_history import JobHistory
 from orch.model.job_policies import ScalingPolicy
 from orch.model.levels import FIRST_LEVEL
 from orch.model.node import Node, NodePool
 from orch.model.quota import Amounts, PurgedAlloc, QuotaSpec
 from orch.model.security import (
-    ACLAuthMethod,
-    ACLBindingRule,
-    ACLPolicy,
-    ACLRole,
-    ACLToken,
     Namespace,
-    OneTimeToken,
     RootKey,
     StoredVariable,
 )
-from orch.model.segments import Segment
 from orch.model.service import ServiceRegistration
-from orch.model.stored import Chunk, DataRecord, Owner
 from orch.model.usage import DailyUsage, NamespaceUsage
+from orch.state.acl_queries import ACLQueries
 from orch.state.progress import JobProgress
+from orch.state.run_data_queries import RunDataQueries
 from orch.state.tables import Tables
 from orch.state.volume_queries import VolumeQueries
 
@@ -51,7 +44,7 @@ class _Outdated:
 OUTDATED: Final[Any] = _Outdated()
 
 
-class Snapshot(VolumeQueries):
+class Snapshot(ACLQueries, RunDataQueries, VolumeQueries):
     """A read view of the state at `index`, valid until the next command is applied.
 
     A missing object is None. Collections are in insertion order unless a method documents another order.
@@ -387,53 +380,6 @@ class Snapshot(VolumeQueries):
         rows = self._tables.variables.rows.values()
         return iter(rows) if namespace is None else (row for row in rows if row.namespace == namespace)
 
-    def acl_policy(self, name: str) -> ACLPolicy | None:
-        return self._tables.acl_policy.rows.get(name)
-
-    def acl_policies(self) -> Iterator[ACLPolicy]:
-        return iter(self._tables.acl_policy.rows.values())
-
-    def acl_token(self, accessor_id: str) -> ACLToken | None:
-        return self._tables.acl_token.rows.get(accessor_id)
-
-    def acl_token_by_secret(self, secret_id: str) -> ACLToken | None:
-        return next(iter(self._tables.tokens_by_secret.find(secret_id)), None)
-
-    def acl_tokens(self) -> Iterator[ACLToken]:
-        return iter(self._tables.acl_token.rows.values())
-
-    def acl_bootstrap_index(self) -> int:
-        """The index at which the first token was created; 0 before bootstrap."""
-        done = self._tables.acl_token_bootstrap.rows.get("done")
-        return 0 if done is None else done.create_index
-
-    def acl_role(self, role_id: str) -> ACLRole | None:
-        return self._tables.acl_roles.rows.get(role_id)
-
-    def acl_role_by_name(self, name: str) -> ACLRole | None:
-        return next(iter(self._tables.roles_by_name.find(name)), None)
-
-    def acl_roles(self) -> Iterator[ACLRole]:
-        return iter(self._tables.acl_roles.rows.values())
-
-    def acl_auth_method(self, name: str) -> ACLAuthMethod | None:
-        return self._tables.acl_auth_methods.rows.get(name)
-
-    def acl_auth_methods(self) -> Iterator[ACLAuthMethod]:
-        return iter(self._tables.acl_auth_methods.rows.values())
-
-    def acl_binding_rule(self, rule_id: str) -> ACLBindingRule | None:
-        return self._tables.acl_binding_rules.rows.get(rule_id)
-
-    def acl_binding_rules(self) -> Iterator[ACLBindingRule]:
-        return iter(self._tables.acl_binding_rules.rows.values())
-
-    def acl_binding_rules_by_method(self, name: str) -> tuple[ACLBindingRule, ...]:
-        return self._tables.rules_by_method.find(name)
-
-    def one_time_tokens(self) -> Iterator[OneTimeToken]:
-        return iter(self._tables.one_time_token.rows.values())
-
     def root_key(self, key_id: str) -> RootKey | None:
         return self._tables.root_keys.rows.get(key_id)
 
@@ -453,34 +399,6 @@ class Snapshot(VolumeQueries):
     def table_names(self) -> tuple[str, ...]:
         """Nomad's names of all tables."""
         return tuple(self._tables.all)
-
-    def data_records(self, owner: Owner) -> tuple[DataRecord, ...]:
-        """The run data of one job."""
-        return self._tables.records_by_owner.find(owner)
-
-    def unfinished_chunks(self, space: str) -> tuple[Chunk, ...]:
-        return self._tables.unfinished_chunks.find(space)
-
-    def unfinished_bytes(self, space: str) -> int:
-        return self._tables.unfinished_bytes.total(space) + self._tables.unfinished_member_bytes.total(space)
-
-    def data_segments(self, space: str) -> tuple[Segment, ...]:
-        return self._tables.segments_by_space.find(space)
-
-    def restored_segments(self, space: str) -> tuple[Segment, ...]:
-        return self._tables.restored_segments.find(space)
-
-    def job_histories(self, namespace: str, job_id: str) -> tuple[JobHistory, ...]:
-        return self._tables.history_by_job.find((namespace, job_id))
-
-    def kept_histories(self, namespace: str) -> tuple[JobHistory, ...]:
-        return self._tables.kept_histories.find(namespace)
-
-    def output_bytes(self, namespace: str) -> int:
-        return self._tables.output_bytes.total(namespace)
-
-    def has_generation(self, owner: Owner, slot: str) -> bool:
-        return bool(self._tables.records_by_slot.find((owner, slot)))
 
     def rows(self, table: str) -> Mapping[Any, Any]:
         """A whole table by its Nomad name, for exports and tests."""

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from orch.agent.host.auto_mode import with_last_mode
-from orch.agent.host.daemon import run_agent
+from orch.agent.host.lifetime import run_agent
 from tests.support.cluster import until
 from tests.survival.test_agent_input import settings_of
 

@@ -12,11 +12,11 @@ from orch.actors.supervisor import Host
 from orch.agent import dedicated, host_watcher
 from orch.agent.config import Setting
 from orch.agent.host import node_starter
-from orch.agent.host.discovery import Status
 from orch.agent.host.election import Head, Vote
 from orch.agent.host.handover import ray_settings
 from orch.agent.host.node_starter import NodeStarter
 from orch.agent.host.ray_process import ray_environment
+from orch.agent.host.status import Status
 from orch.agent.ray_settings import QUIET, SILENT
 from orch.agent.stored import StoredSettings
 from orch.agent.survey import Report

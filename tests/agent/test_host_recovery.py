@@ -17,8 +17,8 @@ from orch.actors.supervisor import Host
 from orch.actors.telemetry import Telemetry
 from orch.agent import head_move, host_calls
 from orch.agent.head_move import spare_waiting_hosts
-from orch.agent.host.daemon import run_agent
 from orch.agent.host.last_data_dir import check_data_dir, record_data_dir
+from orch.agent.host.lifetime import run_agent
 from orch.agent.host.waiting_hosts import WAITING_FILE, WaitingHosts
 from orch.model.errors import NotFound, UserError
 from orch.model.node import AGENT_ATTRIBUTE

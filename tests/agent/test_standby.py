@@ -8,8 +8,8 @@ import pytest
 from orch.agent.host import bring_up
 from orch.agent.host.bring_up import BringUp
 from orch.agent.host.daemon import NO_QUORUM_SECONDS, STANDBY_SECONDS, Agent
-from orch.agent.host.discovery import Status
 from orch.agent.host.election import Head, Vote
+from orch.agent.host.status import Status
 from tests.survival.test_agent_input import settings_of
 
 OLD = Head(term=1, host="a", run="1", address="a:1")

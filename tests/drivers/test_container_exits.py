@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import requests
 
-from orch.drivers.container import DaemonClient
+from orch.drivers.container_client import DaemonClient
 from orch.drivers.podman import PodmanDriver
 from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors

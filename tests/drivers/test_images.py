@@ -14,7 +14,7 @@ import pytest
 from docker.errors import APIError
 
 from orch.drivers import download
-from orch.drivers.container import DaemonClient
+from orch.drivers.container_client import DaemonClient
 from orch.drivers.container_policy import ContainerPolicy
 from orch.drivers.images import Images
 from tests.support.ports import refusing_address

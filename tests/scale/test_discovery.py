@@ -11,8 +11,9 @@ import msgspec
 import pytest
 
 from orch.agent.host import discovery, watch
-from orch.agent.host.discovery import Discovery, Status
+from orch.agent.host.discovery import Discovery
 from orch.agent.host.election import Head, Vote
+from orch.agent.host.status import Status
 from tests.support.ports import free_port
 from tests.survival.test_agent_input import settings_of
 

@@ -11,8 +11,8 @@ from orch.actors.server_options import heartbeat_policy
 from orch.agent.host import bring_up, daemon, waves
 from orch.agent.host.bring_up import TAKEOVER_SECONDS, BringUp
 from orch.agent.host.daemon import STANDBY_SECONDS, Agent
-from orch.agent.host.discovery import Status
 from orch.agent.host.election import Vote
+from orch.agent.host.status import Status
 from orch.agent.host.waves import Census
 from orch.model.node import READY, Node
 from orch.model.values import SECOND

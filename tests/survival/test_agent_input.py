@@ -15,11 +15,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orch.agent.config import load
-from orch.agent.host.daemon import Agent, run_agent
-from orch.agent.host.discovery import Discovery, Status, sign, verify
+from orch.agent.host.daemon import Agent
+from orch.agent.host.discovery import Discovery
 from orch.agent.host.election import Vote
+from orch.agent.host.lifetime import run_agent
 from orch.agent.host.ray_process import kill_own_ray
 from orch.agent.host.settings import AgentSettings, agent_settings, parse_address
+from orch.agent.host.status import Status, sign, verify
 from orch.model.errors import OrchError, UserError
 from tests.support.ports import free_port
 

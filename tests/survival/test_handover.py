@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from orch.agent.host.discovery import Status
 from orch.agent.host.election import Vote
 from orch.agent.host.handover import RUN_FILE, restart_agent
+from orch.agent.host.status import Status
 from orch.model.levels import FIRST_LEVEL, Release
 from orch.model.record import Record
 

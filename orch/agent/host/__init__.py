@@ -12,11 +12,13 @@ all agents move to the higher-ranked head as soon as they see both.
 - `election.py`     which head to run or join (pure)
 - `waves.py`        when each host of a large fleet joins a head, and when enough have joined (pure)
 - `joining.py`      the agent's part in those waves
+- `status.py`       what agents tell each other, and its signature
 - `discovery.py`    the authenticated status exchange between agents
 - `watch.py`        a client host's long poll to one server host
 - `ray_process.py`  starting, watching and stopping this agent's own Ray
 - `ray_main.py`     the parent process of Ray's daemons
-- `daemon.py`       the main loop
+- `lifetime.py`     the start, the main loop and the shutdown
+- `daemon.py`       the agent's state, and one step of the main loop
 - `bring_up.py`     the child process that runs `orch up`
 - `auto_mode.py` takes the dedicated or the shared mode from the cluster
 - `node_starter.py` on a dedicated host, the child process that starts the node agent

@@ -7,9 +7,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from orch.agent.host.discovery import Status
 from orch.agent.host.node_starter import LOG_FILE
 from orch.agent.host.settings import AgentSettings, stored_names
+from orch.agent.host.status import Status
 from orch.model.errors import StorageError
 from orch.storage.data_dir import write_file
 

@@ -1,44 +1,35 @@
-"""The main loop of `orch agent`: poll the server hosts, follow the election, keep Ray and orch running."""
+"""The step of `orch agent`: poll the server hosts, follow the election, keep Ray and orch running."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import secrets
 import shlex
-import socket
-import sys
 import time
 from collections.abc import Callable
-from contextlib import AsyncExitStack, closing, suppress
-from dataclasses import replace
-from pathlib import Path
 from typing import Final, final
 
 from orch.actors.installation import own_release
-from orch.agent.host.auto_mode import must_follow, store_mode, with_last_mode
+from orch.agent.host.auto_mode import must_follow
 from orch.agent.host.bring_up import BringUp
-from orch.agent.host.discovery import Discovery, Status, runtime, versions
+from orch.agent.host.discovery import Discovery
 from orch.agent.host.election import Election, Head
-from orch.agent.host.handover import Handover, accept_requests, ray_settings, re_execute, take_handover
+from orch.agent.host.handover import Handover, ray_settings
 from orch.agent.host.joining import Joining
-from orch.agent.host.last_data_dir import check_data_dir, record_data_dir
 from orch.agent.host.local_ray import ENVIRONMENT_FILE
-from orch.agent.host.log_relay import host_log
 from orch.agent.host.node_starter import NodeStarter, posted_order
-from orch.agent.host.ray_process import SERVER_TITLE, RayProcess, client_environment, kill_own_ray
-from orch.agent.host.settings import FLAGS_FILE, AgentSettings
-from orch.agent.host.shutdown_drain import SIGNALS, ShutdownDrain, drain_plan
+from orch.agent.host.ray_process import SERVER_TITLE, RayProcess, client_environment
+from orch.agent.host.settings import AgentSettings
+from orch.agent.host.status import Status, runtime, versions
 from orch.agent.host.waiting_hosts import WaitingHosts
 from orch.agent.host.watch import TIMEOUT
 from orch.agent.ray_settings import LONG_MS
 from orch.model.backoff import delay_after
-from orch.model.errors import UserError
 from orch.model.values import host_port
 from orch.platform import LINUX
 from orch.platform.stalled import reset_stalled
-from orch.storage.data_dir import LOCK_FILE, lock_directory, own_directory, write_file
+from orch.storage.data_dir import write_file
 
 log: Final = logging.getLogger("orch.agent")
 
@@ -54,124 +45,8 @@ RETURN_SECONDS: Final = LONG_MS / 1000
 HUNG_RAYLET_SECONDS: Final = 30.0
 STOP_SECONDS: Final = 5.0
 LAST_RETRY: Final = 30.0
-OPEN_FILES: Final = 65_536
 REMIND_SECONDS: Final = 300.0
 """How often a lasting problem is logged again."""
-
-
-async def run_agent(settings: AgentSettings) -> None:
-    """Run until SIGINT or SIGTERM, then stop Ray. Tasks keep running, unless the host drains on shutdown.
-
-    Raises: UserError, StorageError.
-    """
-    if sys.platform == "win32":
-        raise UserError("`orch agent` does not run on Windows: use `orch dev`, or `ray start` and then `orch up`")
-    check_data_dir(settings)
-    signals = asyncio.Queue[int]()
-    loop = asyncio.get_running_loop()
-    for number in SIGNALS:
-        loop.add_signal_handler(number, signals.put_nowait, number)
-    settings = with_last_mode(settings)
-    if await _run_in_mode(settings, signals):
-        await _run_in_mode(replace(settings, is_dedicated=not settings.is_dedicated, follows_cluster=False), signals)
-
-
-async def _run_in_mode(settings: AgentSettings, signals: asyncio.Queue[int]) -> bool:
-    """Returns whether the agent has to start again in the other mode."""
-    agent = Agent(settings, on_change=lambda: signals.put_nowait(0))
-    async with AsyncExitStack() as stack:
-        stack.callback(os.close, _claim_directories(settings))
-        _store_flags(settings)
-        stack.enter_context(host_log(settings))
-        if not await _keep_ray(agent, settings):
-            await kill_own_ray(settings.ray_dir)
-            _check_ray_port(settings)
-        stack.push_async_callback(agent.discovery.close)
-        if settings.is_server:
-            _allow_many_files()
-            stack.callback((await agent.discovery.listen()).close)
-        stack.push_async_callback(agent.close)
-        record_data_dir(settings)
-        store_mode(settings)
-        log.info("agent of host %s on %s (%s)", settings.name, settings.ip, versions())
-        restart = accept_requests(settings)
-        while not (received := await _step(agent, signals)):
-            if agent.must_change_mode:
-                log.info("following the cluster: ray.dedicated = %s", str(not settings.is_dedicated).lower())
-                return True
-            if restart.is_set() and (handover := agent.handover()) is not None:
-                restart.clear()
-                agent.node.close()
-                re_execute(handover)
-        if (plan := drain_plan(settings.leave, received)) is None:
-            log.info("stopping Ray; tasks keep running")
-        elif agent.head is None:
-            log.warning("cannot drain this host, because it has not joined the cluster; tasks keep running")
-        else:
-            with closing(ShutdownDrain(settings, agent.head, plan)) as drain:
-                while not drain.is_over and not await _step(agent, signals):
-                    continue
-            log.info("stopping Ray")
-    return False
-
-
-async def _keep_ray(agent: Agent, settings: AgentSettings) -> bool:
-    """Take over the Ray of the program that this process ran before, if there is such a Ray."""
-    if (handover := take_handover()) is None:
-        return False
-    if handover.ray_settings != ray_settings(settings):
-        log.warning("restarting Ray, because this host's name, address, role or Ray settings have changed")
-        await kill_own_ray(Path(handover.ray_dir))
-        return False
-    agent.resume(handover)
-    return True
-
-
-async def _step(agent: Agent, signals: asyncio.Queue[int]) -> int:
-    """One step and its pause. Returns the signal that arrived meanwhile, or 0. A 0 in `signals` ends the pause."""
-    await agent.step()
-    with suppress(TimeoutError):
-        async with asyncio.timeout(agent.pause):
-            return await signals.get()
-    return 0
-
-
-def _store_flags(settings: AgentSettings) -> None:
-    path = settings.ray_dir / FLAGS_FILE
-    if settings.flags:
-        write_file(path, settings.flags)
-    else:
-        path.unlink(missing_ok=True)
-
-
-def _claim_directories(settings: AgentSettings) -> int:
-    """Create the directories, and lock Ray's against a second agent."""
-    own_directory(settings.data_dir, mode=0o711)  # tasks that run as other users must reach their directories
-    if not (settings.ray_dir / LOCK_FILE).exists() and any(settings.ray_dir.glob("*")):
-        raise UserError(f"{settings.ray_dir} has files that no orch agent made: set ray.temp_dir to an empty directory")
-    return lock_directory(own_directory(settings.ray_dir, mode=0o700))
-
-
-def _allow_many_files() -> None:
-    """A server host holds a connection for each client host."""
-    if sys.platform != "win32":
-        import resource
-
-        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        with suppress(OSError, ValueError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_FILES)), hard))
-
-
-def _check_ray_port(settings: AgentSettings) -> None:
-    port = settings.ray_port if settings.is_server else 0
-    try:
-        family = socket.AF_INET6 if ":" in settings.ip else socket.AF_INET
-        socket.create_server((settings.ip, port), family=family).close()
-    except OSError as error:
-        raise UserError(
-            f"Ray cannot listen on {settings.ip}:{port}: {os.strerror(error.errno or 0)}. Check advertise.rpc and "
-            "ray.port. If another Ray runs here, stop it or use `orch up` on it: the agent manages only its own Ray"
-        ) from None
 
 
 @final

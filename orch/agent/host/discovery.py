@@ -16,27 +16,22 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import hmac
 import secrets
 import socket
-import sys
 import time
 from collections import Counter
 from collections.abc import Callable
 from contextlib import closing, suppress
-from importlib import metadata
 from typing import Any, Final, NamedTuple, final
 
 import msgspec
 
-from orch.actors.installation import own_release
-from orch.agent.host.election import Head, Vote
+from orch.agent.host.election import Head
 from orch.agent.host.settings import Address, AgentSettings
+from orch.agent.host.status import Status, sign, verify
 from orch.agent.host.watch import MAX_LINE, SHORTEST_INTERVAL, TIMEOUT, Watch, jittered, renewal_interval, spread
 from orch.agent.host.waves import Census
 from orch.model.errors import UserError
-from orch.model.levels import Release
-from orch.model.record import Record
 from orch.platform.jitter import JITTER
 
 BRIEF_SECONDS: Final = 0.1
@@ -53,62 +48,6 @@ EXPIRY_SECONDS: Final = 600.0
 WRONG_TOKEN: Final = b"wrong token\n"
 
 
-class Status(Record):
-    """What an agent reports about itself."""
-
-    vote: Vote
-    address: Address
-    is_server: bool
-    versions: str
-    ray_run: str = ""
-    """Set while Ray runs here as part of the vote's head. It changes with every start of Ray."""
-    server_head: Head | None = None
-    """The head on whose Ray this host's server runs."""
-    has_new_server: bool = False
-    """A server has started on the Ray of the vote's head. It may still wait for its data directory."""
-    servers: tuple[Address, ...] = ()
-    """Server hosts that this agent has recently been in contact with."""
-    name_taken_by: str = ""
-    """In a response: the IP address of another host that already uses the caller's name."""
-    nonce: str = ""
-    runtime: str = ""
-    release: Release = Release()
-    is_dedicated: bool = False
-    is_mode_open: bool = False
-    """The host would still take `is_dedicated` from the cluster."""
-    node_order: str = ""
-    """On the host of a dedicated cluster's head: the name of the order from which the hosts start their nodes."""
-    waves: int = 0
-    """On a server host: in how many waves the client hosts join the vote's head; 0 if they join at once."""
-    census: Census = Census()
-    """In a response to a server host: the client hosts whose long polls this host holds."""
-    is_watching: bool = False
-    """In a client's request: keep the connection, and respond again whenever the view changes."""
-    was_away: bool = False
-    """In a client's request: its long poll has failed."""
-    others: tuple[Status, ...] = ()
-    """In a response to a client: the other server hosts that this host reaches."""
-    has_quorum: bool = False
-    """In a response to a client: whether this host and `others` are a quorum."""
-    interval: float = 0.0
-    """In a response to a client: the longest time until the client's next request."""
-
-    @property
-    def view(self) -> list[Status]:
-        """The server hosts that a response describes."""
-        return [self, *self.others]
-
-    @property
-    def runs_head(self) -> bool:
-        """Whether this host runs the head of its vote."""
-        return self.vote.head is not None and self.vote.head.host == self.vote.host
-
-    def runs_beside(self, other: Status) -> bool:
-        """Whether the two hosts can be in one cluster."""
-        is_rolling = self.runtime == other.runtime and self.release.runs_beside(other.release)
-        return is_rolling or self.versions == other.versions
-
-
 class RejectedError(Exception):
     """An agent responded, but cannot be in one cluster with this agent."""
 
@@ -122,33 +61,6 @@ class _Client(NamedTuple):
 
     request: Status
     task: asyncio.Task[Any] | None
-
-
-def runtime() -> str:
-    """The versions that must be equal on all hosts."""
-    return f"Ray {metadata.version('ray')}, Python {sys.version_info.major}.{sys.version_info.minor}"
-
-
-def versions() -> str:
-    """The versions of orch, Ray and Python."""
-    return f"orch {own_release().version}, {runtime()}"
-
-
-def sign(status: Status, token: bytes, context: bytes) -> bytes:
-    """One line of the protocol. `context` tells a request from a response."""
-    body = msgspec.json.encode(status)
-    return hmac.digest(token, context + body, "sha256").hex().encode() + b" " + body + b"\n"
-
-
-def verify(line: bytes, token: bytes, context: bytes) -> Status | None:
-    """The status in a line; None unless the line is well formed and signed with this token."""
-    signature, _, body = line.rstrip(b"\n").partition(b" ")
-    if not hmac.compare_digest(signature, hmac.digest(token, context + body, "sha256").hex().encode()):
-        return None
-    try:
-        return msgspec.json.decode(body, type=Status)
-    except msgspec.DecodeError:
-        return None
 
 
 def _merit(response: Status) -> tuple[bool, bool, bool]:

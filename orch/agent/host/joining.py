@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from math import inf
 from typing import Final, final
 
-from orch.agent.host.discovery import Status
 from orch.agent.host.election import Head
+from orch.agent.host.status import Status
 from orch.agent.host.waves import Arrivals, Census, Turn
 
 log: Final = logging.getLogger("orch.agent")

@@ -12,9 +12,9 @@ from collections.abc import Iterable
 from typing import Final, final
 
 from orch.agent.dedicated import ORDER_FILE
-from orch.agent.host.discovery import Status
 from orch.agent.host.ray_process import RayProcess, client_environment, last_lines, ray_environment, spawn
 from orch.agent.host.settings import AgentSettings
+from orch.agent.host.status import Status
 from orch.model.backoff import Backoff
 from orch.platform.jitter import JITTER
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from orch.agent.config import load
 from orch.agent.config.loader import flags_file
 from orch.agent.dedicated import conflicts, host_problems
-from orch.agent.host.daemon import run_agent
+from orch.agent.host.lifetime import run_agent
 from orch.agent.host.settings import FLAGS_FILE, agent_settings
 from orch.cli import agent_flags
 from orch.cli.command import Call, command, option, switch

@@ -24,7 +24,7 @@ from orch.scheduling.feasibility.feasible import NO_DEVICES, drivers_on, has_dri
 from orch.scheduling.feasibility.targets import resolve
 from orch.scheduling.feasibility.volumes import NO_HOST_VOLUME, VOLUME_AWAY
 from orch.scheduling.ranking.select import MAX_ALLOCS, Placer
-from orch.scheduling.view import HOLDS_MORE
+from orch.scheduling.resource_columns import HOLDS_MORE
 
 EXHAUSTED_PREFIX: Final = "not enough "
 DIMENSIONS: Final = ("cpu", "memory", "disk")

@@ -25,7 +25,7 @@ from orch.scheduling.assignment.numa import device_places
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.ranking.core_cost import CoreCost, fit_with_cpu
 from orch.scheduling.ranking.fit_column import Size
-from orch.scheduling.view import HOLDS_MORE
+from orch.scheduling.resource_columns import HOLDS_MORE
 
 
 @final
