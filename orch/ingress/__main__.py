@@ -1,7 +1,6 @@
 """The ingress's process."""
 
 import asyncio
-import gc
 import logging
 import sys
 from logging.handlers import RotatingFileHandler
@@ -14,11 +13,10 @@ from orch.api.server.error_log import log_connection_error
 from orch.ingress.messages import Config
 from orch.ingress.process import Ingress
 from orch.model.errors import UserError
+from orch.platform.memory_tuning import calm_ingress
 from orch.runtime.detached import detach
 
 MAX_LOG_BYTES: Final = 1 << 20
-GC_THRESHOLD: Final = 10_000
-"""With Python's default, the objects of a few open requests would start a collection."""
 
 
 def _log_without_bytes(record: logging.LogRecord) -> bool:
@@ -37,8 +35,7 @@ def main() -> None:
     handler = RotatingFileHandler(Path(config.directory, "ingress.log"), maxBytes=MAX_LOG_BYTES, backupCount=1)
     logging.basicConfig(handlers=[handler], format="%(asctime)s [%(levelname)s] %(message)s")
     logging.getLogger("aiohttp.server").addFilter(_log_without_bytes)
-    gc.freeze()
-    gc.set_threshold(GC_THRESHOLD)
+    calm_ingress()
     try:
         asyncio.run(_serve(config))
     except UserError as error:

@@ -47,6 +47,10 @@ LARGEST_KEPT: Final = 16 << 20
 TRANSFER_FAULTS: Final = 40_000
 """Page faults in a second, as from about 50 MiB of run data."""
 TRANSFER_SECONDS: Final = 30.0
+INGRESS_YOUNG: Final = 10_000
+"""With Python's default, the objects of a few open requests would start a collection."""
+READ_BUFFERS_ON_HEAP: Final = {"MALLOC_MMAP_THRESHOLD_": str(1 << 20), "MALLOC_TRIM_THRESHOLD_": str(4 << 20)}
+"""asyncio allocates 256 KiB for each read, which glibc would map and unmap every time."""
 _M_TRIM_THRESHOLD: Final = -1
 _M_MMAP_THRESHOLD: Final = -3
 
@@ -60,6 +64,11 @@ def is_on() -> bool:
     return value != "off"
 
 
+def proxy_environment() -> dict[str, str]:
+    """The variables that tune an ingress or a relay, which inherits no environment."""
+    return READ_BUFFERS_ON_HEAP if is_on() else {SWITCH: "off"}
+
+
 # --- the collector ---------------------------------------------------------------------------------------------------
 
 
@@ -68,6 +77,13 @@ def calm_collector() -> None:
     if is_on():
         freeze_heap()
         gc.set_threshold(50_000, 20, 20)
+
+
+def calm_ingress() -> None:
+    """As `calm_collector`, for the ingress."""
+    if is_on():
+        gc.freeze()
+        gc.set_threshold(INGRESS_YOUNG)
 
 
 def freeze_heap(*, thaws: bool = False) -> None:

@@ -8,21 +8,19 @@ import sys
 import threading
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
 
 from orch.platform import processes
-
-READ_BUFFERS_ON_HEAP: Final = {"MALLOC_MMAP_THRESHOLD_": str(1 << 20), "MALLOC_TRIM_THRESHOLD_": str(4 << 20)}
-"""asyncio allocates 256 KiB for each read, which glibc would map and unmap every time."""
 
 
 def start_detached(module: str, settings: bytes, errors: Path, files: Sequence[int] = ()) -> None:
     """Returns at once. The module's `detach` returns the settings, which may hold secrets. Raises: OSError."""
+    from orch.platform.memory_tuning import proxy_environment  # each relay imports this module, and stays small
+
     path = os.pathsep.join((*filter(None, sys.path), str(Path(__file__).parents[2])))
     with errors.open("wb") as stderr:
         process = subprocess.Popen(
             [sys.executable, "-P", "-S", "-m", module],
-            env={**processes.clean_environment(), **READ_BUFFERS_ON_HEAP, "PYTHONPATH": path},
+            env={**processes.clean_environment(), **proxy_environment(), "PYTHONPATH": path},
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=stderr,

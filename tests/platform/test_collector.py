@@ -63,6 +63,7 @@ from orch.platform import memory_tuning
 async def main():
     before = gc.get_threshold(), gc.get_freeze_count(), list(gc.callbacks)
     memory_tuning.calm_collector()
+    memory_tuning.calm_ingress()
     memory_tuning.shorten_pauses()
     memory_tuning.freeze_modules()
     print(before != (gc.get_threshold(), gc.get_freeze_count(), gc.callbacks))
