@@ -28,6 +28,7 @@ from orch.api.encoding.metric_nodes import node_measures
 from orch.api.encoding.metric_values import autopilot_measures, cluster_measures, federation_measures, server_measures
 from orch.api.encoding.responses import encoded_response, make_response
 from orch.api.server import callers
+from orch.api.server.connection_limits import Passing
 from orch.api.server.lists import in_time_slices
 from orch.api.server.node_proxy import HOSTNAME, ask_host
 from orch.api.server.permissions import PUBLIC
@@ -55,7 +56,7 @@ STEP_SECONDS: Final = 0.000_5
 )
 async def metrics(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """The metrics of this server and of the node on its host."""
-    connections = len(getattr(getattr(request.protocol, "_manager", None), "connections", ()))
+    connections = len(request.protocol.server.connections) if isinstance(request.protocol, Passing) else 0
     with_leader, of_nodes = query.flag("leader"), await _of_nodes(server, query.text("node_id"))
 
     max_jobs = query.count("max_jobs")

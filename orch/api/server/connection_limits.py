@@ -16,7 +16,6 @@ from typing import Any, Final, NamedTuple, final
 from aiohttp import StreamReader, web
 from aiohttp.http import HttpProcessingError
 from aiohttp.http_exceptions import LineTooLong
-from aiohttp.web_protocol import _ErrInfo
 
 from orch.actors.regions.credentials import is_loopback
 from orch.api.server.callers import TooManyRequests, Visit
@@ -79,11 +78,13 @@ class ConnectionLimiter:
 class Passing(web.RequestHandler):
     """A connection that accepts raw bytes, so that one buffer can be sent to many clients."""
 
-    __slots__ = ("_address", "_body")
+    __slots__ = ("_address", "_body", "_home_loop", "server")
 
     def __init__(self, server: web.Server, **options: Any) -> None:
         # `request_body.py` decompresses, within limits
         super().__init__(server, auto_decompress=False, read_bufsize=READ_AHEAD // 2, **options)
+        self.server = server
+        self._home_loop: asyncio.AbstractEventLoop = options["loop"]
         self._address = "a task or region"
         self._body: StreamReader | None = None
         """The body that is still arriving."""
@@ -91,15 +92,14 @@ class Passing(web.RequestHandler):
     def data_received(self, data: bytes) -> None:
         """aiohttp queues an error in a body's framing as the next request, so the body's reader would wait forever."""
         super().data_received(data)
-        if self._messages:
-            newest, body = self._messages[-1]
-            if not isinstance(newest, _ErrInfo):
-                self._body = body
+        if (newest := self._newest_request()) is not None:
+            if not isinstance(newest, BaseException):
+                self._body = newest
             elif self._body is not None and not self._body.is_eof():
                 error = web.RequestPayloadError()
                 self._body.set_exception(error)
                 # A reader that this data has already woken waits again without checking for an error.
-                self._loop.call_soon_threadsafe(self._body.set_exception, error)
+                self._home_loop.call_soon_threadsafe(self._body.set_exception, error)
                 self._body = None
         if self._body is not None and self._body.is_eof():
             self._body = None
@@ -126,9 +126,15 @@ class Passing(web.RequestHandler):
         self.transport.write(memoryview(data))
         return not self.writing_paused
 
-    async def has_room(self) -> None:
-        """Wait until the write buffer has drained. Raises: ConnectionError."""
-        await self._drain_helper()
+    def _newest_request(self) -> StreamReader | BaseException | None:
+        """The body of the last queued request, or its parse error.
+
+        aiohttp has no public view of its queue. If the queue is renamed, a damaged body fails only at its deadline.
+        """
+        if not (queue := getattr(self, "_messages", None)):
+            return None
+        newest: StreamReader | BaseException = getattr(queue[-1][0], "exc", queue[-1][1])
+        return newest
 
 
 class HTTPConnection(Passing):
@@ -200,10 +206,9 @@ class HTTPConnection(Passing):
         if not self.has_asked and data.startswith(wire.PREFACE) and self._hand_to_chunk_port(data):
             return
         super().data_received(data)
-        newest = self._messages[-1][0] if self._messages else None
-        if isinstance(newest, _ErrInfo):
+        if isinstance(error := self._newest_request(), BaseException):
             self.refuse_rest()
-            newest.exc.__traceback__ = None  # a reference cycle would keep the data in memory
+            error.__traceback__ = None  # a reference cycle would keep the data in memory
 
     def _hand_to_chunk_port(self, data: bytes) -> bool:
         transport = self.transport

@@ -13,6 +13,7 @@ from typing import Any, Final, final
 
 import aiohttp
 from aiohttp import WSMsgType, web
+from aiohttp.client_proto import ResponseHandler
 from yarl import URL
 
 from orch.actors.bulk_loop import bulk_loop, run_on
@@ -63,7 +64,8 @@ class _InProcess(aiohttp.BaseConnector):
         ours, theirs = socket.socketpair()
         try:
             await run_on(self._api_loop, self._api_loop.connect_accepted_socket(self._accept, theirs))
-            return (await self._loop.create_connection(self._factory, sock=ours))[1]
+            loop = asyncio.get_running_loop()
+            return (await loop.create_connection(lambda: ResponseHandler(loop), sock=ours))[1]
         except BaseException:
             ours.close()
             raise

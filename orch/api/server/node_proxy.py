@@ -138,7 +138,9 @@ class Sender:
     async def has_room(self) -> None:
         """Wait until the write buffer has drained. Raises: ConnectionError, like `send`."""
         if self._protocol.writing_paused:
-            await self._in_time(self._protocol.has_room())
+            if self._request.transport is None:
+                raise ConnectionError("the client is gone")
+            await self._in_time(self._request.writer.drain())
 
     @property
     def _protocol(self) -> Passing:
