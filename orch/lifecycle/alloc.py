@@ -188,6 +188,18 @@ class AllocMachine:
         """The task was found running after an agent restart; call before `begin`."""
         self._tasks[task].adopt(now)
 
+    def forgotten_ends(self, reported: Mapping[str, TaskState]) -> dict[str, TaskState]:
+        """The ends of tasks that an earlier agent has reported, but could not store. There are none after `begin`."""
+        unfinished = () if self._has_begun else [name for name, task in self._tasks.items() if not task.is_dead]
+        return {name: reported[name] for name in unfinished if name in reported and reported[name].state == TASK_DEAD}
+
+    def restore_ends(self, reported: Mapping[str, TaskState], now: int) -> list[Effect]:
+        """Apply the `forgotten_ends`, so that no task runs again or gets another result."""
+        for name, state in self.forgotten_ends(reported).items():
+            self._tasks[name].restore_end(state)
+            self._out_of_time.discard(name)
+        return self._settle([], now)
+
     def host_rebooted(self, now: int) -> list[Effect]:
         """End all tasks, as the loss of the node would. The allocation is requeued, unless it was being stopped."""
         event = events.host_rebooted(is_requeued=not self._is_stopping)

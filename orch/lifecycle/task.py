@@ -164,6 +164,11 @@ class TaskMachine:
         self.is_killed = True
         self._end(now)
 
+    def restore_end(self, state: TaskState) -> None:
+        """The task ended under an earlier agent, with this state."""
+        self._end(state.finished_at)
+        self.state = state
+
     def kill(self, now: int, *, reason: str = "", no_delay: bool = False) -> list[Effect]:
         """Stop the task permanently."""
         if self.is_killed or self.phase == "dead":

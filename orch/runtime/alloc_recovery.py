@@ -79,9 +79,10 @@ class AllocRecovery:
         lost = state.adopt(alive)
 
         def resume() -> None:
-            if alive or self._hooks.prerun():
+            if alive or (not state.is_terminal and self._hooks.prerun()):
                 for name in lost:
-                    runners[name].report_exit()
+                    if not state.is_dead(name):  # otherwise the servers have known the exit
+                        runners[name].report_exit()
                 state.step(AllocMachine.begin)
 
         if alive and not self._hooks.prerun():

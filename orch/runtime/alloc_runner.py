@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from orch.interfaces import Driver, TaskHandle, Write
 from orch.lifecycle.alloc import AllocMachine
 from orch.lifecycle.effects import Effect
-from orch.model.alloc import EVICT, Allocation, CheckState, NetworkStatus
+from orch.model.alloc import COMPLETE, EVICT, FAILED, Allocation, CheckState, NetworkStatus
 from orch.model.errors import NotFound
 from orch.model.job import BATCH, SYSBATCH, Job
 from orch.runtime.alloc_control import AllocControl
@@ -128,6 +128,8 @@ class AllocRunner:
             is_promoted = self.alloc.is_canary and not alloc.is_canary  # its services change tags
             is_newer = alloc.job_version != self.alloc.job_version or is_promoted
             self.context.alloc = alloc
+        if alloc.client_status in (COMPLETE, FAILED):
+            self.state.restore_ends(alloc.task_states)
         if is_echo:
             return
         if alloc.is_server_terminal or (alloc.is_client_terminal and alloc.desired_transition.no_shutdown_delay):

@@ -157,6 +157,13 @@ class AllocState:
                 self._machine.adopt(name, time.time_ns())
         return lost
 
+    def restore_ends(self, reported: Mapping[str, TaskState]) -> None:
+        """Take from the servers' record the ends of tasks that the node's disk has lost."""
+        with self.lock:
+            forgotten = self._machine.forgotten_ends(reported)
+        if forgotten:
+            self.step(lambda machine, now: machine.restore_ends(reported, now))
+
     def step(
         self,
         action: Callable[[AllocMachine, int], list[Effect]],

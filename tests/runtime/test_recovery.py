@@ -154,6 +154,25 @@ def test_after_a_reboot_no_task_counts_as_running_and_reused_pids_are_left_alone
         assert stranger.poll() is None, "a stranger was killed"
 
 
+@pytest.mark.parametrize(("status", "desired"), [("complete", "run"), ("failed", "run"), ("failed", "stop")])
+def test_an_end_that_was_reported_but_not_stored_stays_the_result(tmp_path: Path, status: str, desired: str) -> None:
+    """As after a read-only disk: the node's database has a running task, whose end only the servers know."""
+    restart = {"Attempts": 1, "Interval": 60_000_000_000, "Delay": 1_000_000, "Mode": "fail"}
+    task = {"script": "[ -e ran ] || { touch ran; exec sleep 1000; }", "RestartPolicy": restart}
+    with node_after_kill(tmp_path, task, type="batch") as (node, alloc):
+        wait_until(lambda: list(tmp_path.rglob("ran")), "the first run")
+        os.kill(pid := task_pid(node, alloc), signal.SIGKILL)
+        wait_until(lambda: start_time(pid) == 0, "the exit")
+        ended = {"main": replace(alloc.task_states["main"], state="dead", failed=status == "failed", finished_at=1)}
+        node.client.recover()
+        wait_until(lambda: node.seen.get(alloc.id), "the report that the task waits for the servers")
+        known = replace(alloc, client_status=status, desired_status=desired, task_states=ended)
+        node.client.sync(NodeAllocs(allocs=(known,)))
+        wait_until(lambda: node.client.runner(alloc.id).is_finished, "the end")
+        (report,) = node.client.reports()
+        assert (report.client_status, report.task_states) == (status, ended)
+
+
 def test_a_node_that_lost_its_database_recovers_the_tasks_that_the_servers_know(tmp_path: Path) -> None:
     with node_after_kill(tmp_path, {"script": "exec sleep 1000"}) as (node, alloc):
         pid = task_pid(node, alloc)
