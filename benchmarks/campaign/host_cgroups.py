@@ -47,6 +47,16 @@ class HostCgroups:
         else:
             (self._directories["blkio"] / "blkio.throttle.write_iops_device").write_text(f"{number} {per_second}")
 
+    def freeze(self) -> None:
+        """Stop all processes until `remove`. Signals would miss a child that starts after the processes are listed.
+
+        A process that is inside a system call stops before that call returns, so the caller need not wait.
+        """
+        if self._is_unified:
+            (self._directories[""] / "cgroup.freeze").write_text("1")
+        else:
+            (self._directories["freezer"] / "freezer.state").write_text("FROZEN")
+
     def entering(self) -> list[str]:
         """The command prefix that runs a program in these cgroups, and in a cgroup namespace."""
         moves = "".join(f"echo $$ > {directory}/cgroup.procs; " for directory in self._directories.values())

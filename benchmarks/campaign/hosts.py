@@ -183,10 +183,11 @@ class Hosts:
 
     def power_off(self, *hosts: str) -> None:
         """Kill every process of these hosts, and discard all that their disks have not synced."""
-        for host in hosts:
-            self.net.signal(host, signal.SIGSTOP)
+        running = self._inits.keys() & hosts
         try:
-            for host in self._inits.keys() & hosts:
+            for host in running:
+                self._cgroups[host].freeze()
+            for host in running:
                 self.thaw_disk(host)  # a process that waits for a frozen disk cannot be killed
                 self._save_logs(host)
                 self._control_disk(host, EXT4_IOC_SHUTDOWN, NO_LOG_FLUSH)

@@ -41,11 +41,7 @@ RACE_SECONDS: Final = 0.3
 FETCH_START_SECONDS: Final = 20.0
 EXTRAS: Final = 12
 LOG: Final = "names.log"
-READ: Final = (
-    "sum=$(cat local/in/label local/in/weights | md5sum); "
-    "touch local/powered; "  # a task can outlive its disk by a moment in `power_off`, and must then log nothing
-    f'echo "$NOMAD_JOB_ID $sum" >>{RECORDS}/{LOG}'
-)
+READ: Final = f'echo "$NOMAD_JOB_ID $(cat local/in/label local/in/weights | md5sum)" >>{RECORDS}/{LOG}'
 PUBLISH: Final = "mkdir -p local/out; cd local; printf %s $NOMAD_JOB_ID >out/label; tail -c +2 in/weights >out/weights"
 
 
