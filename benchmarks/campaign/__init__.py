@@ -3,6 +3,7 @@
 - `hosts.py`       the hosts: network namespaces with an ext4 disk each
 - `faults.py`      the kinds of fault, and how they are drawn and injected
 - `data_faults.py` flipped bits, server replacement, and backup and restore
+- `sick_faults.py` hung mounts, slow and read-only disks, and floods from `flooder.py`
 - `variables.py`   clients of variables and locks, which record a history
 - `checker/`       a Go program that checks the history with Porcupine; `linearizability.py` runs the program
 - `workload.py`    a service, dispatches, gangs under a quota and maps, with their checks

@@ -23,6 +23,8 @@ SIGNAL_KINDS: Final = tuple(f"{how}-{what}" for how in ("stop", "kill") for what
 DATA_FAULTS: Final = {"flip": flip_bits, "replace": replace_server, "restore": restore_backup}
 DESTRUCTIVE_KINDS: Final = ("wipe", *DATA_FAULTS)
 SICK_FAULTS: Final = {"flood": flood, "hung": hang_mount, "slow": slow_down_disk, "read-only": abort_disk}
+QUARANTINING_KINDS: Final = ("read-only", "stall")
+"""After any other kind, a quarantine is a false alarm, and fails the run."""
 KINDS: Final = (*NETWORK_KINDS, *DESTRUCTIVE_KINDS, *SICK_FAULTS, "full", "stall", "takeover", *SIGNAL_KINDS)
 TARGETS: Final = ("head", "leader", "both", "plain")
 DURATIONS: Final = (5, 20, 45, 70)

@@ -9,10 +9,11 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from benchmarks.campaign.checkpoints import Checkpoints
-from benchmarks.campaign.faults import DESTRUCTIVE_KINDS, Fault, inject
+from benchmarks.campaign.faults import DESTRUCTIVE_KINDS, QUARANTINING_KINDS, Fault, inject
 from benchmarks.campaign.hosts import FAR, FAR_REGION, HOSTS, REGION, Hosts, until
 from benchmarks.campaign.names import Names
 from benchmarks.campaign.report import Outcome
+from benchmarks.campaign.sick_faults import release_repaired
 from benchmarks.campaign.variables import Variables
 from benchmarks.campaign.workload import Workload
 
@@ -134,6 +135,7 @@ def run_round(hosts: Hosts, load: Load, fault: Fault, *, timeout: float) -> Outc
         repair()
     repaired, whole_since, last_problem = time.monotonic(), None, ""
     while whole_since is None or time.monotonic() < whole_since + stable_seconds:
+        release_repaired(hosts, [roles[target] for kind, target in fault.parts if kind in QUARANTINING_KINDS])
         if problem := cluster_problem(hosts) or workload.service_problem() or checkpoints.problem():
             whole_since, last_problem = None, problem
             if time.monotonic() > repaired + timeout:

@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 import subprocess
 import sys
-import threading
 import uuid
-from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-import aiohttp
-
+from benchmarks.campaign.host_cgroups import HostCgroups
 from benchmarks.campaign.hosts import Hosts, until
 from benchmarks.campaign.workload import task_group
 from tests.support.network import run
 
-FLOOD_CONNECTIONS: Final = 1000
 FLOOD_NAMESPACE: Final = "flood"
 WAITING_TASKS: Final = 10
 """More than a node has threads for quick starts."""
@@ -37,34 +32,22 @@ Repair = Callable[[], object]
 
 
 def flood(hosts: Hosts, host: str) -> Repair:
-    """Half of the connections write variables, and half list all allocations."""
+    """The flood has the CPU weight of a host. With the clients' weight, the flood would overload nobody."""
     hosts.write(f"namespace/{FLOOD_NAMESPACE}", {"Name": FLOOD_NAMESPACE})
-    done, statuses = threading.Event(), Counter[int]()
-
-    async def repeat(session: aiohttp.ClientSession, number: int) -> None:
-        write = "PUT", f"/v1/var/{number}?namespace={FLOOD_NAMESPACE}", {"Items": {"v": "1"}}
-        method, target, body = write if number % 2 else ("GET", "/v1/allocations?namespace=*", None)
-        while not done.is_set():
-            try:
-                async with session.request(method, target, json=body) as response:
-                    await response.read()
-                    statuses[response.status] += 1
-            except (aiohttp.ClientError, TimeoutError):
-                await asyncio.sleep(1)
-
-    async def send() -> None:
-        connector = aiohttp.TCPConnector(limit=0, ssl=hosts.tls.context() if hosts.tls else True)
-        timeout = aiohttp.ClientTimeout(10)
-        async with aiohttp.ClientSession(hosts.url(host), connector=connector, timeout=timeout) as session:
-            await asyncio.gather(*(repeat(session, number) for number in range(FLOOD_CONNECTIONS)))
-
-    thread = threading.Thread(target=asyncio.run, args=(send(),), daemon=True)
-    thread.start()
+    cgroups = HostCgroups(f"{hosts.root.name}-flood-{host}")
+    cgroups.create()
+    program = [sys.executable, "-P", str(Path(__file__).with_name("flooder.py"))]
+    command = [*cgroups.entering(), *program, hosts.url(host), FLOOD_NAMESPACE, hosts.tls.ca if hosts.tls else ""]
+    flooder = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    if flooder.stdout is None or flooder.stdout.readline() != "flooding\n":
+        cgroups.remove()
+        raise LookupError("the flood did not start")
 
     def end() -> None:
-        done.set()
-        thread.join()
-        print(f"the flood's responses by status: {dict(statuses)}", flush=True)
+        print(f"the flood's requests by status: {flooder.communicate()[0].strip()}", flush=True)
+        cgroups.remove()
+        if flooder.returncode:
+            raise LookupError(f"the flood exited with code {flooder.returncode}")
 
     return end
 
@@ -115,3 +98,12 @@ def abort_disk(hosts: Hosts, host: str) -> Repair:
     """The file system rejects all writes, as after an error of the device. The repair is a reboot."""
     run(*hosts.among_mounts(host), "mount", "-o", "remount,abort", str(hosts.root / host / "disk"))
     return lambda: (hosts.power_off(host), hosts.boot(host))
+
+
+def release_repaired(hosts: Hosts, repaired: Collection[str]) -> None:
+    """End the quarantines that the disks of these hosts have caused, as an operator does after the repair."""
+    for node in (hosts.api("nodes") or ()) if repaired else ():
+        sources = {fault["Source"] for fault in node.get("Quarantine", ())}
+        if node["Name"] in repaired and sources == {"disk"} and not node.get("FailingChecks"):
+            print(f"releasing node {node['Name']}: {node['Quarantine'][0]['Message']}", flush=True)
+            hosts.api(f"node/{node['ID']}/eligibility", {"Eligibility": "eligible"})
