@@ -22,6 +22,7 @@ from orch.model.errors import Unavailable
 from orch.model.method import Method, Q, R
 from orch.model.stored import Chunk
 from orch.options.server import RUN_DATA_DELETION_DELAY, RUN_DATA_URL
+from orch.raft.membership import members
 from orch.rundata.disk import ChunkDirectory
 from orch.sim.cluster.network import NOBODY, Network
 from orch.sim.cluster.world import SeededIds, VirtualClock, close_tasks
@@ -93,12 +94,19 @@ class Servers:
 
     async def call(self, method: Method[Q, R], request: Q) -> R:
         """Ask any server, without an order among calls. Raises: OrchError."""
-        target = f"server-{self._rng.choice(tuple(self.hosts))}"
+        target = f"server-{self._rng.choice(self._known_to_clients())}"
         try:
             peers = self.network.seen_from(f"client-{self._rng.randrange(8)}")
             return await send(peers, target, method, request, timeout=3.0)
         except NoActor as error:
             raise Unavailable(str(error)) from None
+
+    def _known_to_clients(self) -> list[int]:
+        """A removed server runs on if its leader dies too soon. After the faults, clients have learned the peer set."""
+        if self.loop.time() <= self.options.duration or (leader := self.leader()) is None:
+            return list(self.hosts)
+        peer_set = members(leader.replica.core.status().conf)
+        return [server_id for server_id in self.hosts if server_id in peer_set] or list(self.hosts)
 
     def directory(self, server_id: int) -> Path:
         """A server's data directory."""
