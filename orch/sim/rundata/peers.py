@@ -52,7 +52,7 @@ class Peers:
         self._nodes: dict[str, _Node] = {}
         self._topic = b""
         self.is_calm = False
-        """Set to start no further restore."""
+        """Set to start no further restore, and to stall no further request."""
 
     def unfinished(self) -> Iterator[str]:
         yield from (f"{node.name} still fetches" for node in self._nodes.values() if node.is_fetching)
@@ -127,10 +127,12 @@ class Peers:
             return None
         if peer.behaviour == "wrong":
             return b"other weights"
+        # Each such request costs a whole timeout, so this fault must end before the deadline for healing can apply.
+        is_stalling = peer.behaviour == "pending" and not self.is_calm
         deadline = self._servers.loop.time() + node.swarm.pending_timeout
         while digest not in peer.contents and self._servers.loop.time() < deadline:
             is_expected = peer.is_fetching if ask.awaits_turn else peer.in_store == digest
-            if not is_expected and peer.behaviour != "pending":
+            if not is_expected and not is_stalling:
                 break
             node.awaited = (peer, digest) if is_expected else None
             _check_no_cycle(node, digest)
