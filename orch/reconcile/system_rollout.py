@@ -119,10 +119,14 @@ def _runs(alloc: Allocation, job: Job) -> bool:
 
 def _joined(group: TaskGroup, view: NodeReconcileInput, rollout: SystemRollout) -> SystemRollout:
     current, updates = rollout.current, rollout.updates
+    state = first_state(group)
     if current is None:
         current = new_deployment(view.job, view.ids("deployment"), view.job.priority, view.now)
         started = DeploymentStatusUpdate(
             deployment_id=current.id, status=status.RUNNING, status_description=descriptions.DEPLOYMENT_RUNNING
         )
         updates = (*updates, started)
-    return replace(rollout, current=with_group(current, group.name, first_state(group)), updates=updates)
+    elif current.create_index and current.status == status.RUNNING and state.progress_deadline:
+        # The group has missed the status update that started the other groups' deadlines, and may never place anything.
+        state = replace(state, require_progress_by=view.now + state.progress_deadline)
+    return replace(rollout, current=with_group(current, group.name, state), updates=updates)
