@@ -7,9 +7,7 @@ The pause is the longest time between two acknowledged writes. The package insta
 second installation for the new agents.
 The exit code is 1 if a task restarted or a write was lost.
 
-An upgrade of one host at a time needs a later release. This test builds such a release, and prints the longest pause:
-
-    pytest -s -m extended tests/cluster/test_rolling_upgrade.py
+`rolling_upgrade.py` measures an upgrade of one host at a time.
 """
 
 from __future__ import annotations
