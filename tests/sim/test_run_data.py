@@ -93,6 +93,7 @@ def test_the_checkers_find_an_injected_bug(mutant: Mutant) -> None:
         pytest.param(513922346, id="a stale server writes a deleted object"),
         pytest.param(613496465, id="a removed server runs on"),
         pytest.param(90500945, id="peers stall every chunk"),
+        pytest.param(876796893, id="a report to the leader is lost"),
     ],
 )
 def test_what_hunts_have_found(seed: int) -> None:
