@@ -1,4 +1,4 @@
-"""What a restore of one region does to the other regions."""
+"""What a restore of one region does to revoked tokens and to the other regions."""
 
 from __future__ import annotations
 
@@ -6,14 +6,20 @@ from collections.abc import Iterator
 
 from orch.federation import membership
 from orch.federation.replication import KINDS, TOKENS, describe, is_copy, replicated
+from orch.model import endpoints
 from orch.state.apply_federation import is_revoked
 from orch.state.snapshot import Snapshot
 
 
-def restore_effects(current: Snapshot, saved: Snapshot, region: str, *, is_authoritative: bool) -> Iterator[str]:
+def restore_effects(
+    current: Snapshot, saved: Snapshot, region: str, *, is_authoritative: bool, now: int
+) -> Iterator[str]:
     """The effects of replacing the `current` state of a region with a `saved` state, a sentence each."""
     if current.rows("regions"):
         yield from _revoked(current, saved)
+    if saved.cluster_id == current.cluster_id:
+        for token in _revived(current, saved, region, now):
+            yield f"Warning: {token} was deleted, and works again after the restore"
     if not (others := ", ".join(f'"{name}"' for name in membership.peers(current, region))):
         return
     if saved.cluster_id != current.cluster_id:
@@ -32,6 +38,19 @@ def _revoked(current: Snapshot, saved: Snapshot) -> Iterator[str]:
             managers.append(token)
     if managers and all(is_revoked(current, token) for token in managers):
         yield "Warning: all management tokens of the snapshot are revoked, so you will have to reset the ACL bootstrap"
+
+
+def _revived(current: Snapshot, saved: Snapshot, region: str, now: int) -> Iterator[str]:
+    """The deleted tokens that only this region knows, such as those of a team's former member."""
+    has_peers = bool(membership.peers(current, region))
+    for accessor, token in sorted(saved.rows(TOKENS).items()):
+        is_void = 0 < token.expiration_time <= now or (current.rows("regions") and is_revoked(current, token))
+        if not (current.acl_token(accessor) or is_void or (token.is_global and has_peers)):
+            yield describe(TOKENS, token)
+    digests = {token.digest for token in current.rows(endpoints.TOKENS).values()}
+    for _, token in sorted(saved.rows(endpoints.TOKENS).items()):
+        if token.digest not in digests:
+            yield f'token "{token.name}" of endpoint "{token.job_id}" in namespace "{token.namespace}"'
 
 
 def _changes(current: Snapshot, saved: Snapshot) -> Iterator[str]:

@@ -10,8 +10,10 @@ import pytest
 from orch.agent.config import Setting
 from orch.cli.main import main
 from orch.cluster.changes import Changes, apply
+from orch.federation.restoring import restore_effects
 from orch.model.command import ClusterMetadata
 from orch.model.command_restore import RestorePartUpload, StateRestore
+from orch.model.endpoints import EndpointToken
 from orch.model.values import DAY
 from orch.requests import Context
 from orch.requests.acl import DeleteToken
@@ -19,6 +21,8 @@ from orch.sim.checkers import Violation
 from orch.sim.regions.mutants import REGIONS_MUTANTS
 from orch.sim.regions.tokens import Tokens
 from orch.state.revocations import commands_to_store, revocations
+from orch.state.snapshot import Snapshot
+from orch.state.tables import Tables
 from tests.federation.support import eventually, ok
 from tests.federation.test_cores import cluster, token, write
 from tests.state.test_restoring import saved
@@ -57,6 +61,20 @@ def test_a_cluster_that_never_federated_gets_the_tokens_of_its_snapshot():
     upload = RestorePartUpload(upload_id="u", number=0, data=saved(store))
     write(revoke(store, "a"), upload)
     assert store.after_restore(store.index + 1, StateRestore(upload_id="u", parts=1)).snapshot().acl_token("a")
+
+
+def test_a_restore_names_the_deleted_tokens_that_have_no_record():
+    def effects(state, earlier):
+        return list(restore_effects(state, earlier, "eu", is_authoritative=False, now=2 * DAY))
+
+    earlier = current(token("member", is_global=False), token("expired", expiration_time=DAY), token("kept"))
+    [line] = effects(current(token("kept")).snapshot(), earlier.snapshot())
+    assert "member" in line and "works again" in line
+    assert not effects(cluster("other").snapshot(), earlier.snapshot())
+    tables = Tables()
+    tables.endpoint_tokens.put(EndpointToken(namespace="team", job_id="chat", name="laptop", digest="00"))
+    [line] = effects(Snapshot(Tables(), 1), Snapshot(tables, 1))
+    assert 'token "laptop" of endpoint "chat"' in line
 
 
 @pytest.mark.parametrize("mutant", [one for one in REGIONS_MUTANTS if "revo" in one.name], ids=lambda one: one.name)

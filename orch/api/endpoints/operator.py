@@ -125,7 +125,11 @@ async def preview_restore(server: Server, query: Query, request: web.Request) ->
     preview = await server.run_data.restores.preview(saved, RUN_DATA_DELETION_DELAY.of(server.settings))
     regions = server.regions
     effects = restore_effects(
-        server.state(), saved, regions.name, is_authoritative=regions.authoritative == regions.name
+        server.state(),
+        saved,
+        regions.name,
+        is_authoritative=regions.authoritative == regions.name,
+        now=server.clock.now(),
     )
     preview = msgspec.structs.replace(preview, federation=tuple(effects))
     return web.Response(body=msgspec.json.encode(preview), content_type="application/json")
