@@ -257,11 +257,11 @@ class RunOptions:
             raise BadRequest("a run's secrets are stored in one region, so they cannot be combined with regions")
         client = connect()
         namespace = self.job.get("namespace") or client.namespace or "default"
-        if not self.job.get("after"):  # or else a dependency may have yet to publish the name
-            self._data.check_names(client, namespace)
         generation = ""
         if self.settings.get("resume"):
             client, kept, generation = self._resuming(client, namespace, kept)
+        if not self.job.get("after"):  # or else a dependency may have yet to publish the name
+            self._data.check_names(client, namespace)
         volumes = [run_inputs.volume_block(client, namespace, volume) for volume in self._volumes]
         plan = {
             **plan,

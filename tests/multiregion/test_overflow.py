@@ -180,3 +180,27 @@ def test_a_handle_follows_a_job_that_names_its_region(federation: Federation) ->
     source = job(federation, "named", "echo $NOMAD_REGION", Orch=None, Region="us")
     handle = Cluster(Client(federation.eu.address, token=federation.eu.token)).submit(source)
     assert list(handle.wait("complete", TIMEOUT).logs()) == ["us"]
+
+
+def test_a_resumed_command_has_its_inputs_and_outputs_in_the_other_region(
+    federation: Federation, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "words").write_text("x")
+    Cluster(federation.us).data.put("only-us", tmp_path / "words")
+    script = "echo x >> $ORCH_CHECKPOINT_DIR/n; mkdir -p out; cp $ORCH_CHECKPOINT_DIR/n out/; exit 3"
+
+    def save() -> None:
+        import os
+
+        Path(os.environ["ORCH_CHECKPOINT_DIR"], "n").write_text("first\n")
+
+    first = orch.function(regions=["us"], cpu=1, memory=100, cluster=Cluster(federation.eu))(save).submit()
+    first.wait("complete", TIMEOUT)
+    flags = ["-resume", first.id, "-cpus", "0.1", "-memory", "200MiB", "-output", "out"]
+    ran = run("run", *flags, "--", "sh", "-c", script)
+    assert ran.code == 3, ran.err
+    assert (tmp_path / "out/n").read_text() == "first\nx\n"
+    assert "put `-region us -resume " in ran.err
+    ran = run("run", *flags, "-input", "only-us:in", "--", "cp", "-r", "in", "out")
+    assert ran.code == 0, ran.err

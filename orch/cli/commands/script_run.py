@@ -155,6 +155,7 @@ def _run_script(call: Call) -> int:
             job, piped = start_with_streams(call, start, settings)
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
+    call.client.region = job.client.region  # a resumed run starts in the region of its checkpoint
     if call.on("detach"):
         call.say(job.id)
         return 0
@@ -221,8 +222,10 @@ def _suggest_resume(call: Call, job: JobHandle) -> None:
 
     with suppress(OrchError):
         if start_of(job.client, (job.namespace, job.id), ()).checkpoint:
+            region = f"-region {job.client.region} " if job.client.region else ""
             call.warn(
-                f"The run has a checkpoint. To continue from it, put `-resume {job.id}` after `{call.program} run`"
+                "The run has a checkpoint. "
+                f"To continue from it, put `{region}-resume {job.id}` after `{call.program} run`"
             )
 
 
