@@ -133,6 +133,12 @@ class AllocState:
         """Fail a running task that cannot continue on this node; the job may reschedule it."""
         self.step(lambda machine, now: machine.fail(task, event, now, is_forced=is_forced))
 
+    def fail_or_requeue(self, task: str, event: TaskEvent) -> None:
+        """`fail`, after an error that a faulty disk may have caused. May block."""
+        cause = self._shared.disk.cause_of_failure(self._shared.config.data_dir)
+        if not (cause and self.host_failed(cause)):
+            self.fail(task, event)
+
     def host_failed(self, cause: str, ended: tuple[str, TaskEvent] | None = None) -> bool:
         """Requeue the allocation, as `AllocMachine.host_failed`. False for a job that belongs to its node."""
         job = self._context.job

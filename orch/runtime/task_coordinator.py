@@ -79,7 +79,7 @@ class TaskCoordinator:
         """A task is running. The task is failed if its handle cannot be stored, or its services cannot be set up."""
 
         def fail(problem: BaseException) -> None:
-            self._shared.workers.submit(self.state.fail, name, events.killing_failed_task(str(problem)))
+            self._shared.workers.submit(self.state.fail_or_requeue, name, events.killing_failed_task(str(problem)))
 
         try:
             try:

@@ -11,7 +11,7 @@ from orch.model.command import DeploymentStatusUpdateRequest
 from orch.model.deployment import FAILED, PAUSED, RUNNING, Deployment, DeploymentStatusUpdate, GroupDeployment
 from orch.model.errors import UserError
 from orch.model.evaluation import Evaluation
-from orch.model.exit_rules import REQUEUE, rule_of
+from orch.model.exit_rules import REQUEUE, failed_by_host, rule_of
 from orch.model.history import ScalingHistory
 from orch.model.job import Job
 from orch.model.job_policies import ReschedulePolicy
@@ -40,7 +40,7 @@ def is_unhealthy(alloc: Allocation) -> bool:
 
 def ends_deployment(alloc: Allocation, group: GroupDeployment, job: Job | None, *, now: int) -> bool:
     """Whether an unhealthy allocation fails the deployment at once, without waiting for the deadline (R-766)."""
-    if not is_unhealthy(alloc):
+    if not is_unhealthy(alloc) or (failed_by_host(alloc) and rule_of((alloc,)) == REQUEUE):
         return False
     found = None if job is None else job.group(alloc.task_group)
     policy = None if found is None else found.reschedule_policy

@@ -9,14 +9,18 @@ from contextlib import closing
 
 import pytest
 
+import orch
+from orch.client.sync_client import Client
 from orch.model.exit_rules import REQUEUE, failed_by_host, rule_of
 from orch.runtime import host_watch, node_health
 from orch.runtime.fs import disk_health
 from orch.runtime.fs.disk_health import DiskHealth
+from orch.sdk.cluster import Cluster
 from tests.support.cluster import local_cluster, until
-from tests.support.disk import fill, small_disk, unmount_all
+from tests.support.disk import abort, ext4_disk, fill, small_disk, unmount_all
 from tests.support.hung_mount import hung_mount
 from tests.support.node import TestNode, job
+from tests.support.wait import TIMEOUT
 
 pytestmark = pytest.mark.slow
 
@@ -123,3 +127,79 @@ def test_a_full_disk_is_no_fault(tmp_path):
         health = DiskHealth()
         health.check(disk)
         assert health.fault is None
+
+
+@pytest.mark.parametrize("canaries", [pytest.param(0, marks=pytest.mark.extended), 1])
+async def test_a_read_only_disk_fails_no_deployment(tmp_path, monkeypatch, canaries):
+    """Endpoints have no progress deadline, so any other unhealthy allocation fails their release."""
+    monkeypatch.setattr(host_watch, "DISK_PERIOD", 10**13)
+
+    async def deploy(version, node):
+        service = {**run_without_attempts(is_gang=False), "Type": "service"}
+        service["Affinities"][0]["RTarget"] = node
+        [group] = service["TaskGroups"]
+        group["Update"] = {"ProgressDeadline": 0, "MinHealthyTime": 1, "Canary": 1, "AutoPromote": True}
+        group["Tasks"][0]["Config"] = {"command": "/bin/sleep", "args": [f"60{version}"]}
+        script = f"case $PWD in {disk}/*) mount -o remount,abort {disk};; esac; touch local/model"
+        load = {"Name": "load", "Config": {"command": "/bin/sh", "args": ["-c", script]}}
+        group["Tasks"].append({**group["Tasks"][0], **load, "Lifecycle": {"Hook": "prestart"}})
+        await cluster.server.ask("job.register", {"Job": service})
+
+        def results():
+            found = cluster.server.state().deployments_by_job("default", "j")
+            return {one.status for one in found if one.job_version == version} & {"successful", "failed"}
+
+        await until(results)
+        assert results() == {"successful"}
+
+    async with local_cluster(tmp_path, nodes=0) as cluster:
+        await two_nodes(cluster)
+        with ext4_disk(cluster.folder / "bad/alloc") as disk:
+            if canaries:
+                await deploy(0, "good")
+            await deploy(canaries, "bad")
+        assert any(map(failed_by_host, cluster.server.state().allocs_by_job("default", "j")))
+
+
+def test_a_task_whose_start_cannot_be_stored_is_requeued(tmp_path, monkeypatch):
+    with ext4_disk(tmp_path / "data") as disk:
+        node = TestNode(tmp_path)
+        driver = node.client._shared.drivers["raw_exec"]
+        start = driver.start_task
+        monkeypatch.setattr(driver, "start_task", lambda task: (start(task), abort(disk))[0])
+        with closing(node):
+            assert (
+                rule_of([node.wait(node.submit(job({"script": "exec sleep 60"}, type="batch")), "failed")]) == REQUEUE
+            )
+
+
+@pytest.mark.parametrize("kind", ["map", pytest.param("call", marks=pytest.mark.extended)])
+async def test_a_call_that_fails_with_its_disk_runs_again(tmp_path, monkeypatch, kind):
+    waiting, go = str(tmp_path / "waiting"), str(tmp_path / "go")
+
+    def write(number):
+        import time
+        from pathlib import Path
+
+        Path(waiting).touch()
+        while not Path(go).exists():
+            time.sleep(0.05)
+        Path("scratch").write_text("data")
+        return number
+
+    def results(address):
+        function = orch.function(cpu=1, memory=100, cluster=Cluster(Client(address)), reuse=kind == "map")(write)
+        return list(function.map([0, 1]).results()) if kind == "map" else [0, function.submit(1).result(TIMEOUT)]
+
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    with ext4_disk(tmp_path / "bad") as disk:
+        async with local_cluster(tmp_path, nodes=0, http=True) as cluster:
+            cluster.start_node("bad", options={"python.isolate": "0"})
+            await until(lambda: any(node.is_ready for node in cluster.server.state().nodes()))
+            run = asyncio.create_task(asyncio.to_thread(results, cluster.address))
+            await until(lambda: run.done() or (tmp_path / "waiting").exists())
+            cluster.start_node("good", options={"python.isolate": "0"})
+            abort(disk)
+            (tmp_path / "go").touch()
+            assert await run == [0, 1]

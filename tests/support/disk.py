@@ -47,3 +47,25 @@ def fill(directory: Path) -> Path:
             except OSError as error:
                 assert error.errno == errno.ENOSPC, error
                 return ballast
+
+
+@contextmanager
+def ext4_disk(directory: Path) -> Iterator[Path]:
+    """A new directory on a file system that `abort` can fail while its files are open."""
+    if os.geteuid() != 0:
+        pytest.skip("only root can mount a small disk")
+    directory.mkdir()
+    image = directory.with_suffix(".img")
+    subprocess.run(["mkfs.ext4", "-q", "-E", "lazy_itable_init,lazy_journal_init", image, "4G"], check=True)
+    if subprocess.run(["mount", "-o", "loop,noinit_itable", image, directory], check=False).returncode:
+        pytest.skip("nothing can be mounted here")
+    image.unlink()
+    try:
+        yield directory
+    finally:
+        unmount_all(directory)
+
+
+def abort(directory: Path) -> None:
+    """Fail an `ext4_disk`, as an I/O error in its journal does."""
+    subprocess.run(["mount", "-o", "remount,abort", directory], check=True)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
+import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
@@ -19,6 +21,8 @@ IDLE_SECONDS = 0.1
 CHECK_SECONDS = 3.0
 """How often a worker asks whether its running call was cancelled."""
 CHECK_TIMEOUT_SECONDS = 1.0
+DISK_FAULTS = (errno.EROFS, errno.EIO, errno.ESTALE, errno.ENOTCONN)
+"""The errors of `disk_health.FAULTS`, which a task cannot import."""
 
 
 TYPE_CHECKING = False
@@ -42,6 +46,17 @@ else:
 
         def __class_getitem__(cls, _):
             return cls
+
+
+def exit_on_faulty_disk() -> None:
+    """A failure on such a disk is not the call's outcome. The node requeues the worker, and its claims are released."""
+    path = f"{os.environ['NOMAD_ALLOC_DIR']}/tmp/.orch-probe-{os.getpid()}"
+    try:
+        os.mkdir(path)  # noqa: PTH102  # importing pathlib would delay every call
+        os.rmdir(path)  # noqa: PTH106
+    except OSError as error:
+        if error.errno in DISK_FAULTS:
+            sys.exit(f"the worker cannot write to its node's disk: {error.strerror}")
 
 
 class Claims(Generic["U"]):

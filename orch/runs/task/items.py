@@ -15,7 +15,7 @@ from pathlib import Path
 assert sys.platform != "win32"
 
 from . import item_plan  # noqa: E402
-from .claims import Claims  # noqa: E402
+from .claims import Claims, exit_on_faulty_disk  # noqa: E402
 from .item_outcomes import ItemOutcomes, Part  # noqa: E402
 from .item_process import CannotStart, ItemProcess  # noqa: E402
 from .item_record import Head  # noqa: E402
@@ -134,6 +134,8 @@ class ItemWorker:
     ) -> None:
         if self._claims.is_cancelled:
             return
+        if error:
+            exit_on_faulty_disk()
         process = self._process
         head = Head(index, code, process.stdout.size, process.stderr.size, error=error)
         logs = [Part(log.path, log.size) for log in (process.stdout, process.stderr) if log.size]

@@ -7,7 +7,7 @@ import sys
 
 assert sys.platform != "win32"
 
-from .claims import Claims  # noqa: E402
+from .claims import Claims, exit_on_faulty_disk  # noqa: E402
 from .node_api import Rejected  # noqa: E402
 from .outcomes import Outcomes  # noqa: E402
 from .process import ERROR, RESULT, UNUSABLE, CallProcess  # noqa: E402
@@ -46,6 +46,7 @@ class Worker:
                 self._claims.release()
                 sys.exit("the function could not be loaded and set up: see the error above")
             if kind not in (RESULT, UNUSABLE):
+                exit_on_faulty_disk()
                 print(f"call {number} has failed", file=sys.stderr, flush=True)
             if kind != UNUSABLE:
                 self._claims.outcomes.add(number, data, is_error=kind != RESULT)

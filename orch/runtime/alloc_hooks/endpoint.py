@@ -158,7 +158,7 @@ class EndpointHook(AllocHook):
             self._start_relay()
         except (DriverError, OSError) as error:
             for task in self.state.running_tasks():
-                self.state.fail(task, events.network_failure(f"The replica is unreachable: {error}"))
+                self.state.fail_or_requeue(task, events.network_failure(f"The replica is unreachable: {error}"))
         else:
             self.add_event("The replica's relay had exited, and was started again")
 
