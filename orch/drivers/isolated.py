@@ -61,6 +61,7 @@ from orch.runtime import cgroups
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs import mounts
 from orch.runtime.fs.confined import Confined
+from orch.runtime.fs.deadlines import PathHangs, probe_unless_recent
 from orch.runtime.supervisor.messages import Launch
 
 OWN_PROGRAMS: Final = ("/usr/local/bin", "/usr/bin", "/bin")
@@ -153,6 +154,8 @@ class IsolatedDriver(SupervisedDriver):
         """Run `true` as a task. Returns an error message, or ""."""
         directory, probe = self._directory / f".probe-{self.name}", f"probe-{self.name}-{os.getpid()}"
         try:
+            for path in self.host_paths:
+                probe_unless_recent(path)
             self._remove_probe(runtime, directory)  # an earlier agent may have been killed during its probe
             for inner in ("alloc/logs", "task"):
                 (directory / inner).mkdir(parents=True)
@@ -170,7 +173,7 @@ class IsolatedDriver(SupervisedDriver):
             (directory / "config.json").write_text(json.dumps(config))
             done = _run([runtime, "--root", f"{directory}/state", "run", "--bundle", str(directory), probe])
             return "" if done.returncode == 0 else f"does not work here: {_runtime_message(done.stderr)[-300:]}"
-        except DriverError as error:
+        except (DriverError, PathHangs) as error:
             return f"does not work here: {error}"
         except subprocess.TimeoutExpired:
             return f"did not finish its probe within {PROBE_TIMEOUT} s"

@@ -18,7 +18,7 @@ from orch.runtime.fs.deadlines import PathHangs, probe
 def pin_read_only(wanted: Sequence[Mount], directory: Path) -> tuple[Mount, ...]:
     """Replace each read-only source that has mounts below it with a pin in `directory` that is read-only throughout.
 
-    A pin receives no later mounts, so a mount with propagation keeps its source. Raises: DriverError.
+    A pin receives no later mounts, so a mount with propagation keeps its source. Raises: DriverError, PathHangs.
     """
     points = mounts.mount_points(Path("/")) if any(mount.read_only for mount in wanted) else ()
 
@@ -32,8 +32,8 @@ def pin_read_only(wanted: Sequence[Mount], directory: Path) -> tuple[Mount, ...]
                 if point.startswith(below):
                     probe(point)
             mounts.pin_read_only(source, pin)
-        except PathHangs as error:
-            raise DriverError(f'cannot mount "{source}": {error}', recoverable=True) from None
+        except PathHangs:
+            raise
         except (OSError, EscapesDirectory) as error:
             raise DriverError(f'cannot make the mounts below "{source}" read-only: {error}') from None
         return replace(mount, host_path=str(pin))

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
 from typing import Final
 
-from orch.interfaces import Driver, TaskConfig
+from orch.interfaces import Driver, TaskConfig, TaskHandle
 from orch.lifecycle import events
 from orch.runtime.context import SetupFailed, TaskContext
 from orch.runtime.fs.deadlines import PathHangs, probe, probe_unless_recent
@@ -25,6 +26,15 @@ def await_paths(context: TaskContext, driver: Driver, task: TaskConfig) -> None:
     keys = ("image_path", *(() if driver.has_own_root else PROGRAM_KEYS))
     for path in (*(task.config.get(key) for key in keys), *getattr(driver, "host_paths", ())):
         _await(context, path, probe_unless_recent)
+
+
+def launch_when_responsive(context: TaskContext, launch: Callable[[], TaskHandle]) -> TaskHandle:
+    """Repeat a start for each hung path that only a hook or the driver finds, such as a mount below a volume."""
+    while True:
+        try:
+            return launch()
+        except PathHangs as error:
+            _await(context, str(Path(error.filename).absolute()), probe)
 
 
 def _mount_sources(config: Mapping[str, object]) -> Iterator[object]:

@@ -29,7 +29,7 @@ from orch.runtime.run_files import checkpoint_time
 from orch.runtime.setup import TaskSetup, problem_list
 from orch.runtime.task_hooks.base import TaskHook, Watch
 from orch.runtime.task_hooks.own_services import awaits_services
-from orch.runtime.task_paths import await_paths
+from orch.runtime.task_paths import await_paths, launch_when_responsive
 from orch.runtime.workers import guarded
 
 log: Final = logging.getLogger("orch.runtime")
@@ -117,7 +117,7 @@ class TaskRunner:
         cancellation = self._context.cancellation
         event: TaskEvent | None
         try:
-            self.handle = self._launch(cancellation)
+            self.handle = launch_when_responsive(self._context, lambda: self._launch(cancellation))
         except SetupFailed as failure:
             event, recoverable = failure.event, failure.recoverable
         except DriverError as error:

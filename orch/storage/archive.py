@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
@@ -18,6 +18,8 @@ from orch.storage.data_dir import make_directory
 if TYPE_CHECKING:
     from obstore.store import ObjectStore
 
+OPEN_SECONDS: Final = 30.0
+"""The directory or the key may be on a hung mount. All callers wait for one thread."""
 READ_BYTES: Final = 1 << 20
 
 
@@ -57,16 +59,18 @@ class Archive:
     def __init__(self, options: Mapping[str, str], guard: Callable[[bool], Awaitable[None]] | None = None) -> None:
         self._guard = guard
         self._options = options
-        self._opened: ObjectStore | None = None
+        self._opened: asyncio.Future[ObjectStore] | None = None
 
-    @contextmanager
-    def _store(self) -> Iterator[ObjectStore]:
+    @asynccontextmanager
+    async def _store(self) -> AsyncIterator[ObjectStore]:
         """After a failure the store is opened again, which reads renewed credentials."""
         from obstore.exceptions import BaseError
 
+        opened = self._opened = self._opened or asyncio.ensure_future(asyncio.to_thread(open_store, self._options))
+        if not opened.done() and not (await asyncio.wait([opened], timeout=OPEN_SECONDS))[0]:
+            raise SystemFailure(f"the archive {ARCHIVE_URL.text(self._options)} does not respond")
         try:
-            self._opened = self._opened or open_store(self._options)
-            yield self._opened
+            yield opened.result()
         except (BaseError, OSError, ValueError, LookupError, TypeError) as error:
             self._opened = None
             reason = failure_reason(error, ARCHIVE_KEY.name)
@@ -77,7 +81,7 @@ class Archive:
         if self._guard is not None:
             await self._guard(True)
         url = ARCHIVE_URL.text(self._options)
-        with self._store() as store:
+        async with self._store() as store:
             if is_cloud(url):
                 await store.put_async(path, data, use_multipart=False)
             else:
@@ -85,31 +89,33 @@ class Archive:
 
     async def get(self, path: str) -> bytes | None:
         """An object; None if it does not exist."""
-        with self._store() as store, suppress(FileNotFoundError):
-            return await asyncio.to_thread(bytes, await (await store.get_async(path)).bytes_async())
+        async with self._store() as store:
+            with suppress(FileNotFoundError):
+                return await asyncio.to_thread(bytes, await (await store.get_async(path)).bytes_async())
         return None
 
     async def size(self, path: str) -> int | None:
         """An object's size; None if it does not exist."""
-        with self._store() as store, suppress(FileNotFoundError):
-            return (await store.head_async(path))["size"]
+        async with self._store() as store:
+            with suppress(FileNotFoundError):
+                return (await store.head_async(path))["size"]
         return None
 
     async def read(self, path: str, start: int) -> AsyncIterator[memoryview]:
         """An object from an offset below its size, in parts."""
-        with self._store() as store:
+        async with self._store() as store:
             found = await store.get_async(path, options={"range": {"offset": start}} if start else {})
             async for part in found.stream(min_chunk_size=READ_BYTES):
                 yield memoryview(part)
 
     async def names(self, prefix: str) -> list[str]:
         """The paths below a prefix, without the prefix."""
-        with self._store() as store:
+        async with self._store() as store:
             return [one["path"].removeprefix(f"{prefix}/") for one in await store.list(prefix).collect_async()]
 
     async def has_below(self, prefix: str) -> bool:
         """Whether any object is below a prefix."""
-        with self._store() as store:
+        async with self._store() as store:
             async for objects in store.list(prefix, chunk_size=1):
                 return bool(objects)
         return False
@@ -119,5 +125,6 @@ class Archive:
         if self._guard is not None:
             await self._guard(False)
         for name in await self.names(prefix):
-            with self._store() as store, suppress(FileNotFoundError):
-                await store.delete_async(f"{prefix}/{name}")
+            async with self._store() as store:
+                with suppress(FileNotFoundError):
+                    await store.delete_async(f"{prefix}/{name}")

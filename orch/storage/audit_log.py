@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -23,6 +23,15 @@ MAX_BACKLOG: Final = 10_000
 MINOR_SHARE: Final = 4
 """Requests without effect may fill a quarter of each file. Anyone can send them, and must not rotate the log away."""
 OVERFLOW: Final = ".overflow"
+HUNG_SECONDS: Final = 2.0
+"""How long a server's event loop waits for `audit.path`. Later writes fail at once until the file responds."""
+
+Guard = Callable[[Path, Callable[[], object]], object]
+"""Does work on a path. Raises OSError at a deadline, and starts no other work until that work has ended."""
+
+
+def _unguarded(path: Path, work: Callable[[], object]) -> object:
+    return work()
 
 
 @final
@@ -36,7 +45,9 @@ class AuditLog:
         rotate_bytes: int = AUDIT_ROTATE_BYTES.default,
         max_files: int = AUDIT_MAX_FILES.default,
         is_enforced: bool = True,
+        guard: Guard = _unguarded,
     ) -> None:
+        self._guard = guard
         self.path = path
         self._rotate_bytes = rotate_bytes
         self._max_files = max_files
@@ -68,7 +79,7 @@ class AuditLog:
             log.warning("many requests are denied or fail: until %s rotates, they are recorded in %s", self.path, path)
         self._is_overflowing = True
         with suppress(OSError):  # like the request, a lost line of this kind changes nothing
-            append_line(path, line, self._rotate_bytes, 1)
+            self._guard(self.path, lambda: append_line(path, line, self._rotate_bytes, 1))
 
     def check_writable(self) -> None:
         """Call before an audited operation. Raises: StorageError if delivery is enforced and the file fails."""
@@ -80,10 +91,7 @@ class AuditLog:
 
     def _flush(self) -> bool:
         try:
-            self._append(b"")
-            while self._backlog:
-                self._append(self._backlog[0])
-                self._backlog.popleft()
+            self._guard(self.path, self._append_backlog)
         except OSError as error:
             if not self.error:
                 log.error("cannot write the audit log %s: %s", self.path, error.strerror)
@@ -91,6 +99,12 @@ class AuditLog:
             return False
         self.error = ""
         return True
+
+    def _append_backlog(self) -> None:
+        self._append(b"")
+        while self._backlog:
+            self._append(self._backlog[0])
+            self._backlog.popleft()
 
     def _append(self, line: bytes) -> None:
         before = append_line(self.path, line, self._rotate_bytes, self._max_files)
@@ -106,7 +120,7 @@ def outcome_of(status: int | None) -> str:
     return "denied" if status in (401, 403) else "success" if status < 400 else "failure"
 
 
-def open_audit_log(settings: Mapping[str, object]) -> AuditLog | None:
+def open_audit_log(settings: Mapping[str, object], guard: Guard) -> AuditLog | None:
     """The audit log that a server's `audit.*` options describe; None when auditing is disabled."""
     if not AUDIT_ENABLED.of(settings):
         return None
@@ -115,4 +129,5 @@ def open_audit_log(settings: Mapping[str, object]) -> AuditLog | None:
         rotate_bytes=AUDIT_ROTATE_BYTES.of(settings),
         max_files=AUDIT_MAX_FILES.of(settings),
         is_enforced=AUDIT_GUARANTEE.of(settings) == "enforced",
+        guard=guard if AUDIT_PATH.text(settings) else _unguarded,  # no server works without its data directory
     )

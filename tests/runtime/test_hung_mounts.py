@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 import threading
-from contextlib import closing
+from contextlib import ExitStack, closing, suppress
 from itertools import count
 
 import pytest
 
 from orch.agent.host_checks import check_host
 from orch.agent.settings import ClusterSettings
+from orch.client.sync_client import Client
 from orch.model.errors import DriverError, OrchError, SystemFailure, UserError
 from orch.model.volume import ClientHostVolume
+from orch.options.drivers import CHROOT_ENV
 from orch.runtime.client import MAX_STARTERS
 from orch.runtime.csi import volumes
 from orch.runtime.fs import deadlines
@@ -22,6 +25,8 @@ from orch.runtime.host_checks import HostCheck
 from orch.runtime.networking.cni import CniNetworks
 from orch.runtime.node_health import CheckProgram
 from orch.runtime.workers import Workers
+from orch.storage import archive
+from tests.support.cluster import local_cluster
 from tests.support.hung_mount import hung_mount
 from tests.support.node import TestNode, job
 from tests.support.wait import TIMEOUT, wait_until
@@ -155,3 +160,61 @@ def test_a_start_that_blocks_for_an_unknown_reason_gives_up_its_seat():
         may_end.set()
         pool.shutdown()
     assert not pool._backlog.running
+
+
+@pytest.mark.slow
+def test_a_task_waits_for_a_mount_below_its_read_only_volume(tmp_path):
+    volume = ClientHostVolume(name="v", path=str(tmp_path / "share"), read_only=True)
+    with closing(TestNode(tmp_path, host_volumes=(volume,))) as node:
+        if not (found := node.client.fingerprint().drivers["exec"]).healthy:
+            pytest.skip(found.health_description)
+        task = {"script": "true", "Driver": "exec", "VolumeMounts": [{"Volume": "v", "Destination": "/data"}]}
+        with hung_mount(tmp_path / "share/inner") as inner:
+            alloc = node.submit(job(task, type="batch", Volumes={"v": {"Name": "v", "Type": "host", "Source": "v"}}))
+            wait_until(lambda: str(inner) in str(messages(node, alloc)))
+            assert messages(node, alloc)[-1].startswith(f"Waiting for {inner}")
+        assert node.wait(alloc, "complete").task_states["main"].started_at
+
+
+@pytest.mark.slow
+def test_a_driver_names_a_hung_directory_of_chroot_env(tmp_path):
+    share = tmp_path / "share"
+    options = {CHROOT_ENV.name: f"/bin,/etc,/lib,/lib64,/usr,{share}"}
+    with ExitStack() as stack:
+        with hung_mount(share):
+            node = stack.enter_context(closing(TestNode(tmp_path, options=options)))
+            assert f"{share} does not respond" in node.client.fingerprint().drivers["exec"].health_description
+        wait_until(lambda: str(share) not in node.client.fingerprint().drivers["exec"].health_description)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(40)
+async def test_a_server_works_while_its_audit_log_hangs(tmp_path):
+    share = tmp_path / "share"
+    options = {"audit.enabled": "1", "audit.path": f"{share}/audit.log"}
+
+    def use(client):
+        with hung_mount(share):
+            with pytest.raises(OrchError, match=f"{share}/audit.log does not respond"):
+                client.put("/v1/namespace/early", {"Name": "early"})
+            assert len(client.get("/v1/namespaces").data) == 1
+            assert "does not respond" in str(client.get("/v1/operator/hardening").data)
+        wait_until(lambda: deadlines.responds(share / "audit.log"))
+        client.put("/v1/namespace/late", {"Name": "late"})
+
+    async with local_cluster(tmp_path, nodes=0, schedulers=0, http=True, server_options=options) as cluster:
+        await asyncio.to_thread(use, Client(cluster.address))
+    lines = (share / "audit.log").read_text().splitlines()
+    assert "early" in lines[0] and "late" in lines[-1]
+
+
+@pytest.mark.timeout(20)
+async def test_a_hung_archive_does_not_block_the_event_loop(tmp_path, monkeypatch):
+    store = archive.Archive({"archive.url": f"{tmp_path}/share/archive"})
+    with hung_mount(tmp_path / "share") as share, monkeypatch.context() as patch:
+        patch.setattr(archive, "OPEN_SECONDS", 0.1)
+        with pytest.raises(SystemFailure, match=f"{share}/archive does not respond"):
+            await store.get("object")
+    with suppress(SystemFailure):  # the unmount has failed the waiting call
+        await store.get("object")
+    assert await store.get("object") is None

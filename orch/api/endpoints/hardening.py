@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 from collections.abc import Iterator, Mapping
@@ -19,6 +20,7 @@ from orch.api.server.routes import call
 from orch.client import objects
 from orch.model.work import WorkClass
 from orch.options.server import OPTIONS
+from orch.runtime.fs.deadlines import within_deadline
 
 
 @call(
@@ -33,7 +35,7 @@ async def hardening(server: Server, query: Query) -> Any:
     facts = HostFacts(
         ray_auth=_ray_requires_token(),
         ray_tls=os.environ.get("RAY_USE_TLS", "").lower() in ("1", "true"),
-        exposed_paths=tuple(_exposed_paths(server.settings)),
+        exposed_paths=await asyncio.to_thread(lambda: tuple(_exposed_paths(server.settings))),
         audit_error=server.audit.error if server.audit else "",
     )
     return full(checklist(server.state(), server.settings, facts))
@@ -49,5 +51,5 @@ def _ray_requires_token() -> bool | None:
 def _exposed_paths(settings: Mapping[str, Any]) -> Iterator[str]:
     for name in ("data_dir", *(option.name for option in OPTIONS.values() if option.is_private)):
         with suppress(OSError):
-            if settings.get(name) and Path(settings[name]).stat().st_mode & 0o007:
+            if settings.get(name) and within_deadline(settings[name], Path(settings[name]).stat).st_mode & 0o007:
                 yield str(settings[name])
