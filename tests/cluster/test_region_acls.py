@@ -16,7 +16,7 @@ CONFIG = "acl { enabled = true }\naudit { enabled = true }\n"
 
 def has_all_servers(regions: TwoRegions, region: str) -> bool:
     """Needs no token."""
-    clients = [regions.client(host) for host in HOSTS[region]]
+    clients = [regions.client(host) for host in regions.hosts[region]]
     return all(
         len(one.get("/v1/status/peers").data) == len(clients) and one.get("/v1/status/leader").data for one in clients
     )

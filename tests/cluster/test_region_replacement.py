@@ -6,16 +6,18 @@ import pytest
 
 from orch.model.errors import Forbidden
 from tests.cluster.test_region_acls import has_all_servers
-from tests.cluster.two_regions import HOSTS, PORT, eventually, two_regions
+from tests.cluster.two_regions import PORT, eventually, two_regions
 
 pytestmark = [pytest.mark.extended]
 
+HOSTS = {"eu": ("eu1",), "us": ("us1",)}
+
 
 def test_a_lost_authoritative_region_is_replaced_and_returns_without_revoked_tokens() -> None:
-    with two_regions("acl { enabled = true }\n", has_all_servers) as regions:
+    with two_regions("acl { enabled = true }\n", has_all_servers, HOSTS) as regions:
 
         def join() -> bool:
-            return regions.orch("us1", "server", "join", f"{regions.net.address('eu2')}:{PORT}").returncode == 0
+            return regions.orch("us1", "server", "join", f"{regions.net.address('eu1')}:{PORT}").returncode == 0
 
         def accessors(host: str) -> set[str]:
             return {one["AccessorID"] for one in regions.client(host).get("/v1/acl/tokens").data}

@@ -75,9 +75,12 @@ def eventually(request: Callable[[], Any], what: str, timeout: float = 180) -> A
 
 
 class TwoRegions:
-    """`eu` has three servers, and `us` has one. Every host is also a node."""
+    """By default `eu` has three servers, and `us` has one. Every host is also a node."""
 
-    def __init__(self, home: Path, net: Network, more_config: str = "") -> None:
+    def __init__(
+        self, home: Path, net: Network, more_config: str = "", hosts: dict[str, tuple[str, ...]] = HOSTS
+    ) -> None:
+        self.hosts = hosts
         self.home, self.net, self._more_config = home, net, more_config
         self.token = ""
         """The ACL token of clients and commands."""
@@ -88,9 +91,9 @@ class TwoRegions:
     def start(self, region: str) -> None:
         certificates.make(self.home / "tls", "-server", "-region", region)
         (self.home / f"{region}.token").write_text(secrets.token_hex(32))
-        shared = {"region": region, "home": self.home, "servers": len(HOSTS[region])}
-        first = self.net.address(HOSTS[region][0])
-        for host in HOSTS[region]:
+        shared = {"region": region, "home": self.home, "servers": len(self.hosts[region])}
+        first = self.net.address(self.hosts[region][0])
+        for host in self.hosts[region]:
             config = self.home / f"{host}.hcl"
             text = CONFIG.format(host=host, address=self.net.address(host), first=first, **shared)
             config.write_text(text + self._more_config)
@@ -109,9 +112,11 @@ class TwoRegions:
 
     def kill(self, region: str) -> None:
         """kill -9 of all processes of a region."""
-        for host in HOSTS[region]:
+        for host in self.hosts[region]:
             self.net.signal(host, signal.SIGSTOP)
-        wait_until(lambda: not [host for host in HOSTS[region] if self.net.signal(host, signal.SIGKILL)], "the end")
+        wait_until(
+            lambda: not [host for host in self.hosts[region] if self.net.signal(host, signal.SIGKILL)], "the end"
+        )
 
     def tls(self, host: str) -> TLS:
         directory = self.home / "tls"
@@ -145,13 +150,15 @@ class TwoRegions:
         return done
 
     def is_ready(self, region: str) -> bool:
-        client = self.client(HOSTS[region][0])
+        client = self.client(self.hosts[region][0])
         voters = sum(one["Voter"] for one in client.get("/v1/operator/raft/configuration").data["Servers"])
-        return voters == sum(one["Status"] == "ready" for one in client.get("/v1/nodes").data) == len(HOSTS[region])
+        return (
+            voters == sum(one["Status"] == "ready" for one in client.get("/v1/nodes").data) == len(self.hosts[region])
+        )
 
     def partition(self) -> None:
         """Silently drop all packets between the regions."""
-        for one, other in product(*HOSTS.values()):
+        for one, other in product(*self.hosts.values()):
             self.net.cut(one, other)
             self.net.cut(other, one)
 
@@ -161,14 +168,14 @@ class TwoRegions:
         def leads(host: str) -> bool:
             return self.client(host).get("/v1/agent/self").data["stats"]["nomad"]["leader"] == "true"
 
-        host = eventually(lambda: next(filter(leads, HOSTS[region]), ""), f"a leader in {region}")
+        host = eventually(lambda: next(filter(leads, self.hosts[region]), ""), f"a leader in {region}")
         pid = listener(PORT, self.net.inside(host))
         assert pid in self.net.pids(host)
         os.kill(pid, signal.SIGKILL)
         return host
 
     def close(self) -> None:
-        for region in HOSTS:
+        for region in self.hosts:
             self.kill(region)
         for agent in self._agents.values():
             agent.wait()
@@ -200,15 +207,17 @@ class Dispatcher(threading.Thread):
 
 @contextmanager
 def two_regions(
-    more_config: str = "", is_ready: Callable[[TwoRegions, str], bool] = TwoRegions.is_ready
+    more_config: str = "",
+    is_ready: Callable[[TwoRegions, str], bool] = TwoRegions.is_ready,
+    hosts: dict[str, tuple[str, ...]] = HOSTS,
 ) -> Iterator[TwoRegions]:
     """Both regions are running, and have not joined."""
-    with network(*HOSTS["eu"], *HOSTS["us"]) as net:
+    with network(*hosts["eu"], *hosts["us"]) as net:
         home = Path(tempfile.mkdtemp(prefix="or", dir="/tmp"))  # short, for Ray's socket paths
         home.chmod(0o711)
-        regions = TwoRegions(home, net, more_config)
+        regions = TwoRegions(home, net, more_config, hosts)
         try:
-            for region in HOSTS:  # one after the other: Ray's start-up deadlines are short for a small machine
+            for region in hosts:  # one after the other: Ray's start-up deadlines are short for a small machine
                 regions.start(region)
                 eventually(lambda region=region: is_ready(regions, region), f"{region} to start", timeout=300)
             yield regions
