@@ -29,7 +29,7 @@ class Arrival(NamedTuple):
     """The event loop's time and the state's index when a request arrived, before any wait for a seat."""
 
     time: float
-    index: int
+    applied: int
 
 
 @final

@@ -269,7 +269,7 @@ async def _caught_up(
         if not server.regions.peers():
             raise
         return replace(query, lacks_leader=True)
-    if server.replica.store.index == arrival.index:
+    if server.replica.store.index == arrival.applied:
         return query
     if visit.caller.is_anonymous:
         visit.caller = _caller_of(authorizer, request)
