@@ -7,7 +7,6 @@ import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -63,9 +62,8 @@ from orch.requests.base import R, from_arguments, operation_type
 from orch.requests.bootstrap import bootstrap
 from orch.requests.jobs import RegisterJob
 from orch.rundata.server.store import RunDataStore
-from orch.runtime.fs.deadlines import within_deadline
 from orch.state.snapshot import Snapshot
-from orch.storage.audit_log import HUNG_SECONDS, open_audit_log
+from orch.storage.audit_log import open_audit_log
 from orch.storage.keyring import Keyring
 
 log: Final = logging.getLogger("orch.server")
@@ -96,7 +94,7 @@ class Server:
         self.secrets = Secrets(
             keyring or Keyring(), region=settings["region"], has_acl=is_on(settings), clock=self.clock, ids=self.ids
         )
-        self.audit = self.secrets.audit = open_audit_log(settings, partial(within_deadline, seconds=HUNG_SECONDS))
+        self.audit = self.secrets.audit = open_audit_log(settings)
         self._since = self.clock.now()
         self._peers = peers
         self._term: Term | None = None

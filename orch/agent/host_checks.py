@@ -24,7 +24,7 @@ from orch.model.volume import ClientHostVolume
 from orch.options.node import NETWORK_INTERFACE
 from orch.options.server import INGRESS_CERT_FILE, KEYRING_FILE
 from orch.platform import WINDOWS
-from orch.runtime.fs.deadlines import PathHangs, responds, within_deadline
+from orch.pools.deadlines import PathHangs, responds, within_deadline
 from orch.runtime.fs.disk_health import STALL_SECONDS
 from orch.runtime.networking.host_networks import addresses_of
 

@@ -45,11 +45,11 @@ from orch.options.drivers import (
 )
 from orch.options.node import ADDRESS_FAMILY
 from orch.platform import LINUX, WINDOWS, users
+from orch.pools.deadlines import responds
 from orch.runtime import cgroups
 from orch.runtime.client import Client
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
-from orch.runtime.fs.deadlines import responds
 from orch.runtime.health.services import stands_in
 from orch.runtime.host_cores import host_cores
 from orch.runtime.node_identity import node_identity

@@ -57,11 +57,11 @@ from orch.options.drivers import EXEC_CAPS, EXEC_IPC_MODE, EXEC_IPC_MODES, EXEC_
 from orch.options.option import renamed
 from orch.platform import users
 from orch.platform.types import User
+from orch.pools.deadlines import PathHangs, probe_unless_recent
 from orch.runtime import cgroups
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs import mounts
 from orch.runtime.fs.confined import Confined
-from orch.runtime.fs.deadlines import PathHangs, probe_unless_recent
 from orch.runtime.supervisor.messages import Launch
 
 OWN_PROGRAMS: Final = ("/usr/local/bin", "/usr/bin", "/bin")

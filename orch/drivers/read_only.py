@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from orch.interfaces import Mount
 from orch.model.errors import DriverError
+from orch.pools.deadlines import PathHangs, probe
 from orch.runtime.fs import mounts
 from orch.runtime.fs.confined import EscapesDirectory
-from orch.runtime.fs.deadlines import PathHangs, probe
 
 
 def pin_read_only(wanted: Sequence[Mount], directory: Path) -> tuple[Mount, ...]:

@@ -5,4 +5,5 @@
 | `slots.py` | what is held, and can be closed | the largest owner loses its newest slot, or is rejected |
 | `turns.py` | work on an event loop | the namespace with the least running work goes next |
 | `threads.py` | work on threads | the same |
+| `deadlines.py` | work on a path that may hang | the caller gives up its seat and the lock of `prepare_lock.py` |
 """

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import urlsplit
 
 from orch.model.errors import Unavailable
+from orch.pools.deadlines import within_deadline
 from orch.rundata.core import marker
 from orch.rundata.core.chunks import Buffer
 from orch.rundata.core.protocol import BucketSettings, Listed
@@ -75,7 +76,7 @@ def read_key(path: str, option: str) -> str:
     if not path:
         return ""
     with suppress(ValueError):
-        key = json.loads(Path(path).read_bytes())
+        key = json.loads(within_deadline(path, Path(path).read_bytes))
         if isinstance(key, dict) and key:
             return json.dumps(key)
     raise ValueError(f"{option} must be a JSON object with the bucket's key")

@@ -25,6 +25,7 @@ from orch.lifecycle.effects import Effect
 from orch.model.alloc import COMPLETE, EVICT, FAILED, Allocation, CheckState, NetworkStatus
 from orch.model.errors import NotFound
 from orch.model.job import BATCH, SYSBATCH, Job
+from orch.pools.prepare_lock import hold_prepare_lock
 from orch.runtime.alloc_control import AllocControl
 from orch.runtime.alloc_hooks.chain import HookChain
 from orch.runtime.alloc_recovery import AllocRecovery
@@ -33,7 +34,6 @@ from orch.runtime.config import Shared
 from orch.runtime.fs.alloc_dir import AllocDir
 from orch.runtime.fs.spool import Spool
 from orch.runtime.health.checks import CheckResult
-from orch.runtime.prepare_lock import hold_prepare_lock
 from orch.runtime.run_state import RunState, job_key
 from orch.runtime.setup import TaskSetup
 from orch.runtime.task_coordinator import TaskCoordinator

@@ -22,8 +22,8 @@ import psutil
 from orch.lifecycle.restart import ExitResult
 from orch.model.errors import DriverError, SystemFailure
 from orch.platform import LINUX, WINDOWS, disk, processes, sockets, users
+from orch.pools.prepare_lock import give_way
 from orch.runtime import cgroups
-from orch.runtime.prepare_lock import give_way
 from orch.runtime.run_directory import exit_result, has_supervisor, is_alive, kill_orphan, read_exit, read_state
 from orch.runtime.supervisor import wire
 from orch.runtime.supervisor.messages import Container, Follow, Launch, Request, Response, Start, State

@@ -18,8 +18,8 @@ from msgspec.structs import replace
 
 from orch.model.node import UNIDENTIFIED, Node, NodeFault
 from orch.platform import processes
+from orch.pools.deadlines import probe
 from orch.runtime.client import Client
-from orch.runtime.fs.deadlines import probe
 from orch.runtime.gpu.stats import device_ids
 from orch.runtime.host_checks import HostCheck
 from orch.runtime.workers import containing

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from orch.platform import processes
-from orch.runtime.fs.deadlines import probe, within_deadline
+from orch.pools.deadlines import probe, within_deadline
 
 KILL_SECONDS: Final = 5.0
 """How long to wait for a killed program, which a frozen file system keeps from exiting."""

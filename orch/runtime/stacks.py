@@ -23,8 +23,8 @@ import psutil
 from orch.model.errors import DriverError, Forbidden, NotFound
 from orch.model.stacks import MAIN_THREAD, AllocStacks, ThreadStack
 from orch.options.drivers import NO_REMOTE_EXEC
+from orch.pools.deadlines import PathHangs, within_deadline
 from orch.runtime.alloc_runner import AllocRunner
-from orch.runtime.fs.deadlines import PathHangs, within_deadline
 from orch.runtime.task_processes import TaskProcesses
 
 T = TypeVar("T")

@@ -9,8 +9,8 @@ from typing import Final
 
 from orch.interfaces import Driver, TaskConfig, TaskHandle
 from orch.lifecycle import events
+from orch.pools.deadlines import PathHangs, probe, probe_unless_recent
 from orch.runtime.context import SetupFailed, TaskContext
-from orch.runtime.fs.deadlines import PathHangs, probe, probe_unless_recent
 from orch.runtime.run_data.transfers import AgentClosing
 
 RETRY_SECONDS: Final = 0.5

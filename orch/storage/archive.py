@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from orch.model.errors import SystemFailure
 from orch.options.server import ARCHIVE_ENDPOINT, ARCHIVE_KEY, ARCHIVE_REGION, ARCHIVE_URL
+from orch.pools.deadlines import probe_unless_recent
 from orch.rundata.bucket import failure_reason, is_cloud, open_cloud, read_key
 from orch.rundata.core.protocol import BucketSettings
 from orch.rundata.disk import make_private_directory, write_durably
@@ -18,8 +19,6 @@ from orch.storage.data_dir import make_directory
 if TYPE_CHECKING:
     from obstore.store import ObjectStore
 
-OPEN_SECONDS: Final = 30.0
-"""The directory or the key may be on a hung mount. All callers wait for one thread."""
 READ_BYTES: Final = 1 << 20
 
 
@@ -59,22 +58,23 @@ class Archive:
     def __init__(self, options: Mapping[str, str], guard: Callable[[bool], Awaitable[None]] | None = None) -> None:
         self._guard = guard
         self._options = options
-        self._opened: asyncio.Future[ObjectStore] | None = None
+        self._opened: ObjectStore | None = None
 
     @asynccontextmanager
     async def _store(self) -> AsyncIterator[ObjectStore]:
         """After a failure the store is opened again, which reads renewed credentials."""
         from obstore.exceptions import BaseError
 
-        opened = self._opened = self._opened or asyncio.ensure_future(asyncio.to_thread(open_store, self._options))
-        if not opened.done() and not (await asyncio.wait([opened], timeout=OPEN_SECONDS))[0]:
-            raise SystemFailure(f"the archive {ARCHIVE_URL.text(self._options)} does not respond")
+        url = ARCHIVE_URL.text(self._options)
         try:
-            yield opened.result()
+            if not is_cloud(url):  # or each call would leave a thread on a hung mount
+                await asyncio.to_thread(probe_unless_recent, url)
+            self._opened = self._opened or await asyncio.to_thread(open_store, self._options)
+            yield self._opened
         except (BaseError, OSError, ValueError, LookupError, TypeError) as error:
             self._opened = None
             reason = failure_reason(error, ARCHIVE_KEY.name)
-            raise SystemFailure(f"the archive {ARCHIVE_URL.text(self._options)} failed: {reason}") from None
+            raise SystemFailure(f"the archive {url} failed: {reason}") from None
 
     async def put(self, path: str, data: bytes) -> None:
         """Write an object."""

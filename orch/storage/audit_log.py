@@ -14,6 +14,7 @@ from typing import Final, final
 from orch.model.errors import StorageError, Timeout
 from orch.model.values import SECOND
 from orch.options.server import AUDIT_ENABLED, AUDIT_GUARANTEE, AUDIT_MAX_FILES, AUDIT_PATH, AUDIT_ROTATE_BYTES
+from orch.pools.deadlines import within_deadline
 from orch.storage.rotation import append_line
 
 log: Final = logging.getLogger("orch.audit")
@@ -25,13 +26,6 @@ MINOR_SHARE: Final = 4
 OVERFLOW: Final = ".overflow"
 HUNG_SECONDS: Final = 2.0
 """How long a server's event loop waits for `audit.path`. Later writes fail at once until the file responds."""
-
-Guard = Callable[[Path, Callable[[], object]], object]
-"""Does work on a path. Raises OSError at a deadline, and starts no other work until that work has ended."""
-
-
-def _unguarded(path: Path, work: Callable[[], object]) -> object:
-    return work()
 
 
 @final
@@ -45,9 +39,9 @@ class AuditLog:
         rotate_bytes: int = AUDIT_ROTATE_BYTES.default,
         max_files: int = AUDIT_MAX_FILES.default,
         is_enforced: bool = True,
-        guard: Guard = _unguarded,
+        may_hang: bool = False,
     ) -> None:
-        self._guard = guard
+        self._may_hang = may_hang
         self.path = path
         self._rotate_bytes = rotate_bytes
         self._max_files = max_files
@@ -79,7 +73,7 @@ class AuditLog:
             log.warning("many requests are denied or fail: until %s rotates, they are recorded in %s", self.path, path)
         self._is_overflowing = True
         with suppress(OSError):  # like the request, a lost line of this kind changes nothing
-            self._guard(self.path, lambda: append_line(path, line, self._rotate_bytes, 1))
+            self._in_time(lambda: append_line(path, line, self._rotate_bytes, 1))
 
     def check_writable(self) -> None:
         """Call before an audited operation. Raises: StorageError if delivery is enforced and the file fails."""
@@ -91,7 +85,7 @@ class AuditLog:
 
     def _flush(self) -> bool:
         try:
-            self._guard(self.path, self._append_backlog)
+            self._in_time(self._append_backlog)
         except OSError as error:
             if not self.error:
                 log.error("cannot write the audit log %s: %s", self.path, error.strerror)
@@ -99,6 +93,9 @@ class AuditLog:
             return False
         self.error = ""
         return True
+
+    def _in_time(self, work: Callable[[], object]) -> object:
+        return within_deadline(self.path, work, seconds=HUNG_SECONDS) if self._may_hang else work()
 
     def _append_backlog(self) -> None:
         self._append(b"")
@@ -120,7 +117,7 @@ def outcome_of(status: int | None) -> str:
     return "denied" if status in (401, 403) else "success" if status < 400 else "failure"
 
 
-def open_audit_log(settings: Mapping[str, object], guard: Guard) -> AuditLog | None:
+def open_audit_log(settings: Mapping[str, object]) -> AuditLog | None:
     """The audit log that a server's `audit.*` options describe; None when auditing is disabled."""
     if not AUDIT_ENABLED.of(settings):
         return None
@@ -129,5 +126,5 @@ def open_audit_log(settings: Mapping[str, object], guard: Guard) -> AuditLog | N
         rotate_bytes=AUDIT_ROTATE_BYTES.of(settings),
         max_files=AUDIT_MAX_FILES.of(settings),
         is_enforced=AUDIT_GUARANTEE.of(settings) == "enforced",
-        guard=guard if AUDIT_PATH.text(settings) else _unguarded,  # no server works without its data directory
+        may_hang=bool(AUDIT_PATH.text(settings)),  # no server works without its data directory
     )

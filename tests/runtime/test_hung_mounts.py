@@ -5,20 +5,22 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from itertools import count
 
 import pytest
 
+from orch.actors.regions.credentials import read_credentials
 from orch.agent.host_checks import check_host
 from orch.agent.settings import ClusterSettings
 from orch.client.sync_client import Client
 from orch.model.errors import DriverError, OrchError, SystemFailure, UserError
 from orch.model.volume import ClientHostVolume
-from orch.options.drivers import CHROOT_ENV
+from orch.options.drivers import CHROOT_ENV, CNI_CONFIG_DIR
+from orch.pools import deadlines
+from orch.rundata.bucket import read_key
 from orch.runtime.client import MAX_STARTERS
 from orch.runtime.csi import volumes
-from orch.runtime.fs import deadlines
 from orch.runtime.fs.disk_space import measure
 from orch.runtime.fs.volume_plugins import HostVolumeRequest
 from orch.runtime.host_checks import HostCheck
@@ -209,12 +211,35 @@ async def test_a_server_works_while_its_audit_log_hangs(tmp_path):
 
 
 @pytest.mark.timeout(20)
-async def test_a_hung_archive_does_not_block_the_event_loop(tmp_path, monkeypatch):
+@pytest.mark.parametrize("is_open", [False, True])
+async def test_a_hung_archive_fails_and_is_named(tmp_path, monkeypatch, is_open):
+    monkeypatch.setattr(deadlines, "RECENT", 0.0)
     store = archive.Archive({"archive.url": f"{tmp_path}/share/archive"})
-    with hung_mount(tmp_path / "share") as share, monkeypatch.context() as patch:
-        patch.setattr(archive, "OPEN_SECONDS", 0.1)
-        with pytest.raises(SystemFailure, match=f"{share}/archive does not respond"):
-            await store.get("object")
-    with suppress(SystemFailure):  # the unmount has failed the waiting call
-        await store.get("object")
+    if is_open:
+        assert await store.get("object") is None
+    with (
+        hung_mount(tmp_path / "share") as share,
+        pytest.raises(SystemFailure, match=f"{share}/archive does not"),
+    ):
+        await store.put("object", b"content")
+    wait_until(lambda: deadlines.responds(share / "archive"))
     assert await store.get("object") is None
+
+
+def test_a_hung_key_or_certificate_is_named(tmp_path):
+    with hung_mount(tmp_path / "share") as share:
+        with pytest.raises(OSError, match=f"{share}/key does not respond"):
+            read_key(f"{share}/key", "run_data.credentials_file")
+        files = {f"tls.{name}_file": f"{share}/key" for name in ("ca", "cert", "key")}
+        with pytest.raises(UserError, match=f"{share}/key does not respond"):
+            read_credentials({"region": "eu", "tls.http": "true", **files})
+
+
+@pytest.mark.slow
+def test_an_allocation_waits_for_a_hung_directory_of_cni(tmp_path):
+    share = tmp_path / "share"
+    with closing(TestNode(tmp_path, options={CNI_CONFIG_DIR.name: str(share)})) as node:
+        with hung_mount(share):
+            alloc = node.submit(job({"script": "true"}, type="batch", Networks=[{"Mode": "cni/absent"}]))
+            await_event(node, alloc, share)
+        wait_until(lambda: 'has no network "absent"' in str(messages(node, alloc)))

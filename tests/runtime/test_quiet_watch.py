@@ -9,8 +9,8 @@ import pytest
 from orch.model import stalls
 from orch.model.run_data import PREPARING
 from orch.model.values import MINUTE
+from orch.pools import deadlines
 from orch.runtime import host_watch, stacks
-from orch.runtime.fs import deadlines
 from orch.runtime.quiet_watch import QuietWatch, end_stalled
 from tests.history.conftest import short_rounds as short_rounds
 from tests.history.conftest import world_of

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from orch.actors.server_options import is_tls_on
 from orch.model.errors import UserError
 from orch.options.server import TLS_CA_FILE, TLS_CERT_FILE, TLS_KEY_FILE
+from orch.pools.deadlines import PathHangs, within_deadline
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,10 +40,13 @@ def read_credentials(settings: Mapping[str, object]) -> Credentials | None:
     if not TLS_CA_FILE.text(settings):
         raise UserError(f'region "{region}" has no tls.ca_file, which federation needs to verify other regions')
     try:
-        cert, key, ca = (Path(file.text(settings)).read_bytes() for file in (TLS_CERT_FILE, TLS_KEY_FILE, TLS_CA_FILE))
+        paths = (Path(file.text(settings)) for file in (TLS_CERT_FILE, TLS_KEY_FILE, TLS_CA_FILE))
+        cert, key, ca = (within_deadline(path, path.read_bytes) for path in paths)
         certificate = x509.load_pem_x509_certificates(cert)[0]
         x509.load_pem_x509_certificates(ca)
         is_pair = load_pem_private_key(key, None).public_key() == certificate.public_key()
+    except PathHangs as error:
+        raise UserError(f'the TLS files of region "{region}" are unreadable: {error}') from None
     except (OSError, ValueError, TypeError):
         is_pair = False
     if not is_pair:

@@ -20,7 +20,7 @@ from orch.api.server.routes import call
 from orch.client import objects
 from orch.model.work import WorkClass
 from orch.options.server import OPTIONS
-from orch.runtime.fs.deadlines import within_deadline
+from orch.pools.deadlines import within_deadline
 
 
 @call(

@@ -26,6 +26,7 @@ from orch.actors.server_options import is_tls_on
 from orch.model.errors import UserError
 from orch.model.values import SECOND
 from orch.options.server import INGRESS_CERT_FILE, INGRESS_KEY_FILE, TLS_VERIFY_CLIENT
+from orch.pools.deadlines import within_deadline
 
 log: Final = logging.getLogger("orch.api")
 
@@ -103,7 +104,7 @@ def open_context(files: Files, *, now: datetime.datetime | None = None) -> ssl.S
 
 def _bytes(option: str, path: str) -> bytes:
     try:
-        return Path(path).read_bytes()
+        return within_deadline(path, Path(path).read_bytes)
     except OSError as error:
         reason = (error.strerror or "").lower()
         raise UserError(f"{option}: {path} cannot be read: {reason}. Every server's host needs the file") from None
@@ -226,7 +227,7 @@ class Certificates:
 
 def _mark(path: str) -> tuple[int, ...]:
     try:
-        found = Path(path).stat()
+        found = within_deadline(path, Path(path).stat)
     except OSError:
         return ()
     return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns

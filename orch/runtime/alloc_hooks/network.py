@@ -14,12 +14,14 @@ from orch.model.endpoints import RELAY_PORT
 from orch.model.errors import DriverError
 from orch.model.job import BATCH, SYSBATCH
 from orch.model.resources import PortMapping
+from orch.pools.prepare_lock import give_way
 from orch.runtime.alloc_hooks.base import AllocHook
+from orch.runtime.networking import cni
 from orch.runtime.networking.host_networks import local_addresses, reachable_addresses
 from orch.runtime.networking.network import HOST_MODES, maker_of, port_map, wanted_network
 from orch.runtime.networking.ports import prove_free
 from orch.runtime.networking.resolv import Resolver
-from orch.runtime.prepare_lock import give_way
+from orch.runtime.task_paths import RETRY_SECONDS
 from orch.spec.env_ports import ports_of
 from orch.spec.interpolate import fill_network
 
@@ -61,6 +63,8 @@ class NetworkHook(AllocHook):
         wanted = wanted_network(group)
         if wanted.hostname or wanted.dns or wanted.cni:
             group = group.changed(networks=(fill_network(wanted, context.environment().replace),))
+        if wanted.mode.startswith(cni.MODE) and not self.state.running_tasks():
+            self._await_cni()
         made = shared.networks.create(context.alloc, group, self._maker, self._host_ip())
         context.network, context.network_status = made
         if not self._is_replaceable:
@@ -69,6 +73,17 @@ class NetworkHook(AllocHook):
         network = context.network
         if network.namespace and network.mode != "none" and not (context.has_run or self._has_name_server()):
             self.add_event(NO_NAME_SERVER)
+
+    def _await_cni(self) -> None:
+        """A hung directory is the host's fault, and must not cost the job an attempt."""
+        context = self.context
+        named = ""
+        while path := context.shared.networks.cni.hung_directory():
+            if path != named:
+                named = path
+                self.state.note("", events.waiting_for_path(path))
+            if context.cancellation.wait(RETRY_SECONDS) or context.shared.closing.is_set():
+                return
 
     def _host_ip(self) -> str:
         """The node's address if a task has the host's name, which containers do not; otherwise ""."""

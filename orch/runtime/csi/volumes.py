@@ -33,8 +33,8 @@ from orch.model.errors import Conflict, DriverError, OrchError, SystemFailure, T
 from orch.model.job import TaskGroup
 from orch.model.record import Record
 from orch.platform import processes
+from orch.pools.deadlines import PathHangs, within_deadline
 from orch.runtime.csi.plugins import NODE, RunningPlugin, StoragePlugins
-from orch.runtime.fs.deadlines import PathHangs, within_deadline
 
 log: Final = logging.getLogger("orch.runtime")
 KIND: Final = "csi_volume"

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, final
 
 from orch.model.node import NodeFault
-from orch.runtime.fs.deadlines import PathHangs, within_deadline
+from orch.pools.deadlines import PathHangs, within_deadline
 
 SOURCE: Final = "disk"
 STALL_SECONDS: Final = 30.0

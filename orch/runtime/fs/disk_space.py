@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 from orch.model.shares import Pool
 from orch.platform import disk
+from orch.pools.deadlines import PathHangs, within_deadline
 from orch.rundata import disk as store
-from orch.runtime.fs.deadlines import PathHangs, within_deadline
 from orch.runtime.fs.tree_walk import statuses
 
 MAX_FILES: Final = 200_000

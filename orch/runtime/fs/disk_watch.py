@@ -20,10 +20,10 @@ from orch.model.shares import Pool, furthest_over, overdrawn
 from orch.model.sizes import MIB
 from orch.model.values import MILLISECOND, MINUTE
 from orch.options.node import STOP_UNDER_PRESSURE
+from orch.pools.deadlines import responds
 from orch.runtime import giving_way
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
-from orch.runtime.fs.deadlines import responds
 from orch.runtime.fs.disk_space import (
     MAX_FILES,
     Access,

@@ -20,12 +20,12 @@ from orch.model.shares import eviction_order
 from orch.model.sizes import MIB
 from orch.options.node import GC_DISK_PERCENT, GC_INODE_PERCENT, GC_MAX_AGE, GC_MAX_ALLOCS, GC_MAX_DISK_MB
 from orch.platform import disk
+from orch.pools.prepare_lock import hold_prepare_lock
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
 from orch.runtime.fs.disk_space import used_bytes
 from orch.runtime.fs.scratch import has_unstored_files
 from orch.runtime.fs.spool import NEARLY_FULL, Spool
-from orch.runtime.prepare_lock import hold_prepare_lock
 from orch.runtime.repeat import repeat
 from orch.runtime.workers import containing
 

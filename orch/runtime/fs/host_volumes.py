@@ -17,8 +17,8 @@ from orch.lang.quoting import quoted
 from orch.model.errors import Conflict, OrchError, UserError
 from orch.model.volume import ClientHostVolume
 from orch.options.node import VOLUME_PLUGIN_DIR
+from orch.pools.deadlines import PathHangs, probe, within_deadline
 from orch.runtime.fs.confined import Confined
-from orch.runtime.fs.deadlines import PathHangs, probe, within_deadline
 from orch.runtime.fs.volume_plugins import HostVolumeRequest, VolumePlugins
 
 PLUGIN: Final = "mkdir"

@@ -10,10 +10,10 @@ from typing import Final, NamedTuple, final
 
 from orch.model.errors import OrchError
 from orch.platform import LINUX
+from orch.pools.deadlines import responds
 from orch.runtime import giving_way
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
-from orch.runtime.fs.deadlines import responds
 from orch.runtime.fs.disk_space import MAX_FILES, Access, Disk, Use, is_same_disk, measure
 from orch.runtime.task_hooks.volume_mounts import source_of
 from orch.runtime.task_processes import TaskProcesses

@@ -14,7 +14,7 @@ from typing import Final, final
 
 from orch.model.errors import OrchError
 from orch.model.record import Record
-from orch.runtime.fs.deadlines import PathHangs, within_deadline
+from orch.pools.deadlines import PathHangs, within_deadline
 from orch.runtime.programs import programs_in, run_program
 
 log: Final = logging.getLogger("orch.runtime")

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from orch.interfaces import DeviceNode, DeviceReservation, Mount
-from orch.runtime.fs.deadlines import PathHangs, probe
+from orch.pools.deadlines import PathHangs, probe
 
 log: Final = logging.getLogger("orch.devices")
 

@@ -19,7 +19,7 @@ from typing import Final, NotRequired, TypedDict, TypeVar, final
 from orch.model.alloc import NetworkStatus
 from orch.model.errors import DriverError
 from orch.options.drivers import CNI_CONFIG_DIR, CNI_PATH
-from orch.runtime.fs.deadlines import PathHangs, within_deadline
+from orch.pools.deadlines import PathHangs, responds, within_deadline
 from orch.runtime.programs import programs_in, run_program
 
 log: Final = logging.getLogger("orch.runtime")
@@ -135,6 +135,10 @@ class CniNetworks:
             raise
         record.write_text(json.dumps({**task, "result": result or {}}))
         return _status(result or {})
+
+    def hung_directory(self) -> str:
+        """A directory of configurations or plugins that does not respond; empty if all respond."""
+        return next((str(one) for one in (self._config_dir, *self._plugin_dirs) if not responds(one)), "")
 
     def used(self) -> tuple[str, ...]:
         """Allocations whose network is not torn down yet."""

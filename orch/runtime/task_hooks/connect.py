@@ -14,6 +14,7 @@ from orch.model.errors import Forbidden, OrchError, SystemFailure, UserError
 from orch.model.mesh import BUILTIN, ENVOY, NATIVE_KIND, PROXY_KIND, is_default_proxy
 from orch.model.service import Service
 from orch.model.values import SECOND, FrozenMap
+from orch.pools.prepare_lock import give_way
 from orch.runtime.alloc_hooks.consul_sockets import GRPC_SOCKET, HTTP_SOCKET, needs_sockets
 from orch.runtime.consul.mesh import CHOICE_FILE, consul_program, envoy_bootstrap
 from orch.runtime.consul.records import service_id
@@ -21,7 +22,6 @@ from orch.runtime.consul.sidecars import PROGRAM_INSIDE, PROXY_ID, SUFFIX, built
 from orch.runtime.consul.tokens import VARIABLE
 from orch.runtime.consul.upkeep import Upkeep
 from orch.runtime.context import SetupFailed, TaskControl
-from orch.runtime.prepare_lock import give_way
 from orch.runtime.task_hooks.base import TaskHook, Watch
 from orch.spec.interpolate import fill_service
 

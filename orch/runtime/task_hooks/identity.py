@@ -9,10 +9,10 @@ from typing import final
 
 from orch.lifecycle import events
 from orch.model.service import Identity
+from orch.pools.prepare_lock import give_way
 from orch.runtime.context import SetupFailed, TaskControl
 from orch.runtime.fs.confined import EscapesDirectory
 from orch.runtime.identity_watch import IdentityWatch
-from orch.runtime.prepare_lock import give_way
 from orch.runtime.task_hooks.base import TaskHook, Watch
 
 

@@ -7,7 +7,7 @@ import time
 from typing import Final, final
 
 from orch.model.job import Task, TaskGroup
-from orch.runtime.prepare_lock import give_way
+from orch.pools.prepare_lock import give_way
 from orch.runtime.task_hooks.base import TaskHook
 
 REGISTRATION_TIMEOUT: Final = 5.0

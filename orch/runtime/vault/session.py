@@ -26,10 +26,10 @@ from orch.model.job_task import VaultConfig
 from orch.model.record import Record
 from orch.model.values import SECOND
 from orch.platform.jitter import JITTER
+from orch.pools.prepare_lock import give_way
 from orch.runtime.config import Shared
 from orch.runtime.fs.alloc_dir import AllocDir
 from orch.runtime.fs.confined import Confined, EscapesDirectory
-from orch.runtime.prepare_lock import give_way
 from orch.spec.task_env import Tokens
 
 log: Final = logging.getLogger("orch.runtime")
