@@ -47,6 +47,9 @@ def prepare(system: System) -> str:
         client.put("/v1/namespace", {"Name": namespace})
     client.put("/v1/jobs", {"Job": small_service(LISTED, ALLOCATIONS) | {"Namespace": LISTED}}, namespace=LISTED)
     poll(lambda: len(client.get("/v1/allocations", namespace=LISTED).data) == ALLOCATIONS, "the allocations", 1.0)
+    if system.runs_tasks:  # a list grows while the tasks start
+        summary = partial(client.get, f"/v1/job/{LISTED}/summary", namespace=LISTED)
+        poll(lambda: summary().data["Summary"]["g"]["Running"] == ALLOCATIONS, "the tasks", 1.0)
     acquired = client.put(f"{LOCK}&lock-acquire", {"Items": {"key": "value"}, "Lock": {"TTL": "10m"}})
     return str(acquired.data["Lock"]["ID"])
 

@@ -29,6 +29,7 @@ class System(NamedTuple):
 
     clients: list[Client]
     processes: list[psutil.Process]
+    runs_tasks: bool = False
 
 
 @contextmanager
@@ -38,7 +39,7 @@ def orch_servers(hosts: int) -> Iterator[System]:
         fleet.join()
         region = fleet.regions[0]
         processes = [region.processes(host, "ray::OrchServer")[0] for host in region.servers]
-        yield System(list(region.clients.values()), processes)
+        yield System(list(region.clients.values()), processes, runs_tasks=True)
 
 
 @contextmanager
