@@ -48,8 +48,8 @@ LIST_SECONDS: Final = 0.003
 LIST_GAP: Final = 0.001
 """Seconds between two slices of lists while callers compete. A loop that never sleeps keeps the interpreter lock from
 Ray's threads, and so delays every message."""
-LIST_GAPS: Final = 4
-"""A gap that other work has filled is followed by another gap, up to this many: lists come last, but never starve."""
+LONGEST_LIST_GAP: Final = 0.004
+"""A gap grows to this length while other work fills the gap: lists come last, but never starve."""
 KNOWN_LISTS: Final = 1024
 FREE_BYTES: Final = 16 << 10
 """Bytes of each body that are not counted, so that small requests work while large bodies have used up the memory."""
@@ -325,7 +325,9 @@ async def rest() -> None:
 
 
 async def _give_way() -> None:
-    for _ in range(LIST_GAPS):
+    clock = asyncio.get_running_loop().time
+    until = clock() + LONGEST_LIST_GAP
+    while clock() < until:
         before = time.process_time()  # with Ray's threads
         await asyncio.sleep(LIST_GAP)
         if time.process_time() - before < LIST_GAP / 2:
