@@ -69,8 +69,10 @@ class Archive:
         try:
             if not is_cloud(url):  # or each call would leave a thread on a hung mount
                 await asyncio.to_thread(probe_unless_recent, url)
-            self._opened = self._opened or await asyncio.to_thread(open_store, self._options)
-            yield self._opened
+            if (store := self._opened) is None:
+                opened: ObjectStore = await asyncio.to_thread(open_store, self._options)
+                store = self._opened = opened
+            yield store
         except (BaseError, OSError, ValueError, LookupError, TypeError) as error:
             self._opened = None
             reason = failure_reason(error, ARCHIVE_KEY.name)

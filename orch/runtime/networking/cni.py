@@ -138,7 +138,7 @@ class CniNetworks:
 
     def hung_directory(self) -> str:
         """A directory of configurations or plugins that does not respond; empty if all respond."""
-        return next((str(one) for one in (self._config_dir, *self._plugin_dirs) if not responds(one)), "")
+        return next((one for one in (str(self._config_dir), *self._plugin_dirs) if not responds(one)), "")
 
     def used(self) -> tuple[str, ...]:
         """Allocations whose network is not torn down yet."""
