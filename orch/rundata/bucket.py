@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import urlsplit
 
 from orch.model.errors import Unavailable
-from orch.pools.deadlines import within_deadline
 from orch.rundata.core import marker
 from orch.rundata.core.chunks import Buffer
 from orch.rundata.core.protocol import BucketSettings, Listed
@@ -73,6 +72,8 @@ def open_cloud(settings: BucketSettings, *, read_timeout: str, is_verified: bool
 
 def read_key(path: str, option: str) -> str:
     """The content of a credentials file; empty without a path. Raises: OSError, ValueError."""
+    from orch.pools.deadlines import within_deadline  # imports asyncio, which would delay `orch run`
+
     if not path:
         return ""
     with suppress(ValueError):
