@@ -16,6 +16,7 @@ from orch.broker.queues import LeaderQueues
 from orch.model.values import SECOND
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.client import Client
+from orch.runtime.runner_table import RunnerTable
 from orch.runtime.workers import faults
 from orch.watch import nodes
 from orch.watch.deployments import DeploymentWatcher
@@ -130,13 +131,13 @@ async def test_a_job_runs_despite_a_fault_in_each_loop_of_its_node(
         ("reporter", AllocRunner, "report"),
         ("reporter", NodeAgent, "_send"),
         ("outbox", type(agent.client._shared.servers), "register_services"),
-        ("worker", Client, "_knows_task"),
+        ("worker", RunnerTable, "knows_task"),
     ]
     for number, (loop, owner, method) in enumerate(places):
         name, count = f"job{number}", faults()[loop]
         inject(monkeypatch, owner, method, 1)
         if loop == "worker":
-            agent.client._shared.timers.set("test", 0, lambda: agent.client._knows_task(""))
+            agent.client._shared.timers.set("test", 0, lambda: agent.client._table.knows_task(""))
         await probe.run(job_of(name, SLEEP, group={"Services": [{"Name": name, "Provider": "nomad"}]}))
         await probe.alloc(name)
         await until(lambda name=name: probe.cluster.server.state().services_by_name("default", name))
