@@ -90,6 +90,8 @@ def test_an_endpoint_sleeps_survives_collection_and_wakes_with_a_release_from_me
         cluster.submit({**later, "Orch": {**later["Orch"], "After": ["train"]}})
     version = endpoint.job.describe()["Version"]
     cluster.submit(endpoint_job("sleepy", MinReplicas=0, env={"RELEASE": "1"}))
+    evaluations = "/v1/job/sleepy/evaluations"  # an open evaluation makes a job without allocations pending
+    wait_until(lambda: all(one["Status"] != "pending" for one in cluster.client.get(evaluations).data))
     assert (endpoint.job.status(), endpoint.job.describe()["Version"]) == ("running", version)
     start(cluster, "sleepy", MinReplicas=0, env={"RELEASE": "2"})
     wait_for_sleep(endpoint)
