@@ -220,3 +220,33 @@ async def test_a_server_host_that_hangs_loses_its_long_polls(monkeypatch):
         assert not polling.is_open
         for writer in writers:
             writer.close()
+
+
+async def test_a_server_host_without_clients_names_the_pace_of_the_fleet(fleet, monkeypatch):
+    """Otherwise the clients that reach only this host would ask the busy hosts every two seconds."""
+    monkeypatch.setattr(watch, "RENEWALS_PER_SECOND", 1)
+    for number in range(10):
+        await fleet.join(f"client-{number}")
+    await fleet.step()
+    most = max(len(host.discovery.clients) for host in fleet.servers.values())
+    for name in "bc":
+        fleet.servers[name].listener.close()
+    intervals = []
+    monkeypatch.setattr(watch, "spread", lambda interval: intervals.append(interval) or 0.0)
+    await fleet.join("late")
+    assert fleet.holder("late") == "a"
+    assert intervals == [most], "the first response of the long poll gets the time of a large fleet"
+
+
+async def test_a_new_host_backs_off_while_no_server_host_responds_in_time(tmp_path, monkeypatch):
+    monkeypatch.setattr(discovery, "TIMEOUT", 0.05)
+    pauses, writers = [], []
+    monkeypatch.setattr(discovery, "jittered", lambda pause: pauses.append(pause) or 0.0)
+    async with await asyncio.start_server(lambda _, writer: writers.append(writer), "127.0.0.1", 0) as server:
+        host = Host(replace(settings_of(tmp_path), is_server=False, join=(server.sockets[0].getsockname(),)))
+        for _ in range(50):
+            if len(pauses) < 6:
+                await host.discovery.poll()
+        for writer in writers:
+            writer.close()
+    assert pauses == [1, 2, 4, 8, 16, 16]

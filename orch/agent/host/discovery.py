@@ -31,6 +31,7 @@ from orch.agent.host.settings import Address, AgentSettings
 from orch.agent.host.status import Status, sign, verify
 from orch.agent.host.watch import MAX_LINE, SHORTEST_INTERVAL, TIMEOUT, Watch, jittered, renewal_interval, spread
 from orch.agent.host.waves import Census
+from orch.model.backoff import Backoff
 from orch.model.errors import UserError
 from orch.platform.jitter import JITTER
 
@@ -38,6 +39,8 @@ BRIEF_SECONDS: Final = 0.1
 """How long a poll waits for a host that failed the last exchange. A later poll takes a slower response."""
 ROUND_PAUSE: Final = 0.5
 """The shortest time between two rounds of a client whose long polls keep failing."""
+NEW_HOST_PAUSES: Final = (1.0, 16.0)
+"""The first and the longest pause after a timeout, of a client that does not know the fleet's size yet."""
 AWAY_SECONDS: Final = 2.5
 """A host counts as returned if no exchange with it succeeded for this long."""
 MAX_UNSENT: Final = 4 * MAX_LINE
@@ -97,6 +100,8 @@ class Discovery:
         """How many of the clients run Ray with each head."""
         self._others: tuple[Status, ...] = ()
         self._published: tuple[Status, ...] = ()
+        self._clients_elsewhere = 0
+        """The most long polls that another server host holds. A client's round reaches that host too."""
         # on a client host
         self._watch: Watch | None = None
         self._sent: Status | None = None
@@ -108,6 +113,8 @@ class Discovery:
         self._round_at = 0.0
         self._last_round = 0.0
         self._was_away = False
+        self._has_timed_out = False
+        self._new_host_pauses = Backoff(*NEW_HOST_PAUSES)
 
     async def listen(self) -> asyncio.Server:
         """Start responding. Raises: UserError if the port cannot be bound."""
@@ -140,6 +147,7 @@ class Discovery:
         statuses, rejections = await self._poll_all()
         bare = (msgspec.structs.replace(status, nonce="", servers=(), census=Census()) for status in statuses)
         self._others = tuple(sorted(bare, key=lambda status: status.address))
+        self._clients_elsewhere = max((status.census.hosts for status in statuses), default=self._clients_elsewhere)
         self.publish()
         return statuses, set(map(str, rejections))
 
@@ -182,8 +190,15 @@ class Discovery:
         if now >= self._round_at:
             self._last_round = now
             await self._round()
-            is_quick = self._watch is None and self._interval == SHORTEST_INTERVAL and not self._rejections
-            self._round_at = time.monotonic() + (0.0 if is_quick else jittered(self._interval))
+            self._round_at = time.monotonic() + self._pause_after_round()
+            self._has_timed_out = False
+
+    def _pause_after_round(self) -> float:
+        if self._watch is not None or self._interval > SHORTEST_INTERVAL or self._rejections:
+            return jittered(self._interval)
+        if self._has_timed_out and not self._contacts:
+            return jittered(self._new_host_pauses.take())
+        return 0.0
 
     async def _round(self) -> None:
         """Ask all server hosts, and move the long poll to the best of them."""
@@ -202,7 +217,7 @@ class Discovery:
         self._show(responses)
         if best is not None:
             self._was_away, self._interval = False, max(best.interval, SHORTEST_INTERVAL)
-            self._watch = Watch(best.address, self._next_request, self._receive)
+            self._watch = Watch(best.address, self._next_request, self._receive, self._interval)
             await self._watch.started()
 
     def _preference(self, response: Status) -> tuple[tuple[bool, ...], bytes]:
@@ -277,7 +292,8 @@ class Discovery:
                 with closing(writer):
                     writer.write(sign(own, token, b"request"))
                     line = await reader.readline()
-        except (OSError, ValueError):
+        except (OSError, ValueError) as error:
+            self._has_timed_out |= isinstance(error, TimeoutError)
             return None
         if line == WRONG_TOKEN:
             raise RejectedError(
@@ -387,7 +403,7 @@ class Discovery:
             servers=self._recent(),
             others=self._others,
             has_quorum=len({own.vote.host, *(one.vote.host for one in self._others)}) > self._settings.servers // 2,
-            interval=renewal_interval(len(self._clients)),
+            interval=renewal_interval(max(len(self._clients), self._clients_elsewhere)),
         )
 
     def _recent(self) -> tuple[Address, ...]:

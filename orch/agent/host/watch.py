@@ -38,14 +38,20 @@ def spread(interval: float) -> float:
 class Watch:
     """Renews its request until the connection fails or a response is late."""
 
-    def __init__(self, address: Address, request: Callable[[], bytes], receive: Callable[[bytes], float]) -> None:
+    def __init__(
+        self,
+        address: Address,
+        request: Callable[[], bytes],
+        receive: Callable[[bytes], float],
+        interval: float = SHORTEST_INTERVAL,
+    ) -> None:
         """`request` makes the next line to send. `receive` takes a line and returns the renewal interval that the
         line names, or 0 if the line responds to an earlier request. It raises ValueError to end the watch.
         """
         self.address = address
         self._request = request
         self._receive = receive
-        self._interval = SHORTEST_INTERVAL
+        self._interval = interval
         self._renewal: asyncio.Timeout | None = None
         self._is_tried = asyncio.Event()
         self._task = asyncio.create_task(self._run())
