@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 
 import numpy as np
 from msgspec.structs import replace
@@ -20,6 +20,7 @@ from orch.scheduling.ask import Ask, Grant
 from orch.scheduling.draft import PlanDraft
 from orch.scheduling.draw import draw_from
 from orch.scheduling.extras import follows_host
+from orch.scheduling.overlay import Overlay
 from orch.scheduling.ranking.select import Placer
 from orch.scheduling.settings import settings_for
 
@@ -82,10 +83,7 @@ def decide_updates(
 
 
 def _rescaled_versions(bundle: EvalBundle, job: Job) -> Container[VersionKey]:
-    """During a deployment, the earlier versions of the current release. A new count asks nothing new of a node.
-
-    The node may look full, because an allocation's predecessor is still stopping there.
-    """
+    """During a deployment, the earlier versions of the current release. A new count asks nothing new of a node."""
     if bundle.deployment is None or not bundle.deployment.is_undecided:
         return ()
     return versions_by_key(releases_of(job, bundle.versions)[0].versions[1:])
@@ -118,23 +116,35 @@ def stay(placer: Placer, alloc: Allocation) -> AllocatedResources | None:
         return None
     if not any(fits(pattern, node.datacenter) for pattern in job.datacenters):
         return None
-    grant = grant_instead_of(placer, alloc)
+    grant = grant_instead_of(placer, alloc) or grant_instead_of(placer, alloc, _transient(placer.overlay, row))
     if grant is None:
         return None
     grown = [task.name for task in placer.ask.group.tasks if follows_host(task)]
     return _keep_own(grant.resources, alloc.allocated_resources, grown)
 
 
-def grant_instead_of(placer: Placer, alloc: Allocation) -> Grant | None:
-    """What the allocation's node can give once the allocation has left; None if that is not enough."""
+def _transient(overlay: Overlay, row: int) -> list[Allocation]:
+    """The row's stopping allocations, and the placeholders of reservations, which have no job.
+
+    Both keep new work out, but overlap with the allocations that stay: a successor is placed before a stop has ended.
+    """
+    removed = overlay.removed.get(row, ())
+    counted = (alloc for alloc in overlay.view.allocs_on(row).values() if alloc.id not in removed)
+    return [alloc for alloc in counted if alloc.is_server_terminal or not alloc.job_id]
+
+
+def grant_instead_of(placer: Placer, alloc: Allocation, others: Sequence[Allocation] = ()) -> Grant | None:
+    """What the allocation's node can give once the allocation and `others` have left; None if that is not enough."""
     row = placer.overlay.view.rows.get(alloc.node_id)
     if row is None or placer.static_reason(row):
         return None
-    placer.overlay.remove(alloc)
+    for leaving in (alloc, *others):
+        placer.overlay.remove(leaving)
     try:
         return placer.ask_row(row, alloc.name)
     finally:
-        placer.overlay.restore(alloc)
+        for leaving in (alloc, *others):
+            placer.overlay.restore(leaving)
 
 
 def _keep_own(new: AllocatedResources, old: AllocatedResources | None, grown: Container[str]) -> AllocatedResources:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from orch.model.alloc import Allocation
 from orch.model.job_releases import releases_of
 from tests.guarantees.actions import play
 from tests.guarantees.scopes import JOB, SCOPES, Scope
@@ -71,3 +72,31 @@ def test_pruned_version_sets_no_count_of_an_earlier_release_with_its_content() -
     current = play(world, "submit large").job
     stable, pruned = (world.state.job_version("default", JOB, version) for version in (0, 2))
     assert releases_of(current, (stable, pruned), pruned=(2,))[-1].newest is stable
+
+
+@pytest.mark.parametrize(
+    "scope",
+    [
+        Scope(),
+        Scope(cpu=900, needs=("gpu",)),
+        Scope(count=1, needs=("port",)),
+        Scope(count=1, needs=("host",)),
+        Scope(count=1, cpu=2500, kind="system"),
+    ],
+)
+def test_stopping_predecessor_makes_no_update_destructive(scope: Scope) -> None:
+    scope = replace(scope, nodes=1, max_parallel=2, stops_slowly=True)
+    world = run(scope, "submit good")
+    successors = {alloc.id for alloc in world.allocs() if not alloc.is_terminal}
+    world.ask("job.register", Job=scope.job("good-1", scope.count) | {"Priority": 60})
+    world.settle()
+    assert {alloc.id for alloc in world.allocs() if alloc.job_version == 2} == successors
+
+
+def test_reservation_makes_no_update_destructive() -> None:
+    world = run(Scope(nodes=1, count=1, cpu=2500), "tick")
+    (alloc,) = world.allocs()
+    placeholder = Allocation(id="reserved", node_id=alloc.node_id, allocated_resources=alloc.allocated_resources)
+    with world.view.occupied_by([placeholder]):
+        play(world, "scale 2")
+    assert [(one.id, one.job_version) for one in world.allocs()] == [(alloc.id, 1)]
