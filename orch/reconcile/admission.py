@@ -18,6 +18,7 @@ from orch.model.slots import SYSTEM_RETRY_DELAY, Slot, holders, slots_differ
 from orch.reconcile import descriptions
 from orch.reconcile.facts import health_of, index_of, indexes_of, is_older
 from orch.reconcile.rollout import is_held, is_rolling
+from orch.reconcile.updates import tasks_updated
 from orch.reconcile.view import VersionKey
 
 
@@ -132,7 +133,12 @@ class Admission(Record):
         if holder is not None and self.is_current(holder):
             return True
         running = (alloc for alloc in self.holders.values() if not alloc.is_terminal)
-        return self.status != PAUSED and not self._is_stalled(running)
+        return self.status != PAUSED and not (self._is_stalled(running) and self._restarts_stable)
+
+    @property
+    def _restarts_stable(self) -> bool:
+        """Whether the release changes the stable version's tasks. A stall holds back no update in place."""
+        return self.stable is not None and tasks_updated(self.job, self.stable, self.group.name)
 
     def _is_stalled(self, allocs: Iterable[Allocation]) -> bool:
         """Whether the release was unhealthy more often than healthy, and has not recovered in `allocs` since.

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from orch.model.alloc import Allocation
+from orch.model.alloc import RUNNING, Allocation
 from orch.model.job_releases import releases_of
 from tests.guarantees.actions import play
 from tests.guarantees.scopes import JOB, SCOPES, Scope
@@ -100,3 +100,12 @@ def test_reservation_makes_no_update_destructive() -> None:
     with world.view.occupied_by([placeholder]):
         play(world, "scale 2")
     assert [(one.id, one.job_version) for one in world.allocs()] == [(alloc.id, 1)]
+
+
+def test_stalled_release_that_restarts_nothing_gets_an_added_slot() -> None:
+    scope = Scope(nodes=1, count=1)
+    world = run(scope, "tick")
+    world.ask("job.register", Job=scope.job("good", 1) | {"Priority": 60})
+    world.settle()
+    world.report(world.allocs()[0], RUNNING, healthy=False)
+    assert [alloc.job_version for alloc in play(world, "scale 2").running()] == [2, 2]
