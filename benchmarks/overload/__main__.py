@@ -4,8 +4,8 @@
     python -m benchmarks.overload --draw FIGURES.jsonl --picture overload.svg
 
 Needs Linux and root. Each server's process gets `--percent` of a core. A list has 1,000 allocations, and a submission
-is a service of one allocation. A kind's capacity is what clients that wait for their responses get, just before its
-runs. `both` sends each kind at half of its rate. Fifty clients send to all servers, and give up after 10 s.
+is a service of one allocation. A kind's capacity is what clients that wait for their responses get, just before each
+run. `both` sends each kind at half of its rate. Fifty clients send to all servers, and give up after 10 s.
 
 Goodput is that of a run's second half, as a share of the capacity. Another team writes a variable and renews a lock
 twice a second. With `--retries`, each load also runs with clients that retry, until the run's end. Each figure is one
@@ -23,6 +23,7 @@ import resource
 import signal
 from collections import defaultdict
 from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import Any, Final
 
@@ -83,23 +84,22 @@ def measure(system: System, wanted: argparse.Namespace, config: dict[str, Any]) 
     addresses = [(client.url.hostname or "", client.port) for client in system.clients]
     new_flood = partial(Flood, addresses, system.processes, prepare(system))
     with cpu_shares.limited([process.pid for process in system.processes], wanted.percent / 100):
-        for case in wanted.only:
-            capacities = {}
-            for kind in CASES[case]:
-                capacities[kind] = asyncio.run(new_flood().run({kind: 0}, wanted.capacity_seconds)).goodput[kind]
-                report("overload.capacity", capacities[kind], "1/s", kind=kind, case=case, **config)
-            for load in wanted.loads:
-                for retries in (False, True)[: 1 + (wanted.retries and load > 1)]:
-                    run = {**config, "case": case, "load": load, "retries": retries}
-                    rates = {kind: load * rate / len(capacities) for kind, rate in capacities.items()}
-                    term, nodes = term_and_nodes(system)
-                    seconds = wanted.seconds if load > 1 else wanted.capacity_seconds
-                    meter = Meter({str(process.pid): process for process in system.processes})
-                    report_run(asyncio.run(new_flood().run(rates, seconds, retries=retries)), capacities, run)
-                    report("overload.busiest", max(usage.cores for usage in meter.read().values()), "cores", **run)
-                    later_term, later_nodes = term_and_nodes(system)
-                    report("overload.elections", later_term - term, "terms", **run)
-                    report("overload.nodes_down", len(later_nodes.items() - nodes.items()), "nodes", **run)
+        for case, load in product(wanted.only, wanted.loads):
+            for retries in (False, True)[: 1 + (wanted.retries and load > 1)]:
+                run = {**config, "case": case, "load": load, "retries": retries}
+                capacities = {}
+                for kind in CASES[case]:  # again for each run: the state grows, and a machine's speed varies
+                    capacities[kind] = asyncio.run(new_flood().run({kind: 0}, wanted.capacity_seconds)).goodput[kind]
+                    report("overload.capacity", capacities[kind], "1/s", kind=kind, **run)
+                rates = {kind: load * rate / len(capacities) for kind, rate in capacities.items()}
+                term, nodes = term_and_nodes(system)
+                seconds = wanted.seconds if load > 1 else wanted.capacity_seconds
+                meter = Meter({str(process.pid): process for process in system.processes})
+                report_run(asyncio.run(new_flood().run(rates, seconds, retries=retries)), capacities, run)
+                report("overload.busiest", max(usage.cores for usage in meter.read().values()), "cores", **run)
+                later_term, later_nodes = term_and_nodes(system)
+                report("overload.elections", later_term - term, "terms", **run)
+                report("overload.nodes_down", len(later_nodes.items() - nodes.items()), "nodes", **run)
 
 
 def draw_goodput(figures: Path, picture: Path) -> None:

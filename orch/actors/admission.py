@@ -16,6 +16,8 @@ from orch.pools.seats import Seats, Ticket
 
 REJECTED: Final = "nomad.orch.overload.rejected"
 TICK_SECONDS: Final = 0.1
+SHED_PAUSE: Final = 0.25
+"""Shed requests are rejected together at this period, which also slows a client that retries without a pause."""
 PERIOD_SECONDS: Final = 10
 PERIODS: Final = 6
 """Rejections are remembered for a minute."""
@@ -106,6 +108,7 @@ class Admission:
         self._telemetry = telemetry
         self._gates = {work: _Gate(work, lacks_leader) for work in LIMITS}
         self._rejected: deque[tuple[int, Counter[tuple[WorkClass, Owner]]]] = deque(maxlen=PERIODS)
+        self._end_of_pause: asyncio.Event | None = None
         for work in LIMITS:
             telemetry.count(REJECTED, 0, (("class", work.label), ("namespace", "")))
 
@@ -121,16 +124,33 @@ class Admission:
         gate = self._gates.get(work)
         if gate is None:
             return None
+        if not awaited_until and self.sheds(work, owner):
+            raise await self.shed(work, owner)
         ticket = Ticket(owner, awaited_until)
         if await gate.enter(ticket):
             return Seat(work, gate, ticket)
+        raise self._rejection(work, owner)
+
+    def sheds(self, work: WorkClass, owner: Owner) -> bool:
+        """Whether the caller's next request of this class gets no place in the queue."""
+        return self._gates[work].seats.sheds(owner, now=asyncio.get_running_loop().time())
+
+    async def shed(self, work: WorkClass, owner: Owner) -> Overloaded:
+        """The error for such a request, after a pause."""
+        if self._end_of_pause is None or self._end_of_pause.is_set():
+            self._end_of_pause = asyncio.Event()
+            asyncio.get_running_loop().call_later(SHED_PAUSE, self._end_of_pause.set)
+        await self._end_of_pause.wait()
+        return self._rejection(work, owner)
+
+    def _rejection(self, work: WorkClass, owner: Owner) -> Overloaded:
         self._note_rejection(work, owner)
         error = Overloaded(
             f"this server has more {LIMITS[work].plural} than it can serve in time, and did not start the request: "
             "retry in a few seconds"
         )
         error.work = work.label
-        raise error
+        return error
 
     def _note_rejection(self, work: WorkClass, owner: Owner) -> None:
         self._telemetry.count(REJECTED, 1, (("class", work.label), ("namespace", owner.namespace)))

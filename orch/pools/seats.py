@@ -1,7 +1,8 @@
 """Decides which requests of one class a server starts, and which it rejects. Has no clock and no I/O.
 
 Namespaces share the seats by the rule of `model/shares.py`, and the callers of a namespace take turns. A request is
-rejected when it has waited for the class's deadline, or at once if the queue is full.
+rejected when it has waited for the class's deadline, or at once if the queue is full. A caller whose request has
+lately missed the deadline is *shed*: its requests do not join a long queue, since waiting costs CPU time too.
 
 A client that waits for each of its responses only slows itself down, so the time for which it waits behind its own
 requests does not count towards the deadline.
@@ -9,6 +10,7 @@ requests does not count towards the deadline.
 
 from __future__ import annotations
 
+import math
 from collections import Counter, OrderedDict
 from dataclasses import dataclass, field
 from functools import partial
@@ -23,6 +25,8 @@ PATIENT_REQUESTS: Final = 64
 MAX_WAITING: Final = 4096
 SPARE_WAITING: Final = 1024
 """For callers that have nothing waiting, and for namespaces within their shares."""
+SHED_SECONDS: Final = 10.0
+"""For how long after a missed deadline a caller can be shed."""
 SEATS_STEP: Final = 0.5
 """The change of the seats for each request that was quicker, or slower, than the class's target."""
 
@@ -85,6 +89,8 @@ class Seats:
         self._seated: dict[Ticket, None] = {}
         self._callers: dict[Owner, _Caller] = {}
         self._lines: dict[str, _Line] = {}
+        self._missed: OrderedDict[Owner, float] = OrderedDict()
+        """When each caller's request last missed the deadline, oldest first."""
         self._ticked = 0.0
 
     def arrive(self, ticket: Ticket, *, now: float) -> bool:
@@ -107,6 +113,14 @@ class Seats:
         if len(caller.waiting) == 1:
             self._line_up(owner, caller)
         return True
+
+    def sheds(self, owner: Owner, *, now: float) -> bool:
+        """Whether to reject the caller's next request before it arrives. Enough requests wait to fill the seats."""
+        caller = self._callers.get(owner)
+        if caller is None or not caller.waiting or now - self._missed.get(owner, -math.inf) > SHED_SECONDS:
+            return False
+        own = len(caller.waiting)
+        return own > max(PATIENT_REQUESTS, self.capacity) or self.waiting[owner.namespace] - own >= self.capacity
 
     def leave(self, ticket: Ticket, *, now: float, has_given_up: bool = False) -> list[Ticket]:
         """A request has ended, or its caller has left. Idempotent. Returns the requests that start now."""
@@ -133,7 +147,15 @@ class Seats:
                     rejected.append(ticket)
         for ticket in [ticket for ticket in self._seated if now - ticket.active > self.limits.idle]:
             self._unseat(ticket, self._callers[ticket.owner], now)
+        self._note_missed(rejected, now)
         return self._start(now), rejected
+
+    def _note_missed(self, rejected: list[Ticket], now: float) -> None:
+        for ticket in rejected:
+            self._missed[ticket.owner] = now
+            self._missed.move_to_end(ticket.owner)
+        while self._missed and now - next(iter(self._missed.values())) > SHED_SECONDS:
+            self._missed.popitem(last=False)
 
     def _is_overdue(self, ticket: Ticket, caller: _Caller) -> bool:
         return caller.delay - ticket.delay_before >= self.limits.deadline
@@ -178,7 +200,7 @@ class Seats:
             if line is None:
                 line = self._lines[owner.namespace] = _Line()
             if owner not in line.new and owner not in line.old:
-                is_new = len(caller.waiting) == 1 and not caller.running and not caller.delay
+                is_new = len(caller.waiting) == 1 and not (caller.running or caller.delay or owner in self._missed)
                 (line.new if is_new else line.old)[owner] = None
 
     def _seat(self, ticket: Ticket, caller: _Caller, now: float) -> None:

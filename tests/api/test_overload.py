@@ -12,7 +12,7 @@ from orch.actors.consensus.read_lease import ReadLease
 from orch.actors.messages import ClaimVolume
 from orch.actors.protocols import to_server
 from orch.api.endpoints import volumes
-from orch.api.server import callers, lists
+from orch.api.server import callers, http, lists
 from orch.api.server.freshness import Freshness
 from orch.api.server.routes import ROUTES
 from orch.client import overload
@@ -56,6 +56,34 @@ async def test_a_rejected_write_has_no_effect_and_other_work_goes_on(tmp_path, s
         while '"overload"' not in (text := (await api.raw("GET", health))[1]):
             await api.cluster.server.replica.changed(0.1)
         assert 'writes of namespace \\"default\\" (1, most from the token ' in text
+
+
+@pytest.mark.parametrize("is_audited", [False, True])
+async def test_a_shed_repetition_is_routed_only_for_the_audit_log(tmp_path, monkeypatch, is_audited):
+    monkeypatch.setattr("orch.pools.seats.SHED_SECONDS", 600.0)
+    monkeypatch.setattr("orch.pools.seats.PATIENT_REQUESTS", 0)
+    monkeypatch.setitem(LIMITS, WorkClass.WRITE, LIMITS[WorkClass.WRITE]._replace(seats=1, target=0))
+    async with secured(tmp_path, **{"audit.enabled": str(int(is_audited))}) as api:
+
+        async def delete(path):
+            async with api.session.delete(f"/v1/var/{path}", headers={"X-Nomad-Token": api.root}) as response:
+                headers = [pair for pair in response.headers.items() if pair[0].lower() not in ("date", "x-request-id")]
+                return response.status, headers, await response.text()
+
+        await api.ok("PUT", "/v1/var/kept", ITEMS)
+        async with taken(api.cluster.server, WorkClass.WRITE, deadline=0.1) as seats:
+            after_deadline = await delete("kept")
+            seats.limits = seats.limits._replace(deadline=600.0)
+            queued = asyncio.gather(delete("a"), delete("a"))
+            await until(lambda: seats.waiting.total() == 2)
+            routed = Mock(wraps=http.make_query)
+            monkeypatch.setattr(http, "make_query", routed)
+            assert after_deadline[0] == 429 and await delete("kept") == await delete("a") == after_deadline
+            assert routed.call_count == 1 + is_audited
+            await api.ok("GET", "/v1/var/kept")
+        assert [status for status, _, _ in await queued] == [204, 204]
+        assert (await delete("a"))[0] == 204
+        assert [work.count for work in api.cluster.server.rpc.admission.rejected()] == [3]
 
 
 async def test_a_write_whose_client_has_left_is_not_started(tmp_path):

@@ -21,12 +21,14 @@ class Server:
     def __init__(self, limits, rate):
         self.seats, self.rate, self.now = Seats(limits), rate, 0.0
         self.left, self.arrived = {}, {}
+        self.unqueued = 0
         self.served, self.rejected, self.latencies = Counter(), Counter(), {}
 
     def send(self, owner):
         ticket = Ticket(owner)
-        if not self.seats.arrive(ticket, now=self.now):
+        if self.seats.sheds(owner, now=self.now) or not self.seats.arrive(ticket, now=self.now):
             self.rejected[owner] += 1
+            self.unqueued += 1
             return
         self.arrived[ticket] = self.now
         if ticket.started is not None:
@@ -181,3 +183,30 @@ def test_a_blocking_query_waits_to_its_own_end_and_shields_no_other_request(has_
     seats.leave(left, now=0.0, has_given_up=has_given_up)
     rejected = [seats.tick(now=now)[1] for now in (5.0, 10.0)]
     assert rejected == ([[watch, plain], []] if has_given_up else [[plain], [watch]])
+
+
+@pytest.mark.parametrize("callers", [1, 5, 50])
+def test_most_of_a_lasting_flood_is_rejected_without_queueing(callers):
+    server = Server(LIMITS[WorkClass.WRITE], 10)
+    for number in range(4000):
+        server.send(Owner("team", str(number % callers)))
+        if number % 2:
+            server.step()
+    assert server.served.total() > 170
+    assert server.unqueued > server.rejected.total() * 0.6
+
+
+def test_a_caller_is_shed_only_after_a_missed_deadline_and_only_behind_others_of_its_namespace():
+    seats, client = Seats(Limits("writes", seats=1, deadline=1.0, spare=0)), Owner("a", "client")
+    colleague = Ticket(Owner("a", "colleague"), awaited_until=99.0)
+    for ticket in (Ticket(Owner("a", "running")), colleague, Ticket(Owner("b", "other"), 99.0), Ticket(client)):
+        seats.arrive(ticket, now=0.0)
+    assert not seats.sheds(client, now=0.5), "a burst gets the whole deadline"
+    assert [ticket.owner for ticket in seats.tick(now=1.0)[1]] == [client]
+    assert not seats.sheds(client, now=1.0), "each caller keeps a place in the queue"
+    for _ in range(module.PATIENT_REQUESTS):
+        seats.arrive(Ticket(client), now=1.0)
+    assert seats.sheds(client, now=1.0)
+    assert not seats.sheds(client, now=1.1 + module.SHED_SECONDS)
+    seats.leave(colleague, now=1.0)
+    assert not seats.sheds(client, now=1.0), "the rest of the namespace's queue is the client's own load"

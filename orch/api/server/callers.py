@@ -115,6 +115,8 @@ class Caller:
         self.memory = memory
         self.threads = asyncio.Semaphore(THREADS)
         self.callers = callers
+        self.queued: dict[tuple[str, str], tuple[WorkClass, Owner]] = {}
+        """The class and owner of the requests that wait for a seat, by method and URL."""
         self._max_waiting = limit
         self._waiting = 0
         self._spent = 0.0
@@ -204,6 +206,17 @@ class Visit:
             self.leave()
             owner = Owner(self.namespace, self.caller.name)
             self._seat = await self.caller.callers.admission.enter(work, owner, awaited_until=self.awaited_until)
+
+    async def arrive(self, work: WorkClass, url: str) -> None:
+        """`enter` for a new request. While the request waits, its repetitions can be shed without being routed."""
+        queued, key = self.caller.queued, (self._method, url)
+        if key in queued:
+            return await self.enter(work)
+        queued[key] = work, Owner(self.namespace, self.caller.name)
+        try:
+            await self.enter(work)
+        finally:
+            del queued[key]
 
     def leave(self) -> None:
         """Give up the seat, if the request has one."""

@@ -51,6 +51,7 @@ from orch.api.server.router import Place, Router
 from orch.api.server.routes import IGNORES_METHOD, ROUTES, ApiResponse, Route
 from orch.api.server.tls import files_of
 from orch.model.errors import NoLeader, OrchError, Overloaded
+from orch.model.shares import Owner
 from orch.model.work import OVERLOAD_HEADER, WorkClass
 from orch.options.server import MAX_MAP_ENTRIES
 from orch.requests.weight import is_heavy
@@ -89,8 +90,11 @@ def make_app(server: Server) -> web.Application:
 
     async def handle(request: web.Request) -> web.StreamResponse:
         """Serve one request, and account for it to its caller."""
+        caller = _caller_of(authorizer, request)
+        if caller.queued and (shed := _shed_repetition(server, caller, request)) is not None:
+            return _error_response(request, await server.rpc.admission.shed(*shed))
         namespace = partial(namespace_of, server, authorizer, token_of(request), request.query.get("namespace", ""))
-        callers.current.set(visit := Visit(_caller_of(authorizer, request), request.method, namespace))
+        callers.current.set(visit := Visit(caller, request.method, namespace))
         try:
             return await metered(audited(request), visit.on_step)
         finally:
@@ -118,14 +122,7 @@ def make_app(server: Server) -> web.Application:
                 request.protocol.claim(callers.current.get())
             return await _dispatch(server, queries, router, authorizer, request)
         except OrchError as error:
-            reply = error_response(request, error)
-            if isinstance(error, HalfRead):
-                reply.force_close()
-            if isinstance(error, TooManyRequests | Overloaded):
-                reply.headers["Retry-After"] = "1"
-            if isinstance(error, Overloaded):
-                reply.headers[OVERLOAD_HEADER] = error.work
-            return reply
+            return _error_response(request, error)
         except (web.HTTPException, ConnectionError):
             raise
         except Exception as error:
@@ -137,6 +134,26 @@ def make_app(server: Server) -> web.Application:
     app.on_response_prepare.extend((share, audit.record_response))
     app.router.add_route("*", r"/{path:[\s\S]*}", handle)
     return app
+
+
+def _shed_repetition(server: Server, caller: Caller, request: web.Request) -> tuple[WorkClass, Owner] | None:
+    """The class and owner of a request that can be rejected unseen. That makes a flood cheaper."""
+    queued = caller.queued.get((request.method, request.raw_path))
+    if queued is None or server.audit is not None or not request.content.is_eof():
+        return None
+    is_claimed = isinstance(request.protocol, HTTPConnection) and request.protocol.has_asked
+    return queued if is_claimed and server.rpc.admission.sheds(*queued) else None
+
+
+def _error_response(request: web.Request, error: OrchError) -> web.Response:
+    reply = error_response(request, error)
+    if isinstance(error, HalfRead):
+        reply.force_close()
+    if isinstance(error, TooManyRequests | Overloaded):
+        reply.headers["Retry-After"] = "1"
+    if isinstance(error, Overloaded):
+        reply.headers[OVERLOAD_HEADER] = error.work
+    return reply
 
 
 async def serve(server: Server, host: str, port: int, *, on_open: Callable[[], None] = lambda: None) -> None:
@@ -227,7 +244,7 @@ async def _dispatch(
         query = entry.begin(route, query)
     work = work_of(route, request, query)
     if request.content.is_eof():  # a client that is still sending must not hold a seat
-        await visit.enter(work)
+        await visit.arrive(work, request.raw_path)
     query = await _caught_up(server, authorizer, route, request, query, arrival=arrival)
     key = request.headers.get(KEY_HEADER)
     names.set(Names(key, query.token) if key else None)
