@@ -75,6 +75,7 @@ def deliver_notifications(server: Server) -> None:
 def restart_stalled(server: Server) -> None:
     """End the attempts that have exceeded their `stall_timeout`."""
     watch = StallWatch(server.replica, server.rpc, server.clock)
+    server.observe(watch.observe)
     server.keep([asyncio.create_task(server.replica.telemetry.supervised("stalls", watch.run))])
 
 

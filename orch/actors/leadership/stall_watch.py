@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final, final
 
@@ -19,6 +19,7 @@ from orch.actors.rpc.router import Router
 from orch.actors.tasks import end_tasks
 from orch.model import stacks, stalls
 from orch.model.alloc import Allocation
+from orch.model.command import Event
 from orch.model.command_history import DegradedJobsUpdate
 from orch.model.errors import Forbidden, OrchError
 from orch.model.gang import rank_of
@@ -44,29 +45,42 @@ class StallWatch:
     def __init__(self, replica: Replica, rpc: Router, clock: Clock) -> None:
         self._replica, self._rpc, self._clock = replica, rpc, clock
         self._ending: dict[str, asyncio.Task[None]] = {}  # by the ID of the first allocation
-        self._jobs_index = 0
-        self._jobs: list[Job] = []
+        self._scanned: tuple[int, int] | None = None
+        """The term and the last restore at the scan of all jobs. Later jobs are known from their events."""
+        self._jobs: set[tuple[str, str]] = set()
+
+    def observe(self, _: int, events: Iterable[Event]) -> None:
+        """Note the jobs that have a `stall_timeout`."""
+        if self._replica.is_established:
+            for event in events:
+                if event.topic == "Job" and stalls.stall_timeout(event.payload):
+                    self._jobs.add((event.namespace, event.key))
 
     async def run(self) -> None:
         """Work until cancelled."""
         try:
             while True:
                 await asyncio.sleep(POLL_SECONDS)
-                if self._replica.is_leader:
+                if self._replica.is_established:
                     self._check()
         finally:
             await end_tasks(self._ending.values())
 
     def _check(self) -> None:
-        state = self._replica.store.snapshot()
-        if self._jobs_index != state.table_index("jobs"):
-            self._jobs_index = state.table_index("jobs")
-            self._jobs = [job for job in state.jobs() if job.status == RUNNING and stalls.stall_timeout(job)]
         self._ending = {first: task for first, task in self._ending.items() if not task.done()}
-        for job in self._jobs:
+        for job in self._running_jobs():
             for members in self._stalled(job):
                 if members[0].id not in self._ending:
                     self._ending[members[0].id] = asyncio.create_task(self._end_or_wait(job, members))
+
+    def _running_jobs(self) -> list[Job]:
+        state = self._replica.store.snapshot()
+        if self._scanned != (now := (self._replica.core.status().term, self._replica.store.restored)):
+            self._scanned = now
+            self._jobs = {(job.namespace, job.id) for job in state.jobs() if stalls.stall_timeout(job)}
+        jobs = [job for key in self._jobs if (job := state.job(*key)) and stalls.stall_timeout(job)]
+        self._jobs = {(job.namespace, job.id) for job in jobs}
+        return [job for job in jobs if job.status == RUNNING]
 
     def _stalled(self, job: Job) -> list[list[Allocation]]:
         allocs = self._replica.store.snapshot().allocs_by_job(job.namespace, job.id, any_create_index=False)
