@@ -52,8 +52,8 @@ from orch.rundata.transfer import Sender
 from orch.runs.retries import patiently
 from orch.state.backup import unpack_snapshot
 from orch.state.pieces import Piece, read_pieces
-from tests.history import test_archive
-from tests.rundata.store.world import World, world_of
+from tests.support import bucket as loopback
+from tests.support.store_world import World, world_of
 
 RANKS: Final = 64
 MIB: Final = 1 << 20
@@ -61,7 +61,7 @@ MIB: Final = 1 << 20
 Phase = Callable[[str], AbstractContextManager[None]]
 
 
-class SyntheticBucket(test_archive.Bucket):
+class SyntheticBucket(loopback.Bucket):
     """Says that every object exists, and counts the requests."""
 
     def respond(self) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from benchmarks.support import Processor, argument_parser, report
 from benchmarks.whole import burst
-from tests.ledger.shared_host import shared_host
+from tests.support.shared_host import shared_host
 
 
 def main() -> None:

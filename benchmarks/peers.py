@@ -134,8 +134,8 @@ def fetch_with_rclone(net: Network, scratch: Path, rclone: str, environment: dic
 
 def measure(net: Network, scratch: Path, options: argparse.Namespace) -> None:
     from benchmarks.support import report
-    from tests.rundata.store.world import world_of
     from tests.support.programs import program
+    from tests.support.store_world import world_of
     from tests.support.wait import wait_until
 
     rclone = program("rclone")

@@ -13,8 +13,8 @@ from typing import Final
 
 from benchmarks.support import report
 from orch.actors.installation import own_release
-from tests.cluster.hosts import fresh_hosts
 from tests.support import upgrades
+from tests.support.fresh_hosts import fresh_hosts
 from tests.support.releases import build_previous_wheel
 from tests.support.wait import wait_until
 

@@ -21,7 +21,7 @@ from benchmarks.serving_parts import HOST, TOKEN, Backend, backend, caller, ingr
 from benchmarks.serving_program import BODY, CHUNK, PORT
 from benchmarks.support import report
 from orch.model.endpoints import token_digest
-from tests.serving.real_hosts import processes
+from tests.support.team_cluster import processes
 
 CALLERS: Final = 32
 STREAMS: Final = 48

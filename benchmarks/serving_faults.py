@@ -19,7 +19,7 @@ from benchmarks import serving_program
 from benchmarks.serving_parts import caller, judge
 from benchmarks.serving_program import BODY, CHUNK
 from benchmarks.support import note
-from tests.serving.real_hosts import RELAY, Team, team_cluster
+from tests.support.team_cluster import RELAY, Team, team_cluster
 from tests.support.wait import wait_until
 
 HOSTS: Final = ("a", "b", "c")

@@ -29,9 +29,9 @@ from orch.model.endpoints import token_digest
 from orch.runtime.detached import start_detached
 from orch.runtime.networking.network import in_namespace
 from orch.runtime.relay import wire
-from tests.serving.real_hosts import INGRESS, RELAY, processes
 from tests.support import certificates
 from tests.support.network import Network, network
+from tests.support.team_cluster import INGRESS, RELAY, processes
 from tests.support.wait import TIMEOUT, wait_until
 
 HOST: Final = "proxies"

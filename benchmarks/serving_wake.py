@@ -19,8 +19,8 @@ from urllib.parse import urlsplit
 from benchmarks import serving_program
 from benchmarks.serving_parts import HOST, TOKEN, judge, ray_serve
 from benchmarks.support import report
-from tests.serving import smollm
-from tests.serving.real_hosts import RELAY, Team, processes, team_cluster
+from tests.support import smollm
+from tests.support.team_cluster import RELAY, Team, processes, team_cluster
 from tests.support.wait import TIMEOUT, wait_until
 
 MAX_EXTRA_SECONDS: Final = 1.0

@@ -21,8 +21,8 @@ from typing import Any, Final
 from benchmarks.support import argument_parser, job, note, report
 from orch.agent.fake_nodes import open_fake_nodes
 from orch.agent.settings import FakeNodeSettings
+from tests.support.chromium import Page, chromium
 from tests.support.secured import Secured, secured
-from tests.ui.chromium import Page, chromium
 
 ROWS: Final = "document.querySelector('main tbody tr')"
 PAGES: Final = {

@@ -82,8 +82,8 @@ def own_ray(home: Path) -> Iterator[Started]:
 @contextlib.contextmanager
 def under_agents(home: Path) -> Iterator[Started]:
     """The release on three hosts in network namespaces."""
+    from tests.support.host_agents import Agents
     from tests.support.network import Network
-    from tests.survival.agents import Agents
 
     net = Network(HOSTS)
 

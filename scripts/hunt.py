@@ -17,8 +17,8 @@ from functools import partial
 from pathlib import Path
 
 from orch.sim.worlds import WORLDS
-from tests.guarantees.scopes import SCOPES
 from tests.guarantees.search import Result, draw_actions, explore, wander
+from tests.support.checker.scopes import SCOPES
 
 WALK_LENGTH = 40
 EXHAUSTIVE_DEPTH = 5

@@ -14,7 +14,7 @@ from typing import Final
 
 ROOT: Final = Path(__file__).parents[1]
 SHIPPED: Final = ROOT / "orch/ui/files/vendor"
-TEST_ONLY: Final = ROOT / "tests/ui/vendor"
+TEST_ONLY: Final = ROOT / "tests/support/vendor"
 VERSIONS: Final = {
     "preact": "11.3.0",
     "htm": "3.1.1",

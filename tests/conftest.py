@@ -18,6 +18,8 @@ from tests.support import wait
 from tests.support.metadata import serve_no_cloud
 from tests.support.ports import refusing_address
 
+pytest.register_assert_rewrite("tests.support")
+
 # Inherited by every process that a test starts, so that no test reaches a real metadata service or Consul agent.
 _METADATA = serve_no_cloud()
 os.environ.update(
@@ -58,17 +60,19 @@ logging.root.manager.loggerDict = _Loggers(logging.root.manager.loggerDict)
 
 _SHARED_GROUPS = {
     "ray": (
-        "tests/actors/rpc/test_on_ray.py", "tests/campaign/", "tests/cluster/", "tests/ledger/", "tests/survival/",
-        "tests/procedures/", "tests/test_ray_tls.py", "tests/test_tls.py", "tests/named_data/test_real_pipeline.py",
+        "tests/actors/rpc/test_on_ray.py", "tests/campaign/", "tests/cluster/", "tests/agent/ledger/",
+        "tests/survival/", "tests/procedures/", "tests/named_data/test_real_pipeline.py",
         "tests/serving/test_real_model.py", "tests/serving/test_benchmark.py",
     ),
     "docker": (
-        "tests/drivers/", "tests/hosts/test_forwarding.py", "tests/platform/", "tests/runtime/consul/test_mesh.py",
+        "tests/drivers/", "tests/sdk/test_forwarding.py", "tests/platform/", "tests/runtime/consul/test_mesh.py",
         "tests/runtime/csi/", "tests/runtime/networking/", "tests/runtime/test_", "tests/pools/",
         "tests/compat/test_programs.py", "tests/serving/test_endpoints.py", "tests/serving/test_serve.py",
     ),
+    "history": ("tests/actors/history/",),
+    "multiregion": ("tests/requests/multiregion/",),
 }  # fmt: skip
-"""The tests that start a Ray cluster, and those that use a container daemon or the host's bridge."""
+"""The tests that start a Ray cluster, those that use a container daemon or the host's bridge, and long subpackages."""
 _FIRST_GROUPS = (
     "ray", "docker", "metrics", "sim", "sdk", "vectors", "api", "ui", "actors", "runtime", "cli",
     "manual", "federation", "multiregion", "scenarios", "history",

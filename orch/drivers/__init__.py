@@ -4,6 +4,7 @@ Every driver implements `interfaces.Driver`. Drivers of host processes extend `s
 describe the process to launch. podman is a subclass of the docker driver. A driver's `config` keys are declared in a
 schema, which validates and converts them and records the node option that gates each key.
 
-To add a driver: implement the protocol, register it in `catalog.py` and `configs.py`, run `tests/drivers/contract.py`
-against it, and add its keys to `tests/drivers/key_effects.py`. Another package adds a driver with `orch.plugin`.
+To add a driver: implement the protocol, register it in `catalog.py` and `configs.py`, run
+`tests/support/driver_contract.py` against it, and add its keys to `tests/drivers/key_effects.py`. Another package
+adds a driver with `orch.plugin`.
 """

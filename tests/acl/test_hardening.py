@@ -12,7 +12,7 @@ from orch.model.command_access import ACLAuthMethodsUpsert, ACLTokenBootstrap
 from orch.model.command_secrets import RootKeyUpsert
 from orch.model.node import DriverInfo
 from orch.model.security import ACLAuthMethod, ACLPolicy, ACLToken, Namespace, NamespaceCapabilities, RootKey
-from tests.broker.cluster import Cluster, make_node
+from tests.support.broker_cluster import Cluster, make_node
 
 SAFE = {"acl_enabled": "1", "http_host": "127.0.0.1", "keyring_file": "/k", "audit.enabled": "true"}
 BOOTSTRAP = ACLTokenBootstrap(token=ACLToken(accessor_id="a", secret_id="s", type="management"))

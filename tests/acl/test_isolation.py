@@ -12,7 +12,7 @@ from orch.acl.policy import read_policy
 from orch.api.server.permissions import _may_run_commands
 from orch.model.job import Job
 from orch.model.node import DriverInfo
-from tests.broker.cluster import Cluster, make_node
+from tests.support.broker_cluster import Cluster, make_node
 
 pytestmark = pytest.mark.parametrize(
     ("driver", "attributes", "is_isolated"),

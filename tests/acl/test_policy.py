@@ -7,7 +7,7 @@ import json
 import pytest
 
 from orch.acl.policy import BadPolicy, Rule, read_policy
-from tests.acl.test_rules import variables
+from tests.acl.policies import variables
 
 REJECTED = (
     ('namespace { policy = "write" }', "the namespace name"),

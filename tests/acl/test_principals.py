@@ -10,7 +10,7 @@ from orch.model.command_access import ACLRolesUpsert
 from orch.model.errors import Forbidden
 from orch.model.security import ACLPolicy, ACLRole, ACLToken
 from orch.state.store import StateStore
-from tests.broker.cluster import Cluster, make_alloc, make_job, make_node
+from tests.support.broker_cluster import Cluster, make_alloc, make_job, make_node
 
 READ = 'namespace "default" { policy = "read" }'
 

@@ -11,7 +11,7 @@ from orch.model.security import ACLToken, RootKey, StoredVariable, VariableLock
 from orch.model.volume import CSIVolume
 from orch.requests.csi import with_known_secrets
 from orch.state.store import StateStore
-from tests.acl.test_rules import acl
+from tests.acl.policies import acl
 
 VOLUME = CSIVolume(
     id="v", namespace="default", secrets={"k": "marker"}, mount_options={"FSType": "nfs", "mount_flags": ["marker"]}

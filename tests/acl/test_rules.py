@@ -6,22 +6,13 @@ import pytest
 
 from orch.acl import capabilities as words
 from orch.acl.acl import ACL, MANAGEMENT, Workload
-from orch.acl.policy import read_policy
+from tests.acl.policies import acl, variables
 
 SUBJECTS = ("agent", "node", "operator", "quota")
 READS = {
     "list-jobs", "parse-job", "read-job", "csi-list-volume", "csi-read-volume", "read-job-scaling",
     "list-scaling-policies", "read-scaling-policy", "host-volume-read",
 }  # fmt: skip
-
-
-def acl(*policies: str, workload: Workload | None = None) -> ACL:
-    return ACL(map(read_policy, policies), workload=workload)
-
-
-def variables(path: str, *capabilities: str, namespace: str = "default") -> str:
-    rule = f'path "{path}" {{ capabilities = {list(capabilities)} }}'.replace("'", '"')
-    return f'namespace "{namespace}" {{\nvariables {{\n{rule}\n}}\n}}'
 
 
 def granted(acl: ACL, namespace: str = "default") -> set[str]:

@@ -10,7 +10,7 @@ from orch.model.security import Namespace, StoredVariable
 from orch.model.waiting import Reservation, Waiting
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
-from tests.broker.cluster import Cluster, make_alloc, make_eval, make_node
+from tests.support.broker_cluster import Cluster, make_alloc, make_eval, make_node
 
 PLAIN = {
     "expire", "rows", "table_names", "table_index", "job_allocs_index", "node_allocs_index", "job_evals_index",

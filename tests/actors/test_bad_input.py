@@ -16,9 +16,8 @@ from orch.model.codec import pack, unpack
 from orch.model.errors import NotFound, UserError
 from orch.model.evaluation import Plan
 from orch.model.values import DAY, SECOND
-from tests.actors.test_cluster import sleeper
-from tests.actors.test_fake_nodes import mock_job, ready, start_fake_nodes, statuses
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import mock_job, ready, sleeper, start_fake_nodes, statuses
 
 
 async def rejected(server: Server) -> dict[tuple[str, str], int]:

@@ -11,17 +11,7 @@ import pytest
 from orch.actors.leadership import plan_apply
 from orch.model.errors import StorageError
 from tests.support.cluster import local_cluster, until
-
-
-def sleeper(job_id: str, *, count: int = 1, **group: Any) -> dict[str, Any]:
-    """A service job whose `raw_exec` tasks sleep."""
-    task = {
-        "Name": "main",
-        "Driver": "raw_exec",
-        "Config": {"command": "/bin/sleep", "args": ["600"]},
-        "Resources": {"CPU": 20, "MemoryMB": 16},
-    }
-    return {"ID": job_id, "Type": "service", "TaskGroups": [{"Name": "g", "Count": count, "Tasks": [task], **group}]}
+from tests.support.small_jobs import sleeper
 
 
 async def test_a_service_runs_scales_and_stops(tmp_path: Path) -> None:

@@ -16,8 +16,8 @@ from orch.model.codec import unpack
 from orch.model.command import Event, NodeUpdateStatus
 from orch.model.errors import Timeout
 from orch.model.node import DOWN, READY
-from tests.actors.test_fake_nodes import mock_job, ready, start_fake_nodes
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import mock_job, ready, start_fake_nodes
 
 NODES = 10
 PER_NODE = 40

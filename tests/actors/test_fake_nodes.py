@@ -2,41 +2,10 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from pathlib import Path
-from typing import Any
 
-from orch.actors.fake_nodes import FakeNodeAgent
-from orch.agent.fake_nodes import open_fake_nodes
-from orch.agent.settings import FakeNodeSettings
-from orch.model.values import MILLISECOND
 from tests.support.cluster import LocalCluster, local_cluster, until
-
-
-def start_fake_nodes(cluster: LocalCluster, size: int = 30, **settings: Any) -> FakeNodeAgent:
-    names = tuple(f"server-{server_id}" for server_id in cluster.servers)
-    fleet = FakeNodeSettings(actor="fleet", servers=names, size=size, start_after=MILLISECOND, **settings)
-    agent = open_fake_nodes(fleet, cluster.peers.seen_from("fleet"))
-    cluster.peers.add("fleet", agent)
-    return agent
-
-
-def mock_job(job_id: str, kind: str, count: int, **config: Any) -> dict[str, Any]:
-    task = {"Name": "t", "Driver": "mock_driver", "Config": config, "Resources": {"CPU": 100, "MemoryMB": 10}}
-    update = {"MinHealthyTime": 1, "MaxParallel": 5, "HealthyDeadline": 10**10, "ProgressDeadline": 2 * 10**10}
-    group = {"Name": "g", "Count": count, "Tasks": [task], "RestartPolicy": {"Attempts": 0, "Mode": "fail"}}
-    group["Networks"] = [{"Mode": "bridge", "DynamicPorts": [{"Label": "http"}]}]
-    group["Services"] = [{"Name": job_id, "Provider": "nomad", "PortLabel": "http"}]
-    group |= {"Update": update} if kind == "service" else {"ReschedulePolicy": {"Attempts": 0}}
-    return {"ID": job_id, "Type": kind, "TaskGroups": [group]}
-
-
-def statuses(cluster: LocalCluster, job_id: str) -> Counter[str]:
-    return Counter(alloc.client_status for alloc in cluster.server.state().allocs_by_job("default", job_id))
-
-
-def ready(cluster: LocalCluster) -> int:
-    return sum(node.status == "ready" for node in cluster.server.state().nodes())
+from tests.support.small_jobs import mock_job, ready, start_fake_nodes, statuses
 
 
 def deployed(cluster: LocalCluster) -> tuple[int, str]:

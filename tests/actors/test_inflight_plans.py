@@ -10,8 +10,8 @@ from orch.actors.inflight_plans import NOTHING, InflightPlans
 from orch.model.alloc import PENDING, RUN, Allocation
 from orch.model.evaluation import Plan, PlanResult
 from orch.scheduling.view import ClusterView
-from tests.scheduling.test_evaluate import make_nodes
-from tests.scheduling.worlds import view_of
+from tests.support.evaluations import make_nodes
+from tests.support.scheduler_views import view_of
 
 PLACED = {
     node: (Allocation(id=node, node_id=node, job_id="web", desired_status=RUN, client_status=PENDING),)

@@ -9,8 +9,8 @@ import pytest
 from orch.actors.messages import LeaveHost
 from orch.model.codec import pack, unpack
 from orch.model.values import SECOND
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import sleeper
 
 pytestmark = pytest.mark.slow
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from orch.runtime.supervisor.kill import start_time
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import local_cluster, until
+from tests.support.small_jobs import sleeper
 
 pytestmark = pytest.mark.slow
 

@@ -11,8 +11,8 @@ from orch.actors.server import Server
 from orch.client.sync_client import Client
 from orch.model.errors import NoLeader, Timeout
 from orch.state.archive import digest
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import sleeper
 
 CUTS = {"in both directions": (True, True), "it cannot be heard": (True, False), "it hears nobody": (False, True)}
 """Whether the leader's outgoing messages are dropped, and whether its incoming messages are."""

@@ -12,8 +12,8 @@ from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 from orch.state.archive import digest
 from orch.state.store import StateStore
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import sleeper
 from tests.support.wait import wait_until
 
 

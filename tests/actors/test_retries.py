@@ -10,8 +10,8 @@ import pytest
 
 from orch.actors.server import Server
 from orch.model.errors import NotFound, OrchError
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import sleeper
 
 
 def once_written(cluster: LocalCluster, response: Any) -> None:

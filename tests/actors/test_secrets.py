@@ -15,7 +15,7 @@ from orch.model.command_secrets import RootKeyUpsert
 from orch.model.errors import Forbidden
 from orch.model.security import ACLPolicy
 from orch.storage.keyring import Keyring
-from tests.broker.cluster import Cluster, make_alloc, make_node
+from tests.support.broker_cluster import Cluster, make_alloc, make_node
 from tests.support.cluster import local_cluster, until
 
 SHARED = """namespace "default" { variables { path "shared/*" { capabilities = ["read", "list"] } } }"""

@@ -8,7 +8,7 @@ import pytest
 
 from orch.actors.transit import KeyExchange
 from orch.model.errors import BadRequest, SystemFailure
-from tests.compat.test_data import read_expected, unpack
+from tests.support.pinned_data import read_expected, unpack
 from tests.support.secured import job_of, secured, shell_task
 
 

@@ -26,8 +26,8 @@ from orch.cluster.planning import _check_dedicated_options
 from orch.cluster.ray_checks import check_size
 from orch.model.errors import DriverError, UserError
 from orch.model.node import AGENT_ATTRIBUTE
+from tests.support.host_settings import SERVER, settings_of
 from tests.support.wait import wait_until
-from tests.survival.test_agent_input import SERVER, settings_of
 
 ON = 'temp_dir = "/nonexistent/ray"\ndedicated = true'
 HEAD = Head(term=1, host="a", run="1", address="127.0.0.1:1")

@@ -21,8 +21,8 @@ from orch.model.errors import StorageError
 from orch.raft.messages import ConfState
 from orch.storage.data_dir import Identity
 from orch.storage.wal import WriteAheadLog
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import sleeper
 
 
 def test_two_concurrent_bootstraps_create_one_cluster(tmp_path: Path) -> None:

@@ -8,15 +8,10 @@ from pathlib import Path
 import pytest
 
 from orch.agent.config import Config, ConfigError, load
-from orch.agent.config.loader import FlagValue, flags_file
+from orch.agent.config.loader import flags_file
 from orch.agent.host.shutdown_drain import drain_plan
 from orch.cli import agent_flags
-from orch.cli.command import Call
-from orch.cli.flags import parse
-
-
-def given(*words: str) -> tuple[FlagValue, ...]:
-    return tuple(agent_flags.given(Call("agent", parse(agent_flags.FLAGS, list(words)))))
+from tests.support.agent_flags import given
 
 
 def loaded(directory: Path, text: str, *words: str) -> Config:

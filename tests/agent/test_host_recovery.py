@@ -24,8 +24,8 @@ from orch.model.errors import NotFound, UserError
 from orch.model.node import AGENT_ATTRIBUTE
 from orch.model.values import MINUTE
 from tests.support.cluster import local_cluster, until
+from tests.support.host_settings import settings_of
 from tests.support.ports import refusing_address
-from tests.survival.test_agent_input import settings_of
 
 
 async def test_an_agent_does_not_leave_its_data_behind(tmp_path, monkeypatch):

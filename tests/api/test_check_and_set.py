@@ -15,7 +15,7 @@ from orch.model.command import CSIVolumeRegister, DeploymentStatusUpdateRequest,
 from orch.model.deployment import DeploymentStatusUpdate
 from orch.model.errors import PreconditionFailed
 from orch.model.volume import CSIVolume
-from tests.broker.cluster import make_node
+from tests.support.broker_cluster import make_node
 from tests.support.cluster import until
 from tests.support.secured import Secured, job_of, secured, shell_task
 

@@ -10,9 +10,9 @@ from hypothesis import HealthCheck, Phase, given, settings
 
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
+from tests.support.plain_cluster import plain_cluster
 from tests.support.serving import endpoint_job
 from tests.support.wait import wait_until
-from tests.vectors.api.playing import plain_cluster
 
 schemathesis = pytest.importorskip("schemathesis", reason="the tests' extra packages are not installed")
 

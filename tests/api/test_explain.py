@@ -6,8 +6,8 @@ import asyncio
 from pathlib import Path
 
 from orch.client.sync_client import Client
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import local_cluster, until
+from tests.support.small_jobs import sleeper
 
 
 async def test_explain_suggests_fixes_for_a_group_that_cannot_be_placed(tmp_path: Path) -> None:

@@ -11,7 +11,6 @@ import re
 import shutil
 import subprocess
 from contextlib import closing
-from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -22,16 +21,14 @@ from docker import APIClient
 from orch.api.server.routes import ROUTES
 from orch.model.calls import CALLS_KEY, MAX_BATCH, MAX_CALLS
 from orch.model.volume import ClientHostVolume
+from tests.api.followers import OPTIONS, WRITER, on_a_follower
 from tests.support.cluster import until
 from tests.support.docker import IMAGE, make_image, private_daemon
-from tests.support.secured import job_of, secured_follower, shell_task
+from tests.support.secured import job_of, shell_task
 
 pytestmark = pytest.mark.extended
 
-OPTIONS = {"acl_enabled": "1", "audit.enabled": "1", "http_max_waiting_per_token": "200"}
-WRITER = 'namespace "default" { policy = "write" }'
 READS_THE_CLUSTER = "\n".join(f'{name} {{ policy = "read" }}' for name in ("node", "agent", "operator", "quota"))
-on_a_follower = partial(secured_follower, **OPTIONS)
 
 
 async def test_each_write_is_audited_once_and_the_log_survives_a_restart(tmp_path: Path) -> None:

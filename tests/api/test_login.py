@@ -18,9 +18,9 @@ from orch.client.sync_client import Client
 from orch.model.errors import BadRequest, OrchError
 from tests.support import browser
 from tests.support.issuer import Issuer, new_key, signed
+from tests.support.plain_cluster import plain_cluster
 from tests.support.ports import free_port
 from tests.support.vault import RealVault
-from tests.vectors.api.playing import plain_cluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(120)]
 POLICY: Final = 'namespace "default" { policy = "read" }'

@@ -18,8 +18,8 @@ from orch.model.node import Node
 from orch.model.volume import CSIControllerInfo, CSIInfo, CSIVolume
 from orch.requests.csi import check_volume, find_controller, updated_volume
 from orch.state.store import StateStore
-from tests.guarantees.actions import play, started
-from tests.guarantees.scopes import JOB, Scope
+from tests.support.checker.actions import play, started
+from tests.support.checker.scopes import JOB, Scope
 from tests.support.cluster import until
 from tests.support.secured import job_of, secured, shell_task
 

@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from tests.support.plain_cluster import plain_cluster
 from tests.support.wait import wait_until
-from tests.vectors.api.playing import plain_cluster
 
 nomad = pytest.importorskip("nomad", reason="the tests' extra packages are not installed")
 

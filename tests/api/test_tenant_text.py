@@ -10,10 +10,10 @@ from urllib.parse import urldefrag
 
 import pytest
 
-from tests.api.test_guards_on_followers import WRITER, on_a_follower
+from tests.api.followers import WRITER, on_a_follower
+from tests.support.chromium import BINARY, chromium
 from tests.support.secured import Secured, job_of, shell_task
-from tests.ui.chromium import BINARY, chromium
-from tests.ui.journeys.steps import sign_in
+from tests.support.ui_steps import sign_in
 
 pytestmark = [pytest.mark.extended, pytest.mark.skipif(not BINARY, reason="Chromium is not installed")]
 

@@ -32,8 +32,8 @@ from orch.model.node import Node
 from orch.model.stored import INPUT_NAME, Content, DataRecord
 from orch.model.volume import CSIClaim, CSIInfo
 from orch.rundata.core.protocol import COMMIT, Commit
-from tests.actors.test_csi_volumes import VOLUME, plugin_job
 from tests.support.cluster import local_cluster, until
+from tests.support.csi_world import VOLUME, plugin_job
 from tests.support.issuer import Issuer, new_key, signed
 from tests.support.secured import Secured, job_of, shell_task
 from tests.support.serving import endpoint_job

@@ -9,24 +9,11 @@ import pytest
 
 from benchmarks.job_queue import Backlogged, play
 from benchmarks.virtual_cluster import VirtualCluster, job, machine
-from orch.broker.order import QueuedJob, list_queue
 from orch.model.alloc import FAILED
 from orch.model.command import SchedulerConfigUpdate
-from orch.model.evaluation import Plan, PreemptionConfig, SchedulerConfig
+from orch.model.evaluation import PreemptionConfig, SchedulerConfig
 from orch.model.values import SECOND
-from orch.scheduling.evaluate import Evaluator
-from orch.scheduling.view import ClusterView
-
-
-def cluster_of(nodes: int = 1, **resources: Any) -> VirtualCluster:
-    """Nodes of 1000 MHz unless `resources` says otherwise. Preemption is off, so priorities only order the queue."""
-    cluster = VirtualCluster(machine(number, **resources) for number in range(1, nodes + 1))
-    cluster.write((SchedulerConfigUpdate(config=SchedulerConfig()),))
-    return cluster
-
-
-def queue_of(cluster: VirtualCluster) -> dict[str, QueuedJob]:
-    return {entry.job.id: entry for entry in list_queue(cluster.state, now=cluster.now)}
+from tests.broker.builders import assert_nothing_waiting_fits, cluster_of, queue_of
 
 
 def reasons(cluster: VirtualCluster) -> dict[str, str]:
@@ -239,16 +226,6 @@ def random_starts(seed: int) -> dict[str, float]:
         assert_nothing_waiting_fits(cluster)
         assert cluster.step(100_000), "jobs wait on an idle cluster"
     return cluster.started
-
-
-def assert_nothing_waiting_fits(cluster: VirtualCluster) -> None:
-    """No job was skipped that an evaluation would have placed."""
-    view = ClusterView()
-    view.apply(cluster.store.view_delta(0))
-    for entry in queue_of(cluster).values():
-        bundle = cluster.queues.bundle(cluster.state, entry.evaluation, "")
-        request = Evaluator(bundle, view, now=cluster.now, seed="check").begin()
-        assert not isinstance(request, Plan), f"{entry.job.id} fits at {cluster.seconds} s"
 
 
 @pytest.mark.slow

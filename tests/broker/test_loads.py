@@ -5,7 +5,7 @@ from __future__ import annotations
 from orch.broker.loads import NodeLoads
 from orch.model.alloc import Allocation
 from orch.model.command import ApplyPlanResults
-from tests.broker.cluster import Cluster, make_alloc, make_node
+from tests.support.broker_cluster import Cluster, make_alloc, make_node
 
 
 def test_allocations_accepted_on_an_uncached_node_count_until_they_are_applied() -> None:

@@ -17,7 +17,7 @@ from orch.broker.proxy import BrokerProxy
 from orch.broker.session import FencedBroker
 from orch.model.errors import NotHeld
 from orch.model.values import MINUTE, SECOND
-from tests.broker.cluster import make_eval
+from tests.support.broker_cluster import make_eval
 
 TYPES = ("service", "batch")
 

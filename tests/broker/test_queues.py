@@ -19,7 +19,7 @@ from orch.model.evaluation import COMPLETE as COMPLETE_EVAL
 from orch.model.node import NodeMemory, NodeResources
 from orch.model.values import MINUTE, SECOND
 from orch.model.volume import CSIClaim, CSIVolume
-from tests.broker.cluster import Cluster, make_alloc, make_eval, make_job, make_node
+from tests.support.broker_cluster import Cluster, make_alloc, make_eval, make_job, make_node
 
 TYPES = ("service",)
 

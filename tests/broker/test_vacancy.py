@@ -14,7 +14,7 @@ from orch.model.command import SchedulerConfigUpdate
 from orch.model.evaluation import PreemptionConfig, SchedulerConfig
 from orch.model.values import SECOND
 from orch.scheduling import placing
-from tests.broker.test_job_queue import assert_nothing_waiting_fits, cluster_of, queue_of
+from tests.broker.builders import assert_nothing_waiting_fits, cluster_of, queue_of
 
 
 def on(rack: str) -> dict[str, object]:

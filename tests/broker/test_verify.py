@@ -8,24 +8,13 @@ from hypothesis import strategies as st
 from orch.broker.apply import plan_command
 from orch.broker.loads import NodeLoads
 from orch.broker.verify import verify_plan
-from orch.model.alloc import Allocation
 from orch.model.evaluation import Plan, PlanResult
 from orch.model.fit import allocs_fit
 from orch.model.node import INELIGIBLE
-from tests.broker.cluster import Cluster, make_alloc, make_node
+from tests.broker.builders import plan
+from tests.support.broker_cluster import Cluster, make_alloc, make_node
 
 NODES = ("n1", "n2", "n3")
-
-
-def plan(*allocs: Allocation, stops: tuple[Allocation, ...] = (), **fields: object) -> Plan:
-    placed: dict[str, tuple[Allocation, ...]] = {}
-    stopped: dict[str, tuple[Allocation, ...]] = {}
-    for alloc in allocs:
-        placed[alloc.node_id] = (*placed.get(alloc.node_id, ()), alloc)
-    for alloc in stops:
-        stopped[alloc.node_id] = (*stopped.get(alloc.node_id, ()), alloc)
-    # fields of any type
-    return Plan(eval_id="e", namespace="default", job_id="web", node_allocation=placed, node_update=stopped, **fields)
 
 
 def test_second_plan_for_the_same_capacity_is_rejected_while_the_first_is_in_flight() -> None:

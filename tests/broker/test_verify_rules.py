@@ -15,8 +15,8 @@ from orch.model.deployment import Deployment, GroupDeployment
 from orch.model.errors import Conflict
 from orch.model.evaluation import Plan, PlanResult
 from orch.model.node import DeviceGroup, DeviceInstance, Node
-from tests.broker.cluster import Cluster, make_alloc, make_job, make_node
-from tests.broker.test_verify import plan
+from tests.broker.builders import plan
+from tests.support.broker_cluster import Cluster, make_alloc, make_job, make_node
 
 
 def _gpu_node() -> Node:

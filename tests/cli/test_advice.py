@@ -12,17 +12,10 @@ import pytest
 
 from orch.cli.completion import complete
 from orch.cli.tables import alloc_list
-from orch.cli.terminal import Output
 from orch.client.sync_client import Client
-from tests.cli.conftest import Run
+from tests.support.cli import Run, use_terminal
 from tests.support.cluster import local_cluster
 from tests.support.wait import wait_until
-
-
-def use_terminal(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Output, "isatty", lambda _: True)
-    patch.setenv("COLUMNS", "80")
-    patch.setenv("NO_COLOR", "1")
 
 
 def test_help_leads_with_the_first_steps(run: Run) -> None:

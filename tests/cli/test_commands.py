@@ -15,8 +15,7 @@ from shutil import which
 import pytest
 
 from orch.cli.completion import SCRIPTS, complete
-from tests.cli.conftest import Run
-from tests.cli.test_advice import use_terminal
+from tests.support.cli import Run, use_terminal
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from orch.cli.terminal import Output
-from tests.api.server.test_listener import Place, place  # noqa: F401
-from tests.cli.conftest import Run
-from tests.scenarios.harness import block, task
 from tests.support.certificates import client_tls
+from tests.support.cli import Run
+from tests.support.scenarios import block, task
+from tests.support.tls_listener import Place, place  # noqa: F401
 
 pytestmark = pytest.mark.extended
 

@@ -19,7 +19,7 @@ from orch.client.contexts import Context, Contexts, context_of
 from orch.client.settings import Settings, resolve
 from orch.model.errors import BadRequest, Forbidden
 from orch.runs.project_files import survey
-from tests.cli.conftest import Run
+from tests.support.cli import Run
 from tests.support.ports import refusing_address
 
 CONTEXT = Context(address="https://a:4646", namespace="vision", token="secret", ca="CA\n", cert="CERT\n", key="KEY\n")

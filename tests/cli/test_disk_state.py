@@ -11,29 +11,16 @@ import pytest
 from orch.api.backup import pack_snapshot
 from orch.interfaces import Write
 from orch.model.alloc import Allocation
-from orch.model.codec import encode_command
 from orch.model.command import NodePoolUpsert
 from orch.model.command_secrets import RootKeyUpsert
 from orch.model.node import NodePool
 from orch.model.security import RootKey
-from orch.raft.messages import Entry, HardState
 from orch.state.backup import unpack_snapshot
 from orch.state.pieces import read_pieces
 from orch.state.store import StateStore
 from orch.storage.node_db import NodeDatabase
-from orch.storage.wal import WriteAheadLog
-from tests.cli.conftest import Run
-
-
-@pytest.fixture
-def server(tmp_path: Path) -> str:
-    """A server's data directory with two log entries, of which one is committed."""
-    pools = [NodePoolUpsert(node_pools=(NodePool(name=name),)) for name in ("sure", "unsure")]
-    with WriteAheadLog(tmp_path / "log") as log:
-        entries = tuple(Entry(index=at, term=2, data=encode_command(pool)) for at, pool in enumerate(pools, 1))
-        log.append(HardState(term=2, vote=1, commit=1), entries)
-        log.sync()
-    return str(tmp_path)
+from tests.cli.data_directory import server as server
+from tests.support.cli import Run
 
 
 def test_raft_info_and_logs_read_a_servers_data_directory(run: Run, server: str) -> None:

@@ -14,7 +14,7 @@ import pytest
 from orch.actors import ray_report
 from orch.agent.stored import remember_data_dir
 from orch.cli.commands import doctor
-from tests.cli.conftest import Run
+from tests.support.cli import Run
 from tests.support.cluster import local_cluster
 from tests.support.ports import refusing_address
 from tests.support.wait import wait_until

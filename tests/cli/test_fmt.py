@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from tests.cli.conftest import Run
+from tests.support.cli import Run
 
 UGLY: Final = """job "a" {
    type="batch"  // why

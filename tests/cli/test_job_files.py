@@ -11,7 +11,7 @@ import pytest
 from orch.cli.hcl_file import read_block
 from orch.cli.jobfile import JobFile
 from orch.cli.wrong_file import located
-from tests.cli.conftest import Run
+from tests.support.cli import Run
 
 WRONG: Final = """job "shop" {
   group "web" {

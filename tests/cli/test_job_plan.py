@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.cli.conftest import Run
-from tests.cli.test_outcomes import job
+from tests.cli.job_files import job
+from tests.support.cli import Run
 
 
 def test_the_plan_as_json_or_through_a_template(address: str, run: Run, tmp_path: Path) -> None:

@@ -12,8 +12,8 @@ from orch.cli.failure import Failure
 from orch.cli.restart_progress import has_restarted, has_started
 from orch.client.sync_client import Client
 from orch.model.errors import NoLeader
-from tests.cli.conftest import Run
-from tests.cli.test_outcomes import NO_RETRY, job
+from tests.cli.job_files import NO_RETRY, job
+from tests.support.cli import Run
 from tests.support.wait import wait_until
 
 SCRIPT = (

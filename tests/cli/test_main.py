@@ -14,7 +14,7 @@ from orch.cli.completion import complete
 from orch.cli.examples import EXAMPLES
 from orch.cli.flags import parse
 from orch.cli.main import load
-from tests.cli.conftest import Run
+from tests.support.cli import Run
 
 HEAVY = ("ray", "numpy", "aiohttp", "pydantic", "rich")
 

@@ -15,7 +15,7 @@ import pytest
 from orch.cli.migration.assessment import assess
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
-from tests.cli.conftest import Ran, Run
+from tests.support.cli import Ran, Run
 from tests.support.ports import free_port
 from tests.support.programs import program
 from tests.support.secured import job_of, secured, shell_task

@@ -2,7 +2,7 @@
 
 import re
 
-from tests.cli.test_outcomes import job
+from tests.cli.job_files import job
 
 
 def test_a_new_allocation_is_created_even_if_it_has_already_run(address, run, tmp_path, monkeypatch):

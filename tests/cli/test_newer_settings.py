@@ -10,8 +10,8 @@ import pytest
 
 from orch.agent.config.loader import load
 from orch.client.sync_client import Client
-from tests.cli.conftest import Run
-from tests.cli.test_outcomes import job
+from tests.cli.job_files import job
+from tests.support.cli import Run
 from tests.support.cluster import local_cluster
 from tests.support.wait import wait_until
 

@@ -12,7 +12,7 @@ from orch.cli import tree
 from orch.cli.command import COMMON
 from orch.cli.flags import parse
 from orch.cli.main import load
-from tests.vectors.support import documents
+from tests.support.vectors import documents
 
 LIST: Final = Path(__file__).with_name("nomad_commands.txt")
 """One line per Nomad command: its name and its flags, except those that all commands take."""

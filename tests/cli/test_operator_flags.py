@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from orch.actors.server import Server
 from orch.devices import gpu_doctor
-from tests.cli.conftest import Ran, Run
-from tests.cli.test_disk_state import server  # noqa: F401
+from tests.cli.data_directory import server  # noqa: F401
+from tests.support.cli import Ran, Run
 from tests.support.cluster import local_cluster, until
 from tests.support.regions import local_regions
 from tests.support.wait import TIMEOUT

@@ -27,7 +27,7 @@ from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.giving_way import kill
 from orch.sdk import runs
 from orch.sdk.handle import JobHandle
-from tests.cli.conftest import Run
+from tests.support.cli import Run
 from tests.support.threaded_cluster import ThreadedCluster, threaded_cluster
 from tests.support.wait import wait_until
 

@@ -9,42 +9,16 @@ import pytest
 
 from orch.cli.command import Call
 from orch.client.sync_client import Client
-from tests.cli.conftest import Run
+from tests.cli.job_files import NO_RESTART, NO_RETRY, job
+from tests.support.cli import Run
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
-
-JOB = """job "{name}" {{
-  type = "{type}"
-  group "g" {{
-    {group}
-    task "main" {{
-      driver       = "raw_exec"
-      kill_timeout = "1s"
-      config {{
-        command = "/bin/sh"
-        args    = ["-c", "{script}"]
-      }}
-      resources {{
-        cpu    = 20
-        memory = 16
-      }}
-    }}
-  }}
-}}
-"""
-NO_RESTART = "restart {\n attempts = 0\n}\n"
-NO_RETRY = NO_RESTART + "reschedule {\n attempts = 0\n}\n"
 
 
 @pytest.fixture(autouse=True)
 def _at(address: str, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ORCH_ADDR", address)
-
-
-def job(directory: Path, name: str, script: str, group: str = NO_RETRY, type: str = "batch") -> str:
-    (directory / "job.hcl").write_text(JOB.format(name=name, script=script, group=group, type=type))
-    return str(directory / "job.hcl")
 
 
 def statuses(run: Run, program: str = "orch") -> dict[str, str]:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.conftest import Run
+from tests.support.cli import Run
 
 CASES = {
     "no JSON": ("2, 3", "must be a list like"),

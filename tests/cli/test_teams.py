@@ -17,10 +17,9 @@ from orch.model.errors import Forbidden, OrchError
 from orch.model.run_data import OWN_VARIABLE_KEY
 from orch.options.drivers import MOCK_DRIVER
 from orch.rundata.core.pacing import Timing
-from tests.cli.conftest import Run
-from tests.cli.test_advice import use_terminal
-from tests.manual.examples import example
-from tests.manual.shell import cluster_shell
+from tests.support.cli import Run, use_terminal
+from tests.support.manual.examples import example
+from tests.support.manual.shell import cluster_shell
 from tests.support.marks import needs_isolation
 from tests.support.secured import job_of, shell_task
 from tests.support.wait import wait_until

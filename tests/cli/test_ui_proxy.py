@@ -24,12 +24,11 @@ from orch.client.contexts import Context, Contexts
 from orch.client.settings import Settings, resolve
 from orch.client.sync_client import Client
 from orch.platform import certificates
-from tests.cli.conftest import Run
-from tests.cli.test_advice import use_terminal
-from tests.manual.shell import cluster_shell
+from tests.support.chromium import BINARY, chromium
+from tests.support.cli import Run, use_terminal
+from tests.support.manual.shell import cluster_shell
 from tests.support.secured import job_of, shell_task
 from tests.support.wait import TIMEOUT, wait_until
-from tests.ui.chromium import BINARY, chromium
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from orch.cli.locked_program import Lease
 from orch.client.sync_client import Client
 from orch.model.errors import Conflict, NoLeader, OrchError
 from orch.platform import processes
-from tests.cli.conftest import Run
+from tests.support.cli import Run
 from tests.support.wait import TIMEOUT, wait_until
 
 Lock = Callable[..., "subprocess.Popen[str]"]

@@ -9,7 +9,7 @@ import pytest
 from orch.cli.commands.volume_files import EXAMPLES, csi_volume, host_volume
 from orch.cli.failure import Failure
 from orch.cli.hcl_file import read_block
-from tests.cli.conftest import Run
+from tests.support.cli import Run
 
 
 @pytest.mark.parametrize(("kind", "read"), [("host", host_volume), ("csi", csi_volume)])

@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from tests.cli.test_outcomes import job
+from tests.cli.job_files import job
 
 pytestmark = pytest.mark.slow
 

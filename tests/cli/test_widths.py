@@ -19,9 +19,8 @@ from orch.cli.render import NONE
 from orch.cli.terminal import Output
 from orch.client.contexts import Context, Contexts
 from orch.model.endpoints import token_digest
-from tests.cli.conftest import Run
-from tests.cli.test_advice import use_terminal
-from tests.history.conftest import World, batch, world_of
+from tests.support.cli import Run, use_terminal
+from tests.support.history import World, batch, world_of
 from tests.support.serving import endpoint_job, ingresses
 from tests.support.wait import wait_until
 

@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 import inspect
 import threading
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Iterator
 from typing import Any, cast
 
 import pytest
 
 import orch
-from tests.api.conftest import address  # noqa: F401
-
-Connect = Callable[..., orch.Client]
+from tests.client.connections import Connect
+from tests.support.api_server import address  # noqa: F401
 
 
 class Blocking:

@@ -16,9 +16,9 @@ import pytest
 import orch
 from orch.client import async_calls, calls
 from scripts.client.generate import files
-from tests.client.conftest import Connect
-from tests.requests.conftest import job
+from tests.client.connections import Connect
 from tests.support.ports import refusing_address
+from tests.support.request_endpoint import job
 
 
 def response(status: int = 200, body: str = "", headers: str = "") -> bytes:

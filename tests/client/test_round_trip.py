@@ -15,7 +15,7 @@ from orch.client import api as routes
 from orch.client import objects
 from orch.client.request import Request
 from orch.spec.load import load
-from tests.compat.pin import JOBS
+from tests.support.pinned_jobs import JOBS
 from tests.support.secured import secured
 
 EXAMPLES: Final = Path(__file__).parents[2] / "examples"

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from orch.client.sync_client import Client
-from tests.rundata.store.world import MIB, noise
 from tests.support.one_server import one_server
 from tests.support.ray_cluster import BIN
+from tests.support.store_world import MIB, noise
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 

@@ -12,10 +12,10 @@ import pytest
 
 import orch
 from orch.client.run_data import open_remote
-from tests.sdk.projects import cli
 from tests.support.one_server import one_server
+from tests.support.paths import ROOT
+from tests.support.projects import cli
 from tests.support.wait import wait_until
-from tests.tidy.test_docs import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 TIMEOUT = 600

@@ -12,9 +12,9 @@ import psutil
 import pytest
 
 import orch
-from tests.sdk.projects import cli
 from tests.support.one_server import one_server
 from tests.support.ports import free_port
+from tests.support.projects import cli
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.cluster.hosts import Hosts, fresh_hosts
+from tests.support.fresh_hosts import Hosts, fresh_hosts
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]

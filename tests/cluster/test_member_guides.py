@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.hosts import Hosts, fresh_hosts
-from tests.cluster.test_teams_guide import follow
-from tests.manual.examples import examples
-from tests.manual.transcripts import Reader
+from tests.support.fresh_hosts import Hosts, fresh_hosts
+from tests.support.manual.examples import examples
+from tests.support.manual.teams import follow
+from tests.support.manual.transcripts import Reader
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 

@@ -16,7 +16,7 @@ from urllib.request import urlopen
 import psutil
 import pytest
 
-from tests.platform.support import without_linux
+from tests.support.portable_backend import without_linux
 from tests.support.ports import free_port
 from tests.support.wait import wait_until
 

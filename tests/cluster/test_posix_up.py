@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.platform.support import without_linux
-from tests.platform.up_and_down import check_up_and_down
+from tests.support.portable_backend import without_linux
 from tests.support.ports import free_port
 from tests.support.ray_cluster import RayCluster
+from tests.support.up_and_down import check_up_and_down
 
 pytestmark = pytest.mark.extended
 

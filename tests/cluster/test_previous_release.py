@@ -11,9 +11,9 @@ from orch.model.errors import OrchError
 from orch.model.levels import FORMAT_VERSION
 from orch.state.backup import unpack_snapshot
 from orch.state.pieces import read_pieces
-from tests.cluster.hosts import fresh_hosts
-from tests.manual.examples import example
 from tests.support import upgrades
+from tests.support.fresh_hosts import fresh_hosts
+from tests.support.manual.examples import example
 from tests.support.many_chunks import queue_with_upload, shards, uploaded_files
 from tests.support.releases import build_previous_wheel
 from tests.support.wait import wait_until

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.hosts import ROOT, Hosts, fresh_hosts
-from tests.manual.examples import example
-from tests.manual.transcripts import commands
+from tests.support.fresh_hosts import ROOT, Hosts, fresh_hosts
+from tests.support.manual.examples import example
+from tests.support.manual.transcripts import commands
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]

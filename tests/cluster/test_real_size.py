@@ -16,6 +16,7 @@ from typing import NamedTuple
 import psutil
 import pytest
 
+from tests.support.base_model import DOWNLOAD, ENVIRONMENT
 from tests.support.interruptions import TIMEOUT, InterruptedRun
 from tests.support.one_server import one_server
 from tests.support.seaweedfs import seaweedfs
@@ -24,13 +25,7 @@ from tests.support.wait import wait_until
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 RANKS = {"with_trainer.py": 1, "with_shards.py": 2}
-ENVIRONMENT = {"OMP_NUM_THREADS": "1", "MKL_NUM_THREADS": "1", "HF_HUB_OFFLINE": "1", "GLOO_SOCKET_IFNAME": "lo"}
 FLAGS = ("-servers=3", "-option=network_interface=lo", "-server-option=failover_heartbeat_ttl=30s")
-DOWNLOAD = """
-import huggingface_hub, shutil
-for name in ("config.json", "model.safetensors"):
-    shutil.copy(huggingface_hub.hf_hub_download("distilbert/distilgpt2", name), name)
-"""
 
 
 class Training(NamedTuple):

@@ -7,19 +7,11 @@ import json
 import pytest
 
 from orch.model.errors import Forbidden, OrchError
-from tests.cluster.two_regions import HOSTS, PORT, TwoRegions, eventually, two_regions
+from tests.cluster.two_regions import HOSTS, PORT, TwoRegions, eventually, has_all_servers, two_regions
 
 pytestmark = [pytest.mark.extended]
 
 CONFIG = "acl { enabled = true }\naudit { enabled = true }\n"
-
-
-def has_all_servers(regions: TwoRegions, region: str) -> bool:
-    """Needs no token."""
-    clients = [regions.client(host) for host in regions.hosts[region]]
-    return all(
-        len(one.get("/v1/status/peers").data) == len(clients) and one.get("/v1/status/leader").data for one in clients
-    )
 
 
 def joins(regions: TwoRegions) -> list[tuple[str, str]]:

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orch.model.errors import Forbidden
-from tests.cluster.test_region_acls import has_all_servers
-from tests.cluster.two_regions import PORT, eventually, two_regions
+from tests.cluster.two_regions import PORT, eventually, has_all_servers, two_regions
 
 pytestmark = [pytest.mark.extended]
 

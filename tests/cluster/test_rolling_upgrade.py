@@ -14,8 +14,8 @@ from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 from orch.model.levels import FINALIZE, FORMAT_VERSION
 from tests.cluster import next_release
-from tests.cluster.hosts import fresh_hosts
-from tests.manual.examples import example
+from tests.support.fresh_hosts import fresh_hosts
+from tests.support.manual.examples import example
 from tests.support.upgrades import (
     SERVERS,
     Workload,

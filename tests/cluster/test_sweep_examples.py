@@ -14,8 +14,8 @@ from uv import find_uv_bin
 
 import orch
 from tests.support.group import three_servers
+from tests.support.paths import ROOT
 from tests.support.wait import wait_until
-from tests.tidy.test_docs import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 TIMEOUT = 600

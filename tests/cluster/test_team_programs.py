@@ -9,11 +9,11 @@ from importlib.util import find_spec
 
 import pytest
 
-from tests.cluster.hosts import fresh_hosts
-from tests.manual.examples import example
-from tests.sdk.projects import write
+from tests.support.fresh_hosts import fresh_hosts
+from tests.support.manual.examples import example
 from tests.support.packages import make_wheel
 from tests.support.programs import program
+from tests.support.projects import write
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 

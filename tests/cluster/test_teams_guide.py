@@ -6,8 +6,9 @@ import re
 
 import pytest
 
-from tests.cluster.hosts import Hosts, fresh_hosts
-from tests.manual.examples import example
+from tests.support.fresh_hosts import Hosts, fresh_hosts
+from tests.support.manual.examples import example
+from tests.support.manual.teams import follow
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -26,12 +27,6 @@ print(*place.submit().result())
 
 def orch(*words: str) -> str:
     return " ".join(("orch", *words))
-
-
-def follow(hosts: Hosts, *markers: str) -> str:
-    """Run the guide's code blocks that have these markers, and return their output."""
-    lines = [line for marker in markers for line in example("teams.md", marker).splitlines()]
-    return "".join(hosts.run(*line.split("$ ", 1)) for line in lines)
 
 
 def test_the_guide_leads_to_the_runs_of_two_teams() -> None:

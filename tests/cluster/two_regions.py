@@ -21,9 +21,9 @@ from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 from tests.support import certificates
 from tests.support.group import listener
+from tests.support.host_agents import ORCH
 from tests.support.network import Network, network
 from tests.support.wait import wait_until
-from tests.survival.agents import ORCH
 
 HOSTS = {"eu": ("eu1", "eu2", "eu3"), "us": ("us1",)}
 PORT = 4646
@@ -226,3 +226,11 @@ def two_regions(
             for log in sorted((*home.glob("*.log"), *home.glob("*/ray/orch-up.log"))):
                 print(f"--- {log}\n{log.read_text()}")
             shutil.rmtree(home, ignore_errors=True)
+
+
+def has_all_servers(regions: TwoRegions, region: str) -> bool:
+    """Needs no token."""
+    clients = [regions.client(host) for host in regions.hosts[region]]
+    return all(
+        len(one.get("/v1/status/peers").data) == len(clients) and one.get("/v1/status/leader").data for one in clients
+    )

@@ -11,8 +11,8 @@ import time
 
 import orch
 from orch.model.command_history import HistoryUpdate
-from tests.sdk.projects import write
 from tests.support.cluster import until
+from tests.support.projects import write
 from tests.support.wait import wait_until
 
 TIMEOUT = 120

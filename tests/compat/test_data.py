@@ -1,18 +1,15 @@
 """Data directories and snapshots of every format version open whole."""
 
 import asyncio
-import gzip
 import json
 import sqlite3
 import subprocess
 import sys
-import tarfile
 import urllib.request
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
 
 import pytest
-import zstandard
 
 from orch import Client, Cluster, RemoteError
 from orch.api.server.http import serve
@@ -20,9 +17,8 @@ from orch.client.async_client import AsyncClient
 from orch.watch.volumes import claims_of
 from tests.support.cluster import LocalCluster, _listens, local_cluster, until
 from tests.support.many_chunks import shards, uploaded_files
+from tests.support.pinned_data import PINNED, read_expected, unpack
 from tests.support.ports import free_port
-
-PINNED = sorted(path.parent for path in Path(__file__).parent.glob("*/expected.json.gz"))
 
 
 @pytest.fixture(params=PINNED, ids=lambda path: path.name)
@@ -39,17 +35,6 @@ def no_unmount_retries(monkeypatch):
 @pytest.fixture
 def expected(fixtures):
     return read_expected(fixtures)
-
-
-def read_expected(fixtures):
-    return json.loads(gzip.decompress((fixtures / "expected.json.gz").read_bytes()))
-
-
-def unpack(path, directory):
-    with zstandard.open(path) as packed, tarfile.open(fileobj=packed, mode="r|") as tar:
-        tar.extraction_filter = lambda member, _: member
-        tar.extractall(directory)
-    return directory
 
 
 def orch(*arguments):

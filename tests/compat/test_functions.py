@@ -5,8 +5,8 @@ import pytest
 from orch.lang.gotemplate import TemplateError
 from orch.runtime.templates.dependencies import Dependencies, Round
 from tests.compat.surface import resolve
-from tests.runtime.templates.support import sources
 from tests.support.node import FakeServers
+from tests.support.template_sources import sources
 
 COLLECTIONS = "orch.runtime.gotemplate.functions.collections"
 

@@ -13,7 +13,7 @@ from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.setup import TaskSetup
 from orch.scheduling.view import ClusterView
 from tests.compat import surface
-from tests.compat.test_surface import RELEASES, breaks
+from tests.compat.released import RELEASES, breaks
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.manual.shell import cluster_shell
+from tests.support.manual.shell import cluster_shell
 from tests.support.marks import needs_isolation
 
 pytestmark = [pytest.mark.slow, needs_isolation]

@@ -14,11 +14,11 @@ import pytest
 import orch
 from orch.agent.server import DUTIES, serve_endpoints, start_duties
 from orch.api.server.http import serve
-from tests.compat.test_data import PINNED, read_expected, unpack
-from tests.sdk.projects import cli
 from tests.support.cluster import LocalCluster, _listens, until
 from tests.support.marks import needs_isolation
+from tests.support.pinned_data import PINNED, read_expected, unpack
 from tests.support.ports import free_port
+from tests.support.projects import cli
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,6 @@ import re
 import subprocess
 import sys
 from importlib import import_module
-from pathlib import Path
 
 import pytest
 
@@ -14,29 +13,12 @@ from orch.cli import tree
 from orch.cli.main import main
 from orch.compat import MOVES, present_path
 from tests.compat import surface
-
-HERE = Path(__file__).parent
-RELEASES = sorted(path.parent for path in HERE.glob("*/surface.json"))
+from tests.compat.released import HERE, RELEASES, breaks
 
 
 @pytest.fixture(params=RELEASES, ids=lambda path: path.name)
 def released(request):
     return json.loads((request.param / "surface.json").read_text())
-
-
-def breaks(old, new):
-    """Whether a call that fitted the old parameters may not fit the new ones."""
-
-    def positional(parameters):
-        return [one.rstrip("=") for one in parameters if not one.endswith(":") and not one.startswith("**")]
-
-    before, after = ({one.rstrip("=:"): one for one in parameters} for parameters in (old, new))
-    newly_required = [
-        name for name, one in after.items() if "=" not in one and "*" not in one and "=" in before.get(name, "=")
-    ]
-    return bool(
-        before.keys() - after.keys() or newly_required or positional(new)[: len(positional(old))] != positional(old)
-    )
 
 
 def test_the_comparison_sees_a_break():

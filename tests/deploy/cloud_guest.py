@@ -22,8 +22,7 @@ from typing import Any
 
 import yaml
 
-from tests.deploy.test_hosts import files_of
-from tests.deploy.test_provisioning import DEPLOY
+from tests.deploy.provisioning import DEPLOY, files_of
 from tests.support.network import Network, network, run
 from tests.support.wait import wait_until
 

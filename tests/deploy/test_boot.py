@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from tests.deploy.cloud_guest import SERVER, build_wheels, install_dependencies, make_disk, site
-from tests.deploy.test_provisioning import DEPLOY, apply, tofu
-from tests.drivers.test_guest import SCRIPT
+from tests.deploy.provisioning import DEPLOY, apply, tofu
+from tests.support.guest import SCRIPT
 from tests.support.marks import needs_root
 from tests.support.programs import program
 from tests.support.wait import wait_until

@@ -8,11 +8,10 @@ import shutil
 import subprocess
 
 import pytest
-import yaml
 
 from orch.agent.config import load
 from orch.cli.main import main
-from tests.deploy.test_provisioning import DEPLOY, apply, tofu
+from tests.deploy.provisioning import DEPLOY, apply, files_of, tofu
 from tests.support.marks import needs_root
 from tests.support.programs import INSTALLED, program
 
@@ -31,10 +30,6 @@ mock_provider "aws" {
 
 run "apply" {}
 """
-
-
-def files_of(document):
-    return {file["path"]: file["content"] for file in yaml.safe_load(document)["write_files"]}
 
 
 def test_the_module_takes_a_wheel_or_a_directory_of_wheels(tmp_path):

@@ -21,9 +21,9 @@ import yaml
 from orch.agent.host.memory import offered_mb
 from orch.agent.own_ray import RAY_ENVIRONMENT, private_home
 from orch.client.sync_client import Client
-from tests.ledger.shared_host import eventually
 from tests.support.network import Network, network
 from tests.support.ray_cluster import BIN
+from tests.support.shared_host import eventually
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.extended, pytest.mark.skipif(sys.platform != "linux", reason="needs cgroups")]

@@ -9,7 +9,6 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
 import yaml
@@ -18,19 +17,9 @@ from orch.agent.config import load
 from orch.agent.ray_settings import ray_variables
 from orch.cli.main import main
 from orch.options.kinds import is_true
-from tests.support.programs import program
+from tests.deploy.provisioning import DEPLOY, SERVERS, apply, tofu
 
-DEPLOY = Path(__file__).parents[2] / "deploy"
 LAUNCHER = yaml.safe_load((DEPLOY / "ray-cluster.yaml").read_text())
-SERVERS = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
-VARIABLES = {
-    "server_addresses": SERVERS,
-    "wheel_url": "https://files.example/orch-0.1.0-py3-none-any.whl#sha256=00",
-    "token_command": "echo \"made up\" | tr ' ' -",
-    "datacenter": "east",
-    "client_groups": {"server": {}, "gpu": {"node_pool": "gpu", "node_class": "a100", "meta": {"rack": 'r "1": #'}}},
-    "extra_config": 'plugin "raw_exec" {\n  config {\n    enabled = true\n  }\n}\n',
-}
 
 
 @pytest.mark.slow
@@ -98,17 +87,6 @@ def test_kuberay_pods_have_rays_settings_and_each_server_has_a_name_and_a_volume
     assert volumes == [claim["metadata"]["name"] for claim in claims]
     assert all(one["template"]["metadata"]["labels"].items() <= service["spec"]["selector"].items() for one in servers)
     assert main(("config", "validate", str(DEPLOY / "kuberay/pod.hcl"))) == 0
-
-
-def tofu(module: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    command = [program("tofu"), words[0], "-no-color", *words[1:]]
-    environment = {"PATH": os.defpath, "HOME": str(module), "CHECKPOINT_DISABLE": "1"}
-    return subprocess.run(command, cwd=module, env=environment, capture_output=True, text=True, check=False)
-
-
-def apply(module: Path, **changes: Any) -> subprocess.CompletedProcess[str]:
-    (module / "terraform.tfvars.json").write_text(json.dumps(VARIABLES | changes))
-    return tofu(module, "apply", "-auto-approve", "-input=false")
 
 
 def write_files(document: str, root: Path) -> Path:

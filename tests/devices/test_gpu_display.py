@@ -8,8 +8,8 @@ import re
 from contextlib import redirect_stdout
 
 from orch.cli.main import main
-from tests.devices.test_gpu_jobs import Gpus, gpus
 from tests.support.cluster import until
+from tests.support.gpu_node import Gpus, gpus
 
 __all__ = ["gpus"]
 

@@ -12,8 +12,8 @@ import pytest
 
 from orch.client.sync_client import Client
 from orch.devices.gpu_doctor import Result, check_gpus
-from tests.devices.nvml import FakeNvml
 from tests.support.cluster import local_cluster
+from tests.support.nvml import FakeNvml
 
 
 @pytest.mark.slow

@@ -15,11 +15,11 @@ import orch
 from orch.cli.gang_doctor import judge
 from orch.devices.gang_check import transport
 from orch.runs.run_options import RunOptions
-from tests.devices.nvml import FakeNvml
-from tests.sdk.conftest import Running
-from tests.sdk.projects import cli, package, wheel, write
 from tests.support.marks import needs_isolation
-from tests.tidy.test_docs import ROOT
+from tests.support.nvml import FakeNvml
+from tests.support.paths import ROOT
+from tests.support.projects import cli, package, wheel, write
+from tests.support.sdk_cluster import Running
 
 NODES = 2
 HAS_TORCH = find_spec("torch") is not None

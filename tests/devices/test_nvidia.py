@@ -13,11 +13,12 @@ from orch.devices.nvidia import NvidiaDevice
 from orch.devices.nvml import HARDWARE_ERRORS
 from orch.model.errors import DriverError
 from orch.model.node import DeviceAttribute, DeviceInstance
-from tests.devices.nvml import LIBRARY, FakeNvml
-from tests.devices.test_sysfs import write
+from tests.devices.sysfs_files import write
+from tests.support.nvml import LIBRARY, FakeNvml
+from tests.support.paths import ROOT
 
 ERRORS = (*range(1, 31), 999)
-SOURCE = Path(__file__).with_name("fake_nvml.c").read_text()
+SOURCE = (ROOT / "tests/support/fake_nvml.c").read_text()
 FUNCTIONS = sorted({*re.findall(r'(?:FAIL\("|NUMBER\()(Get\w+)', SOURCE), "Init", "Shutdown"})
 
 

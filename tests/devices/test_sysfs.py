@@ -14,12 +14,7 @@ from orch.model.job import Task
 from orch.scheduling.assignment.cards import INTEGRATED, PARTITION, WHOLE, grade_of
 from orch.scheduling.assignment.devices import matches
 from orch.scheduling.assignment.shares import device_requests
-
-
-def write(root: Path, files: dict[str, str]) -> None:
-    for name, text in files.items():
-        (root / name).parent.mkdir(parents=True, exist_ok=True)
-        (root / name).write_text(text + "\n")
+from tests.devices.sysfs_files import write
 
 
 def pci(address: str, vendor: str, device_class: str, device: str, **more: str) -> dict[str, str]:

@@ -2,31 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
-
-import pytest
-
-from orch.runtime.executor import Supervisors
-
-
-@pytest.fixture(scope="module")
-def run_directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return tmp_path_factory.mktemp("run")
-
-
-@pytest.fixture(scope="module")
-def supervisors(run_directory: Path) -> Iterator[Supervisors]:
-    made = Supervisors(run_directory)
-    yield made
-    assert made.known() == ()
-    made.quit_zygote()
-    made.close()
-
-
-@pytest.fixture
-def other_supervisors(run_directory: Path) -> Iterator[Supervisors]:
-    """The supervisors as a restarted node process sees them."""
-    made = Supervisors(run_directory)
-    yield made
-    made.close()
+from tests.support.supervisors import other_supervisors as other_supervisors
+from tests.support.supervisors import run_directory as run_directory
+from tests.support.supervisors import supervisors as supervisors

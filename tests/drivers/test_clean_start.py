@@ -23,7 +23,7 @@ from orch.interfaces import DeviceNode, Driver, TaskHandle
 from orch.model.resources import AllocatedDevice, CPUShare, MemoryShare, TaskResources
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import TIMEOUT, Running
+from tests.support.driver_contract import TIMEOUT, Running
 from tests.support.marks import needs_isolation, needs_root
 from tests.support.node import TestNode, job
 
@@ -88,7 +88,7 @@ resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 30, resource.getrlimit(resource.
 from orch.drivers.isolated import IsolatedDriver
 from orch.drivers.process import RawExecDriver
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import Running
+from tests.support.driver_contract import Running
 folder = Path(sys.argv[1])
 supervisors = Supervisors(folder / "run")
 driver = RawExecDriver(supervisors) if sys.argv[2] == "raw_exec" else IsolatedDriver(supervisors, folder / "bundles")

@@ -13,8 +13,8 @@ from orch.drivers.container import ContainerDriver
 from orch.interfaces import Driver
 from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import OwnDriverContract, Running
 from tests.support.docker import IMAGE, PrivateDaemon, docker_daemon, make_image
+from tests.support.driver_contract import OwnDriverContract, Running
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,6 @@ import json
 import os
 import shutil
 import uuid
-from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -16,10 +15,8 @@ import pytest
 from docker.types import IPAMConfig, IPAMPool
 
 from orch.drivers import container
-from orch.drivers.container import ContainerDriver
-from orch.drivers.container_policy import ContainerPolicy
 from orch.drivers.images import _own_tag
-from orch.drivers.podman import CDI_SINCE, PodmanDriver
+from orch.drivers.podman import CDI_SINCE
 from orch.drivers.registry_login import Credentials
 from orch.drivers.resources import locked_memory
 from orch.interfaces import DriverNetwork, Mount, NetworkSpec
@@ -28,71 +25,20 @@ from orch.model.resources import AllocatedDevice, AllocatedNetwork, AllocatedPor
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
 from orch.runtime.fs import mounts
-from tests.drivers.contract import TIMEOUT, Running
-from tests.drivers.test_container_keys import Engine, started
-from tests.support.docker import IMAGE, PrivateDaemon, docker_daemon, make_image
-from tests.support.podman import podman_service
+from tests.drivers.containers import Containers, Engine, only, started
+from tests.drivers.containers import engine as engine
+from tests.drivers.containers import images as images
+from tests.drivers.containers import run as run
+from tests.support.docker import IMAGE, PrivateDaemon, make_image
+from tests.support.driver_contract import TIMEOUT
 from tests.support.ports import free_port
-from tests.support.registry import Registry, registry
+from tests.support.registry import Registry
 
 pytestmark = pytest.mark.slow
 
 GPU = TaskResources(
     memory=MemoryShare(memory_mb=256), devices=(AllocatedDevice(vendor="nvidia", type="gpu", device_ids=("GPU-1",)),)
 )
-
-
-@pytest.fixture(scope="module")
-def images() -> Iterator[Registry]:
-    with registry(Path(shutil.which("busybox") or pytest.skip("busybox is needed"))) as served:
-        yield served
-
-
-@pytest.fixture(scope="module", params=["docker", "podman"])
-def engine(request: pytest.FixtureRequest, images: Registry) -> Iterator[Engine]:
-    with docker_daemon() if request.param == "docker" else podman_service(images.image.partition("/")[0]) as address:
-        yield Engine(request.param, address)
-
-
-def only(name: str) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize("engine", [name], indirect=True)
-
-
-class Containers:
-    """Starts containers of one daemon and removes them after the test."""
-
-    def __init__(self, engine: Engine, supervisors: Supervisors, directory: Path, cleanup: ExitStack) -> None:
-        self.name, self._engine, self._supervisors, self._directory = engine.name, engine, supervisors, directory
-        self.cleanup = cleanup
-        self.allow()
-
-    def allow(self, **policy: Any) -> None:
-        kind = ContainerDriver if self.name == "docker" else PodmanDriver
-        self.driver = kind(self._supervisors, self._engine.address, policy=ContainerPolicy(driver=self.name, **policy))
-        self.api = self.driver._client
-
-    def start(self, config: dict[str, Any], script: str = "exec sleep 600", **fields: Any) -> Running:
-        running = Running(self.driver, self._directory, started(config, script), **fields)
-        self.cleanup.callback(lambda: running.driver.destroy_task(running.handle))
-        return running
-
-    def printed(self, config: dict[str, Any], script: str, **fields: Any) -> list[str]:
-        running = self.start(config, script, **fields)
-        assert self.driver.wait_task(running.handle, TIMEOUT) is not None
-        return (running.output() + running.output("stderr")).split()
-
-    def inside(self, running: Running, script: str) -> list[str]:
-        result = self.driver.exec(running.handle, ["/bin/sh", "-c", script], TIMEOUT)
-        return (result.stdout + result.stderr).decode().split()
-
-    def inspect(self, running: Running) -> dict[str, Any]:
-        return dict(self.api.inspect_container(running.handle.state["container"]))
-
-
-@pytest.fixture
-def run(engine: Engine, supervisors: Supervisors, tmp_path: Path) -> Iterator[Containers]:
-    with ExitStack() as cleanup:
-        yield Containers(engine, supervisors, tmp_path, cleanup)
 
 
 def namespace(kind: str) -> str:

@@ -14,8 +14,8 @@ from orch.drivers.container_client import DaemonClient
 from orch.drivers.podman import PodmanDriver
 from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import TIMEOUT, Running, Start
 from tests.support.docker import IMAGE
+from tests.support.driver_contract import TIMEOUT, Running, Start
 from tests.support.podman import podman_service
 
 pytestmark = pytest.mark.slow

@@ -4,33 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import pytest
 
-from orch.drivers.container import ContainerDriver
-from orch.drivers.container_options import ContainerPolicy
-from orch.drivers.podman import PodmanDriver
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import Running
-from tests.support.docker import IMAGE, docker_daemon
+from tests.drivers.containers import Engine, started
+from tests.support.docker import docker_daemon
+from tests.support.driver_contract import Running
 from tests.support.podman import podman_service
 
 pytestmark = pytest.mark.slow
 
-ALLOWED: Final = ContainerPolicy(allowed_caps=("ALL",), allows_privileged=True)
 CAP_CHOWN, CAP_NET_ADMIN = 1 << 0, 1 << 12
-
-
-class Engine(NamedTuple):
-    """A container daemon and its driver."""
-
-    name: str
-    address: str
-
-    def driver(self, supervisors: Supervisors) -> ContainerDriver:
-        kind = ContainerDriver if self.name == "docker" else PodmanDriver
-        return kind(supervisors, self.address, policy=ALLOWED)
 
 
 @pytest.fixture(scope="module", params=["docker", "podman"])
@@ -124,11 +110,6 @@ def test_limits_match_the_job(engine: Engine, supervisors: Supervisors, tmp_path
         assert {name: found[name] for name in wanted} == wanted
     finally:
         driver.destroy_task(running.handle)
-
-
-def started(config: dict[str, Any], script: str) -> dict[str, Any]:
-    """A task's configuration with these keys."""
-    return {"image": IMAGE, "command": "/bin/sh", "args": ["-c", script] if script else [], **config}
 
 
 def run(engine: Engine, supervisors: Supervisors, directory: Path, config: dict[str, Any], script: str) -> str:

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-SCRIPT = Path(__file__).parents[2] / "scripts/guest.sh"
+from tests.support.guest import SCRIPT
+
 PYTEST = (
     "python -m pytest -p pytest_asyncio.plugin -p pytest_timeout -p no:cacheprovider --assert=plain -q -rs --tb=short"
 )

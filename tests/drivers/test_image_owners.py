@@ -23,8 +23,8 @@ from orch.drivers.image_access import ImageAccess, Requester
 from orch.drivers.image_archive import BadArchive, retagged
 from orch.drivers.images import Images
 from orch.model.errors import DriverError
-from tests.drivers.test_container_effects import Containers, engine, images, run  # noqa: F401
-from tests.drivers.test_image_archives import image_archive, tar
+from tests.drivers.containers import Containers, engine, images, run  # noqa: F401
+from tests.drivers.image_files import image_archive, tar
 from tests.support.docker import IMAGE
 from tests.support.registry import Registry
 

@@ -17,7 +17,7 @@ from orch.interfaces import Driver, Mount
 from orch.model.errors import DriverError
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import OwnDriverContract, Running
+from tests.support.driver_contract import OwnDriverContract, Running
 
 pytestmark = [
     pytest.mark.slow,

@@ -10,7 +10,7 @@ import pytest
 from orch.drivers.mock import MockDriver
 from orch.interfaces import ExitResult
 from orch.model.errors import DriverError
-from tests.drivers.contract import Running
+from tests.support.driver_contract import Running
 from tests.support.wait import TIMEOUT
 
 

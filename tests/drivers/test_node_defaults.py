@@ -13,9 +13,9 @@ from orch.drivers.container_policy import ContainerPolicy
 from orch.drivers.images import Images
 from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors
-from tests.drivers.test_container_effects import Containers, engine, images, only, run  # noqa: F401
-from tests.scenarios.documented_tasks import in_cgroup
+from tests.drivers.containers import Containers, engine, images, only, run  # noqa: F401
 from tests.support import certificates
+from tests.support.cgroup_files import in_cgroup
 from tests.support.docker import PrivateDaemon
 from tests.support.ports import free_port
 from tests.support.registry import Registry

@@ -23,7 +23,7 @@ from orch.interfaces.drivers import Described
 from orch.model.errors import DriverError
 from orch.plugin.testing import PluginTask
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import DriverContract
+from tests.support.driver_contract import DriverContract
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 

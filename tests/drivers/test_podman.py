@@ -13,8 +13,8 @@ from orch.drivers.podman import PodmanDriver
 from orch.interfaces import Driver
 from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import OwnDriverContract, Running
 from tests.support.docker import IMAGE
+from tests.support.driver_contract import OwnDriverContract, Running
 from tests.support.podman import podman_service
 from tests.support.registry import registry
 

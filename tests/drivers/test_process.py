@@ -16,7 +16,7 @@ from orch.model.errors import DriverError
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
 from orch.runtime.supervisor.kill import start_time
-from tests.drivers.contract import TIMEOUT, OwnDriverContract, Running
+from tests.support.driver_contract import TIMEOUT, OwnDriverContract, Running
 from tests.support.wait import wait_until
 
 

@@ -23,8 +23,8 @@ from orch.model.errors import DriverError
 from orch.model.resources import MemoryShare, TaskResources
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import Running
-from tests.drivers.test_qemu import boot_sector
+from tests.drivers.image_files import boot_sector
+from tests.support.driver_contract import Running
 from tests.support.ports import free_port
 from tests.support.wait import TIMEOUT
 

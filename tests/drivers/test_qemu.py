@@ -11,29 +11,13 @@ from orch.drivers.qemu import QemuDriver, _monitor
 from orch.model.errors import DriverError
 from orch.model.resources import MemoryShare, TaskResources
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import Running
+from tests.drivers.image_files import boot_sector
+from tests.support.driver_contract import Running
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(shutil.which("qemu-system-x86_64") is None, reason="qemu-system-x86 is needed"),
 ]
-
-# A boot sector that prints READY on the serial port, waits for the power button, prints BYE and powers off.
-# Interrupts are off (fa) while it prints: the BIOS flushes its own text to the same port from the timer interrupt.
-_PRINT = "ac 84c0 7406 baf803 ee ebf5"
-_PROGRAM = f"""
-fa fc 31c0 8ed8 be407c {_PRINT}
-ba0206 b80001 ef ba0006 fb f4 ed f6c401 74f8
-fa be487c {_PRINT}
-ba0406 b80020 ef f4 ebfd
-"""
-
-
-def boot_sector() -> bytes:
-    code = bytes.fromhex("".join(_PROGRAM.split()))
-    assert len(code) <= 0x40
-    data = code.ljust(0x40, b"\x90") + b"READY\r\n\0" + b"BYE\r\n\0"
-    return data.ljust(510, b"\0") + b"\x55\xaa" + bytes(1 << 20)
 
 
 def test_a_vm_boots_and_shuts_down_on_the_power_button(supervisors: Supervisors, tmp_path: Path) -> None:

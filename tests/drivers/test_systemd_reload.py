@@ -9,7 +9,7 @@ import pytest
 from orch.drivers.isolated import IsolatedDriver
 from orch.interfaces import DeviceNode
 from orch.runtime import cgroups
-from tests.drivers.contract import Running
+from tests.support.driver_contract import Running
 
 SCRIPT = """
 check() {

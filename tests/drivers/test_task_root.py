@@ -19,7 +19,7 @@ from orch.interfaces import Mount
 from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors
 from orch.runtime.fs import mounts
-from tests.drivers.contract import TIMEOUT, Running
+from tests.support.driver_contract import TIMEOUT, Running
 
 pytestmark = [
     pytest.mark.slow,

@@ -20,7 +20,6 @@ from orch.api.server.routes import ROUTES
 from orch.federation import membership, replication
 from orch.federation.joining import Offer, agree
 from orch.model import command as commands
-from orch.model.codec import decode_command, encode_command
 from orch.model.command import Command
 from orch.model.command_access import ACLAuthMethodsUpsert
 from orch.model.errors import BadRequest, Conflict, UserError
@@ -29,6 +28,7 @@ from orch.model.node import Node, NodePool
 from orch.model.security import ACLAuthMethod, ACLPolicy, ACLToken, Namespace
 from orch.state.archive import digest, dump, load
 from orch.state.store import StateStore
+from tests.federation.stores import cluster, token, write
 
 NAMES = ("ap", "eu", "us")
 
@@ -37,23 +37,8 @@ def objects_of(snapshot):
     return {table: replication.replicated(snapshot, table) for table in replication.KINDS}
 
 
-def write(store: StateStore, *written: Command) -> StateStore:
-    for command in written:
-        store.apply(store.index + 1, decode_command(encode_command(command)))
-    return store
-
-
-def cluster(name: str, *written: Command) -> StateStore:
-    return write(StateStore(), commands.ClusterMetadata(cluster_id=f"id-{name}"), *written)
-
-
 def record(name: str, **fields: Any) -> Region:
     return Region(**{"name": name, "cluster_id": f"id-{name}", "servers": (RegionServer(id=1),), **fields})
-
-
-def token(name: str, **fields: Any) -> Command:
-    made = ACLToken(**{"accessor_id": name, "secret_id": f"secret-{name}", "is_global": True, **fields})
-    return commands.ACLTokenUpsert(tokens=(made,))
 
 
 def policy(name: str, rules: str = "") -> Command:

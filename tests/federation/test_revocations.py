@@ -23,11 +23,11 @@ from orch.sim.regions.tokens import Tokens
 from orch.state.revocations import commands_to_store, revocations
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
+from tests.federation.stores import cluster, token, write
 from tests.federation.support import eventually, ok
-from tests.federation.test_cores import cluster, token, write
-from tests.state.test_restoring import saved
 from tests.support.cluster import until
 from tests.support.regions import local_regions
+from tests.support.snapshots import saved
 
 OPTIONS = {"acl_enabled": "1", "authoritative_region": "eu"}
 GLOBAL = {"Type": "management", "Global": True}

@@ -5,11 +5,11 @@ from __future__ import annotations
 import argparse
 import sys
 
-from tests.guarantees.actions import play
 from tests.guarantees.properties import check_state
-from tests.guarantees.scopes import SCOPES, Scope
 from tests.guarantees.search import explore
-from tests.guarantees.world import World, health_of
+from tests.support.checker.actions import play
+from tests.support.checker.scopes import SCOPES, Scope
+from tests.support.checker.world import World, health_of
 
 
 def replay(scope: Scope, sequence: str) -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from orch.model.alloc import Allocation
 from orch.model.job import TaskGroup
 from orch.model.node import Node
-from tests.guarantees.scopes import JOB, NODE_GPUS
-from tests.guarantees.world import World
+from tests.support.checker.scopes import JOB, NODE_GPUS
+from tests.support.checker.world import World
 
 
 def room(world: World, node: Node, group: TaskGroup, slot: int, leaving: Allocation | None = None) -> int:

@@ -10,8 +10,8 @@ from orch.model.alloc import Allocation
 from orch.model.deployment import Deployment
 from orch.model.job import Job
 from orch.model.node import Node
-from tests.guarantees.scopes import JOB
-from tests.guarantees.world import World, health_of, release_in
+from tests.support.checker.scopes import JOB
+from tests.support.checker.world import World, health_of, release_in
 
 
 def fingerprint(world: World) -> bytes:

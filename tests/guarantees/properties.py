@@ -10,11 +10,11 @@ from orch.model.node import READY
 from orch.sim.checkers import Violation
 from orch.sim.guarantees import allows_no_second_copy, stable_version
 from orch.sim.lone_leader import check_decisions_stay
-from tests.guarantees.actions import actions, play
 from tests.guarantees.capacity import fits, room, slot_of
 from tests.guarantees.fingerprint import fingerprint
-from tests.guarantees.scopes import JOB
-from tests.guarantees.world import World, release_in
+from tests.support.checker.actions import actions, play
+from tests.support.checker.scopes import JOB
+from tests.support.checker.world import World, release_in
 
 HEALING_TICKS = 16
 JOBS = [("default", JOB)]

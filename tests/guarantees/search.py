@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from random import Random
 
 from orch.sim.checkers import Violation
-from tests.guarantees.actions import Impossible, actions, play, started
 from tests.guarantees.fingerprint import fingerprint
 from tests.guarantees.properties import check_state
-from tests.guarantees.scopes import Scope
-from tests.guarantees.world import World
+from tests.support.checker.actions import Impossible, actions, play, started
+from tests.support.checker.scopes import Scope
+from tests.support.checker.world import World
 
 CHECK_EVERY = 8
 """A walk's writes are all checked, but healing a state costs as much as many actions."""

@@ -15,10 +15,10 @@ from orch.model.values import SECOND
 from orch.sim import lone_leader
 from orch.state.outcome import job_outcome
 from orch.watch import nodes
-from tests.guarantees.actions import play, started
 from tests.guarantees.properties import check_state, health
-from tests.guarantees.scopes import JOB, SCOPES, SINGLE, WAITS, Scope
-from tests.guarantees.world import World
+from tests.support.checker.actions import play, started
+from tests.support.checker.scopes import JOB, SCOPES, SINGLE, WAITS, Scope
+from tests.support.checker.world import World
 
 SYSTEM = Scope(kind="system", nodes=3, count=1)
 ROLE = [{"LTarget": "${meta.role}", "Operand": "!=", "RTarget": "edge"}]

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from orch.sdk.progress import Progress
-from tests.guarantees.actions import play, started
-from tests.guarantees.scopes import Scope
-from tests.guarantees.world import World
+from tests.support.checker.actions import play, started
+from tests.support.checker.scopes import Scope
+from tests.support.checker.world import World
 
 
 def followed_deployment(world: World) -> str:

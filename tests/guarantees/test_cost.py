@@ -7,8 +7,8 @@ from unittest.mock import patch
 from orch.scheduling import placing
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.ranking.select import Placer
-from tests.guarantees.actions import started
-from tests.guarantees.scopes import Scope
+from tests.support.checker.actions import started
+from tests.support.checker.scopes import Scope
 
 
 def test_missing_volumes_are_explained_once() -> None:

@@ -9,11 +9,11 @@ import pytest
 from orch.requests.base import execute
 from orch.requests.context import Context
 from orch.requests.dry_run import prepare_run
-from tests.guarantees.actions import play
 from tests.guarantees.properties import check_state, health
-from tests.guarantees.scopes import JOB, Scope
-from tests.guarantees.test_releases import run
-from tests.guarantees.world import World, release_in
+from tests.guarantees.rollouts import run
+from tests.support.checker.actions import play
+from tests.support.checker.scopes import JOB, Scope
+from tests.support.checker.world import World, release_in
 
 TWO = Scope(groups=2, cpu=900)
 SYSTEM = replace(TWO, kind="system", count=1)

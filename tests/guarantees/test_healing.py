@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.guarantees.actions import play, started
-from tests.guarantees.scopes import Scope
-from tests.guarantees.world import World
+from tests.support.checker.actions import play, started
+from tests.support.checker.scopes import Scope
+from tests.support.checker.world import World
 
 ROLLOUTS = {
     "steady": ((), "successful"),

@@ -7,31 +7,14 @@ from dataclasses import replace
 import pytest
 
 from orch.model.errors import BadRequest
-from tests.guarantees.actions import play, started
-from tests.guarantees.properties import check_state
-from tests.guarantees.scopes import JOB, SELF_STOP, SINGLE, WAITS, Scope
-from tests.guarantees.world import World, release_in
+from tests.guarantees.rollouts import APART, CANARY, SHORT, THREE, check, releases, run
+from tests.support.checker.actions import play
+from tests.support.checker.scopes import JOB, SELF_STOP, SINGLE, WAITS, Scope
+from tests.support.checker.world import release_in
 
-THREE = Scope(count=3, cpu=900)
-CANARY = Scope(canary=1, cpu=900)
 SHARDS = Scope(nodes=3, count=3, needs=("volume",))
-APART = Scope(needs=("host",))
 FENCED = Scope(nodes=3, count=3, disconnect=SELF_STOP)
 SYSTEM = Scope(kind="system", nodes=3, count=1)
-
-
-def run(scope: Scope, sequence: str) -> World:
-    return play(started(scope), *sequence.split(", "))
-
-
-def releases(world: World) -> str:
-    return " ".join(sorted(world.release_of(alloc) for alloc in world.running() if alloc.task_group == "a"))
-
-
-def check(scope: Scope, sequence: str, expected: str, status: str | None) -> None:
-    world = run(scope, sequence)
-    assert (releases(world), world.deployment and world.deployment.status) == (expected, status)
-    check_state(world)
 
 
 @pytest.mark.parametrize("level", [4, 5])
@@ -206,10 +189,6 @@ def test_missed_heartbeats_neither_repeat_a_sysbatch_job_nor_spread_it(disconnec
     world.unreachable.add(world.node_ids[0])
     play(world, "wait", "wait", "reconnect 1", "tick")
     assert {alloc.id for alloc in world.allocs()} == {alloc.id for alloc in world.running()} == before
-
-
-SHORT = "submit resized, wait, wait"
-"""With distinct hosts, two slots run the release and are healthy, and the third slot finds no node."""
 
 
 @pytest.mark.parametrize(

@@ -8,9 +8,9 @@ import pytest
 
 from orch.model.alloc import RUNNING, Allocation
 from orch.model.job_releases import releases_of
-from tests.guarantees.actions import play
-from tests.guarantees.scopes import JOB, SCOPES, Scope
-from tests.guarantees.test_releases import APART, CANARY, SHORT, THREE, check, releases, run
+from tests.guarantees.rollouts import APART, CANARY, SHORT, THREE, check, releases, run
+from tests.support.checker.actions import play
+from tests.support.checker.scopes import JOB, SCOPES, Scope
 
 ONE = Scope(nodes=1, count=1, is_automatic=True)
 GAPS = SCOPES["gaps"]

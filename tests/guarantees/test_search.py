@@ -16,11 +16,11 @@ from orch.watch import clients
 from orch.watch.retention import Retention
 from scripts.hunt import hunt
 from tests.guarantees.__main__ import replay
-from tests.guarantees.actions import play
 from tests.guarantees.properties import check_state
-from tests.guarantees.scopes import SCOPES, Scope
 from tests.guarantees.search import explore, wander
-from tests.guarantees.world import World
+from tests.support.checker.actions import play
+from tests.support.checker.scopes import SCOPES, Scope
+from tests.support.checker.world import World
 
 
 @pytest.mark.parametrize("scope", SCOPES)

@@ -14,10 +14,8 @@ from orch.ingress.messages import Route, Target, Update
 from orch.model.endpoints import token_digest
 from orch.runtime.relay import wire
 from orch.runtime.relay.server import Relay
+from tests.ingress.replicas import TOKEN
 from tests.support.cluster import until
-
-TOKEN = "orch_secret"
-HEAD = f"Host: x\r\nAuthorization: Bearer {TOKEN}\r\n"
 
 
 class Rig:
@@ -101,31 +99,3 @@ async def rig(caplog):
             connection.transport.abort()
         await made.front.close()
     assert not [record for record in caplog.get_records("call") if record.name == "asyncio"]
-
-
-def says(text):
-    async def handler(request):
-        await request.content.read()
-        return web.Response(text=text)
-
-    return handler
-
-
-class Held:
-    """Streams a line, and another after `release`."""
-
-    def __init__(self):
-        self.release = asyncio.Event()
-        self.open = 0
-
-    async def __call__(self, request):
-        response = web.StreamResponse()
-        await response.prepare(request)
-        await response.write(b"first\n")
-        self.open += 1
-        try:
-            await self.release.wait()
-        finally:
-            self.open -= 1
-        await response.write(b"last\n")
-        return response

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from orch.ingress.forwarding import Exchange
 from orch.ingress.messages import Target
 from orch.runtime.relay.wire import Order, State
-from tests.ingress.conftest import HEAD, Held, says
+from tests.ingress.replicas import HEAD, Held, says
 from tests.support.cluster import until
 
 

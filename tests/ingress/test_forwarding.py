@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 from yarl import URL
 
-from tests.ingress.conftest import HEAD, TOKEN, Held, says
+from tests.ingress.replicas import HEAD, TOKEN, Held, says
 from tests.support.cluster import until
 
 

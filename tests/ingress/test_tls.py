@@ -11,7 +11,7 @@ from aiohttp import web
 
 from orch.api.server.tls import Files, open_context
 from orch.ingress import tls
-from tests.ingress.conftest import HEAD, Held, says
+from tests.ingress.replicas import HEAD, Held, says
 from tests.support import certificates
 from tests.support.cluster import until
 

@@ -18,8 +18,8 @@ from orch.integrations.transport import TLSSettings
 from orch.integrations.vault import VaultServer
 from orch.model.errors import SystemFailure
 from orch.options.integrations import place_of
-from tests.runtime.fetch.certificate import server_context
-from tests.runtime.fetch.server import Reply, serve
+from tests.support.web_certificate import server_context
+from tests.support.web_server import Reply, serve
 
 
 def test_a_unix_socket_connection_is_reused() -> None:

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.manual.shell import Shell, cluster_shell
-from tests.manual.transcripts import Reader
+from tests.support.manual.shell import Shell, cluster_shell
+from tests.support.manual.transcripts import Reader
 
 pytestmark = pytest.mark.slow
 

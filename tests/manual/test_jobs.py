@@ -17,11 +17,11 @@ from joserfc import jwk, jwt
 
 from orch.cli.main import main
 from orch.model.values import MINUTE
-from tests.manual.examples import example, examples
-from tests.manual.shell import Shell, cluster_shell
-from tests.manual.test_validation import FRAGMENT_WRAPPERS
+from tests.manual.fragments import FRAGMENT_WRAPPERS
+from tests.support.manual.examples import example, examples
+from tests.support.manual.shell import Shell, cluster_shell, require_driver
+from tests.support.paths import ROOT
 from tests.support.wait import wait_until
-from tests.tidy.test_docs import ROOT
 
 pytestmark = pytest.mark.slow
 
@@ -48,11 +48,6 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
 def run_job(shell: Shell, source: str) -> None:
     shell.write("job.hcl", source)
     shell.run("orch job run -detach job.hcl")
-
-
-def require_driver(shell: Shell, driver: str) -> None:
-    if not shell.client.nodes()[0]["Drivers"][driver]["Healthy"]:
-        pytest.skip(f"this host cannot run the {driver} driver")
 
 
 def batch_job(name: str, fragment: str, script: str, shell: Shell) -> None:

@@ -14,11 +14,11 @@ import pytest
 
 from orch.agent.config import load as load_config
 from orch.agent.config.layers import to_settings
-from tests.manual.examples import example
-from tests.manual.shell import Shell, cluster_shell, run_without_cluster, without
-from tests.manual.test_validation import FRAGMENT_WRAPPERS, flag_values, orch_commands
+from tests.manual.fragments import FRAGMENT_WRAPPERS, flag_values, orch_commands
 from tests.support.consul import TestConsul
 from tests.support.issuer import Issuer, new_key, signed
+from tests.support.manual.examples import example
+from tests.support.manual.shell import Shell, cluster_shell, run_without_cluster, without
 from tests.support.vault import RealVault
 from tests.support.wait import wait_until
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from orch.client.base import tls_of
 from scripts.docs.generate import job_page
-from tests.tidy.test_docs import ROOT
+from tests.support.paths import ROOT
 
 PAGE = ROOT / "docs/reference/environment.md"
 OWN_NAME = re.compile(r"(?:ORCH|NOMAD)_\w+")

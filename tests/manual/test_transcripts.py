@@ -8,9 +8,8 @@ from pathlib import Path
 import pytest
 
 import orch
-from tests.manual.shell import cluster_shell
-from tests.manual.test_jobs import require_driver
-from tests.manual.transcripts import Reader, Step, matches, on_screen, steps
+from tests.support.manual.shell import cluster_shell, require_driver
+from tests.support.manual.transcripts import Reader, Step, matches, on_screen, steps
 from tests.support.serving import ingresses
 from tests.support.threaded_cluster import ThreadedCluster
 from tests.support.wait import wait_until

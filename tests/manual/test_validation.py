@@ -5,10 +5,8 @@ from __future__ import annotations
 import ast
 import json
 import re
-import shlex
 import subprocess
 from collections.abc import Iterator
-from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -21,17 +19,10 @@ from orch.agent.config.layers import to_settings
 from orch.agent.options import check_options
 from orch.lang.hcl import parse_hcl
 from orch.model.errors import OrchError
-from tests.manual.examples import NOT_RUN, Example, example, examples
-from tests.tidy.test_docs import problem_of, problems_of_job
+from tests.manual.fragments import FRAGMENT_WRAPPERS, flag_values, orch_commands
+from tests.support.manual.examples import NOT_RUN, Example, example, examples
+from tests.support.manual.problems import problem_of, problems_of_job
 
-TASK = 'task "wrapper" {\ndriver = "raw_exec"\nconfig { command = "/bin/true" }\n%s\n}'
-FRAGMENT_WRAPPERS = {
-    "a task": f'job "j" {{\ngroup "g" {{\n{TASK}\n}}\n}}',
-    "a task with its own driver": 'job "j" {\ngroup "g" {\ntask "t" {\n%s\n}\n}\n}',
-    "a group": f'job "j" {{\ngroup "g" {{\n%s\n{TASK % ""}\n}}\n}}',
-    "a job": f'job "j" {{\n%s\ngroup "wrapper" {{\n{TASK % ""}\n}}\n}}',
-    "a batch job": f'job "j" {{\ntype = "batch"\n%s\ngroup "wrapper" {{\n{TASK % ""}\n}}\n}}',
-}
 OTHER_PROGRAMS = {("clients.md", "nomad {")}
 
 
@@ -75,21 +66,6 @@ def hcl_problems(one: Example, directory: Path) -> list[str]:
     readings["as a configuration file"] = config_problems(one.text, directory)
     readings["as an ACL policy"] = policy_problems(one.text)
     return [f"{reading}: {found[0]}" for reading, found in readings.items()] if all(readings.values()) else []
-
-
-def orch_commands(script: str) -> Iterator[tuple[str, ...]]:
-    """The `orch` command lines of a script, also those in pipelines, without redirections."""
-    script = re.sub(r"<<-?'?(\w+)'?\n.*?^\1$", "", script.replace("\\\n", " "), flags=re.MULTILINE | re.DOTALL)
-    for line in script.splitlines():
-        if found := re.search(r"(?:^|\| |&& )(orch .*)", line):
-            words = shlex.split(found[1], comments=True)
-            end = next((at for at, word in enumerate(words) if word in ("|", "&&", ">", "<", "&")), len(words))
-            yield tuple(words[:end])
-
-
-def flag_values(words: tuple[str, ...], flag: str) -> dict[str, str]:
-    """The `key=value` arguments of a repeatable flag."""
-    return dict(value.split("=", 1) for name, value in pairwise(words) if name == flag)
 
 
 def shell_problems(script: str) -> Iterator[str]:

@@ -9,8 +9,8 @@ import pytest
 from orch.actors.history import keeper, uploads
 from orch.agent.server import start_duties
 from orch.runtime.fs import gc, spool
-from tests.history.conftest import batch
 from tests.metrics.probe import Probe, moves
+from tests.support.history import batch
 
 
 @pytest.fixture

@@ -37,11 +37,11 @@ from orch.runtime.consul import queries, upkeep
 from orch.runtime.node_health import CheckProgram
 from orch.runtime.workers import faults
 from orch.state.job_history import histories
-from tests.metrics.fault_places import covers, inject, is_logged
 from tests.metrics.probe import Probe, above
-from tests.runtime.consul.mesh_scenario import attributes
 from tests.support.cluster import until
 from tests.support.consul import consul
+from tests.support.fault_places import calls_after_fault, covers, inject, is_logged
+from tests.support.mesh_attributes import attributes
 from tests.support.regions import local_regions
 from tests.support.secured import job_of, shell_task
 
@@ -61,20 +61,6 @@ PAUSES: Final = (
 def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in PAUSES:
         monkeypatch.setattr(f"orch.{name}", 0.05)
-
-
-def calls_after_fault(monkeypatch: pytest.MonkeyPatch, owner: Any, name: str, instead: Any = None) -> list[Any]:
-    """Make a function raise once. The result gets an entry for each later call, which goes to `instead` if given."""
-    calls: list[Any] = []
-    work = instead or getattr(owner, name)
-
-    def noted(*arguments: Any, **named: Any) -> Any:
-        calls.append(arguments)
-        return work(*arguments, **named)
-
-    monkeypatch.setattr(owner, name, noted)
-    inject(monkeypatch, owner, name, 1)
-    return calls
 
 
 def without_ray(*arguments: Any) -> Any:

@@ -25,9 +25,9 @@ from orch.watch.gc import GarbageCollector
 from orch.watch.periodic import PeriodicLauncher
 from orch.watch.root_keys import KeyPublisher
 from orch.watch.variable_locks import LockKeeper
-from tests.metrics.fault_places import covers, inject, is_logged
 from tests.metrics.probe import Probe, above, moves, positive
 from tests.support.cluster import until
+from tests.support.fault_places import covers, inject, is_logged
 from tests.support.secured import job_of, shell_task
 
 pytestmark = pytest.mark.slow

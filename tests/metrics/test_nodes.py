@@ -22,10 +22,10 @@ from orch.model.node import RayUsage
 from orch.model.values import HOUR
 from orch.runtime.alloc_hooks import disk
 from orch.runtime.fs.migrate import fetch_disk
-from tests.devices.nvml import FakeNvml
 from tests.metrics.probe import Probe, above, below, moves, positive
-from tests.metrics.test_servers import sleeper
+from tests.metrics.workload import sleeper
 from tests.support.cluster import until
+from tests.support.nvml import FakeNvml
 from tests.support.secured import job_of, shell_task
 from tests.support.wait import TIMEOUT
 

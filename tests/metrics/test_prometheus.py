@@ -19,9 +19,9 @@ from orch.actors.status import Vitals
 from orch.api.encoding.metric_catalog import CATALOG
 from orch.api.server.http import serve
 from orch.model.values import HOUR, SECOND
-from tests.devices.nvml import FakeNvml
 from tests.metrics.probe import Probe
-from tests.metrics.test_servers import lead, sleeper
+from tests.metrics.workload import lead, sleeper
+from tests.support.nvml import FakeNvml
 from tests.support.overload import reject_a_request
 from tests.support.ports import free_port
 from tests.support.programs import program

@@ -5,43 +5,30 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 import pytest
 
-from orch.actors.messages import Dequeue, MembershipChange
+from orch.actors.messages import Dequeue
 from orch.actors.server import Server
 from orch.model.command import EvalUpdate, NodeUpdateEligibility
-from orch.model.errors import OrchError
 from orch.model.values import HOUR, SECOND
 from orch.storage.wal import WriteAheadLog
 from tests.metrics.probe import Probe, above, moves, positive
+from tests.metrics.workload import lead, sleeper
 from tests.support.disk import fill, small_disk
 from tests.support.overload import reject_a_request
-from tests.support.secured import job_of, shell_task
+from tests.support.secured import shell_task
 
 pytestmark = pytest.mark.slow
 TYPES = ("service", "batch", "system", "sysbatch")
 
 
-def sleeper(job_id: str, *, count: int = 1, cpu: int = 10, memory: int = 32, **fields: Any) -> dict[str, Any]:
-    task = shell_task("exec sleep 600", Resources={"CPU": cpu, "MemoryMB": memory})
-    return job_of(job_id, task, group={"Count": count}, **fields)
-
-
 def system_job(job_id: str, kind: str) -> dict[str, Any]:
     return {"ID": job_id, "Type": kind, "TaskGroups": [{"Name": "g", "Tasks": [shell_task("exec sleep 600")]}]}
-
-
-async def lead(probe: Probe, server_id: int) -> None:
-    """Transfer leadership. An overloaded machine may hold an election at any time, so it may take several tries."""
-    while not probe.cluster.servers[server_id].replica.is_leader:
-        with suppress(OrchError):
-            await probe.cluster.server.change_group(MembershipChange(what="transfer", server=server_id))
-        await asyncio.sleep(0.1)
 
 
 @contextmanager

@@ -4,8 +4,8 @@ import asyncio
 from pathlib import Path
 
 from orch.client.sync_client import Client
-from tests.history.conftest import batch
 from tests.metrics.probe import moves
+from tests.support.history import batch
 
 
 @moves("orch.run_data.{full,failing,damaged_copies,lost_records}")

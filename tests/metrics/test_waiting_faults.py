@@ -19,10 +19,9 @@ from orch.actors.rpc.tunnels import TunnelListeners
 from orch.runtime import node_health
 from orch.runtime.operations import Operations
 from orch.runtime.workers import faults
-from tests.metrics.fault_places import covers, inject, is_logged
 from tests.metrics.probe import Probe, above
-from tests.metrics.test_background_faults import calls_after_fault
 from tests.support.cluster import until
+from tests.support.fault_places import calls_after_fault, covers, inject, is_logged
 from tests.support.ports import free_port
 from tests.support.secured import job_of, shell_task
 

@@ -23,7 +23,7 @@ from orch.model.task_states import packed
 from orch.spec.prepare import prepare
 from orch.state.archive import dump, load
 from orch.state.store import StateStore
-from tests.batch.world import World, group
+from tests.support.batch_world import World, group
 
 READS = {
     "field": lambda task: task.resources,

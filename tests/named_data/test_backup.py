@@ -5,10 +5,9 @@ import os
 import pytest
 
 import orch
-from tests.history.conftest import world_of
-from tests.history.test_backup import command  # noqa: F401
-from tests.history.test_history import maintain
-from tests.named_data.conftest import Team, output
+from tests.named_data.teams import Team, output
+from tests.support.backups import command  # noqa: F401
+from tests.support.history import maintain, world_of
 
 pytestmark = pytest.mark.slow
 ACL = {"acl_enabled": "true"}

@@ -5,7 +5,7 @@ import pytest
 import orch
 from orch.runtime.run_files import files_mark
 from orch.state.named_data import publication
-from tests.named_data.conftest import Team, failure, output
+from tests.named_data.teams import Team, failure, output
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

@@ -6,9 +6,9 @@ import pytest
 
 from orch.model.sizes import MIB
 from orch.rundata.remote import Remote
-from tests.named_data.conftest import failure, output
-from tests.rundata.runs import PINNED
+from tests.named_data.teams import failure, output
 from tests.support.marks import needs_root
+from tests.support.steered_run import PINNED
 
 pytestmark = pytest.mark.slow
 

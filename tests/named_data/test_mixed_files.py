@@ -3,8 +3,8 @@
 import pytest
 
 import orch
-from tests.named_data.conftest import failure
-from tests.rundata.runs import GANG
+from tests.named_data.teams import failure
+from tests.support.steered_run import GANG
 
 pytestmark = pytest.mark.slow
 PUBLISH = {"Publish": ["model:local/out"]}

@@ -9,14 +9,14 @@ import shutil
 import signal
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
-from tests.cluster import test_real_size
-from tests.cluster.hosts import fresh_hosts
-from tests.cluster.test_teams_guide import follow
-from tests.manual.examples import example
+from tests.support import base_model
+from tests.support.fresh_hosts import fresh_hosts
+from tests.support.manual.examples import example
+from tests.support.manual.teams import follow
+from tests.support.paths import ROOT
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
@@ -46,7 +46,7 @@ def laptop_bytes(hosts):
 
 
 def submit(hosts, step, flags):
-    variables = " ".join(f"-env {name}={value}" for name, value in test_real_size.ENVIRONMENT.items())
+    variables = " ".join(f"-env {name}={value}" for name, value in base_model.ENVIRONMENT.items())
     hosts.run("laptop", f"cd project; orch run -detach -memory 4GiB {variables} {flags} pipeline.py -- {step} > ../id")
     return (home(hosts, "laptop") / "id").read_text().strip()
 
@@ -54,14 +54,14 @@ def submit(hosts, step, flags):
 def put_base_model(hosts):
     (base := home(hosts, "a") / "base").mkdir()
     variables = {**os.environ, "HF_HUB_DISABLE_TELEMETRY": "1"}
-    subprocess.run([sys.executable, "-c", test_real_size.DOWNLOAD], cwd=base, env=variables, check=True)
+    subprocess.run([sys.executable, "-c", base_model.DOWNLOAD], cwd=base, env=variables, check=True)
     hosts.run("a", "orch data put -namespace vision base base")
 
 
 def run_pipeline(hosts):
     """Returns the ID of the training run."""
     (project := home(hosts, "laptop") / "project").mkdir()
-    shutil.copy(Path(test_real_size.__file__).with_name("training") / "pipeline.py", project)
+    shutil.copy(ROOT / "tests/cluster/training/pipeline.py", project)
     prepare = submit(hosts, "prepare", "-publish corpus:out")
     train = submit(hosts, "train", f"-after {prepare} {INPUTS} -publish model:out")
     evaluate = submit(hosts, "evaluate", f"-after {train} {INPUTS} -input model:model -publish scores:out")

@@ -10,10 +10,10 @@ from orch.model.data_refs import NODE_ATTRIBUTE
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.remote import Remote
 from orch.state import stored
-from tests.history.test_history import maintain
-from tests.named_data.conftest import Team, failure, output
-from tests.rundata.runs import GANG
+from tests.named_data.teams import Team, failure, output
+from tests.support.history import maintain
 from tests.support.marks import needs_isolation
+from tests.support.steered_run import GANG
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

@@ -7,10 +7,10 @@ import pytest
 
 from orch.runtime.fs.disk_space import used_bytes
 from orch.runtime.fs.mounts import mount_points
-from tests.history.conftest import world_of
-from tests.named_data.conftest import Team, output
-from tests.rundata.runs import PINNED
+from tests.named_data.teams import Team, output
+from tests.support.history import world_of
 from tests.support.marks import needs_root
+from tests.support.steered_run import PINNED
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

@@ -26,10 +26,10 @@ from orch.platform import processes, sockets
 from orch.runtime.executor import Supervisors
 from orch.runtime.fs.confined import Confined
 from orch.runtime.run_directory import read_state
-from tests.drivers.conftest import other_supervisors, run_directory, supervisors
-from tests.drivers.contract import TIMEOUT, DriverContract, OwnDriverContract, Running, Start
 from tests.support.docker import IMAGE, docker_daemon
+from tests.support.driver_contract import TIMEOUT, DriverContract, OwnDriverContract, Running, Start
 from tests.support.node import TestNode, job
+from tests.support.supervisors import other_supervisors, run_directory, supervisors
 from tests.support.wait import wait_until
 
 __all__ = ["other_supervisors", "run_directory", "supervisors"]

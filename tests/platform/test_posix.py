@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from orch.platform import BACKEND_VARIABLE
-from tests.platform.support import without_linux
+from tests.support.portable_backend import without_linux
 
 ROOT = Path(__file__).parents[2]
 CONTRACT = "tests/platform/posix_contract.py"

@@ -21,10 +21,9 @@ from orch.plugin import Device, DeviceGroup, DevicePlugin, Fingerprint, PluginEr
 from orch.plugin.device_service import DeviceService
 from orch.plugin.server import services_of
 from orch.plugin.values import config_spec, read_config
-from tests.manual.examples import example
+from tests.plugin.example_files import EXAMPLES
+from tests.support.manual.examples import example
 from tests.support.wait import wait_until
-
-EXAMPLES = Path(examples.__file__).parent
 
 
 @pytest.mark.slow

@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from orch.cli.main import main
-from tests.manual.shell import cluster_shell
-from tests.plugin.test_examples import EXAMPLES
+from tests.plugin.example_files import EXAMPLES
+from tests.support.manual.shell import cluster_shell
 from tests.support.secured import job_of, shell_task
 from tests.support.wait import wait_until
 

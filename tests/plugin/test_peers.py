@@ -16,14 +16,14 @@ from orch.drivers.plugin import schema
 from orch.integrations.messages import read_table
 from orch.plugin.driver_service import CPU_PERCENT, MEMORY_RSS, MEMORY_USAGE
 from orch.plugin.testing import DriverTests, PluginTask
-from tests.manual.examples import example
-from tests.scenarios.agents import configured_cluster
-from tests.scenarios.harness import NO_RETRY, ApiError, Run, block, literal, task
+from tests.support.configured_cluster import configured_cluster
 from tests.support.docker import IMAGE
+from tests.support.manual.examples import example
 from tests.support.marks import needs_root
 from tests.support.podman import podman_service
 from tests.support.programs import program as find_program
 from tests.support.protocols import differences
+from tests.support.scenarios import NO_RETRY, ApiError, Run, block, literal, task
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.extended, needs_root]

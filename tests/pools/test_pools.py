@@ -38,8 +38,8 @@ from orch.state.job_history import histories
 from orch.watch.history import trim
 from tests.pools.site import CLIENT_SLOTS, DISK_MB, SLEEP, SLOTS, WAIT, Site, Team, events, python, until
 from tests.pools.workloads import container, fill, keep_writing, leave, with_cache, write
-from tests.rundata.store.test_slow_clients import start_chunk
 from tests.support.consul import consul
+from tests.support.store_world import start_chunk
 
 pytestmark = pytest.mark.slow
 

@@ -22,10 +22,10 @@ from pathlib import Path
 
 import psutil
 
-from tests.manual.examples import example
+from tests.support.manual.examples import example
 from tests.support.network import Network, network
+from tests.support.paths import ROOT
 from tests.support.wait import wait_until
-from tests.tidy.test_docs import ROOT
 
 BIN = Path(sys.executable).parent
 SECONDS = 600

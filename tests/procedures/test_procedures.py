@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from tests.manual.examples import example
 from tests.procedures.site import Site, site, steps
+from tests.support.manual.examples import example
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 

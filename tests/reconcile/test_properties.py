@@ -24,9 +24,9 @@ from orch.reconcile.node_rules import rule_for as node_rule_for
 from orch.reconcile.reconnect import decide_reconnects, replacements_of
 from orch.reconcile.reschedule import split_reschedulable
 from orch.reconcile.rollout import open_rollout
-from tests.reconcile.invariants import check_cluster, check_nodes
 from tests.reconcile.worlds import cluster_view, nodes_view
-from tests.tidy.mutation import fingerprint
+from tests.support.mutation import fingerprint
+from tests.support.reconcile_invariants import check_cluster, check_nodes
 
 SEEDS: Final = int(os.environ.get("ORCH_EXAMPLES", "500"))
 """Number of states that the longer tests check; a manual run can set a million."""

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
 from orch.model.alloc import (
     Allocation,
-    AllocDeploymentStatus,
     AllocMetric,
     AllocState,
     DesiredTransition,
@@ -18,7 +17,7 @@ from orch.model.alloc import (
     RescheduleTracker,
     TaskState,
 )
-from orch.model.deployment import Deployment, GroupDeployment
+from orch.model.deployment import GroupDeployment
 from orch.model.job import Job, Task
 from orch.model.job_policies import DisconnectStrategy, ReschedulePolicy, UpdateStrategy
 from orch.model.node import DISCONNECTED, DOWN, Node
@@ -28,41 +27,26 @@ from orch.reconcile import reconcile_cluster
 from orch.reconcile.changes import ReconcileResult
 from orch.reconcile.reschedule import marked, tracker_of_replacement
 from orch.reconcile.updates import tasks_updated
-from orch.reconcile.view import ClusterReconcileInput, tainted_nodes, versions_by_key
-from tests.reconcile.test_cluster import AT_ONCE, NOW, _alloc, _placed, _stopped, _view
-
-AWAY: Final = (AllocState(value="unknown", time=NOW - MINUTE),)
-
-
-def _deployment(status: str = "running", version: int = 1, **group: Any) -> Deployment:
-    state = GroupDeployment(**{"desired_total": 3, **group})
-    return Deployment(id="d", job_version=version, job_create_index=10, status=status, task_groups={"api": state})
-
-
-def _new(index: int, healthy: bool | None, status: str = "running", *, canary: bool = False, **more: Any) -> Allocation:
-    health = AllocDeploymentStatus(healthy=healthy, canary=canary)
-    return _alloc(index, status, **{"job_version": 1, "deployment_id": "d", "deployment_status": health, **more})
-
-
-def _rolling(
-    allocs: list[Allocation], deployment: Deployment | None, parallel: int = 2, **more: Any
-) -> ReconcileResult:
-    update = UpdateStrategy(max_parallel=parallel, canary=more.pop("canary", 0))
-    return reconcile_cluster(_view(allocs, version=1, deployment=deployment, update=update, **more))
+from orch.reconcile.view import tainted_nodes
+from tests.reconcile.service_views import (
+    AT_ONCE,
+    AWAY,
+    NOW,
+    make_alloc,
+    make_deployment,
+    make_view,
+    new_alloc,
+    placed_in,
+    reconcile_away,
+    roll_out,
+    statuses_in,
+    stopped_in,
+    with_job_fields,
+)
 
 
 def _replaced(result: ReconcileResult) -> list[str]:
     return [update.stop.id for update in result.destructive_updates]
-
-
-def _statuses(result: ReconcileResult) -> list[str]:
-    return [update.status for update in result.deployment_updates]
-
-
-def _as(view: ClusterReconcileInput, **fields: Any) -> ClusterReconcileInput:
-    """The input with other fields in every version of its job."""
-    jobs = [job.changed(**fields) for job in view.versions.values()]
-    return replace(view, job=jobs[-1], versions=versions_by_key(jobs), is_batch=jobs[-1].type == "batch")
 
 
 # --- rolling updates -------------------------------------------------------------------------------------------------
@@ -72,60 +56,60 @@ def _as(view: ClusterReconcileInput, **fields: Any) -> ClusterReconcileInput:
 def test_a_rollout_waits_for_health_and_stops_at_an_unhealthy_allocation(
     healthy: bool | None, replaced: list[str]
 ) -> None:
-    assert _replaced(_rolling([_new(0, healthy), _alloc(1), _alloc(2)], _deployment())) == replaced
+    assert _replaced(roll_out([new_alloc(0, healthy), make_alloc(1), make_alloc(2)], make_deployment())) == replaced
 
 
 def test_max_parallel_bounds_replacements_and_placements_together() -> None:
-    old = [_alloc(index) for index in range(3)]
-    assert _replaced(_rolling(old, None)) == ["a0", "a1"]
-    assert _replaced(_rolling(old[:2], None)) == ["a0"]
-    assert _replaced(_rolling(old[:1], None, parallel=1)) == []
-    assert _replaced(_rolling([_new(0, None), _new(1, None), old[2]], _deployment(), parallel=1)) == []
+    old = [make_alloc(index) for index in range(3)]
+    assert _replaced(roll_out(old, None)) == ["a0", "a1"]
+    assert _replaced(roll_out(old[:2], None)) == ["a0"]
+    assert _replaced(roll_out(old[:1], None, parallel=1)) == []
+    assert _replaced(roll_out([new_alloc(0, None), new_alloc(1, None), old[2]], make_deployment(), parallel=1)) == []
 
 
 @pytest.mark.parametrize("status", ["paused", "failed", "pending", "initializing"])
 def test_a_held_deployment_admits_no_slot(status: str) -> None:
-    result = _rolling([_new(0, True), _alloc(1)], _deployment(status), canary=1)
-    assert (_replaced(result), _stopped(result)) == ([], {})
+    result = roll_out([new_alloc(0, True), make_alloc(1)], make_deployment(status), canary=1)
+    assert (_replaced(result), stopped_in(result)) == ([], {})
     assert [place.is_downgrade for place in result.places] == [True] * (status in ("paused", "failed"))
 
 
 def test_old_allocations_stay_until_the_canaries_are_promoted() -> None:
-    allocs = [*(_alloc(index) for index in range(3)), _new(0, True, canary=True, id="c")]
+    allocs = [*(make_alloc(index) for index in range(3)), new_alloc(0, True, canary=True, id="c")]
     canaries = {"desired_canaries": 1, "placed_canaries": ("c",), "healthy_allocs": 1}
-    waiting = _rolling(allocs, _deployment(**canaries), canary=1)
-    assert (_replaced(waiting), _placed(waiting), _stopped(waiting), _statuses(waiting)) == ([], [], {}, [])
-    promoted = _rolling(allocs, _deployment(**canaries, promoted=True), canary=1)
-    assert (list(_stopped(promoted)), _replaced(promoted), _placed(promoted)) == (["a0"], ["a1", "a2"], [])
-    for ended in (_deployment("failed", **canaries), _deployment(version=0, **canaries)):
-        assert list(_stopped(_rolling(allocs, ended, canary=1))) == ["c"]
+    waiting = roll_out(allocs, make_deployment(**canaries), canary=1)
+    assert (_replaced(waiting), placed_in(waiting), stopped_in(waiting), statuses_in(waiting)) == ([], [], {}, [])
+    promoted = roll_out(allocs, make_deployment(**canaries, promoted=True), canary=1)
+    assert (list(stopped_in(promoted)), _replaced(promoted), placed_in(promoted)) == (["a0"], ["a1", "a2"], [])
+    for ended in (make_deployment("failed", **canaries), make_deployment(version=0, **canaries)):
+        assert list(stopped_in(roll_out(allocs, ended, canary=1))) == ["c"]
 
 
 def test_during_canaries_a_lost_allocation_is_replaced_on_the_old_version() -> None:
-    allocs = [*(_alloc(index) for index in range(3)), _new(0, None, canary=True, id="c", node_id="n9")]
-    deployment = _deployment(desired_canaries=1, placed_canaries=("c",))
-    result = _rolling(allocs, deployment, canary=1, tainted={"n1": None, "n9": None})
+    allocs = [*(make_alloc(index) for index in range(3)), new_alloc(0, None, canary=True, id="c", node_id="n9")]
+    deployment = make_deployment(desired_canaries=1, placed_canaries=("c",))
+    result = roll_out(allocs, deployment, canary=1, tainted={"n1": None, "n9": None})
     kinds = sorted((one.name, one.is_canary, one.is_downgrade) for one in result.places)
     assert kinds == [("web.api[0]", True, False), ("web.api[1]", False, True)]
 
 
 def test_a_deployment_succeeds_only_when_all_are_healthy_and_promoted() -> None:
-    allocs = [_new(index, True) for index in range(3)]
-    assert _statuses(_rolling(allocs, _deployment(healthy_allocs=3))) == ["successful"]
-    assert _statuses(_rolling(allocs, _deployment(healthy_allocs=2))) == []
-    assert _statuses(_rolling(allocs, _deployment(healthy_allocs=3, desired_canaries=1))) == []
-    assert _statuses(_rolling(allocs[:2], _deployment(healthy_allocs=3))) == []
-    assert _statuses(_rolling(allocs, _deployment(version=0))) == ["cancelled"]
-    assert _statuses(_rolling(allocs, _deployment("failed", version=0))) == []
+    allocs = [new_alloc(index, True) for index in range(3)]
+    assert statuses_in(roll_out(allocs, make_deployment(healthy_allocs=3))) == ["successful"]
+    assert statuses_in(roll_out(allocs, make_deployment(healthy_allocs=2))) == []
+    assert statuses_in(roll_out(allocs, make_deployment(healthy_allocs=3, desired_canaries=1))) == []
+    assert statuses_in(roll_out(allocs[:2], make_deployment(healthy_allocs=3))) == []
+    assert statuses_in(roll_out(allocs, make_deployment(version=0))) == ["cancelled"]
+    assert statuses_in(roll_out(allocs, make_deployment("failed", version=0))) == []
 
 
 def test_a_deployment_starts_for_a_new_version_but_not_for_a_replacement() -> None:
     update = UpdateStrategy(max_parallel=1, auto_revert=True, progress_deadline=HOUR)
-    started = reconcile_cluster(_view([_alloc(0), _alloc(1)], version=1, update=update)).deployment
+    started = reconcile_cluster(make_view([make_alloc(0), make_alloc(1)], version=1, update=update)).deployment
     assert started is not None
     assert started.task_groups["api"] == GroupDeployment(desired_total=3, auto_revert=True, progress_deadline=HOUR)
-    assert reconcile_cluster(_view([_alloc(0), _alloc(1)], update=update)).deployment is None
-    assert reconcile_cluster(_view([])).deployment is None
+    assert reconcile_cluster(make_view([make_alloc(0), make_alloc(1)], update=update)).deployment is None
+    assert reconcile_cluster(make_view([])).deployment is None
 
 
 @pytest.mark.parametrize(
@@ -134,17 +118,19 @@ def test_a_deployment_starts_for_a_new_version_but_not_for_a_replacement() -> No
 def test_a_deployment_controls_the_rescheduling_of_its_failed_allocations(
     status: str, asked: bool, placed: int
 ) -> None:
-    failed = _new(0, False, "failed", desired_transition=DesiredTransition(reschedule=asked))
-    result = _rolling([failed, _new(1, True), _new(2, True)], _deployment(status), reschedule_policy=AT_ONCE)
+    failed = new_alloc(0, False, "failed", desired_transition=DesiredTransition(reschedule=asked))
+    result = roll_out(
+        [failed, new_alloc(1, True), new_alloc(2, True)], make_deployment(status), reschedule_policy=AT_ONCE
+    )
     assert len(result.places) == placed
 
 
 def test_a_stopped_job_stops_everything_and_cancels_its_deployment() -> None:
-    allocs = [_alloc(0), _alloc(1), _alloc(2, "unknown", alloc_states=AWAY)]
-    view = _view(allocs, deployment=_deployment(version=0), tainted={"n1": None})
-    result = reconcile_cluster(_as(view, stop=True))
+    allocs = [make_alloc(0), make_alloc(1), make_alloc(2, "unknown", alloc_states=AWAY)]
+    view = make_view(allocs, deployment=make_deployment(version=0), tainted={"n1": None})
+    result = reconcile_cluster(with_job_fields(view, stop=True))
     assert {stop.alloc.id: stop.client_status for stop in result.stops} == {"a0": "", "a1": "lost", "a2": ""}
-    assert (_placed(result), _statuses(result)) == ([], ["cancelled"])
+    assert (placed_in(result), statuses_in(result)) == ([], ["cancelled"])
 
 
 @pytest.mark.parametrize(
@@ -173,7 +159,7 @@ def test_a_change_that_a_running_task_cannot_pick_up_is_destructive(change: dict
 
 def _tried(*delays: int, ago: int = 2 * MINUTE) -> Allocation:
     events = tuple(RescheduleEvent(reschedule_time=NOW - ago, delay=delay) for delay in delays)
-    return _alloc(0, "failed", reschedule_tracker=RescheduleTracker(events=events) if events else None)
+    return make_alloc(0, "failed", reschedule_tracker=RescheduleTracker(events=events) if events else None)
 
 
 def test_reschedule_attempts_are_limited_within_their_interval() -> None:
@@ -202,19 +188,19 @@ def test_reschedule_delays_grow_up_to_their_maximum(function: str, delays: list[
 
 def test_a_failure_is_replaced_once_and_only_by_its_policy() -> None:
     def placed(alloc: Allocation, policy: ReschedulePolicy | None = AT_ONCE) -> list[tuple[str, str]]:
-        return _placed(reconcile_cluster(_view([alloc, *others], count=1, reschedule_policy=policy)))
+        return placed_in(reconcile_cluster(make_view([alloc, *others], count=1, reschedule_policy=policy)))
 
     others: list[Allocation] = []
-    assert placed(_alloc(0, "failed")) == [("web.api[0]", "a0")]
-    assert placed(_alloc(0, "failed"), None) == placed(_alloc(0, "failed"), ReschedulePolicy()) == []
+    assert placed(make_alloc(0, "failed")) == [("web.api[0]", "a0")]
+    assert placed(make_alloc(0, "failed"), None) == placed(make_alloc(0, "failed"), ReschedulePolicy()) == []
     forced = DesiredTransition(force_reschedule=True)
-    assert placed(_alloc(0, "failed", desired_transition=forced), None) == [("web.api[0]", "a0")]
-    assert placed(_alloc(0, desired_transition=forced)) == []
+    assert placed(make_alloc(0, "failed", desired_transition=forced), None) == [("web.api[0]", "a0")]
+    assert placed(make_alloc(0, desired_transition=forced)) == []
     slow = AT_ONCE.changed(delay=HOUR)
-    assert placed(_alloc(0, "failed", followup_eval_id="other"), slow) == []
-    assert placed(_alloc(0, "failed", followup_eval_id="eval"), slow) == [("web.api[0]", "a0")]
-    others.append(_alloc(0, id="r"))
-    assert placed(_alloc(0, "failed", next_allocation="r")) == []
+    assert placed(make_alloc(0, "failed", followup_eval_id="other"), slow) == []
+    assert placed(make_alloc(0, "failed", followup_eval_id="eval"), slow) == [("web.api[0]", "a0")]
+    others.append(make_alloc(0, id="r"))
+    assert placed(make_alloc(0, "failed", next_allocation="r")) == []
 
 
 @pytest.mark.parametrize(
@@ -227,17 +213,17 @@ def test_a_failure_is_replaced_once_and_only_by_its_policy() -> None:
     ],
 )
 def test_completed_batch_allocations_never_run_again(status: str, desired: str, again: int) -> None:
-    alloc = replace(_alloc(0, status), desired_status=desired)
+    alloc = replace(make_alloc(0, status), desired_status=desired)
     for tainted in ({}, {"n0": None}):
-        view = _view([alloc], count=1, reschedule_policy=AT_ONCE, tainted=tainted)
-        assert len(reconcile_cluster(_as(view, type="batch")).places) == again
+        view = make_view([alloc], count=1, reschedule_policy=AT_ONCE, tainted=tainted)
+        assert len(reconcile_cluster(with_job_fields(view, type="batch")).places) == again
 
 
 def test_a_drain_migrates_only_allocations_that_the_drainer_marked() -> None:
-    allocs = [_alloc(0, desired_transition=DesiredTransition(migrate=True)), _alloc(1), _alloc(2)]
+    allocs = [make_alloc(0, desired_transition=DesiredTransition(migrate=True)), make_alloc(1), make_alloc(2)]
     draining = {name: Node(id=name, status="ready") for name in ("n0", "n1")}
-    result = reconcile_cluster(_view(allocs, tainted=draining))
-    assert (list(_stopped(result)), _placed(result)) == (["a0"], [("web.api[0]", "a0")])
+    result = reconcile_cluster(make_view(allocs, tainted=draining))
+    assert (list(stopped_in(result)), placed_in(result)) == (["a0"], [("web.api[0]", "a0")])
     nodes = {"n0": Node(status="ready"), "n1": Node(status=DOWN)}
     assert list(tainted_nodes(allocs, nodes.get)) == ["n1", "n2"]
 
@@ -245,34 +231,27 @@ def test_a_drain_migrates_only_allocations_that_the_drainer_marked() -> None:
 # --- disconnected nodes ----------------------------------------------------------------------------------------------
 
 
-def _away(alloc: Allocation, node_status: str, **disconnect: Any) -> ReconcileResult:
-    strategy, tainted = DisconnectStrategy(**disconnect), {"n0": Node(id="n0", status=node_status)}
-    tasks = (Task(name="main", kill_timeout=20 * SECOND),)
-    view = _view([alloc], count=1, disconnect=strategy, tainted=tainted, reschedule_policy=AT_ONCE, tasks=tasks)
-    return reconcile_cluster(view)
-
-
 @pytest.mark.parametrize("node_status", [DISCONNECTED, DOWN])
 def test_replace_false_never_starts_a_second_instance(node_status: str) -> None:
-    for alloc in (_alloc(0), _alloc(0, "unknown", alloc_states=AWAY)):
-        result = _away(alloc, node_status, lost_after=HOUR, replace=False)
-        assert (_placed(result), _stopped(result)) == ([], {})
-    assert len(_away(_alloc(0), node_status, lost_after=HOUR).places) == 1
+    for alloc in (make_alloc(0), make_alloc(0, "unknown", alloc_states=AWAY)):
+        result = reconcile_away(alloc, node_status, lost_after=HOUR, replace=False)
+        assert (placed_in(result), stopped_in(result)) == ([], {})
+    assert len(reconcile_away(make_alloc(0), node_status, lost_after=HOUR).places) == 1
 
 
 def test_an_allocation_is_lost_exactly_after_lost_after() -> None:
-    unknown = _alloc(0, "unknown", alloc_states=AWAY)
-    assert [stop.client_status for stop in _away(unknown, DISCONNECTED, lost_after=MINUTE).stops] == ["lost"]
-    assert _away(unknown, DISCONNECTED, lost_after=MINUTE + 1).stops == ()
-    assert list(_stopped(_away(_alloc(0), DISCONNECTED))) == ["a0"]
-    assert list(_stopped(_away(_alloc(0, "pending"), DISCONNECTED, lost_after=HOUR))) == ["a0"]
+    unknown = make_alloc(0, "unknown", alloc_states=AWAY)
+    assert [stop.client_status for stop in reconcile_away(unknown, DISCONNECTED, lost_after=MINUTE).stops] == ["lost"]
+    assert reconcile_away(unknown, DISCONNECTED, lost_after=MINUTE + 1).stops == ()
+    assert list(stopped_in(reconcile_away(make_alloc(0), DISCONNECTED))) == ["a0"]
+    assert list(stopped_in(reconcile_away(make_alloc(0, "pending"), DISCONNECTED, lost_after=HOUR))) == ["a0"]
 
 
 def test_stop_on_client_after_delays_the_replacement_until_the_original_must_have_stopped() -> None:
-    result = _away(_alloc(0), DOWN, stop_on_client_after=MINUTE)
-    assert _placed(result) == [] and [one.wait_until for one in result.followup_evals["api"]] == [NOW + 80 * SECOND]
-    lost = _alloc(0, alloc_states=(AllocState(value="lost", time=NOW - 80 * SECOND),))
-    assert len(_away(lost, DOWN, stop_on_client_after=MINUTE).places) == 1
+    result = reconcile_away(make_alloc(0), DOWN, stop_on_client_after=MINUTE)
+    assert placed_in(result) == [] and [one.wait_until for one in result.followup_evals["api"]] == [NOW + 80 * SECOND]
+    lost = make_alloc(0, alloc_states=(AllocState(value="lost", time=NOW - 80 * SECOND),))
+    assert len(reconcile_away(lost, DOWN, stop_on_client_after=MINUTE).places) == 1
 
 
 def _scored(score: float) -> dict[str, Any]:
@@ -308,38 +287,40 @@ def test_after_a_reconnect_exactly_one_instance_stays(
     strategy: str, original: dict[str, Any], other: dict[str, Any], loser: str
 ) -> None:
     allocs = [
-        replace(_alloc(0, alloc_states=AWAY, next_allocation="r"), **original),
-        replace(_alloc(0, id="r"), **other),
+        replace(make_alloc(0, alloc_states=AWAY, next_allocation="r"), **original),
+        replace(make_alloc(0, id="r"), **other),
     ]
     disconnect = DisconnectStrategy(lost_after=HOUR, reconcile=strategy)
-    result = reconcile_cluster(_view(allocs, count=1, disconnect=disconnect, tasks=(Task(name="main"),)))
-    assert (list(_stopped(result)), _placed(result)) == ([loser], [])
+    result = reconcile_cluster(make_view(allocs, count=1, disconnect=disconnect, tasks=(Task(name="main"),)))
+    assert (list(stopped_in(result)), placed_in(result)) == ([loser], [])
 
 
 def test_lost_after_counts_from_the_latest_disconnect() -> None:
     history = [("unknown", 9 * HOUR), ("running", 8 * HOUR), ("unknown", 2 * MINUTE), ("unknown", MINUTE)]
-    alloc = _alloc(0, "unknown", alloc_states=tuple(AllocState(value=one, time=NOW - ago) for one, ago in history))
-    assert _away(alloc, DISCONNECTED, lost_after=HOUR).stops == ()
-    assert len(_away(alloc, DISCONNECTED, lost_after=2 * MINUTE).stops) == 1
+    alloc = make_alloc(0, "unknown", alloc_states=tuple(AllocState(value=one, time=NOW - ago) for one, ago in history))
+    assert reconcile_away(alloc, DISCONNECTED, lost_after=HOUR).stops == ()
+    assert len(reconcile_away(alloc, DISCONNECTED, lost_after=2 * MINUTE).stops) == 1
 
 
 def test_a_disconnected_allocation_is_replaced_but_never_stopped() -> None:
-    result = _away(_alloc(0), DISCONNECTED, lost_after=HOUR)
-    assert (_placed(result), _stopped(result)) == ([("web.api[0]", "a0")], {})
-    failed = reconcile_cluster(_view([_alloc(0, "failed")], count=1, reschedule_policy=AT_ONCE))
-    assert list(_stopped(failed)) == ["a0"]
+    result = reconcile_away(make_alloc(0), DISCONNECTED, lost_after=HOUR)
+    assert (placed_in(result), stopped_in(result)) == ([("web.api[0]", "a0")], {})
+    failed = reconcile_cluster(make_view([make_alloc(0, "failed")], count=1, reschedule_policy=AT_ONCE))
+    assert list(stopped_in(failed)) == ["a0"]
 
 
 def test_a_canary_does_not_substitute_for_a_lost_allocation() -> None:
-    allocs = [*(_alloc(index) for index in range(3)), _new(0, True, canary=True, id="c")]
-    result = _rolling(allocs, _deployment(desired_canaries=1, placed_canaries=("c",)), canary=1, tainted={"n1": None})
-    assert _placed(result) == [("web.api[1]", "a1")]
+    allocs = [*(make_alloc(index) for index in range(3)), new_alloc(0, True, canary=True, id="c")]
+    result = roll_out(
+        allocs, make_deployment(desired_canaries=1, placed_canaries=("c",)), canary=1, tainted={"n1": None}
+    )
+    assert placed_in(result) == [("web.api[1]", "a1")]
 
 
 def test_a_failed_placement_keeps_the_history_of_attempts() -> None:
     tracker = marked(_tried(5, 5), "no placement").reschedule_tracker
     assert tracker is not None and (len(tracker.events or ()), tracker.last_reschedule) == (2, "no placement")
-    waiting = replace(marked(_alloc(0, "failed"), "no placement"), desired_status="stop")
+    waiting = replace(marked(make_alloc(0, "failed"), "no placement"), desired_status="stop")
     assert next_time(waiting, AT_ONCE, is_batch=False) is not None
     assert next_time(marked(waiting, "ok"), AT_ONCE, is_batch=False) is None
 

@@ -15,7 +15,7 @@ import pytest
 
 import orch.reconcile
 from tests.reconcile.worlds import cluster_view, nodes_view
-from tests.tidy.mutation import unchanged
+from tests.support.mutation import unchanged
 
 HEAD: Final = "  Nomad | here | reads | writes\n"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orch.model.errors import UserError
-from tests.requests.conftest import Endpoint
+from tests.support.request_endpoint import Endpoint
 
 
 def test_dispatching_twice_with_one_idempotency_token_creates_one_child(endpoint: Endpoint) -> None:

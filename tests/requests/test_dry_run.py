@@ -11,7 +11,7 @@ from orch.requests import Context
 from orch.requests.dry_run import DryRun, prepare_run, run
 from orch.requests.jobs import accept
 from orch.scheduling.view import ClusterView
-from tests.requests.conftest import Endpoint, job
+from tests.support.request_endpoint import Endpoint, job
 
 ROOM = NodeResources(
     cpu=NodeCPU(cpu_shares=4000),

@@ -9,7 +9,7 @@ from orch.model.security import Namespace
 from orch.requests import Context
 from orch.requests.jobs import RegisterJob, check_ahead
 from orch.spec.settings import ServerSettings
-from tests.requests.conftest import Endpoint, job
+from tests.support.request_endpoint import Endpoint, job
 
 
 def test_a_new_job_is_stored_with_its_evaluation(endpoint: Endpoint) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orch.model.errors import BadRequest, Conflict
-from tests.requests.conftest import Endpoint, job
+from tests.support.request_endpoint import Endpoint, job
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orch.model.errors import Conflict, NotFound, UserError
-from tests.requests.conftest import Endpoint
+from tests.support.request_endpoint import Endpoint
 
 
 @pytest.fixture

@@ -3,8 +3,8 @@
 import pytest
 
 from orch.rundata.core.pacing import Timing
-from tests.history.conftest import world_of
-from tests.rundata.runs import Run
+from tests.support.history import world_of
+from tests.support.steered_run import Run
 
 SHORT = {
     "runtime.run_data.storer.TIMING": Timing(

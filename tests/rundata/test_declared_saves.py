@@ -15,7 +15,7 @@ from orch.runtime.run_data.capture import Capture
 from orch.runtime.run_data.declarations import DIRECTORY, SCRIPT, VARIABLE, Declarations
 from orch.runtime.run_data.transfers import Transfer
 from orch.state.stored import records
-from tests.rundata.runs import GANG
+from tests.support.steered_run import GANG
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

@@ -9,8 +9,8 @@ import orch
 from orch.client.run_data import resume
 from orch.rundata.core.pacing import Timing
 from orch.runs.resuming import start_of
-from tests.history.test_history import cli
-from tests.rundata.runs import GANG, PINNED
+from tests.support.history import cli
+from tests.support.steered_run import GANG, PINNED
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

@@ -14,11 +14,10 @@ from orch.rundata.core.chunks import digest_of
 from orch.rundata.transfer import Sender
 from orch.runs.outputs import download
 from orch.runtime.fs.disk_space import Disk
-from tests.history.conftest import batch
-from tests.history.test_history import cli
-from tests.history.test_notifications import receiver  # noqa: F401
-from tests.rundata.runs import GANG, PINNED
+from tests.support.history import batch, cli
+from tests.support.steered_run import GANG, PINNED
 from tests.support.wait import wait_until
+from tests.support.webhook_receiver import receiver  # noqa: F401
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from orch.model.errors import OrchError
 from orch.rundata.core.manifest import Entry, Manifest, contested, merge
 from orch.rundata.core.own_files import own_part
-from tests.rundata.runs import GANG
+from tests.support.steered_run import GANG
 from tests.support.wait import wait_until
 
 

@@ -2,7 +2,7 @@
 
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.remote import Remote
-from tests.rundata.store.world import MIB, noise
+from tests.support.store_world import MIB, noise
 from tests.support.wait import wait_until
 
 

@@ -15,7 +15,7 @@ from orch.interfaces import TaskHandle
 from orch.model.errors import NotFound
 from orch.platform import processes
 from orch.runtime.run_state import RunState
-from tests.rundata.runs import GANG, PINNED
+from tests.support.steered_run import GANG, PINNED
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

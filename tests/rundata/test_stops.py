@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.rundata.runs import GANG
+from tests.support.steered_run import GANG
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

@@ -11,7 +11,7 @@ from orch.runs.git_directory import git_directory, public_url
 from orch.runs.git_state import state_of
 from orch.runs.project_files import survey
 from orch.runs.task.repository import attach
-from tests.sdk.projects import git, write, write_upload
+from tests.support.projects import git, write, write_upload
 
 QUERIES = (
     "rev-parse HEAD",

@@ -16,9 +16,9 @@ from orch.runs.pins import conda, poetry
 from orch.runs.pins.packages import UNREAD_LOCKS, packages_of
 from orch.runs.pins.run_environment import RunEnvironment
 from orch.runs.task.packages import _uv
-from tests.sdk.projects import git, package, write
 from tests.support.packages import launch, make_wheel, serving
 from tests.support.programs import program
+from tests.support.projects import git, package, write
 
 pytestmark = pytest.mark.slow
 INDEXES = {

@@ -13,10 +13,10 @@ from orch.drivers.python_overlay import CacheOverlay
 from orch.runs.task.package_reset import PackageReset, remove
 from orch.runs.task.private_environment import OVERLAY, UPPER, private_environment
 from orch.runtime.fs.mounts import mount_points
-from tests.sdk.conftest import Running
-from tests.sdk.projects import cli
 from tests.support.marks import needs_isolation, needs_root
 from tests.support.packages import launch, make_wheel
+from tests.support.projects import cli
+from tests.support.sdk_cluster import Running
 from tests.support.wait import wait_until
 
 EDIT = """python -c 'import kit; open(kit.__file__, "a").write("V = 7")'"""

@@ -26,9 +26,9 @@ from orch.runtime.fetch.checksum import check_sum
 from orch.runtime.fetch.source import FetchFailed, split_options
 from orch.runtime.fetch.unpack import BadArchive, unpack, unpack_single
 from orch.runtime.fetch.web import headers_for
-from tests.runtime.fetch.certificate import server_context
-from tests.runtime.fetch.server import Reply, Site, download, serve, tar_of
-from tests.runtime.templates.support import environment
+from tests.support.template_sources import environment
+from tests.support.web_certificate import server_context
+from tests.support.web_server import Reply, Site, download, serve, tar_of
 
 GOOD = hashlib.sha256(b"hello").hexdigest()
 

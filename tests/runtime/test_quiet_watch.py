@@ -12,11 +12,11 @@ from orch.model.values import MINUTE
 from orch.pools import deadlines
 from orch.runtime import host_watch, stacks
 from orch.runtime.quiet_watch import QuietWatch, end_stalled
-from tests.history.conftest import short_rounds as short_rounds
-from tests.history.conftest import world_of
-from tests.history.test_notifications import receiver as receiver
-from tests.rundata.runs import Run
+from tests.support.history import short_rounds as short_rounds
+from tests.support.history import world_of
+from tests.support.steered_run import Run
 from tests.support.wait import wait_until
+from tests.support.webhook_receiver import receiver as receiver
 
 pytestmark = pytest.mark.slow
 

@@ -18,7 +18,7 @@ from orch.model.bundle import NodeAllocs
 from orch.model.service import ServiceRegistration
 from orch.runtime import task_runner
 from orch.runtime.supervisor.kill import start_time
-from tests.runtime.test_recovery import node_after_kill, task_pid
+from tests.runtime.killed_node import node_after_kill, task_pid
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 

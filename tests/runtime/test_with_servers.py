@@ -2,29 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from orch.client.sync_client import Client
 from orch.model.values import SECOND
-from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.runtime.submissions import submit, task
+from tests.support.cluster import local_cluster, until
 
 pytestmark = pytest.mark.slow
-
-
-def task(name: str, script: str, **fields: Any) -> dict[str, Any]:
-    config = {"command": "/bin/sh", "args": ["-c", script]}
-    return {"Name": name, "Driver": "raw_exec", "Config": config, "Resources": {"CPU": 20, "MemoryMB": 64}, **fields}
-
-
-async def submit(cluster: LocalCluster, kind: str, *tasks: dict[str, Any], **group: Any) -> None:
-    """Register a job with one group. The job's ID is its type."""
-    job = {"ID": kind, "Type": kind, "TaskGroups": [{"Name": "g", "Tasks": tasks, **group}]}
-    await asyncio.to_thread(Client(cluster.address).put, "/v1/jobs", {"Job": job})
 
 
 async def test_a_connected_node_stops_nothing_however_long_its_heartbeat_ttl(tmp_path: Path) -> None:

@@ -19,8 +19,9 @@ from typing import Any, Final, NamedTuple, TypeVar
 import pytest
 
 from orch.cli import tree
-from tests.scenarios.agents import NOMAD
-from tests.scenarios.harness import (
+from tests.support.configured_cluster import NOMAD
+from tests.support.docker import IMAGE
+from tests.support.scenarios import (
     FOREVER,
     MANAGEMENT,
     NO_RETRY,
@@ -32,7 +33,6 @@ from tests.scenarios.harness import (
     block,
     task,
 )
-from tests.support.docker import IMAGE
 
 T = TypeVar("T")
 MARKS: Final = [

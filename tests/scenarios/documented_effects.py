@@ -15,10 +15,10 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
-from tests.scenarios.agents import NOMAD
 from tests.scenarios.command_lines import Pair, in_script
 from tests.scenarios.documented import add, check_command
-from tests.scenarios.harness import Run, Scenarios
+from tests.support.configured_cluster import NOMAD
+from tests.support.scenarios import Run, Scenarios
 
 _FLAG: Final = re.compile(r"\[(-[a-zA-Z][^]]*)\]")
 _FUNCTIONS: Final = r"""

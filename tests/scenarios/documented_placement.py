@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from tests.scenarios.documented import Case
 from tests.scenarios.documented_tasks import namespace_is, template
-from tests.scenarios.harness import FOREVER, block, task
+from tests.support.scenarios import FOREVER, block, task
 
 NODES: Final = {
     "a": """datacenter = "east1"

@@ -7,15 +7,12 @@ from pathlib import Path
 from typing import Final
 
 from tests.scenarios.documented import Case, differs
-from tests.scenarios.harness import block
+from tests.support.cgroup_files import in_cgroup
+from tests.support.scenarios import block
 
 
 def template(destination: str, data: str = "text", **more: object) -> str:
     return block("template", destination=destination, data=data, **more)
-
-
-def in_cgroup(v2: str, v1: str) -> str:
-    return f"cat /sys/fs/cgroup/{v2} 2>/dev/null || cat /sys/fs/cgroup/{v1}"
 
 
 def namespace_is(kind: str) -> str:

@@ -109,7 +109,7 @@ OBSERVED: Final = {
     "tests/devices/test_gpu_jobs.py::test_shares_are_packed_and_enforced": "OrchTask.gpu_memory",
     "tests/scheduling/test_gpu_choice.py::test_a_model_is_named_by_whole_words": "OrchTask.gpu_model",
     "tests/scheduling/test_gpu_choice.py::test_cpu_and_memory_follow_the_share_of_each_host": "OrchTask.host_share",
-    "tests/ledger/test_with_ray.py::test_a_task_can_be_a_ray_driver": "OrchTask.ray_driver",
+    "tests/agent/ledger/test_with_ray.py::test_a_task_can_be_a_ray_driver": "OrchTask.ray_driver",
     "tests/named_data/test_unisolated.py::test_readers_share_a_read_only_mount_which_the_next_agent_removes": (
         "OrchTask.inputs"
     ),
@@ -133,30 +133,34 @@ OBSERVED: Final = {
         "OrchEndpoint.max_queue max_request_size"
     ),
     # Gangs, dependencies and limits
-    "tests/batch/test_gangs.py::test_gang_holds_nothing_until_all_groups_fit": "Job.orch  OrchJob.gang",
-    "tests/batch/test_gangs.py::test_gang_within_picks_the_fullest_datacenter_that_fits": "OrchJob.gang_within",
+    "tests/scheduling/test_gangs.py::test_gang_holds_nothing_until_all_groups_fit": "Job.orch  OrchJob.gang",
+    "tests/scheduling/test_gangs.py::test_gang_within_picks_the_fullest_datacenter_that_fits": "OrchJob.gang_within",
     "tests/sdk/test_batch.py::test_failed_dependency_is_reported_everywhere": "OrchJob.after",
-    "tests/batch/test_holds.py::test_array_runs_each_index_once_within_its_limit": "OrchJob.max_parallel",
-    "tests/policy/test_protection.py::test_nothing_is_preempted_until_the_protection_ends": "OrchJob.min_run_duration",
+    "tests/state/test_holds.py::test_array_runs_each_index_once_within_its_limit": "OrchJob.max_parallel",
+    "tests/scheduling/preemption/test_protection.py::test_nothing_is_preempted_until_the_protection_ends": (
+        "OrchJob.min_run_duration"
+    ),
     "tests/sdk/test_stalls.py::test_a_stopped_rank_is_named_and_the_gang_restarts": "OrchJob.stall_timeout",
-    "tests/history/test_notifications.py::test_a_failure_is_signed_and_links_to_its_job": "OrchJob.notify",
+    "tests/actors/history/test_notifications.py::test_a_failure_is_signed_and_links_to_its_job": "OrchJob.notify",
     "tests/rundata/test_own_files.py::test_a_gang_restores_each_ranks_own_files_and_still_stores_all": (
         "OrchJob.restore_own_files"
     ),
-    "tests/serving/test_yielding.py::test_a_run_yields_and_returns": "OrchJob.yield_to_endpoints",
-    "tests/policy/test_exit_rules.py::test_a_time_limit_requeues_without_an_attempt": "OrchJob.requeue_at_time_limit",
-    "tests/policy/test_live.py::test_exit_code_rules": "OrchJob.fail_on_exit_codes requeue_on_exit_codes",
-    "tests/policy/test_idle_gpus.py::test_only_gpus_that_stay_idle_fail_their_task": (
+    "tests/scheduling/preemption/test_yielding.py::test_a_run_yields_and_returns": "OrchJob.yield_to_endpoints",
+    "tests/reconcile/test_exit_rules.py::test_a_time_limit_requeues_without_an_attempt": (
+        "OrchJob.requeue_at_time_limit"
+    ),
+    "tests/cli/test_policies.py::test_exit_code_rules": "OrchJob.fail_on_exit_codes requeue_on_exit_codes",
+    "tests/runtime/gpu/test_idle.py::test_only_gpus_that_stay_idle_fail_their_task": (
         "OrchTask.idle_gpu  OrchIdleGPU.below after action"
     ),
-    "tests/multiregion/test_overflow.py::test_commands_follow_the_job": "OrchJob.regions",
-    "tests/multiregion/test_rollouts.py::test_run_status_scale_stop_and_start": (
+    "tests/requests/multiregion/test_overflow.py::test_commands_follow_the_job": "OrchJob.regions",
+    "tests/requests/multiregion/test_rollouts.py::test_run_status_scale_stop_and_start": (
         "Job.multiregion  Multiregion.region  MultiregionRegion.label count datacenters meta"
     ),
-    "tests/multiregion/test_rollouts.py::test_failure_blocks_earlier_regions_or_reverts_all": (
+    "tests/requests/multiregion/test_rollouts.py::test_failure_blocks_earlier_regions_or_reverts_all": (
         "Multiregion.strategy  MultiregionStrategy.max_parallel on_failure"
     ),
-    "tests/multiregion/test_cores.py::test_a_blocked_region_replaces_a_failed_allocation": (
+    "tests/requests/multiregion/test_cores.py::test_a_blocked_region_replaces_a_failed_allocation": (
         "MultiregionRegion.node_pool"
     ),
     # Networks

@@ -9,15 +9,15 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
-from tests.scenarios.agents import HAS_PODMAN, configured_cluster
 from tests.scenarios.documented import MARKS, add, add_commands, check_rule, check_task
 from tests.scenarios.documented_commands import COMMANDS
 from tests.scenarios.documented_flags import FLAGS
 from tests.scenarios.documented_rules import RULES
 from tests.scenarios.documented_tasks import CASES, DOCKER_PLUGIN, JAVA, PROBE, TEMPLATES
-from tests.scenarios.harness import NO_RETRY, Run, Scenarios, block
+from tests.support.configured_cluster import HAS_PODMAN, configured_cluster
 from tests.support.docker import docker_daemon
 from tests.support.podman import podman_service
+from tests.support.scenarios import NO_RETRY, Run, Scenarios, block
 
 pytestmark = MARKS
 

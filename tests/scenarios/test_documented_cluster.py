@@ -7,12 +7,12 @@ from functools import partial
 from typing import Final
 
 from orch.runtime.cgroups import usable_cores
-from tests.scenarios.agents import NOMAD, configured_cluster
 from tests.scenarios.documented import MARKS, Case, add, add_commands, check_task, differs
 from tests.scenarios.documented_flags import ACL_FLAGS, DISRUPTIVE_FLAGS
 from tests.scenarios.documented_operations import DISRUPTIVE, OPERATIONS
 from tests.scenarios.documented_placement import NODES, PLACEMENTS, SETTINGS, Placement, on
-from tests.scenarios.harness import FOREVER, NO_RETRY, Json, Run, Scenario, Scenarios, block, task
+from tests.support.configured_cluster import NOMAD, configured_cluster
+from tests.support.scenarios import FOREVER, NO_RETRY, Json, Run, Scenario, Scenarios, block, task
 
 pytestmark = MARKS
 SERVER: Final = block("acl", enabled=True) + (block("server", root_key_gc_interval="2s") if NOMAD else "")

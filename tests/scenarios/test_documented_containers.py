@@ -11,15 +11,16 @@ from typing import Any, Final
 
 from docker import APIClient
 
-from tests.scenarios.agents import HAS_PODMAN, configured_cluster
 from tests.scenarios.documented import MARKS, Case, add, add_commands, check_task, differs
-from tests.scenarios.documented_tasks import PORT, in_cgroup, namespace_is
-from tests.scenarios.harness import FOREVER, NO_RETRY, Json, Run, Scenarios, block
+from tests.scenarios.documented_tasks import PORT, namespace_is
 from tests.support import certificates
+from tests.support.cgroup_files import in_cgroup
+from tests.support.configured_cluster import HAS_PODMAN, configured_cluster
 from tests.support.docker import IMAGE, PrivateDaemon, make_image
 from tests.support.podman import podman_service
 from tests.support.ports import free_port
 from tests.support.registry import Registry, registry
+from tests.support.scenarios import FOREVER, NO_RETRY, Json, Run, Scenarios, block
 
 pytestmark = MARKS
 LOGGING: Final = {"max-file": "3", "max-size": "1m"}

@@ -5,13 +5,13 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from tests.scenarios.agents import configured_cluster
 from tests.scenarios.documented import MARKS, add_commands
 from tests.scenarios.documented_effects import add_effects
 from tests.scenarios.documented_families import DETACHED, FORMATS, LISTS, OWN_FORMATS, OWN_LISTS, VERBOSE, WEB_UI
 from tests.scenarios.documented_options import DISRUPTIVE_OPTIONS, OPTIONS
 from tests.scenarios.documented_own_flags import IGNORED, OWN_OPTIONS, SUBMISSIONS
-from tests.scenarios.harness import Scenarios, block
+from tests.support.configured_cluster import configured_cluster
+from tests.support.scenarios import Scenarios, block
 
 pytestmark = MARKS
 NODES: Final = {

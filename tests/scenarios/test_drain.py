@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.scenarios.harness import FOREVER, Run, Scenarios, block, task
+from tests.support.scenarios import FOREVER, Run, Scenarios, block, task
 
 pytestmark = pytest.mark.slow
 scenarios = Scenarios(nodes=2)

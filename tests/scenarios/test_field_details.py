@@ -15,7 +15,7 @@ from orch.model.resources import AllocatedResources, PortMapping, RequestedDevic
 from orch.model.service import Service
 from orch.runtime.health.addresses import Addresses
 from orch.scheduling.assignment.devices import DeviceOffer, offer_devices
-from tests.scheduling.assignment.test_devices import NODE
+from tests.support.device_node import NODE
 from tests.support.node import TestNode
 
 CONTAINER = DriverNetwork(ip="172.17.0.2", port_map={"http": 80})

@@ -10,11 +10,11 @@ import pytest
 
 from orch.cli import tree
 from orch.cli.command import COMMON, load
-from tests.agent.test_flag_keys import KEYS
 from tests.scenarios import test_documented_flags, test_pages  # noqa: F401  (they add the rows)
 from tests.scenarios.command_lines import Pair, commands_in, declared_name, flags_in, in_script, pairs_of
 from tests.scenarios.documented import SCRIPTS
 from tests.scenarios.documented_effects import OBSERVED
+from tests.support.agent_flags import KEYS
 
 TESTS: Final = Path(__file__).parents[1]
 GENERAL: Final = "any command"
@@ -43,7 +43,9 @@ NAMED: Final = {
     "cli/test_disk_state.py::test_raft_state_shows_only_committed_entries_by_default": (
         "operator raft state -last-index"
     ),
-    "history/test_backup.py::test_a_backup_moves_to_new_hosts_and_the_other_store": "operator backup restore -dry-run",
+    "actors/history/test_backup.py::test_a_backup_moves_to_new_hosts_and_the_other_store": (
+        "operator backup restore -dry-run"
+    ),
     "runs/test_items.py::test_an_item_that_kills_its_worker_fails_and_is_retried_with_more_memory": "job retry -memory",
     "runs/test_items.py::test_each_item_can_have_a_directory": "run -item-directories, job outputs -item-directories",
     "sdk/test_arrays.py::test_the_command_line_runs_lists_and_retries_an_array": (
@@ -60,7 +62,7 @@ NAMED: Final = {
         "operator raft add-peer -host -non-voting, operator raft promote-peer -peer-id, "
         "operator raft remove-peer -peer-id -peer-address, operator raft transfer-leadership -peer-id -peer-address"
     ),
-    "rundata/store/test_removals.py::test_a_forced_removal_names_the_loss": "operator raft remove-peer -force",
+    "rundata/server/test_removals.py::test_a_forced_removal_names_the_loss": "operator raft remove-peer -force",
     "cli/test_operator_flags.py::test_stale_commands_need_no_leader": (
         "operator raft list-peers -stale, operator snapshot save -stale, operator debug -stale"
     ),
@@ -97,21 +99,25 @@ NAMED: Final = {
         "-new -acl -option -server-option -address, down -host -force -ignore-system -stop-tasks, "
         "config show -config -address -data-dir -host, doctor -ray-address"
     ),
-    "history/test_limits.py::test_a_failing_archive_loses_nothing_and_the_servers_copy_stays_readable": (
+    "actors/history/test_limits.py::test_a_failing_archive_loses_nothing_and_the_servers_copy_stays_readable": (
         "job outputs -list"
     ),
     "sdk/test_downloads.py::test_edited_and_new_files_are_named_after_ctrl_c": "job outputs -edits",
-    "history/test_s3.py::test_a_job_outlasts_an_outage_and_the_servers_budget_until_it_expires": "job outputs -o",
-    "hosts/test_forwarding.py::test_a_shell_has_the_runs_environment_and_ends_its_job": "shell -output",
-    "hosts/test_forwarding.py::test_the_command_forwards_until_the_allocation_ends": "alloc port-forward -job",
-    "multiregion/test_rollouts.py::test_run_status_scale_stop_and_start": "job stop -global, job status -region",
+    "actors/history/test_s3.py::test_a_job_outlasts_an_outage_and_the_servers_budget_until_it_expires": (
+        "job outputs -o"
+    ),
+    "sdk/test_forwarding.py::test_a_shell_has_the_runs_environment_and_ends_its_job": "shell -output",
+    "sdk/test_forwarding.py::test_the_command_forwards_until_the_allocation_ends": "alloc port-forward -job",
+    "requests/multiregion/test_rollouts.py::test_run_status_scale_stop_and_start": (
+        "job stop -global, job status -region"
+    ),
     "named_data/test_runs.py::test_the_commands": (
         "run -input -publish -after, shell -input -after, data show -files, data tag -delete, data share -revoke, "
         "data delete -all"
     ),
-    "policy/test_live.py::test_the_forecast_and_who_may_ask_for_it": "queue -forecast -add-nodes -quota",
-    "policy/test_live.py::test_a_policy_is_tried_applied_kept_and_removed": "namespace apply -dry-run",
-    "quota/test_cluster.py::test_quota_commands": "namespace apply -quota -weight, usage -since",
+    "cli/test_policies.py::test_the_forecast_and_who_may_ask_for_it": "queue -forecast -add-nodes -quota",
+    "cli/test_policies.py::test_a_policy_is_tried_applied_kept_and_removed": "namespace apply -dry-run",
+    "api/endpoints/test_quotas.py::test_quota_commands": "namespace apply -quota -weight, usage -since",
     "sdk/test_round_trip.py::test_included_unseen_and_left_files": "run -include -exclude",
     "sdk/test_round_trip.py::test_a_run_resumes_as_the_hint_says_and_its_checkpoint_is_downloaded": (
         "run -resume, job outputs -checkpoint"
@@ -131,7 +137,7 @@ NAMED: Final = {
     "sdk/test_runs.py::test_a_script_that_is_requeued_at_its_time_limit_saves_and_continues": (
         "run -requeue-at-time-limit"
     ),
-    "history/test_results.py::test_a_result_shows_its_expiry_and_one_command_keeps_it": "job keep -undo",
+    "actors/history/test_results.py::test_a_result_shows_its_expiry_and_one_command_keeps_it": "job keep -undo",
     "sdk/test_runs.py::test_a_gang_can_restore_only_each_ranks_own_files": "run -restore-own-files",
     "sdk/test_streams.py::test_other_kinds_of_input": "run -stdin",
     "serving/test_serve.py::test_releases_keep_their_url_and_each_has_its_own_code_secret_and_model": (

@@ -27,7 +27,7 @@ ELSEWHERE: Final = {
     "runtime/consul/test_mesh.py::test_sidecar_task_changes_the_proxy_task": "block sidecar_task",
     "runtime/vault/test_tokens.py::test_an_expiring_token_is_renewed_and_then_replaced": "block vault",
     "scheduling/assignment/test_grant.py::test_cores_and_devices_come_from_the_same_numa_node": "block numa",
-    "multiregion/test_rollouts.py::test_failure_blocks_earlier_regions_or_reverts_all": (
+    "requests/multiregion/test_rollouts.py::test_failure_blocks_earlier_regions_or_reverts_all": (
         "block multiregion, command deployment unblock"
     ),
     "federation/test_membership.py::test_a_removed_region_stays_out_until_it_joins_again": "command server force-leave",

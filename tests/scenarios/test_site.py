@@ -24,8 +24,8 @@ from orch.model.service import ServiceCheck
 from orch.runtime.consul import records, upkeep
 from orch.runtime.health.probes import probe
 from orch.spec.implied import CONSUL_VERSION
-from tests.scenarios.harness import FOREVER, NO_RETRY, Run, Scenarios, block, task
 from tests.support.consul import TestConsul, consul
+from tests.support.scenarios import FOREVER, NO_RETRY, Run, Scenarios, block, task
 
 pytestmark = pytest.mark.slow
 AGENTS: list[TestConsul] = []

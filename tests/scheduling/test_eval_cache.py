@@ -21,8 +21,8 @@ from orch.scheduling.explanation.metrics import Eligibility
 from orch.scheduling.generic import attempt_generic
 from orch.scheduling.ranking.select import Shard
 from orch.scheduling.view import ClusterView
-from tests.scheduling.ranking.test_greedy import random_node, random_world
-from tests.scheduling.worlds import view_of
+from tests.scheduling.random_worlds import random_node, random_world
+from tests.support.scheduler_views import view_of
 
 JOBS = 25
 UPDATE = UpdateStrategy(max_parallel=1, progress_deadline=60)

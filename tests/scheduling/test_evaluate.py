@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gc
 import random
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -12,66 +11,17 @@ from msgspec.structs import replace
 from orch.model.alloc import RUN, RUNNING, Allocation, AllocDeploymentStatus
 from orch.model.bundle import EvalBundle, ViewDelta
 from orch.model.deployment import Deployment
-from orch.model.evaluation import BLOCKED, COMPLETE, FAILED, JOB_REGISTER, Evaluation, Plan, PlanResult
+from orch.model.evaluation import BLOCKED, COMPLETE, FAILED, Plan, PlanResult
 from orch.model.fit import allocs_fit
-from orch.model.job import Job
-from orch.model.node import Node
 from orch.scheduling.ask import Ask
 from orch.scheduling.evaluate import Evaluator
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.ranking.select import Shard
-from orch.scheduling.requests import Committed, CreateEvals, Finish, Request
+from orch.scheduling.requests import Committed
 from orch.scheduling.view import ClusterView
-from tests.scheduling.ranking.test_greedy import random_world
-from tests.scheduling.worlds import read_nodes, view_of
-
-NODE = {
-    "Datacenter": "dc1", "Status": "ready", "SchedulingEligibility": "eligible", "NodePool": "default",
-    "Drivers": {"raw": {"Detected": True, "Healthy": True}},
-    "NodeResources": {"Cpu": {"CpuShares": 1000, "TotalCpuCores": 1}, "Memory": {"MemoryMB": 1000},
-                      "Disk": {"DiskMB": 10000}, "Networks": [{"Mode": "host"}]},
-}  # fmt: skip
-
-
-def make_nodes(count: int) -> list[Node]:
-    return read_nodes({"NodeDefaults": NODE, "Nodes": [{"ID": f"n{i}", "Name": f"n{i}"} for i in range(count)]})
-
-
-def make_job(count: int, **fields: Any) -> Job:
-    group = {"Name": "web", "Count": count, "Tasks": [{"Name": "t", "Driver": "raw", "Resources": {"CPU": 400}}]}
-    base = {"ID": "web", "Name": "web", "Namespace": "default", "Type": "service", "Priority": 50,
-            "Datacenters": ["*"], "NodePool": "default", "TaskGroups": [group]}  # fmt: skip
-    return Job.model_validate({**base, **fields})
-
-
-def make_bundle(job: Job, allocs: tuple[Allocation, ...] = ()) -> EvalBundle:
-    evaluation = Evaluation(
-        id="e1", namespace="default", job_id="web", type=job.type, triggered_by=JOB_REGISTER, priority=50
-    )
-    return EvalBundle(eval=evaluation, index=1, job=job, allocs=allocs)
-
-
-def run(evaluator: Evaluator, result: Any) -> tuple[list[Plan], list[Evaluation], Finish]:
-    """Run an evaluation to completion; `result` decides the outcome of each plan."""
-    plans: list[Plan] = []
-    created: list[Evaluation] = []
-    request: Request = evaluator.begin()
-    while not isinstance(request, Finish):
-        if isinstance(request, CreateEvals):
-            created += request.evals
-            request = evaluator.resume()
-        else:
-            plans.append(request)
-            request = evaluator.resume(result(request))
-    return plans, created, request
-
-
-def accept(plan: Plan) -> Committed:
-    return Committed(result=PlanResult(node_allocation=plan.node_allocation, node_update=plan.node_update))
-
-
-def placed_in(plan: Plan) -> list[Allocation]:
-    return [alloc for allocs in plan.node_allocation.values() for alloc in allocs]
+from tests.scheduling.random_worlds import random_world
+from tests.support.evaluations import accept, make_bundle, make_job, make_nodes, placed_in, run
+from tests.support.scheduler_views import view_of
 
 
 def test_rejected_placements_are_retried_in_the_next_plan() -> None:

@@ -38,7 +38,7 @@ from orch.scheduling.requests import Committed, CreateEvals, Finish
 from orch.scheduling.view import ClusterView
 from orch.state.bundles import eval_bundle
 from orch.state.store import StateStore
-from tests.scheduling.ranking.test_greedy import random_node
+from tests.scheduling.random_worlds import random_node
 
 SECOND = 10**9
 JOBS = ("a", "b", "c", "d")

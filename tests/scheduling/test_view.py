@@ -16,7 +16,7 @@ from orch.model.resources import AllocatedDevice, CPUShare, PortMapping
 from orch.scheduling.ask import Ask
 from orch.scheduling.ranking.fit_column import Size
 from orch.scheduling.view import ClusterView, ViewDrift
-from tests.scheduling.ranking.test_greedy import random_world
+from tests.scheduling.random_worlds import random_world
 
 SIZE = Size(cpu=300, memory=200, disk=50)
 PORTS = range(20000, 20006)

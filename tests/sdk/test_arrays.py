@@ -4,12 +4,10 @@ import os
 import random
 import re
 import signal
-from contextlib import suppress
 from functools import partial
 from urllib.parse import urlencode
 from urllib.request import Request, urlopen
 
-import psutil
 import pytest
 
 import orch
@@ -17,8 +15,9 @@ from orch.rundata.core.chunks import CHUNK_BYTES
 from orch.rundata.remote import Remote
 from orch.runs.task.item_outcomes import BLOB_BYTES
 from orch.watch.calls import CallQueue
-from tests.sdk.conftest import Running
-from tests.sdk.projects import cli, write
+from tests.support.arrays import files, worker_in
+from tests.support.projects import cli, write
+from tests.support.sdk_cluster import Running
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -39,10 +38,6 @@ def start(running, project, script, **settings):
 @pytest.fixture
 def array(running, project):
     return partial(start, running, project)
-
-
-def files(root):
-    return {str(path.relative_to(root)): path.read_bytes() for path in root.rglob("*") if path.is_file()}
 
 
 def test_the_command_line_runs_lists_and_retries_an_array(running, project):
@@ -261,13 +256,3 @@ def test_each_item_has_one_outcome_after_a_killed_worker_and_a_lost_leader(tmp_p
         assert len(run.client.get("/v1/calls", job=run.id).data["Outcomes"]) == 200
     finally:
         running.close()
-
-
-def worker_in(directory):
-    """The process of the worker whose working directory this is."""
-    for process in psutil.process_iter(["cmdline"]):
-        words = process.info["cmdline"] or []
-        with suppress(OSError):
-            if words[-1:] == ["run"] and "entry.py" in words[-2] and directory.samefile(f"/proc/{process.pid}/cwd"):
-                return process.pid
-    raise AssertionError(f"no worker runs in {directory}")

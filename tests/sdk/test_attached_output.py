@@ -12,7 +12,7 @@ import pytest
 
 from orch.api.server.http import serve
 from orch.sdk.attached_output import LogPosition
-from tests.sdk.projects import write
+from tests.support.projects import write
 from tests.support.wait import wait_until
 
 SCRIPT = """

@@ -10,22 +10,12 @@ import pytest
 
 import orch
 from orch.model.errors import OrchError, Timeout
-from tests.sdk.test_examples import output
+from tests.sdk.batch_jobs import TIMEOUT, batch_job, until_exists
+from tests.sdk.example_programs import output
+from tests.support.paths import ROOT
 from tests.support.wait import wait_until
-from tests.tidy.test_docs import ROOT
 
 pytestmark = pytest.mark.slow
-TIMEOUT = 120
-ONCE = {"restart": {"attempts": 0, "mode": "fail"}, "reschedule": {"attempts": 0, "unlimited": False}}
-
-
-def _job(name, script, *, count=1, cpu=50, task=None, **settings):
-    main = orch.Task("t", orch.raw_exec("/bin/sh", "-c", script), cpu=cpu, memory=32, **(task or {}))
-    return orch.Job(name, orch.Group("g", main, count=count, **ONCE), type="batch", **settings)
-
-
-def _until_exists(path):
-    return f"until [ -e {path} ]; do sleep 0.05; done"
 
 
 def _cli(running, *words):
@@ -61,17 +51,17 @@ def test_preempted_gang_writes_its_checkpoint_before_the_preemptor_starts(runnin
     save = f"sleep 1; touch {tmp_path}/saved-$RANK; exit 1"
     script = f"[ -e {tmp_path}/saved-$RANK ] && exit; trap '{save}' USR1; touch {tmp_path}/up-$RANK; "
     stopping = {"kill_signal": "SIGUSR1", "kill_timeout": "30s"}
-    low = _job("low", script + _until_exists("/never"), count=2, cpu=7000, task=stopping, gang=True, priority=20)
+    low = batch_job("low", script + until_exists("/never"), count=2, cpu=7000, task=stopping, gang=True, priority=20)
     gang = running.cluster.submit(low)
     wait_until(lambda: len(list(tmp_path.glob("up-*"))) == 2, "both members", timeout=TIMEOUT)
-    urgent = running.cluster.submit(_job("urgent", f"ls {tmp_path} | grep -c saved", cpu=10000, priority=80))
+    urgent = running.cluster.submit(batch_job("urgent", f"ls {tmp_path} | grep -c saved", cpu=10000, priority=80))
     assert list(urgent.wait("complete", TIMEOUT).logs()) == ["2"]
     assert len(gang.wait("complete", TIMEOUT).allocations()) == 4
 
 
 def test_restart_of_one_task_restarts_the_gang(running, tmp_path):
-    script = f"echo $ORCH_GANG_ATTEMPT: $RANK/$WORLD_SIZE; {_until_exists('/never')}"
-    gang = running.cluster.submit(_job("again", script, count=2, gang=True)).wait("running", TIMEOUT)
+    script = f"echo $ORCH_GANG_ATTEMPT: $RANK/$WORLD_SIZE; {until_exists('/never')}"
+    gang = running.cluster.submit(batch_job("again", script, count=2, gang=True)).wait("running", TIMEOUT)
     running.cluster.client.put(f"/v1/client/allocation/{gang.allocations()[0]['ID']}/restart", {})
     wait_until(lambda: len(gang.allocations()) == 4, "the second attempt", timeout=TIMEOUT)
     gang.wait("running", TIMEOUT)
@@ -83,7 +73,7 @@ def test_restart_of_one_task_restarts_the_gang(running, tmp_path):
 
 
 def test_waiting_gang_and_failed_gang_report_the_reason(running):
-    large = running.cluster.submit(_job("large", "true", count=3, cpu=9000, gang=True))
+    large = running.cluster.submit(batch_job("large", "true", count=3, cpu=9000, gang=True))
     wait_until(lambda: large.describe()["StatusDescription"], "the blocked evaluation", timeout=TIMEOUT)
     with pytest.raises(Timeout, match="waiting until all 3 gang members fit at once"):
         large.wait(timeout=0)
@@ -92,14 +82,14 @@ def test_waiting_gang_and_failed_gang_report_the_reason(running):
     assert json.loads(_cli(running, "job", "inspect", "large").stdout)["Job"]["Orch"]["Gang"]
     assert running.cluster.client.job("large")["Orch"]["Gang"]
     large.stop(purge=True)
-    script = f'[ "$RANK" = 1 ] && echo broken >&2 && exit 7; {_until_exists("/never")}'
+    script = f'[ "$RANK" = 1 ] && echo broken >&2 && exit 7; {until_exists("/never")}'
     with pytest.raises(OrchError, match=r"(?s)gang will not be restarted after doomed.g\[1\].*Exit Code: 7.*broken"):
-        running.cluster.submit(_job("doomed", script, count=2, gang=True)).wait("complete", TIMEOUT)
+        running.cluster.submit(batch_job("doomed", script, count=2, gang=True)).wait("complete", TIMEOUT)
 
 
 def test_failed_dependency_is_reported_everywhere(running, tmp_path):
-    first = running.cluster.submit(_job("first", f"{_until_exists(tmp_path / 'go')}; exit 3"))
-    (tmp_path / "second.hcl").write_text(_job("second", "true", after=[first]).to_hcl())
+    first = running.cluster.submit(batch_job("first", f"{until_exists(tmp_path / 'go')}; exit 3"))
+    (tmp_path / "second.hcl").write_text(batch_job("second", "true", after=[first]).to_hcl())
     held = _cli(running, "job", "run", str(tmp_path / "second.hcl"))
     assert held.returncode == 0 and 'waiting for job "first" to succeed' in held.stdout
     third = orch.function(cluster=running.cluster, after=["second"])(abs).submit(-1)
@@ -115,15 +105,15 @@ def test_failed_dependency_is_reported_everywhere(running, tmp_path):
     waited = _cli(running, "job", "run", "-wait", str(tmp_path / "second.hcl"))
     assert waited.returncode == 1 and 'did not start: dependency "first" failed' in waited.stderr
     with pytest.raises(OrchError, match='there is no job "nothing"'):
-        running.cluster.submit(_job("fourth", "true", after=["nothing"]))
+        running.cluster.submit(batch_job("fourth", "true", after=["nothing"]))
 
 
 def test_max_parallel_keeps_allocations_and_children_from_overlapping(running, tmp_path):
     def exclusive(name):
         return f"mkdir {tmp_path}/{name} && sleep 0.1 && rmdir {tmp_path}/{name}"
 
-    array = running.cluster.submit(_job("array", exclusive("a"), count=3, max_parallel=1))
-    running.cluster.submit(_job("parent", exclusive("b"), max_parallel=1, parameterized={"payload": "optional"}))
+    array = running.cluster.submit(batch_job("array", exclusive("a"), count=3, max_parallel=1))
+    running.cluster.submit(batch_job("parent", exclusive("b"), max_parallel=1, parameterized={"payload": "optional"}))
     children = [running.cluster.client.put("/v1/job/parent/dispatch", {}).data["DispatchedJobID"] for _ in range(3)]
     assert len(array.wait("complete", TIMEOUT).allocations()) == 3
     for child in children:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import orch
-from tests.cli.conftest import address as address  # the same small cluster
+from tests.support.cli import address as address  # the same small cluster
 
 TASK = {
     "Name": "main",

@@ -12,7 +12,7 @@ import pytest
 import orch
 from orch.client.run_data import open_remote
 from orch.rundata.transfer import read_generation
-from tests.sdk.projects import cli, write
+from tests.support.projects import cli, write
 
 pytestmark = pytest.mark.slow
 

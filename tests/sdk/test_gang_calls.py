@@ -8,7 +8,7 @@ import pytest
 
 import orch
 from orch.model.errors import BadRequest
-from tests.sdk.conftest import Running
+from tests.support.sdk_cluster import Running
 
 pytestmark = pytest.mark.slow
 TIMEOUT = 90

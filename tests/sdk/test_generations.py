@@ -5,7 +5,7 @@ import json
 import pytest
 
 import orch
-from tests.sdk.projects import cli, write
+from tests.support.projects import cli, write
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cache")]

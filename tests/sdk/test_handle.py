@@ -4,7 +4,7 @@ import pytest
 
 import orch
 from orch.model.errors import Timeout
-from tests.cli.conftest import address as address
+from tests.support.cli import address as address
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

@@ -17,11 +17,11 @@ from uv import find_uv_bin
 
 import orch
 from orch.model.errors import OrchError
-from tests.sdk.projects import cli, package, release, write
-from tests.sdk.test_run_as import check_a_mapped_run, start_lab
-from tests.sdk.test_streams import LINES, check_a_stop
+from tests.sdk.mapped_users import check_a_mapped_run, start_lab
 from tests.support.docker import IMAGE, docker_daemon
+from tests.support.projects import cli, package, release, write
 from tests.support.serving import PROGRAM, facts, ingresses
+from tests.support.stopped_runs import LINES, check_a_stop
 from tests.support.threaded_cluster import ThreadedCluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]

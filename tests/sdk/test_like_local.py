@@ -4,7 +4,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from tests.sdk.test_own_modules import output, write
+from tests.sdk.programs import output, write
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from tests.sdk.projects import write
+from tests.support.projects import write
 
 pytestmark = pytest.mark.slow
 

@@ -1,15 +1,12 @@
 """A call behaves as it does on the user's machine: a project's program runs in a process of its own."""
 
-import json
-import os
 import shutil
-import subprocess
-import sys
 
 import pytest
 
 import orch
 from orch.runs import bundle, modules
+from tests.sdk.programs import output, write
 
 pytestmark = pytest.mark.slow
 
@@ -113,23 +110,6 @@ if __name__ == "__main__":
     main()
 """,
 }
-
-
-def write(directory, files):
-    for name, text in files.items():
-        (directory / name).parent.mkdir(parents=True, exist_ok=True)
-        (directory / name).write_text(text)
-
-
-def output(running, directory, *arguments, env=None):
-    """The JSON that a program prints."""
-    environment = {**os.environ, "ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token}
-    command = [sys.executable, *arguments]
-    done = subprocess.run(
-        command, cwd=directory, env=environment | (env or {}), capture_output=True, text=True, timeout=300
-    )
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)
 
 
 @pytest.fixture(scope="module")

@@ -12,8 +12,8 @@ import orch
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.remote import Remote
 from orch.runs.outputs import describe
-from tests.sdk.projects import cli, write
 from tests.support.marks import needs_isolation
+from tests.support.projects import cli, write
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cache")]

@@ -1,6 +1,5 @@
 """A namespace maps the token that submits a job to a uid and groups."""
 
-import os
 import random
 
 import pytest
@@ -8,59 +7,10 @@ import pytest
 import orch
 from orch.model.errors import Forbidden, OrchError
 from orch.model.mapped_user import MappedUser, mapped_user
-from orch.model.volume import ClientHostVolume
 from orch.requests.policy_spec import BadSetting, read_policy
-from tests.sdk.conftest import Running
-from tests.sdk.projects import cli, write
+from tests.sdk.mapped_users import check_a_mapped_run, member, start_lab
 from tests.support.marks import needs_isolation
-
-NAMESPACE = """
-    name = "lab"
-    policy {
-      run_as {
-        token  = "lab/first"
-        uid    = 41001
-        gid    = 41001
-        groups = [42000]
-      }
-      run_as {
-        token = "lab/s*"
-        uid   = 41002
-        gid   = 41002
-      }
-    }
-"""
-RULES = """
-    namespace "*" { policy = "write" }
-    host_volume "shared" { policy = "write" }
-"""
-PROGRAM = """
-    import getpass, os, pathlib
-    print(os.getuid(), os.getgid(), 42000 in os.getgroups(), getpass.getuser())
-    checkpoint = pathlib.Path("ckpt/step")
-    print(checkpoint.exists())
-    for path in (checkpoint, "out/model", "/shared/model", pathlib.Path.home() / ".cache/model"):
-        os.makedirs(os.path.dirname(path), exist_ok=True)
-        open(path, "a").write("x")
-"""
-
-
-def start_lab(directory, node_options=None):
-    """A cluster with the namespace, and with a volume that only the group 42000 may enter."""
-    volume = directory / "shared"
-    volume.mkdir()
-    volume.chmod(0o770)
-    os.chown(volume, 0, 42000)
-    running = Running(directory, node_options, host_volumes=(ClientHostVolume(name="shared", path=str(volume)),))
-    try:
-        write(directory, {"lab.hcl": NAMESPACE})
-        applied = cli(running, directory, "namespace", "apply", "lab.hcl")
-        assert applied.returncode == 0, applied.stderr
-        running.cluster.client.put("/v1/acl/policy/lab", {"Name": "lab", "Rules": RULES})
-    except BaseException:
-        running.close()
-        raise
-    return running
+from tests.support.projects import cli
 
 
 @pytest.fixture(scope="module")
@@ -68,24 +18,6 @@ def lab(tmp_path_factory):
     running = start_lab(tmp_path_factory.mktemp("lab"))
     yield running
     running.close()
-
-
-def member(running, name):
-    token = running.cluster.client.put("/v1/acl/token", {"Name": name, "Type": "client", "Policies": ["lab"]}).data
-    return orch.Cluster(orch.Client(running.address, token=token["SecretID"], namespace="lab"))
-
-
-def check_a_mapped_run(running, directory, **settings):
-    write(directory, {"main.py": PROGRAM})
-    settings |= {"cluster": member(running, "lab/first"), "working_dir": directory, "memory": 200}
-    settings |= {"volumes": ["shared:/shared"], "outputs": ["out"], "checkpoint": "ckpt"}
-    first = orch.run_script(directory / "main.py", **settings).wait("complete", 120)
-    assert list(first.logs()) == ["41001 41001 True 41001", "False"]
-    second = orch.run_script(directory / "main.py", resume=first, **settings).wait("complete", 120)
-    assert list(second.logs())[1] == "True"
-    second.download(directory / "results")
-    assert (directory / "results/out/model").read_text() == "xx"
-    assert (running.directory / "shared/model").stat().st_uid == 41001
 
 
 @pytest.mark.slow

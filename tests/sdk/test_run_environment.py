@@ -18,9 +18,9 @@ from orch.drivers.python_interpreters import find_interpreters
 from orch.model.errors import BadRequest
 from orch.model.run_data import COMMIT_KEY
 from orch.runs.task.versions import numbers
-from tests.sdk.conftest import Running
-from tests.sdk.projects import cli, git, package, release, write
-from tests.tidy.test_docs import ROOT
+from tests.support.paths import ROOT
+from tests.support.projects import cli, git, package, release, write
+from tests.support.sdk_cluster import Running
 
 pytestmark = pytest.mark.slow
 TIMEOUT = 120

@@ -15,10 +15,10 @@ import orch
 from orch.model.errors import Forbidden, NotFound
 from orch.model.run_data import is_head
 from orch.model.volume import ClientHostVolume
-from tests.sdk.conftest import Running
-from tests.sdk.projects import cli, package, wheel, write
-from tests.sdk.test_batch import ONCE
+from tests.sdk.batch_jobs import ONCE
 from tests.support.marks import needs_isolation
+from tests.support.projects import cli, package, wheel, write
+from tests.support.sdk_cluster import Running
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

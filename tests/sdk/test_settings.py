@@ -11,7 +11,7 @@ from orch.runs.run_options import RunOptions
 from orch.spec.run_settings import ArraySettings, FunctionSettings, TaskSettings, described
 from orch.spec.schema import SCHEMA
 from scripts.docs import python_reference
-from tests.sdk.projects import cli
+from tests.support.projects import cli
 
 
 @pytest.mark.slow

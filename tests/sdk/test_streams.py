@@ -16,16 +16,14 @@ import orch
 from orch.model.errors import Forbidden
 from orch.model.run_data import STDIN_PREFIX
 from orch.runs.task.standard_input import SEGMENT
-from tests.sdk.projects import cli, write
-from tests.sdk.test_stopping import TRAINER
-from tests.support.wait import wait_until
+from tests.support.projects import cli, write
+from tests.support.stopped_runs import LINES, check_a_stop
 
 pytestmark = pytest.mark.slow
 TIMEOUT = 300
 PROGRAM = Path(sys.executable).with_name("orch")
 DIGEST = "import hashlib, sys; print(hashlib.file_digest(sys.stdin.buffer, 'sha256').hexdigest())"
 FAILS_ONCE = f"{DIGEST}; import os; os.path.exists('again') or (os.mkdir('again'), sys.exit(1))"
-LINES = "import sys\nfor n in range(int(sys.argv[1])): sys.stdout.buffer.write(b'%09d' % n + b'\\xff' * 990 + b'\\n')"
 
 
 def environment(running):
@@ -216,15 +214,6 @@ def test_missing_output_is_named(running, shell, tmp_path):
     assert "stdout is incomplete: log rotation has removed 3 files at the start" in done.stderr
     logs = cli(running, tmp_path, "job", "logs", done.stderr.split()[3])
     assert logs.returncode == 0 and "is incomplete: log rotation has removed 3 files" in logs.stderr
-
-
-def check_a_stop(cluster, directory, kill_signal, **settings):
-    write(directory, {"train.py": TRAINER, "train.sh": "python train.py | tee log"})
-    settings |= {"cluster": cluster, "working_dir": directory, "memory": 200, "kill_timeout": "30s"}
-    job = orch.run_command("bash", "train.sh", kill_signal=kill_signal, **settings)
-    wait_until(lambda: "training" in job.logs(), "the program's start", 60)
-    job.stop()
-    assert list(job.logs(follow=True)) == ["training", f"saved {kill_signal}"]
 
 
 @pytest.mark.parametrize("kill_signal", ["SIGTERM", pytest.param("SIGUSR1", marks=pytest.mark.extended)])

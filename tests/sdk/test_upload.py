@@ -10,7 +10,7 @@ from orch.model.errors import BadRequest
 from orch.model.values import SECOND
 from orch.runs import transfers, upload, upload_index
 from orch.runs.project_files import survey
-from tests.sdk.projects import Chunks, uploaded, write
+from tests.support.projects import Chunks, uploaded, write
 
 pytestmark = pytest.mark.usefixtures("cache")
 

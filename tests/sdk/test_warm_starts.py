@@ -12,7 +12,7 @@ from orch.model.job_history import CUT
 from orch.runs import bundle, libraries
 from orch.runs.task.pickling import Unpickler
 from orch.sdk.attached_output import HISTORY_MARK
-from tests.sdk.projects import write
+from tests.support.projects import write
 from tests.support.wait import wait_until
 
 TIMEOUT = 60

@@ -5,10 +5,9 @@ import pytest
 import orch
 from orch.model.errors import Forbidden, NotFound
 from orch.state.job_history import saved_allocs
-from tests.history.conftest import short_rounds, world_of  # noqa: F401
-from tests.history.test_history import cli
 from tests.serving.releases import Service
 from tests.support.disk import unmount_all
+from tests.support.history import cli, short_rounds, world_of  # noqa: F401
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

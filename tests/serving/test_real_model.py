@@ -9,10 +9,10 @@ from contextlib import contextmanager, suppress
 import pytest
 
 from orch.model.endpoints import RELAY_PORT
-from tests.serving import smollm
-from tests.serving.real_hosts import INGRESS, RELAY, team_cluster
+from tests.support import smollm
 from tests.support.programs import program
 from tests.support.serving import PROGRAM, status_of
+from tests.support.team_cluster import INGRESS, RELAY, team_cluster
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]

@@ -13,8 +13,8 @@ from orch.model.run_data import INPUT_KEY, PACKAGES_PREFIX, variable_path
 from orch.model.stalls import is_watched
 from orch.rundata.core.rules import UPLOAD_SECONDS
 from orch.state.jobs import TRACKED_VERSIONS
-from tests.history.conftest import world_of
 from tests.serving.releases import Service
+from tests.support.history import world_of
 from tests.support.packages import launch, make_wheel, serving
 from tests.support.wait import wait_until
 

@@ -14,17 +14,16 @@ from uv import find_uv_bin
 import orch
 from orch.model.values import SECOND
 from orch.spec.load import load
-from tests.cli import conftest as of_cli
-from tests.cli.test_advice import use_terminal
-from tests.sdk.projects import git, package, release, write
+from tests.support.cli import run as run
+from tests.support.cli import use_terminal
 from tests.support.marks import needs_isolation
+from tests.support.projects import git, package, release, write
 from tests.support.secured import job_of, shell_task
 from tests.support.serving import PROGRAM, endpoint_job, facts, ingresses, request, status_of
 from tests.support.threaded_cluster import threaded_cluster
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
-run = of_cli.run
 LIMITED = """
 job "limited" {
   orch {

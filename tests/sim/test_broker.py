@@ -20,7 +20,7 @@ from orch.sim.cluster.options import BROKER_FAULTS, ClusterOptions, draw_cluster
 from orch.sim.cluster.world import Cluster, VirtualClock, close_tasks
 from orch.sim.loop import VirtualLoop
 from orch.sim.worlds import CLUSTER
-from tests.broker.cluster import make_eval
+from tests.support.broker_cluster import make_eval
 
 FIRST_SEEDS = {"a rebuilt broker lacks the deliveries in progress": 9}
 """Starting seeds for mutants that the earlier seeds do not find."""

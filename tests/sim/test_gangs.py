@@ -8,7 +8,7 @@ from orch.sim.checkers import Violation
 from orch.sim.cluster.mutants import CLUSTER_MUTANTS
 from orch.sim.cluster.options import draw_cluster_options
 from orch.sim.cluster.run import ClusterRun
-from tests.batch.world import NEVER_AGAIN
+from tests.support.batch_world import NEVER_AGAIN
 
 pytestmark = pytest.mark.slow
 

@@ -29,7 +29,7 @@ from orch.spec.prepare import from_api_json, prepare
 from orch.spec.server import to_job
 from orch.spec.to_hcl import to_hcl
 from tests.spec.mutations import Edit, edited, edited_json
-from tests.vectors import support as vectors
+from tests.support import vectors
 
 MOST_SECONDS: Final = 5.0
 FILES: Final = 60

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import timedelta
 
 import pytest
 
@@ -11,41 +10,16 @@ import orch
 from orch.model.errors import JobFileError
 from orch.spec.builders import (
     Artifact,
-    Constraint,
     Device,
     Group,
-    HTTPCheck,
     Job,
     Port,
-    Service,
     Task,
-    Template,
     docker,
     exec,
 )
 from orch.spec.load import load
-
-WEB = Job(
-    "web",
-    Group(
-        "front",
-        Task(
-            "server",
-            docker("nginx:1.27", ports=["http"]),
-            cpu=500,
-            memory=256,
-            env={"MODE": "fast"},
-            kill_timeout=timedelta(seconds=90),
-            template=[Template("a={{ 1 }}", "local/env", env=True)],
-            restart={"attempts": 3, "delay": "5s"},
-        ),
-        count=3,
-        ports=[Port("http", to=80), Port("admin", static=9000)],
-        services=[Service("web", port="http", checks=[HTTPCheck("/health")])],
-    ),
-    priority=70,
-    constraint=Constraint("${attr.kernel.name}", "=", "linux"),
-)
+from tests.spec.samples import WEB
 
 FILE = """
 job "web" {

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from orch.spec.json_schema import json_schema
-from tests.spec.test_builders import WEB
+from tests.spec.samples import WEB
 
 jsonschema = pytest.importorskip("jsonschema")
 

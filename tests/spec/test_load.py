@@ -6,27 +6,10 @@ import json
 
 import pytest
 
-from orch.model.errors import JobFileError, Problem
 from orch.spec.hints import word_hint
 from orch.spec.load import load
 from orch.spec.parse_file import parse_file
-
-TASK = """
-job "x" {
-  group "g" {
-    task "t" {
-      driver = "exec"
-      %s
-    }
-  }
-}
-"""
-
-
-def problems(text: str, **variables: object) -> tuple[Problem, ...]:
-    with pytest.raises(JobFileError) as caught:
-        load(text, "shop.hcl", variables)
-    return caught.value.problems
+from tests.spec.samples import TASK, problems
 
 
 def test_all_errors_of_a_file_are_reported_at_once_with_their_positions() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orch.spec.parse_file import parse_file
-from tests.spec.test_load import TASK, problems
+from tests.spec.samples import TASK, problems
 
 
 @pytest.mark.parametrize(

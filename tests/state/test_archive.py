@@ -14,8 +14,8 @@ from orch.state.archive import DOCUMENT_PIECE, DOCUMENTS, Head, Piece, digest, d
 from orch.state.holding import FEW
 from orch.state.store import StateStore
 from orch.state.tables import Tables
-from tests.state.commands import make_job, make_node
-from tests.state.test_store import founded
+from tests.support.state_commands import make_job, make_node
+from tests.support.state_stores import founded
 
 NODES = st.integers(0, 7)
 

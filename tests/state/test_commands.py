@@ -17,7 +17,7 @@ from orch.model.command import (
 from orch.model.errors import StorageError, UserError
 from orch.state.pieces import ROWS
 from orch.state.store import HANDLERS, StateStore
-from tests.state.commands import FOUNDATION, make_eval
+from tests.support.state_commands import FOUNDATION, make_eval
 
 
 def test_each_command_has_one_code_and_one_handler() -> None:

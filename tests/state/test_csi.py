@@ -4,27 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from orch.model.command import Command, NodeDeregister, NodeRegister
+from orch.model.command import Command, NodeDeregister
 from orch.model.command_csi import CSIPluginDelete, CSIVolumeClaim, CSIVolumeDeregister, CSIVolumeRegister
 from orch.model.errors import Conflict, NotFound
-from orch.model.volume import CSIClaim, CSIInfo, CSIVolume
-from orch.state.store import StateStore
-from tests.state.commands import make_node
-from tests.state.test_store import founded
-
-
-def store_with_volume(*, healthy: bool = True) -> StateStore:
-    """A state in which the plugin `ebs` runs on node n1, with the volume `data`."""
-    store = founded()
-    info = CSIInfo(plugin_id="ebs", healthy=healthy)
-    apply(store, NodeRegister(node=make_node("n1", csi_node_plugins={"ebs": info})))
-    apply(store, CSIVolumeRegister(volumes=(CSIVolume(namespace="default", id="data", plugin_id="ebs"),)))
-    return store
-
-
-def apply(store: StateStore, command: Command) -> None:
-    store.apply(store.index + 1, command)
-    store.validate()
+from orch.model.volume import CSIClaim, CSIVolume
+from tests.support.state_stores import apply, store_with_volume
 
 
 def claim(alloc_id: str, mode: str = "write", *, state: str = "taken") -> Command:

@@ -12,8 +12,8 @@ from orch.model.errors import UserError
 from orch.model.security import Namespace
 from orch.spec.prepare import prepare
 from orch.state.store import StateStore
-from tests.state.test_restoring import saved, upload
 from tests.support.serving import endpoint_job
+from tests.support.snapshots import saved, upload
 
 OWN, OTHER = (EndpointToken(name, "chat", "laptop", token_digest(name)) for name in ("team", "default"))
 

@@ -19,7 +19,7 @@ from orch.model.errors import UserError
 from orch.state import tables
 from orch.state.archive import digest, dump, load
 from orch.state.store import StateStore
-from tests.state.commands import FOUNDATION, any_command
+from tests.support.state_commands import FOUNDATION, any_command
 
 # A failing sequence is short enough to read as it is; shrinking it takes minutes.
 QUICK = settings(
@@ -102,7 +102,7 @@ from orch.model.errors import UserError
 import hashlib
 from orch.state.archive import dump
 from orch.state.store import StateStore
-from tests.state.commands import FOUNDATION, any_command
+from tests.support.state_commands import FOUNDATION, any_command
 
 @seed(7)
 @settings(max_examples=15, database=None, deadline=None, phases=[Phase.generate],

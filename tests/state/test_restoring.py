@@ -4,32 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from orch.api.backup import pack_snapshot
 from orch.model.command import NamespaceUpsert
-from orch.model.command_restore import RestorePartUpload, StateRestore
+from orch.model.command_restore import StateRestore
 from orch.model.errors import UserError
 from orch.model.security import Namespace
 from orch.state.archive import digest, dump, load
 from orch.state.store import StateStore
+from tests.support.snapshots import saved, upload
 
 
 def with_namespace(name: str, *, index: int) -> StateStore:
     store = StateStore()
     store.apply(index, NamespaceUpsert(namespaces=(Namespace(name=name, description="x" * 3000),)))
     return store
-
-
-def saved(store: StateStore) -> bytes:
-    with pack_snapshot(store, index=store.index, term=1)().file as file:
-        return file.read()
-
-
-def upload(data: bytes, *, into: StateStore, size: int = 100) -> int:
-    """Upload the file in parts; return the number of parts."""
-    parts = [data[start : start + size] for start in range(0, len(data), size)]
-    for number, part in enumerate(parts):
-        into.apply(into.index + 1, RestorePartUpload(upload_id="u", number=number, data=part))
-    return len(parts)
 
 
 def names(store: StateStore) -> set[str]:

@@ -8,7 +8,7 @@ from uuid import UUID
 from orch.model.command import NodeDeregister, NodeRegister
 from orch.state.search import MAX_OBJECTS, STEP, search_prefix
 from orch.state.store import StateStore
-from tests.state.commands import make_node
+from tests.support.state_commands import make_node
 
 
 def test_prefix_search_finds_the_first_matches_while_the_state_changes() -> None:

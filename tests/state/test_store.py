@@ -18,15 +18,8 @@ from orch.state.changes import IN_VIEWS, ChangeLog
 from orch.state.jobs import TRACKED_VERSIONS
 from orch.state.store import StateStore
 from orch.state.tables import Tables
-from tests.state.commands import FOUNDATION, make_alloc, make_eval, make_job, make_node
-
-
-def founded() -> StateStore:
-    """Nodes n1 to n3, jobs a and b, and three allocations of a, one on each node."""
-    store = StateStore()
-    for index, command in enumerate(FOUNDATION, 1):
-        store.apply(index, command)
-    return store
+from tests.support.state_commands import make_alloc, make_eval, make_job, make_node
+from tests.support.state_stores import founded
 
 
 def test_reading_an_outdated_snapshot_fails() -> None:

@@ -26,8 +26,8 @@ from orch.state.archive import digest, dump, load
 from orch.state.backup import unpack_snapshot
 from orch.state.pieces import ROWS, Head, Piece
 from orch.state.store import StateStore
-from tests.state.commands import FOUNDATION
 from tests.support.cluster import local_cluster, until
+from tests.support.state_commands import FOUNDATION
 
 NAMESPACE = NamespaceUpsert(namespaces=(Namespace(name="team"),))
 FIXTURE = Path(__file__).parents[1] / "compat" / "v4" / "cluster.snap"

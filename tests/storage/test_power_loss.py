@@ -14,7 +14,7 @@ from orch.storage.data_dir import LOCK_FILE, Identity, claim_directory, own_dire
 from orch.storage.node_db import NodeDatabase
 from orch.storage.segments import segment_path
 from orch.storage.snapshots import SnapshotStore
-from tests.storage.test_wal import entries, fill, open_log
+from tests.storage.logs import entries, fill, open_log
 from tests.support.forgetful_disk import forgetful_disk
 
 

@@ -16,7 +16,7 @@ from orch.model.errors import NotFound, SystemFailure
 from orch.model.node import AGENT_ATTRIBUTE
 from orch.model.values import SECOND
 from orch.rundata.transfer import read_generation
-from tests.sdk.projects import cli
+from tests.support.projects import cli
 from tests.support.wait import wait_until
 
 TIMEOUT = 900

@@ -21,9 +21,9 @@ from orch.actors.scheduler import Scheduler
 from orch.runtime.outbox import Outbox
 from orch.runtime.task_coordinator import TaskCoordinator
 from orch.runtime.task_runner import TaskRunner
-from tests.scenarios.harness import Run
 from tests.support import cluster, wait
-from tests.ui.chromium import Browser
+from tests.support.chromium import Browser
+from tests.support.scenarios import Run
 
 DELAYS: list[float] = []
 """From `--lag-seconds`. Each call draws a delay, so that concurrent calls overtake each other."""

@@ -15,7 +15,7 @@ import psutil
 import orch
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
-from tests.manual.examples import example
+from tests.support.manual.examples import example
 from tests.support.wait import wait_until
 
 SERVERS = "abc"

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
+from tests.support.host_agents import agents
 from tests.support.wait import wait_until
-from tests.survival.agents import agents
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 

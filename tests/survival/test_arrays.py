@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import orch
-from tests.sdk.test_arrays import files, worker_in
+from tests.support.arrays import files, worker_in
 from tests.support.group import three_servers
 from tests.support.wait import wait_until
 

@@ -12,8 +12,8 @@ import psutil
 import pytest
 
 from orch.agent.host.auto_mode import MODE_FILE
+from tests.support.host_agents import agents
 from tests.support.wait import wait_until
-from tests.survival.agents import agents
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 

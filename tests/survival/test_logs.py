@@ -9,11 +9,11 @@ import subprocess
 
 import pytest
 
-from tests.actors.logs.test_quiet import BUSY_MACHINE
-from tests.manual.examples import example
+from tests.support.host_agents import ORCH, Agents, agents
+from tests.support.log_lines import BUSY_MACHINE
+from tests.support.manual.examples import example
 from tests.support.secured import job_of, shell_task
 from tests.support.wait import wait_until
-from tests.survival.agents import ORCH, Agents, agents
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 

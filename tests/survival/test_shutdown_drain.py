@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
+from tests.support.host_agents import ORCH, agents
 from tests.support.wait import wait_until
-from tests.survival.agents import ORCH, agents
 
 pytestmark = [pytest.mark.extended]
 DRAIN = 'leave_on_terminate = true\nclient { drain_on_shutdown { deadline = "5m" } }\n'

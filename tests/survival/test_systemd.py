@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.host_agents import ORCH, Agents
 from tests.support.network import network
 from tests.support.wait import wait_until
-from tests.survival.agents import ORCH, Agents
 
 SYSTEMD = Path("/lib/systemd/systemd")
 UNIT = Path(__file__).parents[2] / "deploy/orch.service"

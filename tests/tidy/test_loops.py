@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from orch.runtime.workers import LOOPS
-from tests.metrics.fault_places import COVERED
+from tests.support.fault_places import COVERED
 
 SOURCE: Final = Path(__file__).parents[2] / "orch"
 PLACES: Final = (

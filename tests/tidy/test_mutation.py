@@ -12,7 +12,7 @@ import pytest
 
 from orch.model.alloc import Allocation, TaskState
 from orch.reconcile import changes, group, view
-from tests.tidy.mutation import dropped_results, hidden_outputs, mutable_fields, returning_nothing, unchanged
+from tests.support.mutation import dropped_results, hidden_outputs, mutable_fields, returning_nothing, unchanged
 
 DIRECTORY: Final = Path(view.__file__).parent
 SOURCES: Final = {path.name: path.read_text(encoding="utf-8") for path in sorted(DIRECTORY.glob("*.py"))}

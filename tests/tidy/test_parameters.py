@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.tidy.mutation import written_parameters
-from tests.tidy.test_purity import PURE, ROOT
+from tests.support.mutation import written_parameters
+from tests.tidy.cores import PURE, ROOT
 
 KNOWN: Final = {
     "scheduling/explanation/trial.py": ("_changed(view)",),

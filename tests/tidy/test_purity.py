@@ -4,25 +4,9 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Iterator
-from pathlib import Path
 
-ROOT = Path(__file__).parents[2] / "orch"
-PURE = (
-    "federation",
-    "acl",
-    "model",
-    "options",
-    "spec",
-    "raft",
-    "state",
-    "reconcile",
-    "broker",
-    "watch",
-    "lifecycle",
-    "scheduling",
-    "requests",
-    "rundata/core",
-)
+from tests.tidy.cores import PURE, ROOT
+
 BANNED = {
     "asyncio", "socket", "time", "uuid", "os", "subprocess", "threading", "logging", "ray", "secrets", "tempfile",
     "shutil", "signal", "select", "http", "urllib.request", "concurrent", "multiprocessing",

@@ -10,9 +10,9 @@ from orch.reconcile.view import versions_by_key
 from orch.scheduling.draft import PlanDraft
 from orch.scheduling.in_place import update_decider
 from orch.scheduling.overlay import Overlay
-from tests.broker.cluster import make_alloc
-from tests.scheduling.test_evaluate import make_bundle, make_job, make_nodes
-from tests.scheduling.worlds import view_of
+from tests.support.broker_cluster import make_alloc
+from tests.support.evaluations import make_bundle, make_job, make_nodes
+from tests.support.scheduler_views import view_of
 
 
 def _contents(overlay: Overlay) -> object:

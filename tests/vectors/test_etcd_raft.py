@@ -10,10 +10,10 @@ from orch.raft.membership import Changed, describe, enter_joint, leave_joint, me
 from orch.raft.messages import ConfState, Rejection
 from orch.raft.progress import ProgressState
 from orch.raft.quorum import UNBOUNDED, Vote, joint_commit, joint_vote, majority_commit, majority_vote
-from tests.raft.datadriven import Stanza, read_stanzas
-from tests.raft.script import Script
-from tests.raft.wording import parse_changes, tell_peer
-from tests.vectors.support import Case, check_cases, files
+from tests.support.vectors import Case, check_cases, files
+from tests.vectors.etcd_raft.datadriven import Stanza, read_stanzas
+from tests.vectors.etcd_raft.script import Script
+from tests.vectors.etcd_raft.wording import parse_changes, tell_peer
 
 # Scripts in which orch differs on purpose, by the place of the stanza, with the reason.
 DIFFERS: dict[str, str] = {}

@@ -11,7 +11,7 @@ from orch.model.errors import UserError
 from orch.model.job import Job
 from orch.model.snappy import unwrap
 from orch.watch.dispatch import dispatch
-from tests.broker.cluster import Cluster, make_job
+from tests.support.broker_cluster import Cluster, make_job
 
 TEMPLATE = {"Payload": "required", "MetaRequired": ["who"], "MetaOptional": ["why"]}
 

@@ -10,7 +10,7 @@ from orch.model.job import Job
 from orch.model.node import DrainStrategy
 from orch.watch import nodes
 from orch.watch.drains import MARK_DELAY, Drainer
-from tests.broker.cluster import Cluster, make_alloc, make_job, make_node
+from tests.support.broker_cluster import Cluster, make_alloc, make_job, make_node
 
 
 def job_of(count: int) -> Job:

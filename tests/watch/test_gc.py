@@ -24,7 +24,7 @@ from orch.model.values import DAY, HOUR, SECOND
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
 from orch.watch.gc import GarbageCollector, Thresholds, collect, is_old_alloc, is_old_deployment
-from tests.broker.cluster import Cluster, make_alloc, make_eval, make_job
+from tests.support.broker_cluster import Cluster, make_alloc, make_eval, make_job
 
 NOW = 100 * DAY
 POLICY = {"Attempts": 1, "Interval": HOUR}

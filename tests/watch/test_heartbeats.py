@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from orch.model.node import DOWN
 from orch.model.values import SECOND
 from orch.watch.heartbeats import MAX_EXPIRED_AT_ONCE, HeartbeatPolicy, Heartbeats
-from tests.broker.cluster import Cluster, make_node
+from tests.support.broker_cluster import Cluster, make_node
 
 
 def test_new_leader_waits_the_failover_ttl_before_heartbeats_expire() -> None:

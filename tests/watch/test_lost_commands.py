@@ -16,7 +16,7 @@ from orch.model.values import MINUTE
 from orch.watch import clients, nodes
 from orch.watch.deployments import DeploymentWatcher
 from orch.watch.drains import Drainer
-from tests.broker.cluster import Cluster, make_alloc, make_job, make_node
+from tests.support.broker_cluster import Cluster, make_alloc, make_job, make_node
 
 
 def decided_within(watcher: Drainer | DeploymentWatcher, cluster: Cluster, duration: int) -> list[type[Command]]:

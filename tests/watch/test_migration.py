@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from orch.model.alloc import Allocation, AllocDeploymentStatus, DesiredTransition
 from orch.watch.migration import plan_step
-from tests.broker.cluster import make_alloc, make_job
+from tests.support.broker_cluster import make_alloc, make_job
 
 allocations = st.lists(
     st.tuples(st.sampled_from(["n1", "n2", "n3"]), st.sampled_from([True, False, None]), st.booleans()), max_size=8

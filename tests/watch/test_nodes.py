@@ -13,7 +13,7 @@ from orch.model.evaluation import Plan, PlanResult
 from orch.model.node import DISCONNECTED, DOWN, INITIALIZING, READY, DrainStrategy
 from orch.model.values import HOUR
 from orch.watch import clients, nodes
-from tests.broker.cluster import Cluster, make_alloc, make_job, make_node
+from tests.support.broker_cluster import Cluster, make_alloc, make_job, make_node
 
 
 def busy_cluster() -> Cluster:

@@ -8,7 +8,7 @@ from orch.model.command import JobDeregister, JobRegister
 from orch.model.errors import Conflict
 from orch.model.values import HOUR, MINUTE, SECOND
 from orch.watch.periodic import PeriodicLauncher
-from tests.broker.cluster import Cluster, make_job
+from tests.support.broker_cluster import Cluster, make_job
 
 NOON = 1_767_268_800 * SECOND
 """2026-01-01T12:00:00Z"""

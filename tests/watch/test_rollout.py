@@ -11,7 +11,7 @@ from orch.model.job import JobVersionTag
 from orch.watch import deployments
 from orch.watch.deployments import DeploymentWatcher
 from orch.watch.rollout import deadlines, fail, may_promote
-from tests.broker.cluster import Cluster, make_alloc, make_job, make_node
+from tests.support.broker_cluster import Cluster, make_alloc, make_job, make_node
 
 DEADLINE = 100
 TIMEOUT = 40

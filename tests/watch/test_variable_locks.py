@@ -9,7 +9,7 @@ from orch.model.errors import Conflict
 from orch.model.security import StoredVariable, VariableLock
 from orch.model.values import SECOND
 from orch.watch.variable_locks import LockKeeper
-from tests.broker.cluster import Cluster
+from tests.support.broker_cluster import Cluster
 
 LOCK = VariableLock(id="l1", ttl=10 * SECOND, lock_delay=5 * SECOND)
 

@@ -11,8 +11,8 @@ from orch.model.command_csi import CSIVolumeClaim
 from orch.model.volume import CSIClaim, CSIVolume
 from orch.state.store import StateStore
 from orch.watch.volumes import What, steps
-from tests.state.commands import make_alloc
-from tests.state.test_csi import apply, store_with_volume
+from tests.support.state_commands import make_alloc
+from tests.support.state_stores import apply, store_with_volume
 
 
 def taken(

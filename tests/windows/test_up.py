@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from orch.agent.own_ray import RAY_ENVIRONMENT
-from tests.platform.up_and_down import check_up_and_down
+from tests.support.up_and_down import check_up_and_down
 from tests.windows.wine import PYTHON, TIMEOUT, Wine, windows_path
 
 pytestmark = pytest.mark.extended

@@ -14,8 +14,8 @@ from orch.agent.server import ELECTION_TICKS
 from orch.raft.core import RaftCore
 from orch.raft.messages import Rejection, SnapshotMeta
 from orch.storage.snapshots import SnapshotStore
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import sleeper
 
 
 async def test_a_server_recovers_its_state_after_a_restart(tmp_path: Path) -> None:

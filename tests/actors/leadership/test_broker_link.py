@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from orch.model.codec import unpack
-from tests.actors.leadership.test_scheduler_liveness import JOB
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import JOB
 
 pytestmark = pytest.mark.slow
 

@@ -18,8 +18,8 @@ from orch.model.history import AutopilotConfig
 from orch.model.values import MILLISECOND, SECOND
 from orch.raft.messages import ConfState
 from orch.requests import peers
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import sleeper
 
 QUICK = AutopilotConfig(server_stabilization_time=100 * MILLISECOND, last_contact_threshold=2 * SECOND)
 

@@ -10,8 +10,8 @@ from orch.actors.messages import LeaderOperation, NodeWork, PollNode, RegisterNo
 from orch.model.bundle import NodeAllocs
 from orch.model.codec import pack, unpack
 from orch.model.errors import Conflict
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import sleeper
 
 
 async def poll(cluster: LocalCluster, index: int) -> NodeAllocs:

@@ -14,16 +14,10 @@ from orch.model.errors import Timeout
 from orch.model.evaluation import Evaluation
 from orch.state.store import StateStore
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.small_jobs import JOB
 
 SOON = 15.0
 """Far less than the nack timeout for an unresponsive scheduler (60 s)."""
-JOB = {
-    "ID": "web",
-    "Type": "service",
-    "TaskGroups": [
-        {"Name": "g", "Count": 1, "Tasks": [{"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/true"}}]}
-    ],
-}
 
 
 class Mortal:

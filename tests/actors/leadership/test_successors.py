@@ -12,8 +12,8 @@ from orch.sim.hunt import hunt
 from orch.sim.planted import Mutant, always
 from orch.sim.worlds import CLUSTER
 from orch.watch import successors
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import local_cluster, until
+from tests.support.small_jobs import sleeper
 
 SCRIPT = (
     'trap "echo stop >>out; until [ -e release ]; do sleep 0.05; done; echo end >>out; exit" INT;'

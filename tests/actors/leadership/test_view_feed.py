@@ -9,7 +9,7 @@ from orch.actors.messages import Work
 from orch.actors.scheduler import _catch_up
 from orch.model.command import NodeRegister
 from orch.scheduling.view import ClusterView
-from tests.broker.cluster import Cluster, make_node
+from tests.support.broker_cluster import Cluster, make_node
 
 
 def loaded(cluster: Cluster) -> ClusterView:

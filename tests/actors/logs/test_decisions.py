@@ -17,8 +17,8 @@ from orch.watch import nodes
 from orch.watch.decisions import decisions
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, secured, shell_task
+from tests.support.service_jobs import job, live
 from tests.support.small_world import SmallWorld
-from tests.watch.test_dying_leaders import job, live
 
 
 class Lines(list):

@@ -2,15 +2,12 @@
 
 import asyncio
 import logging
-import re
 
 from orch.actors.secrets import active_key
 from orch.agent.server import start_duties
 from orch.cli.main import main
 from tests.support.cluster import local_cluster, until
-
-BUSY_MACHINE = re.compile(r"event loop|stopped responding|is unresponsive|is nearly full|is low on|not run as root")
-"""Warnings that are true of a test machine under load, or of a user without root."""
+from tests.support.log_lines import BUSY_MACHINE
 
 
 async def test_no_warning(tmp_path, caplog, monkeypatch):

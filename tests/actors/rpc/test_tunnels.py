@@ -15,9 +15,9 @@ import pytest
 from orch.client.sync_client import Client
 from orch.model.codec import pack
 from orch.model.errors import OrchError
-from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.ports import free_port
+from tests.support.small_jobs import sleeper
 
 pytestmark = pytest.mark.slow
 

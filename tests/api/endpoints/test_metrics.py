@@ -14,9 +14,9 @@ from orch.actors.messages import MembershipChange
 from orch.api.encoding.metric_formats import metrics_json, prometheus_text
 from orch.api.encoding.metric_values import Measure, cluster_measures
 from orch.model.command import JobDeregister
-from tests.state.test_store import founded
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, secured, shell_task
+from tests.support.state_stores import founded
 from tests.support.wait import TIMEOUT
 
 FOUND = [

@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from orch.api.endpoints.ui import DIRECTORY, FILES, SHELL
-from tests.api.server.test_http import send
+from tests.api.raw_requests import send
 
 SHELL_TEXT: Final = FILES[SHELL].data
 OWN: Final = {name: file for name, file in FILES.items() if not name.startswith("vendor/")}

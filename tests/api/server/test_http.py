@@ -16,21 +16,8 @@ from orch.actors.consensus.large_entries import LARGE as LARGE_COMMAND
 from orch.api.encoding.responses import LARGE
 from orch.api.endpoints.job_writes import MAX_TASKS
 from orch.api.server import http as server
-from tests.requests.conftest import job
-
-
-def send(
-    address: str, method: str, path: str, body: bytes | None = None, headers: dict[str, str] | None = None
-) -> tuple[int, dict[str, str], bytes]:
-    """Send one request on a new connection."""
-    connection = http.client.HTTPConnection(urllib.parse.urlsplit(address).netloc, timeout=120)
-    try:
-        connection.request(method, path, body, headers or {})
-        response = connection.getresponse()
-        return response.status, dict(response.headers), response.read()
-    finally:
-        connection.close()
-
+from tests.api.raw_requests import send
+from tests.support.request_endpoint import job
 
 JOB = json.dumps({"Job": job("ht")}).encode()
 UNKNOWN = "11111111-2222-3333-4444-555555555555"

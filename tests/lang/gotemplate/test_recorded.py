@@ -16,7 +16,7 @@ from orch.lang.gotemplate.functions import FUNCTIONS
 from orch.lang.gotemplate.functions.scratch import new_scratch
 from orch.lang.gotemplate.quoting import to_bytes
 from orch.lang.gotemplate.sprig import SPRIG
-from tests.lang.gotemplate.errors import expected_error
+from tests.support.template_errors import expected_error
 
 CASES: dict[str, list[list[Any]]] = json.loads((Path(__file__).parent / "recorded.json").read_text("utf-8"))
 REASONS = Path(__file__).with_name("recorded_reasons.txt")

@@ -13,7 +13,7 @@ from orch.lang.hcl.parse import parse_hcl
 from orch.lang.hcl.source import Source
 from orch.lang.hcl.tokens import tokenize
 from tests.lang.hcl.support import JOB
-from tests.vectors.support import vectors
+from tests.support.vectors import vectors
 
 UGLY = """\
 job   "x"{

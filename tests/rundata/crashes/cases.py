@@ -21,9 +21,9 @@ from orch.rundata.packing import unpack
 from orch.rundata.remote import Remote
 from orch.rundata.transfer import read_generation
 from orch.state.stored import is_complete, partial_generations
-from tests.history.conftest import world_of
 from tests.rundata.crashes import program
-from tests.rundata.runs import Run
+from tests.support.history import world_of
+from tests.support.steered_run import Run
 from tests.support.wait import wait_until
 
 SIGNALS = {"exception": signal.SIGUSR1, "abort": signal.SIGABRT, "oom": signal.SIGUSR2}

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.history.conftest import short_rounds  # noqa: F401
 from tests.rundata.crashes.cases import ENDINGS, crash_world, run_batch
+from tests.support.history import short_rounds  # noqa: F401
 
 pytestmark = pytest.mark.slow
 

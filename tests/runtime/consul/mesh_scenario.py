@@ -13,10 +13,10 @@ from unittest.mock import patch
 
 from orch.model.alloc import Allocation
 from orch.platform.posix.sockets import short_path
-from orch.runtime.consul import records, upkeep
-from orch.spec.implied import CONSUL_VERSION
+from orch.runtime.consul import upkeep
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.consul import TestConsul, consul, consul_program
+from tests.support.mesh_attributes import attributes
 
 SERVER = """
 import socket
@@ -38,11 +38,6 @@ while True:
         print(response or "closed", file=file)
     time.sleep(0.1)
 """
-
-
-def attributes(response: Any, cluster: str, has_ca: bool) -> dict[str, str]:
-    """Jobs require Consul 1.8, and the packaged Consul may be older."""
-    return {**records.attributes(response, cluster, has_ca), "consul.version": CONSUL_VERSION}
 
 
 async def submit(cluster: LocalCluster, name: str, connect: dict[str, Any], *command: str, **job: Any) -> None:

@@ -13,9 +13,9 @@ from msgspec.structs import replace
 from orch.client.async_client import AsyncClient
 from orch.model.alloc import AllocDeploymentStatus
 from orch.runtime.consul import upkeep
-from tests.runtime.consul.mesh_scenario import attributes
 from tests.support.cluster import local_cluster, until
 from tests.support.consul import TestConsul, consul
+from tests.support.mesh_attributes import attributes
 from tests.support.node import TestNode, job
 from tests.support.secured import job_of, shell_task
 from tests.support.wait import wait_until

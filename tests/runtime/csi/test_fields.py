@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from tests.actors.test_csi_volumes import user_job, world
 from tests.support.cluster import until
+from tests.support.csi_world import user_job, world
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.getuid() != 0, reason="only root may mount")]
 

@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from orch.runtime.fetch.source import FetchFailed
-from tests.runtime.fetch.certificate import server_context
-from tests.runtime.fetch.server import Reply, Request, Site, download, serve
+from tests.support.web_certificate import server_context
+from tests.support.web_server import Reply, Request, Site, download, serve
 
 pytestmark = pytest.mark.slow
 OBJECTS = {"top +ü.txt": "1", "set/": "", "set/a": "a", "set/deep/": "", "set/deep/b": "b", "set/e/": "", "set2/d": "d"}

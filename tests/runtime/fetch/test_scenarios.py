@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 import zstandard
 
-from tests.runtime.fetch.certificate import server_context
-from tests.runtime.fetch.server import Reply, Request, Site, serve, tar_of
-from tests.scenarios.harness import NO_RETRY, Run, Scenarios, block, task
+from tests.support.scenarios import NO_RETRY, Run, Scenarios, block, task
+from tests.support.web_certificate import server_context
+from tests.support.web_server import Reply, Request, Site, serve, tar_of
 
 pytestmark = pytest.mark.slow
 scenarios = Scenarios()

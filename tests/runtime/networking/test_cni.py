@@ -15,7 +15,7 @@ from orch.model.errors import DriverError
 from orch.runtime.networking import cni
 from orch.runtime.networking.cni import CniNetworks
 from orch.runtime.networking.network import Networks
-from tests.runtime.networking.test_network import ANSWER, ask, traces
+from tests.runtime.networking.probes import ANSWER, ask, traces
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 

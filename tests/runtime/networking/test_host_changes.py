@@ -18,8 +18,8 @@ from orch.client.sync_client import Client
 from orch.model.alloc import Allocation
 from orch.model.values import SECOND
 from orch.runtime import client
-from tests.runtime.networking.test_network import ANSWER, NETWORK, ask
-from tests.runtime.test_with_servers import submit, task
+from tests.runtime.networking.probes import ANSWER, NETWORK, ask
+from tests.runtime.submissions import submit, task
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.docker import IMAGE, PrivateDaemon, make_image
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.runtime.fetch.server import Reply, serve
-from tests.runtime.test_recovery import node_after_kill
+from tests.runtime.killed_node import node_after_kill
 from tests.support.wait import wait_until
+from tests.support.web_server import Reply, serve
 
 pytestmark = pytest.mark.slow
 

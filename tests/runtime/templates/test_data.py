@@ -16,9 +16,9 @@ from orch.lang.gotemplate.builtin import BUILT_IN
 from orch.model.service import ServiceRegistration
 from orch.runtime.templates.data import TemplateData
 from orch.runtime.templates.dependencies import Dependencies, Round
-from tests.lang.gotemplate.errors import expected_error
-from tests.runtime.templates.support import sources
 from tests.support.node import FakeServers
+from tests.support.template_errors import expected_error
+from tests.support.template_sources import sources
 
 ITEM_COMPARISON = '{{ eq (nomadVar "v").a "x<y" }}'
 """A deliberate difference: consul-template rejects this, because its items are not strings."""

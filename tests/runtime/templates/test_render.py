@@ -13,8 +13,8 @@ from orch.model.errors import SystemFailure
 from orch.model.job_task import Template
 from orch.runtime.templates.manager import TaskTemplates
 from orch.runtime.templates.render import TemplateFailed
-from tests.runtime.templates.support import environment, sources
 from tests.support.node import FakeServers
+from tests.support.template_sources import environment, sources
 
 VARIABLE = '{{ with nomadVar "v" }}{{ .k }}{{ end }}'
 RANDOM = "{{ sprig_bcrypt `x` }}"

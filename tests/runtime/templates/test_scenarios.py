@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.scenarios.harness import FOREVER, NO_RETRY, Run, Scenarios, block, task
+from tests.support.scenarios import FOREVER, NO_RETRY, Run, Scenarios, block, task
 
 pytestmark = pytest.mark.slow
 scenarios = Scenarios()

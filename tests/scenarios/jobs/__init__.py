@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from tests.scenarios.harness import Run, Scenarios, block
+from tests.support.scenarios import Run, Scenarios, block
 
 scenarios = Scenarios()
 scenario = scenarios.add

@@ -7,7 +7,6 @@ import json
 import sys
 from urllib.parse import quote
 
-from tests.scenarios.harness import FOREVER, NO_RETRY, ApiError, Run, block, task
 from tests.scenarios.jobs import (
     PORT,
     POSTSTART,
@@ -20,6 +19,7 @@ from tests.scenarios.jobs import (
     web_server,
 )
 from tests.support.marks import needs_isolation, needs_root
+from tests.support.scenarios import FOREVER, NO_RETRY, ApiError, Run, block, task
 
 QUICK_UPDATE = block("update", min_healthy_time="100ms")
 RETRY = block("restart", attempts=3, delay="100ms", interval="1h")

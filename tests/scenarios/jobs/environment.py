@@ -6,10 +6,10 @@ import base64
 import json
 from typing import Any
 
-from tests.scenarios.harness import NO_RETRY, Run, block, task
 from tests.scenarios.jobs import PORT, scenario
 from tests.support.marks import needs_isolation, needs_root
 from tests.support.ports import free_port
+from tests.support.scenarios import NO_RETRY, Run, block, task
 
 
 def environment(run: Run, name: str = "main") -> dict[str, str]:

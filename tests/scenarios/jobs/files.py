@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from tests.scenarios.harness import FOREVER, NO_RETRY, Run, block, task
 from tests.scenarios.jobs import PORT, PRESTART, scenario
 from tests.support.marks import needs_isolation, needs_root
+from tests.support.scenarios import FOREVER, NO_RETRY, Run, block, task
 
 VALUE = '{{ with nomadVar "nomad/jobs/@JOB@" }}{{ .v }}{{ end }}\n'
 QUICK_UPDATE = block("update", min_healthy_time="100ms")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import sys
 
-from tests.scenarios.harness import FOREVER, NO_RETRY, Run, block, task
 from tests.scenarios.jobs import POSTSTART, POSTSTOP, PRESTART, SECOND, SIDECAR, scenario, serve, time_of, wait_for
+from tests.support.scenarios import FOREVER, NO_RETRY, Run, block, task
 
 
 @scenario

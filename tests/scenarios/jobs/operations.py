@@ -7,11 +7,11 @@ import json
 from typing import Any
 from urllib.parse import quote
 
-from tests.scenarios.harness import FOREVER, NO_RETRY, Run, block, task
 from tests.scenarios.jobs import PORT, POSTSTART, POSTSTOP, PRESTART, SIDECAR, scenario, serve, wait_for, web_server
 from tests.scenarios.jobs.files import QUICK_UPDATE, VALUE, file_server, template
 from tests.scenarios.jobs.scheduling import deployment
 from tests.scenarios.jobs.services import check, service, settled_checks
+from tests.support.scenarios import FOREVER, NO_RETRY, Run, block, task
 
 RETRY = block("restart", attempts=3, delay="100ms", interval="1h")
 

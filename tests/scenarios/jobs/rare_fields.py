@@ -6,10 +6,10 @@ import subprocess
 
 import pytest
 
-from tests.scenarios.harness import FOREVER, NO_RETRY, ApiError, Run, block, task
 from tests.scenarios.jobs import SECOND, scenario, serve, wait_for
 from tests.support.marks import needs_isolation
 from tests.support.ports import free_port
+from tests.support.scenarios import FOREVER, NO_RETRY, ApiError, Run, block, task
 
 
 @scenario

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.scenarios.harness import FOREVER, NO_RETRY, Run, block, task
 from tests.scenarios.jobs import PRESTART, SECOND, SIDECAR, scenario, serve, time_of, wait_for
+from tests.support.scenarios import FOREVER, NO_RETRY, Run, block, task
 
 NO_RESCHEDULE = block("reschedule", attempts=0, unlimited=False)
 QUICK = block("restart", attempts=2, delay="100ms", interval="1h", mode="fail")

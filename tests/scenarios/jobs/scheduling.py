@@ -8,9 +8,9 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.scenarios.harness import FOREVER, ApiError, Run, block, task
 from tests.scenarios.jobs import PORT, SECOND, scenario, serve, time_of
 from tests.support.ports import free_port
+from tests.support.scenarios import FOREVER, ApiError, Run, block, task
 
 
 def deployment(run: Run, status: str, version: int = 0) -> Any:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.scenarios.harness import FOREVER, Run, block, task
 from tests.scenarios.jobs import PORT, POSTSTOP, PRESTART, scenario, serve, wait_for, web_server
+from tests.support.scenarios import FOREVER, Run, block, task
 
 QUICK_UPDATE = block("update", min_healthy_time="100ms")
 

@@ -4,23 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from orch.model.codec import from_json
 from orch.model.fit import DevicesInUse
-from orch.model.node import DeviceGroup, Node
+from orch.model.node import DeviceGroup
 from orch.model.resources import RequestedDevice
 from orch.scheduling.assignment.devices import DeviceOffer, has_devices, matches_name, offer_devices
-
-
-def _group(name: str, count: int, **attributes: int) -> dict[str, object]:
-    return {
-        "Vendor": "acme", "Type": "gpu", "Name": name, "Attributes": {key: {"Int": v} for key, v in attributes.items()},
-        "Instances": [{"ID": f"{name}-{number}", "Healthy": True} for number in range(count)],
-    }  # fmt: skip
-
-
-NODE = from_json(
-    {"ID": "n", "NodeResources": {"Devices": [_group("small", 2, gib=8), _group("large", 3, gib=40)]}}, Node
-)
+from tests.support.device_node import NODE
 
 
 @pytest.mark.parametrize(

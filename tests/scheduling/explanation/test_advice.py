@@ -16,7 +16,7 @@ from orch.scheduling.explanation.report import report_placement
 from orch.scheduling.explanation.suggestions import Suggestion
 from orch.scheduling.view import ClusterView
 from orch.state.bundles import eval_bundle
-from tests.quota.world import QuotaWorld
+from tests.support.quota_world import QuotaWorld
 
 SIZES: Final = {"MHz cpu": "cpu", "MiB memory": "memory", "devices gpu": "gpus"}
 

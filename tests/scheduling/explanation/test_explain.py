@@ -17,8 +17,8 @@ from orch.model.resources import AllocatedResources, CPUShare, TaskResources
 from orch.scheduling.evaluate import Evaluator
 from orch.scheduling.explanation.explain import Explanation, explain, node_filter_reasons
 from orch.scheduling.view import ClusterView
-from tests.scheduling.test_evaluate import NODE, accept, run
-from tests.scheduling.worlds import read_nodes, view_of
+from tests.support.evaluations import NODE, accept, run
+from tests.support.scheduler_views import read_nodes, view_of
 
 
 def _world(nodes: list[dict[str, Any]], **group: Any) -> tuple[ClusterView, EvalBundle]:

@@ -13,7 +13,7 @@ from orch.model.job import Job
 from orch.model.volume import CSIVolume, HostVolume
 from orch.scheduling.feasibility.volumes import NO_HOST_VOLUME, volume_check
 from orch.scheduling.overlay import Overlay
-from tests.scheduling.worlds import read_nodes, view_of
+from tests.support.scheduler_views import read_nodes, view_of
 
 DYNAMIC = {"HostVolumes": {"data": {"Name": "data", "ID": "v1"}}}
 STATIC = {"HostVolumes": {"data": {"Name": "data", "Path": "/data"}}}

@@ -29,7 +29,7 @@ from orch.scheduling.ranking import select
 from orch.scheduling.ranking.bulk import can_choose_many
 from orch.scheduling.ranking.core_cost import fit_with_cpu
 from orch.scheduling.ranking.select import Placer, Shard
-from tests.scheduling.worlds import view_of
+from tests.support.scheduler_views import view_of
 
 CASES = 15
 MANY_CASES = 500

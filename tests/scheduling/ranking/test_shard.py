@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from orch.model.node import Node
 from orch.scheduling.evaluate import Evaluator
 from orch.scheduling.ranking.select import Shard
-from tests.scheduling.test_evaluate import accept, make_bundle, make_job, make_nodes, placed_in, run
-from tests.scheduling.worlds import view_of
+from tests.support.evaluations import accept, make_bundle, make_job, make_nodes, placed_in, run
+from tests.support.scheduler_views import view_of
 
 SHARDS = [Shard(number, of=4) for number in range(4)]
 SPREAD = {"Spreads": [{"Attribute": "${node.datacenter}", "Weight": 100}]}

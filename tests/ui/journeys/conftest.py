@@ -12,11 +12,11 @@ import pytest_asyncio
 from orch.agent.ledger.holders import RayHolder
 from orch.model.node import RayUsage
 from orch.runtime import usage_history
-from tests.devices.nvml import FakeNvml
+from tests.support.chromium import Browser, Page, chromium
 from tests.support.cluster import until
+from tests.support.nvml import FakeNvml
 from tests.support.secured import Secured, secured
-from tests.ui.chromium import Browser, Page, chromium
-from tests.ui.journeys.steps import NO_GPUS
+from tests.support.ui_steps import NO_GPUS
 
 
 @pytest_asyncio.fixture(scope="package", loop_scope="package")

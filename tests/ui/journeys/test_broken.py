@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from tests.support.chromium import Page
 from tests.support.secured import Secured, job_of, shell_task
-from tests.ui.chromium import Page
-from tests.ui.journeys.steps import JOURNEY, SLEEP, run, sign_in
+from tests.support.ui_steps import JOURNEY, SLEEP, run, sign_in
 
 pytestmark = JOURNEY
 MARKUP: Final = "<img src=x onerror=console.error(1)>"

@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from orch.model.command import CSIVolumeRegister, NodeDeregister, NodeRegister
 from orch.model.volume import CSIInfo, CSIVolume
-from tests.broker.cluster import make_node
+from tests.support.broker_cluster import make_node
+from tests.support.chromium import Page
 from tests.support.secured import Secured, job_of, shell_task
-from tests.ui.chromium import Page
-from tests.ui.journeys.steps import JOURNEY, NO_GPUS, SLEEP, conflicts, run, sign_in
+from tests.support.ui_steps import JOURNEY, NO_GPUS, SLEEP, conflicts, run, sign_in
 
 pytestmark = JOURNEY
 

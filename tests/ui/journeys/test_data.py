@@ -6,10 +6,9 @@ import asyncio
 from pathlib import Path
 
 import orch
+from tests.support.chromium import Page
 from tests.support.secured import Secured
-from tests.ui.chromium import Page
-from tests.ui.journeys.steps import JOURNEY, cells, sign_in
-from tests.ui.journeys.test_runs import purge
+from tests.support.ui_steps import JOURNEY, cells, purge, sign_in
 
 pytestmark = JOURNEY
 BASE = "base-distilgpt2-pretrained"

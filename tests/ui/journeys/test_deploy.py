@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from tests.support.chromium import Page
 from tests.support.cluster import until
 from tests.support.secured import Secured, job_of, shell_task
-from tests.ui.chromium import Page
-from tests.ui.journeys.steps import JOURNEY, QUICK_UPDATE, SLEEP, conflicts, run, running, sign_in
+from tests.support.ui_steps import JOURNEY, QUICK_UPDATE, SLEEP, conflicts, run, running, sign_in
 
 pytestmark = JOURNEY
 SHOP: Final = """job "shop" {

@@ -13,11 +13,10 @@ import pytest
 
 import orch
 from orch.model.endpoints import token_digest
+from tests.support.chromium import Page
 from tests.support.secured import Secured
 from tests.support.serving import PROGRAM, local_ingresses, status_of
-from tests.ui.chromium import Page
-from tests.ui.journeys.steps import JOURNEY, sign_in
-from tests.ui.journeys.test_runs import purge
+from tests.support.ui_steps import JOURNEY, purge, sign_in
 
 pytestmark = JOURNEY
 

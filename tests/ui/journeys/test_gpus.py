@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from tests.devices.nvml import FakeNvml
+from tests.support.chromium import Page
+from tests.support.nvml import FakeNvml
 from tests.support.secured import Secured, job_of, shell_task
-from tests.ui.chromium import Page
-from tests.ui.journeys.steps import JOURNEY, SLEEP, cells, run, sign_in
+from tests.support.ui_steps import JOURNEY, SLEEP, cells, run, sign_in
 
 pytestmark = JOURNEY
 HOURS_8: Final = {"MaxRunDuration": 8 * 3600 * 10**9}

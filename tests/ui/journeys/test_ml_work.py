@@ -11,13 +11,12 @@ import pytest
 
 import orch
 from orch.runtime.fs import gc, spool
-from tests.history.conftest import World, batch, world_of
-from tests.history.test_history import cli
+from tests.support.chromium import CONTROL, Browser, Page
 from tests.support.cluster import until
+from tests.support.history import World, batch, cli, world_of
 from tests.support.secured import Secured, job_of, secured, shell_task
+from tests.support.ui_steps import JOURNEY, NO_GPUS, run, sign_in
 from tests.support.wait import wait_until
-from tests.ui.chromium import CONTROL, Browser, Page
-from tests.ui.journeys.steps import JOURNEY, NO_GPUS, run, sign_in
 
 pytestmark = JOURNEY
 TABS = "[...document.querySelectorAll('.tabs a')].map((tab) => tab.innerText)"

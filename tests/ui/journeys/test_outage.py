@@ -9,11 +9,11 @@ from typing import Final
 
 import pytest
 
+from tests.support.chromium import Browser
 from tests.support.cluster import until
 from tests.support.regions import local_regions
 from tests.support.secured import job_of, shell_task
-from tests.ui.chromium import Browser
-from tests.ui.journeys.steps import JOURNEY, sign_in
+from tests.support.ui_steps import JOURNEY, sign_in
 
 pytestmark = [*JOURNEY, pytest.mark.extended]
 EMPTY: Final = {

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 import orch
-from tests.devices.nvml import FakeNvml
+from tests.support.chromium import Page
 from tests.support.cluster import until
+from tests.support.nvml import FakeNvml
 from tests.support.secured import Secured
-from tests.ui.chromium import Page
-from tests.ui.journeys.steps import JOURNEY, cells, sign_in
+from tests.support.ui_steps import JOURNEY, cells, purge, sign_in
 
 pytestmark = JOURNEY
 TRAIN = """
@@ -39,18 +39,6 @@ async def open_gate(api: Secured, job_id: str) -> None:
     alloc = await api.alloc(job_id)
     [directory] = api.cluster.folder.glob(f"*/*/{alloc.id}/alloc")
     (directory / "gate").touch()
-
-
-async def purge(page: Page, api: Secured, *job_ids: str) -> None:
-    await page.leave()
-    for job_id in job_ids:
-        await api.ok("DELETE", f"/v1/job/{job_id}?purge=true")
-    agents = api.cluster.nodes.values()
-    await until(
-        lambda: all(
-            runner.is_finished for agent in agents for runner in agent.client.runners() if runner.job.id in job_ids
-        )
-    )
 
 
 async def start(api: Secured, directory: Path, *args: str, **settings: object) -> str:

@@ -6,8 +6,8 @@ import json
 import random
 from typing import Final
 
-from tests.ui.chromium import Page
-from tests.ui.journeys.steps import JOURNEY
+from tests.support.chromium import Page
+from tests.support.ui_steps import JOURNEY
 
 pytestmark = JOURNEY
 MESSAGES: Final = {

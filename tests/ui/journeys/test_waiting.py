@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from tests.support.chromium import Page
 from tests.support.cluster import until
 from tests.support.secured import Secured, job_of, shell_task
-from tests.ui.chromium import Page
-from tests.ui.journeys.steps import JOURNEY, run, sign_in
+from tests.support.ui_steps import JOURNEY, run, sign_in
 
 pytestmark = JOURNEY
 

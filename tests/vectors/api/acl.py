@@ -16,9 +16,10 @@ from orch.api.server.http import ROUTE_MODULES
 from orch.api.server.permissions import OPEN, PUBLIC, SELF, Need
 from orch.api.server.routes import ROUTES
 from orch.client.sync_client import Client
-from tests.vectors.api.playing import Differs, load_player, plain_cluster
+from tests.support.plain_cluster import plain_cluster
+from tests.support.vectors import files, vectors
+from tests.vectors.api.playing import Differs, load_player
 from tests.vectors.api.wording import REWORDED
-from tests.vectors.support import files, vectors
 
 NOT_LOGGED_IN: Final = "who may not log in is told why in words for people"
 WORDS: Final = "what is wrong with a policy is said in words for people, with what is allowed"

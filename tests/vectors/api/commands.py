@@ -13,9 +13,10 @@ import pytest
 
 from orch.client.sync_client import Client
 from orch.model.values import HOUR
+from tests.support.plain_cluster import plain_cluster
+from tests.support.vectors import MAX_SHOWN, StaleEntry, documents
 from tests.support.wait import wait_until
-from tests.vectors.api.playing import POSITION, load_player, plain_cluster
-from tests.vectors.support import MAX_SHOWN, StaleEntry, documents
+from tests.vectors.api.playing import POSITION, load_player
 
 _NUMBERS: Final = "servers have numbers, not UUIDs, and say their own revision"
 _ADDRESS: Final = "a service without a port gets the address of its node, where Nomad leaves it empty"

@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 
 from tests.support.certificates import client_tls, make
-from tests.vectors.api.playing import load_player, plain_cluster
+from tests.support.plain_cluster import plain_cluster
+from tests.support.vectors import files
+from tests.vectors.api.playing import load_player
 from tests.vectors.api.scenarios import EVERYWHERE
-from tests.vectors.support import files
 
 
 @pytest.mark.slow

@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import pytest
 
+from tests.support.vectors import StaleEntry, files
 from tests.vectors.api.playing import Differs, Result, load_player, play_all
 from tests.vectors.api.wording import REWORDED
-from tests.vectors.support import StaleEntry, files
 
 CLUSTERS: Final = 3
 MAX_SHOWN: Final = 60

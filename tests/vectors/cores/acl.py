@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from orch.acl.acl import ACL, MANAGEMENT, Workload
 from orch.acl.policy import BadPolicy, Rule, Rules, read_policy
-from tests.vectors.support import Case, cases, check_cases
+from tests.support.vectors import Case, cases, check_cases
 
 DENIED: Final = "one `deny` takes all other capabilities away, whichever policy it is in"
 STRICTER: Final[Mapping[str, str]] = {"allow-merge-coarse-023": DENIED, "allow-variables-037": DENIED}

@@ -12,8 +12,8 @@ from orch.model.errors import BadRequest
 from orch.model.evaluation import Evaluation
 from orch.model.job import Job
 from orch.model.node import Node
+from tests.support.vectors import Case, check_cases, documents
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case, check_cases, documents
 
 KINDS = {"nodes": Node, "jobs": Job, "allocs": Allocation, "evals": Evaluation}
 

@@ -11,8 +11,8 @@ from orch.broker.plan_queue import PlanQueue
 from orch.model.codec import from_json
 from orch.model.errors import NoLeader, OrchError
 from orch.model.evaluation import Evaluation, Plan
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = {
     "broker-015": "of several types the highest priority goes first too, not the last in a queue's heap (R-705)",

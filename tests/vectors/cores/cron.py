@@ -12,8 +12,8 @@ from orch.model.schedule import next_launch, next_of
 from orch.model.values import SECOND
 from orch.spec.faults import Faults
 from orch.spec.validate.job import check_periodic
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = {
     "calendar-091": "months 11-2 never fire, as other ranges that run backwards; the recorded program crashed inside",

@@ -12,8 +12,8 @@ from orch.model.job import Job
 from orch.model.node import DrainStrategy
 from orch.watch.drains import Drainer, batches
 from orch.watch.migration import plan_step
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.cores.watching import Story, check_requests
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = {
     "job-006": "the recording leaves out that an allocation is unhealthy, so that it looks as if not judged yet",

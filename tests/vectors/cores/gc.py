@@ -17,8 +17,8 @@ from orch.model.values import SECOND
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
 from orch.watch.gc import Thresholds, collect
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = dict.fromkeys(
     ("evalalloc-040", "evalalloc-041", "evalalloc-042", "evalalloc-043", "evalalloc-044"),

@@ -10,9 +10,9 @@ from orch.model.command import Command
 from orch.model.errors import UserError
 from orch.watch import deployment_calls as calls
 from orch.watch.deployments import DeploymentWatcher
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.cores.watching import Story, check_requests
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = {}
 

@@ -12,9 +12,9 @@ from orch.model.command import Command
 from orch.model.values import HOUR
 from orch.watch.deployments import DeploymentWatcher
 from orch.watch.drains import Drainer
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.cores.health import call
 from tests.vectors.cores.watching import Story, Watcher
-from tests.vectors.support import Case, cases, check_cases
 
 Ids = Callable[[], str]
 

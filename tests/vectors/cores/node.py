@@ -12,8 +12,8 @@ from orch.model.job_task import Lifecycle
 from orch.model.port_use import parse_ports
 from orch.runtime.fs.frames import Framer
 from orch.runtime.supervisor.rotate import RotatingFile
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case, cases, check_cases
 
 NO_DIFFERENCES: dict[str, str] = {}
 ROTATES_LATER = dict.fromkeys(

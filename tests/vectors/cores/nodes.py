@@ -18,8 +18,8 @@ from orch.model.values import HOUR, SECOND
 from orch.state.store import StateStore
 from orch.watch import nodes
 from orch.watch.heartbeats import HeartbeatPolicy, Heartbeats
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = {}
 

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from orch.broker.queues import LeaderQueues
 from orch.state.store import StateStore
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.cores.messages import apply_message
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = {
     "eval-008": "pausing the broker empties it at once; the recorded store did so without its leader",

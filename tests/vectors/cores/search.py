@@ -18,8 +18,8 @@ from orch.state.search import contexts_of, search_fuzzy, search_prefix
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
 from tests.support.steps import at_once
+from tests.support.vectors import Case, check_cases, documents
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case, check_cases, documents
 
 DIFFERS = dict.fromkeys(("prefix-155", "prefix-156"), "orch has quotas, so `quotas` is a search context")
 

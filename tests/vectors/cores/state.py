@@ -12,8 +12,8 @@ from orch.model.command import CODES, Command, Event
 from orch.model.errors import Conflict, UserError
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS = {"namespace-002": "a deleted namespace takes its stopped jobs along, so that a namesake cannot read them"}
 

@@ -11,9 +11,9 @@ from orch.model.command import Command, Event
 from orch.model.errors import UserError
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
+from tests.support.vectors import Case
 from tests.vectors.cores.messages import apply_message
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case
 
 Row = dict[str, Any]
 

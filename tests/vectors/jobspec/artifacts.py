@@ -11,10 +11,10 @@ from orch.spec.artifact_source import ArtifactError
 from orch.spec.faults import Faults
 from orch.spec.task_env import TaskDirs, TaskEnvironment
 from orch.spec.validate.files import check_artifact
+from tests.support.vectors import Case, check_cases, documents
 from tests.vectors.errors import as_recorded
 from tests.vectors.jobspec.shared import compare
 from tests.vectors.jobspec.wording import compare_messages
-from tests.vectors.support import Case, check_cases, documents
 
 DIRECTORY: Final = "/alloc/base"
 DIFFERS: Final[dict[str, str]] = {}

@@ -15,9 +15,9 @@ from orch.spec.diff import job_diff, update_problem
 from orch.spec.diff_tree import JobDiff
 from orch.spec.prepare import from_api_json
 from orch.spec.server import to_job
+from tests.support.vectors import Case, check_cases, documents
 from tests.vectors.errors import as_recorded
 from tests.vectors.jobspec.shared import compare, with_settings
-from tests.vectors.support import Case, check_cases, documents
 
 HIDDEN: Final = (
     25, 26, 53, 54, 55, 74, 133, 192, 193, 194, 195, 233, 254, 279, 280, 281, 283, 289, 290, 291, 294, 296, 304, 314,

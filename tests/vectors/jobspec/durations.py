@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from orch.spec.durations import format_duration, parse_duration
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.errors import as_recorded
 from tests.vectors.jobspec.shared import compare
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[dict[str, str]] = {}
 

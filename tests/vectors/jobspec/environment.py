@@ -14,9 +14,9 @@ from orch.spec.names import has_reference
 from orch.spec.prepare import from_api_json
 from orch.spec.server import to_job
 from orch.spec.task_env import TaskDirs, TaskEnvironment, Tokens, Workload
+from tests.support.vectors import Case, check_cases, documents
 from tests.vectors.errors import as_recorded
 from tests.vectors.jobspec.shared import compare, with_settings
-from tests.vectors.support import Case, check_cases, documents
 
 DIFFERS: Final[dict[str, str]] = {}
 

@@ -16,9 +16,9 @@ from orch.spec.prepare import from_api_json, prepare
 from orch.spec.server import to_job
 from orch.spec.submission import API_VARIABLES
 from orch.spec.to_hcl import to_hcl
+from tests.support.vectors import Case, cases, check_cases, files, load
 from tests.vectors.jobspec.language import Files, unlisted
 from tests.vectors.jobspec.shared import compare
-from tests.vectors.support import Case, cases, check_cases, files, load
 
 DIFFERS: Final[dict[str, str]] = {
     "constraints_every_form": "`set_contains_any` and `_all` of a constraint count; Nomad reads and forgets them",

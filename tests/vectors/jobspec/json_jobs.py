@@ -6,9 +6,9 @@ import json
 from typing import Any, Final
 
 from orch.spec.prepare import prepare
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.jobspec.shared import compare, server
 from tests.vectors.jobspec.wording import compare_messages
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final = {
     "jj-066": "orch accepts multiregion jobs",

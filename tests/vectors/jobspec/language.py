@@ -18,8 +18,8 @@ from orch.lang.hcl.source import Source
 from orch.lang.hcl.to_json import JsonError, from_json, to_json
 from orch.lang.hcl.types import STRING, Kind, Type, Value, object_value
 from orch.lang.hcl.variables import FILE_SCHEMA, Inputs, file_scope
+from tests.support.vectors import Case, cases, check_cases, files, load
 from tests.vectors.errors import is_listed
-from tests.vectors.support import Case, cases, check_cases, files, load
 
 DIFFERS: dict[str, str] = {
     "fn-cidrsubnet-08": "a negative subnet number gives a network outside the prefix; here it is an error",

@@ -7,9 +7,9 @@ from functools import partial
 from typing import Any, Final
 
 from orch.spec.prepare import PreparedJob, prepare
+from tests.support.vectors import Case, cases, check_cases, documents
 from tests.vectors.jobspec.shared import compare, server, with_settings
 from tests.vectors.jobspec.wording import compare_messages
-from tests.vectors.support import Case, cases, check_cases, documents
 
 WARNED: Final = (*range(146, 154), 404, 405, 509, 590, 591, 592, 620, 699, 788)
 IN_MESH: Final = {f"val-{number}" for number in (

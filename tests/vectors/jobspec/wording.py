@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from tests.vectors.errors import messages_by_case
+from tests.support.message_tables import messages_by_case
 from tests.vectors.jobspec.shared import compare
 
 HEADING: Final = re.compile(r"\d+ (?:error|warning)s?(?: occurred)?:$")

@@ -16,6 +16,7 @@ from orch.reconcile import reconcile_cluster
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import ReconcileResult
 from orch.reconcile.view import ClusterReconcileInput, UpdateDecisions
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.reconcile.guarantees import or_without_guarantees
 from tests.vectors.reconcile.mistakes import nomads_mistakes
 from tests.vectors.reconcile.reading import (
@@ -30,7 +31,6 @@ from tests.vectors.reconcile.reading import (
     read_versions,
     without_zeros,
 )
-from tests.vectors.support import Case, cases, check_cases
 
 
 @pytest.mark.parametrize("folder", ["scenarios", "random"])

@@ -35,7 +35,7 @@ from orch.reconcile.changes import Changes, Placement
 from orch.reconcile.facts import in_order, is_older
 from orch.reconcile.rollout import is_held
 from orch.reconcile.surplus import Kept
-from tests.vectors.support import Case, StaleEntry
+from tests.support.vectors import Case, StaleEntry
 
 
 def held_rollout_repairs_little(patch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,8 @@ from orch.reconcile.changes import ReconcileResult
 from orch.reconcile.node import survey
 from orch.reconcile.system_rollout import open_system_rollout
 from orch.reconcile.view import NodeReconcileInput
-from tests.reconcile.invariants import outcomes
+from tests.support.reconcile_invariants import outcomes
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.reconcile.guarantees import or_without_guarantees
 from tests.vectors.reconcile.reading import (
     NEW_DEPLOYMENT,
@@ -30,7 +31,6 @@ from tests.vectors.reconcile.reading import (
     read_versions,
     without_zeros,
 )
-from tests.vectors.support import Case, cases, check_cases
 
 NO_COUNTS: Final = DesiredUpdates()
 """A group whose allocations are all lost has no counts, and the scheduler leaves it out."""

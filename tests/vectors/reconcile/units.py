@@ -18,9 +18,9 @@ from orch.reconcile.classify import rule_for
 from orch.reconcile.names import NameIndex
 from orch.reconcile.reconnect import choose
 from orch.reconcile.updates import tasks_updated
+from tests.support.vectors import Case, cases, check_cases, documents
 from tests.vectors.reconcile.guarantees import or_without_guarantees
 from tests.vectors.reconcile.reading import changed_jobs, group_view, read_alloc, read_job, read_nodes
-from tests.vectors.support import Case, cases, check_cases, documents
 
 NOW: Final = 1_767_225_600_000_000_000
 

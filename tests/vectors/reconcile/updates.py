@@ -39,8 +39,8 @@ from orch.scheduling.draft import PlanDraft
 from orch.scheduling.in_place import update_decider
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.view import ClusterView
+from tests.support.vectors import Case, check_cases, documents
 from tests.vectors.reconcile.reading import changed_jobs
-from tests.vectors.support import Case, check_cases, documents
 
 DIFFERS: Final[dict[str, str]] = {
     "overfull-node": "13,850 of 13,900 MHz are taken, so 100 do not fit: orch replaces what Nomad leaves there",

@@ -13,7 +13,7 @@ from orch.scheduling.ask import Ask
 from orch.scheduling.feasibility.attribute import Attribute, check_attributes, parse_attribute, read_attribute
 from orch.scheduling.feasibility.constraint import check
 from orch.scheduling.feasibility.targets import escapes_class, resolve, resolve_device
-from tests.vectors.support import Case, cases, check_cases
+from tests.support.vectors import Case, cases, check_cases
 
 DIFFERS: dict[str, str] = {}
 

@@ -11,8 +11,8 @@ from orch.model.fit import allocs_fit, capacity_of
 from orch.model.job import Job, TaskGroup
 from orch.model.node import Node
 from orch.scheduling.ranking.fit_column import BEST_FIT, score_fit
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.errors import as_recorded
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: dict[str, str] = {}
 

@@ -13,8 +13,8 @@ from orch.model.port_use import BadPorts, PortsInUse, parse_ports
 from orch.model.resources import NetworkResource, RequestedDevice
 from orch.scheduling.assignment.devices import has_devices, offer_devices
 from orch.scheduling.assignment.network import assign_ports, assign_task_network
+from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.errors import is_listed
-from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: dict[str, str] = {}
 

@@ -25,8 +25,8 @@ from orch.scheduling.preemption.victims import (
     victims_for_network,
 )
 from orch.scheduling.ranking.select import Placer
-from tests.scheduling.worlds import read_allocs, read_jobs, read_nodes, view_of
-from tests.vectors.support import Case, cases, check_cases
+from tests.support.scheduler_views import read_allocs, read_jobs, read_nodes, view_of
+from tests.support.vectors import Case, cases, check_cases
 
 DIFFERS: dict[str, str] = {}
 

@@ -10,8 +10,8 @@ from orch.model.alloc import RUN, RUNNING, Allocation
 from orch.scheduling.ask import Ask
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.ranking.select import Placer, mean
-from tests.scheduling.worlds import Json, join, read_allocs, read_jobs, read_nodes, view_of
-from tests.vectors.support import Case, cases, check_cases
+from tests.support.scheduler_views import Json, join, read_allocs, read_jobs, read_nodes, view_of
+from tests.support.vectors import Case, cases, check_cases
 
 DIFFERS: dict[str, str] = {}
 

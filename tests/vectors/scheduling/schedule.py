@@ -17,8 +17,8 @@ from orch.model.volume import CSIVolume, HostVolume, HostVolumeClaim
 from orch.scheduling.evaluate import Evaluator
 from orch.scheduling.requests import Committed, CreateEvals, Finish
 from orch.scheduling.view import ClusterView
-from tests.scheduling.worlds import Json, read_allocs, read_jobs, read_nodes, view_of
-from tests.vectors.support import Case, cases, check_cases
+from tests.support.scheduler_views import Json, read_allocs, read_jobs, read_nodes, view_of
+from tests.support.vectors import Case, cases, check_cases
 
 DIFFERS: dict[str, str] = {
     "c156": "Nomad assumes bridge networking on agents before 0.12, which orch does not have",

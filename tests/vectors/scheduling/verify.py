@@ -14,7 +14,7 @@ from orch.model.job import Job
 from orch.model.node import Node
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
-from tests.vectors.support import Case, cases, check_cases
+from tests.support.vectors import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = dict.fromkeys(
     ("y027", "y028", "y029"),

@@ -12,9 +12,9 @@ from orch.drivers.container import ContainerDriver
 from orch.interfaces import Driver
 from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors
-from tests.drivers.conftest import other_supervisors, run_directory, supervisors  # noqa: F401  # fixtures
-from tests.drivers.contract import TIMEOUT, DriverContract, Running, Start
 from tests.support.docker import IMAGE
+from tests.support.driver_contract import TIMEOUT, DriverContract, Running, Start
+from tests.support.supervisors import other_supervisors, run_directory, supervisors  # noqa: F401  # fixtures
 from tests.windows.relay import serve_pipe
 
 

@@ -1,4 +1,4 @@
-"""The driver contract on Windows. The tasks of `tests/drivers/contract.py` are shell scripts; these are Python."""
+"""The driver contract on Windows. The tasks of `tests/support/driver_contract.py` are shell scripts, these Python."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from orch.model.errors import DriverError
 from orch.platform import processes
 from orch.runtime.executor import Supervisors
 from orch.runtime.run_directory import read_state
-from tests.drivers.contract import Running, Start
+from tests.support.driver_contract import Running, Start
 from tests.support.wait import TIMEOUT, wait_until
 
 PRELUDE = "import os, signal, subprocess, sys, time; sys.stdout.reconfigure(newline='', line_buffering=True)\n"
@@ -216,7 +216,7 @@ import pickle, sys, win32api, win32job
 from pathlib import Path
 from orch.drivers.process import RawExecDriver
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import Running
+from tests.support.driver_contract import Running
 job = win32job.CreateJobObject(None, "")  # as Ray has for its workers
 limits = win32job.QueryInformationJobObject(job, win32job.JobObjectExtendedLimitInformation)
 limits["BasicLimitInformation"]["LimitFlags"] = 0x2000 | 0x800  # kill on close, allow breakaway

@@ -1,0 +1,86 @@
+"""Only the cluster that a store names writes and deletes there."""
+
+from random import Random
+
+import pytest
+
+from orch.actors.clock import Sources
+from orch.cli.main import main
+from orch.model.errors import Conflict, Unavailable
+from orch.model.levels import Release
+from orch.rundata.core import marker
+from tests.support.bucket import bucket  # noqa: F401
+from tests.support.store_world import DAY, MIB, noise, send, world_of
+
+FILES = {"weights": noise(MIB)}
+OTHER = {"weights": noise(MIB, 1)}
+OLD_MARKER = b"Run data of an orch cluster.\n"
+
+
+@pytest.fixture
+def options(bucket):  # noqa: F811
+    return {"run_data.url": "s3://ml/prod", "run_data.endpoint": bucket.options["archive.endpoint"]}
+
+
+def operator(world, words, *arguments):
+    assert main(["operator", *words.split(), "-address", world.cluster.address, *map(str, arguments)]) == 0
+
+
+@pytest.mark.parametrize(("kind", "is_old"), [("backup", False), ("snapshot", False), ("backup", True)])
+def test_a_restored_cluster_only_reads_until_it_takes_over(bucket, options, tmp_path, capsys, kind, is_old):  # noqa: F811
+    with world_of(tmp_path / "a", options=options) as original, world_of(tmp_path / "b", options=options) as drill:
+        original.register()
+        original.store(FILES)
+        operator(original, f"{kind} save", tmp_path / "saved")
+        if is_old:
+            bucket.objects["prod/orch-run-data"] = OLD_MARKER
+        before = dict(bucket.objects)
+        operator(drill, f"{kind} restore", tmp_path / "saved")
+        assert marker.TAKE_OVER in capsys.readouterr().err
+        assert drill.generations() == [FILES]
+        with drill.user("new") as remote, pytest.raises(Conflict, match="belongs to"):
+            send(remote, OTHER)
+        drill.purge()
+        drill.rounds(2 * DAY)
+        assert "belongs to" in drill.client.get("/v1/run-data/health").data["Servers"][0]["Error"]
+        assert bucket.objects == before
+        operator(drill, "run-data take-over")
+        drill.rounds()
+        assert list(bucket.objects) == ["prod/orch-run-data"]
+        assert drill.store(OTHER) == MIB
+        with pytest.raises(Unavailable, match="belongs to"):
+            original.store(OTHER, 2)
+
+
+def test_a_mistyped_prefix_gets_no_object(bucket, options, tmp_path):  # noqa: F811
+    with world_of(tmp_path, options=options) as world:
+        world.register()
+        world.store(FILES)
+        world.stop(1)
+        world.start(1, options={**options, "run_data.url": "s3://ml/prdo"})
+        world.elect(1)
+        with pytest.raises(Unavailable, match=r"correct run_data\.url"):
+            world.store(OTHER, 2)
+        assert all(name.startswith("prod/") for name in bucket.objects)
+
+
+@pytest.mark.parametrize("occasion", ["upload", "round", "finalize"])
+def test_a_cluster_at_level_4_adds_its_name_to_the_marker(bucket, options, tmp_path, monkeypatch, occasion):  # noqa: F811
+    monkeypatch.setattr("orch.agent.server.Sources", lambda: Sources(release=Release(oldest=4, newest=4)))
+    bucket.objects["prod/orch-run-data"] = OLD_MARKER
+    with world_of(tmp_path, options=options) as world:
+        if occasion == "upload":
+            world.store(FILES)
+        elif occasion == "round":
+            world.rounds()
+        else:
+            operator(world, "upgrade finalize")
+        assert marker.owner_in(bucket.objects["prod/orch-run-data"]) == world.parts.cluster_id
+
+
+def test_a_damaged_marker_still_counts_as_a_marker_and_gives_a_printable_owner():
+    rng = Random(0)
+    for _ in range(2000):
+        content = bytearray(marker.encode("0123456789abcdef"))
+        content[rng.randrange(len(content))] = rng.randrange(256)
+        assert marker.owner_in(bytes(content)).isprintable()

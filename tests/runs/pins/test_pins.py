@@ -1,0 +1,180 @@
+"""What the submitter reads from a project's files, and what the submitter concludes from the nodes' Pythons."""
+
+import contextlib
+import random
+import sys
+
+import pytest
+from packaging.specifiers import SpecifierSet
+
+from orch.model.errors import BadRequest
+from orch.runs.pins import conda, python
+from orch.runs.pins.packages import packages_of
+from orch.runs.pins.python import Offer, PythonPin
+from orch.runs.pins.run_environment import RunEnvironment
+from orch.runs.task import installer
+from orch.runs.task.installer import concurrency
+from orch.runs.task.versions import allows
+from tests.support.projects import write
+
+CONDA = """
+name: paper
+channels: [pytorch, defaults]
+dependencies:
+  - python=3.10
+  - pytorch::pytorch=1.11.0=py3.10_cuda11.3
+  - cudatoolkit=11.3
+  - numpy>=1.19, <2
+  - scipy
+  - pip:
+    - scipy==1.9.1
+    - -r more.txt
+    - -e .
+"""
+POETRY = """
+[tool.poetry]
+name = "app"
+[tool.poetry.dependencies]
+python = "^3.10"
+six = "~1.15"
+uvicorn = {version = "^0.2.3", extras = ["standard"], python = "<3.13"}
+plots = {version = "*", optional = true}
+tool = {git = "https://example.com/tool.git", branch = "main"}
+[tool.poetry.extras]
+viz = ["plots"]
+[tool.poetry.group.dev.dependencies]
+pytest = "7.1.0"
+[tool.poetry.group.docs]
+optional = true
+dependencies = {mkdocs = "*"}
+"""
+POETRY_LOCK = """
+[[package]]
+name = "Six"
+version = "1.15.0"
+[[package]]
+name = "tool"
+version = "1"
+source = {type = "git", url = "https://example.com/tool.git", resolved_reference = "abc"}
+[[package]]
+name = "numpy"
+version = "1.26.4"
+markers = "python_version < '3.12'"
+[[package]]
+name = "numpy"
+version = "2.1.0"
+markers = {main = "python_version >= '3.12'"}
+"""
+SCRIPT = '# /// script\n# requires-python = ">=3.12"\n# dependencies = [\n#   "rich",\n# ]\n# ///\nprint(1)\n'
+
+
+def test_specifiers_mean_what_they_mean_to_packaging():
+    chance = random.Random(1)
+    for _ in range(2000):
+        sign = chance.choice(["==", "!=", "~=", "<", "<=", ">", ">="])
+        bound = ".".join(["3", *(str(chance.randrange(3)) for _ in range(chance.randint(1, 2)))])
+        specifier = sign + bound + ".*" * (sign in ("==", "!=") and chance.random() < 0.5)
+        version = f"3.{chance.randrange(3)}.{chance.randrange(3)}"
+        assert allows(specifier, version) == (version in SpecifierSet(specifier)), (specifier, version)
+
+
+def test_a_conda_environment_becomes_requirements_and_names_the_rest(tmp_path):
+    write(tmp_path, {"envs/environment.yml": CONDA})
+    assert conda.read(tmp_path / "envs/environment.yml", tmp_path) == (
+        "==3.10.*",
+        ["torch==1.11.0.*", "numpy>=1.19,<2", "scipy==1.9.1", "-r ./envs/more.txt", "-e ./envs/."],
+        ["cudatoolkit=11.3"],
+        ["pytorch::pytorch=1.11.0=py3.10_cuda11.3"],
+    )
+
+
+def test_a_project_with_only_setup_py_is_installed_as_editable(tmp_path):
+    write(tmp_path, {"setup.py": "", "pyproject.toml": "[tool.black]\n", "Pipfile.lock": ""})
+    packages = packages_of(tmp_path, {"project": ".[train]"}, None, {})
+    assert packages.pip == ["-e ./.[train]"]
+    assert packages.warnings == ["the project is installed without the pins in Pipfile.lock"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"project": ".", "extras": ["vis"]}, 'no extra "vis".*Its extras: viz'),
+        ({"project": ".", "groups": ["test"]}, "Its groups: dev, docs"),
+        ({"extras": ["viz"]}, "add -project"),
+        ({"requirements": "poetry.lock"}, "use -project"),
+        ({"python": 3.10}, "a version as text"),
+    ],
+)
+def test_a_wrong_selection_is_rejected(tmp_path, settings, message):
+    write(tmp_path, {"pyproject.toml": POETRY, "poetry.lock": POETRY_LOCK})
+    with pytest.raises(BadRequest, match=message):
+        RunEnvironment(tmp_path, settings, {"command": ["true"]}, uploads_directory=True)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_files_from_windows_are_read(tmp_path, encoding):
+    for name, text in {"s.py": SCRIPT, ".python-version": "# ours\n3.12\n", "environment.yml": CONDA}.items():
+        (tmp_path / name).write_text(text, encoding, newline="\r\n")
+    packages = packages_of(tmp_path, {}, tmp_path / "s.py", {})
+    assert (packages.pins["inline"], packages.python.specifier) == (["rich"], ">=3.12")
+    assert python.version_file(tmp_path).specifier == "==3.12.*"
+    assert conda.read(tmp_path / "environment.yml", tmp_path).python == "==3.10.*"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cases", [60, pytest.param(300, marks=pytest.mark.extended)])
+def test_damaged_files_are_read_or_rejected(tmp_path, cases):
+    chance = random.Random(2)
+    samples = {"pyproject.toml": POETRY, "poetry.lock": POETRY_LOCK, "environment.yml": CONDA, "s.py": SCRIPT}
+    samples[".python-version"] = "3.12.1\n"
+    for _ in range(cases):
+        name = chance.choice(list(samples))
+        start = chance.randrange(len(samples[name]))
+        inserted = chance.choice(["", "[]", "1", "{}", '"', "\n", "true", "^", ": ", "\0"])
+        write(
+            tmp_path, {**samples, name: samples[name][:start] + inserted + samples[name][start + chance.randrange(9) :]}
+        )
+        settings = {"project": "."} if name.startswith("p") else {"requirements": "environment.yml"}
+        write(tmp_path, {"more.txt": ""})
+        with contextlib.suppress(BadRequest):
+            RunEnvironment(tmp_path, settings, {"script": ["--", "s.py"]}, uploads_directory=True)
+
+
+OLD = Offer("3.11.7", ["3.11.7"], downloads=False)
+BOTH = Offer("3.11.7", ["3.11.7", "3.12.1"], downloads=False)
+PIN = PythonPin("==3.12.4", ".python-version")
+
+
+def test_a_pin_that_no_node_meets_is_named_and_the_nearest_version_is_used():
+    request = python.preferring([PIN], None, may_switch=True)
+    placement = python.place(request, [BOTH], may_download=True)
+    assert placement.request["specifiers"] == ["==3.12.*", ""]
+    assert ".python-version asks for Python 3.12.4, but the run uses Python 3.12.1" in placement.warning
+    assert "uses Python 3.11.7" in python.place(request, [OLD], may_download=True).warning
+    assert "downloads it" in python.place(request, [OLD._replace(downloads=True)], may_download=True).warning
+
+
+def test_a_required_version_selects_nodes_or_is_rejected():
+    request = python.preferring([], PythonPin(">=3.12", "requires-python"), may_switch=True)
+    assert python.place(request, [BOTH], may_download=True).constraint is None
+    assert python.place(request, [OLD, BOTH], may_download=True).constraint["RTarget"] == "3.12.1"
+    with pytest.raises(BadRequest, match=r"needs Python >=3\.12, but the nodes have only 3\.11\.7"):
+        python.place(request, [OLD._replace(downloads=True)], may_download=False)
+
+
+def test_installers_fit_in_the_memory_of_a_run_on_a_large_host(monkeypatch):
+    monkeypatch.setattr("os.cpu_count", lambda: 208)
+    monkeypatch.setenv("NOMAD_MEMORY_LIMIT", "1024")
+    assert concurrency() == {"UV_CONCURRENT_INSTALLS": "4", "UV_CONCURRENT_BUILDS": "1"}
+
+
+def test_a_long_installation_reports_its_progress(tmp_path, monkeypatch):
+    """The installer exits once it has been reported on."""
+    target = tmp_path / "cache/environment"
+    write(target, {"lib/a.py": "", "lib/b.py": "", "lib/__pycache__/a.pyc": ""})
+    log = tmp_path / "log"
+    program = f"import time\nwhile 'still' not in open({str(log)!r}).read(): time.sleep(0.01)"
+    monkeypatch.setattr(installer, "PROGRESS_SECONDS", 0.01)
+    with log.open("w") as file, contextlib.redirect_stderr(file):
+        installer.install("torch", [sys.executable, "-c", program], target)
+    assert log.read_text().splitlines()[1].endswith(" s: compiled 1 of 2 Python files")

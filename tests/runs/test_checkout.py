@@ -1,0 +1,209 @@
+"""A download changes only what the run wrote, and nothing outside its directory."""
+
+import io
+import os
+import random
+from contextlib import suppress
+
+import pytest
+
+from orch.model.errors import DataLost, OrchError
+from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
+from orch.rundata.core.manifest import Entry, Kind
+from orch.rundata.packing import Packer
+from orch.rundata.transfer import Sender
+from orch.runs.checkout import Checkout, why_unwritable
+from tests.support.projects import Chunks, write
+
+
+def entries_of(store, files, uploads=None):
+    """Bytes are the content of a file, and a string is the target of a link."""
+    with Sender(store) as sender:
+        packer = Packer(sender)
+        for name, content in files.items():
+            before = digest_of(uploads[name]) if name in (uploads or {}) else b""
+            if isinstance(content, str):
+                packer.add(Entry(name.encode(), Kind.SYMLINK, target=content.encode()))
+            else:
+                entry = Entry(name.encode(), size=len(content), uploaded_digest=before)
+                packer.add_file(entry, io.BytesIO(content).read)
+        entries = packer.entries()
+        sender.flush()
+    return {entry.path.decode(): entry for entry in entries}
+
+
+def download(root, files, uploads=None, removed=None):
+    store = Chunks()
+    checkout = Checkout(root, "job")
+    checkout.apply(store, entries_of(store, files, uploads), entries_of(store, removed or {}))
+    return "\n".join(checkout.notes())
+
+
+def texts(root):
+    return {path.relative_to(root).as_posix(): path.read_text() for path in root.rglob("[!.]*") if path.is_file()}
+
+
+def test_only_files_that_the_run_saw_are_replaced_without_a_copy(tmp_path):
+    write(tmp_path, {"seen": "old", "edited": "mine", "unseen": "mine", "equal": "new", "gone": "old", "stays": "mine"})
+    written = dict.fromkeys(["seen", "edited", "unseen", "equal"], b"new")
+    notes = download(tmp_path, written, {"seen": b"old", "edited": b"old"}, {"gone": b"old", "stays": b"old"})
+    mine = dict.fromkeys([".orch-kept/job-1/edited", ".orch-kept/job-1/unseen", "stays"], "mine")
+    assert texts(tmp_path) == {**dict.fromkeys(written, "new"), **mine, ".orch-kept/job-1/gone": "old"}
+    assert "job-1: edited, unseen" in notes
+    assert "not deleted: stays" in notes
+    assert download(tmp_path, written) == ""
+
+
+def test_a_directory_that_became_a_file_is_kept_with_its_deleted_and_its_local_files(tmp_path):
+    write(tmp_path, {"out/uploaded": "old", "out/local": "mine"})
+    download(tmp_path, {"out": b"new"}, removed={"out/uploaded": b"old"})
+    kept = {".orch-kept/job-1/out/uploaded": "old", ".orch-kept/job-1/out.2/local": "mine"}
+    assert texts(tmp_path) == {"out": "new", **kept}
+
+
+def test_unchanged_uploads_are_written_only_where_nothing_is(tmp_path):
+    local = {"equal": "old", "edited": "new", "now-a-file": "mine"}
+    write(tmp_path, local)
+    store = Chunks()
+    unchanged = entries_of(store, dict.fromkeys(["equal", "edited", "now-a-file/a", "new/absent"], b"old"))
+    checkout = Checkout(tmp_path, "job")
+    assert checkout.apply(store, {}, {}, unchanged) == ["new/absent"]
+    assert texts(tmp_path) == {**local, "new/absent": "old"}
+    assert checkout.notes() == ["Unchanged by the run, but different here and so not replaced: edited"]
+
+
+def test_a_link_may_be_hundreds_of_directories_deep(tmp_path):
+    assert download(tmp_path, {"d/" * 600 + "link": "file"}) == ""
+    assert (tmp_path / ("d/" * 600 + "link")).readlink().name == "file"
+
+
+@pytest.mark.parametrize("lost", [["out/model"], ["out/a", "out/b"]])
+def test_intact_files_are_saved_and_lost_files_are_named(tmp_path, lost):
+    write(tmp_path, {"earlier": "old"})
+    files = {"out/model": b"w" * CHUNK_BYTES + b"end", "out/a": b"1", "out/b": b"2"}
+    store = Chunks()
+    entries = entries_of(store, files)
+
+    def get(digest):
+        if entries[lost[0]].chunks.startswith(digest):
+            raise DataLost("gone")
+        return store.contents[digest]
+
+    store.get = get
+    with pytest.raises(DataLost, match=f"but not {', '.join(lost)}: gone"):
+        Checkout(tmp_path, "job").apply(store, entries, entries_of(store, {"earlier": b"old"}))
+    assert texts(tmp_path) == {"earlier": "old", **{name: files[name].decode() for name in files.keys() - lost}}
+
+
+def test_a_file_that_is_edited_during_the_download_is_kept(tmp_path):
+    write(tmp_path, {"a": "old"})
+    store = Chunks()
+    store.prepare = lambda _: write(tmp_path, {"a": "edited"})
+    Checkout(tmp_path, "job").apply(store, entries_of(store, {"a": b"new"}, {"a": b"old"}), {})
+    assert texts(tmp_path) == {"a": "new", ".orch-kept/job-1/a": "edited"}
+
+
+def test_hard_links_of_a_replaced_file_keep_their_content(tmp_path):
+    write(tmp_path, {"best": "old"})
+    for name in ("last", "backup"):
+        os.link(tmp_path / "best", tmp_path / name)
+    download(tmp_path, {"best": b"1", "last": b"2"}, {"best": b"old", "last": b"old"})
+    assert texts(tmp_path) == {"best": "1", "last": "2", "backup": "old"}
+
+
+def test_a_link_of_an_earlier_download_is_not_followed(tmp_path):
+    write(tmp_path, {"src/a": "source", "src/b": "source"})
+    download(tmp_path, {"out/code": "../src"})
+    download(tmp_path, {"out/code/a": b"output"}, removed={"out/code/b": b"source"})
+    assert texts(tmp_path / "src") == {"a": "source", "b": "source"}
+    assert texts(tmp_path / "out") == {"code/a": "output"}
+
+
+def test_a_local_link_to_another_disk_is_rejected_before_any_change(tmp_path):
+    write(tmp_path, {"disk/latest": "there", "project/a": "here"})
+    (tmp_path / "project/out").symlink_to(tmp_path / "disk")
+    with pytest.raises(OrchError, match="is a link that leaves"):
+        download(tmp_path / "project", {"a": b"new", "out/latest": b"new"})
+    assert texts(tmp_path) == {"disk/latest": "there", "project/a": "here"}
+
+
+def test_git_and_links_that_leave_are_skipped_and_named_with_escapes(tmp_path):
+    files = {".git/hooks/x": b"x", "out/self": ".", "out/up": "self/self/../..", "out/\x1b[2J": "/x", "g": ".git"}
+    notes = download(tmp_path, files)
+    assert sorted(path.name for path in tmp_path.rglob("*")) == ["out", "self"]
+    assert "(paths of git or orch): .git/hooks/x" in notes
+    assert r"'out/\x1b[2J' links to /x" in notes
+
+
+@pytest.mark.parametrize(
+    "name", ["a/.GIT/x", "git~1/x", ".git./x", ".g\u200cit", "a\\..\\b", "C:x", "a/nul.txt", "a /b"]
+)
+def test_names_with_another_meaning_on_windows_or_macos_are_not_written(name):
+    assert why_unwritable(name, is_windows=True)
+    assert not why_unwritable("out/.gitignore/console.txt", is_windows=True)
+
+
+def test_no_sequence_of_downloads_reaches_outside(tmp_path):
+    generator = random.Random(0)
+
+    def path(*steps):
+        return "/".join(generator.choices(["a", "b", "disk", *steps], k=generator.randint(1, 3)))
+
+    for case in range(100):
+        base = tmp_path / str(case)
+        root = base / "project"
+        write(base, {"a/a": "mine", "project/.git/a": "mine"})
+        (root / "disk").symlink_to(base / "a")
+        for _ in range(3):
+            files = {path(".git"): generator.choice([b"run", path("..", ".", ".git")]) for _ in range(4)}
+            with suppress(OrchError):
+                download(root, files, removed={path(".git"): b"mine"})
+        assert sorted(child.name for child in base.iterdir()) == ["a", "project"]
+        assert texts(base / "a") == texts(root / ".git") == {"a": "mine"}
+
+
+def test_an_interrupted_download_changes_nothing_and_continues_within_a_file(tmp_path):
+    write(tmp_path, {"model": "old"})
+    content = random.Random(0).randbytes(2 * CHUNK_BYTES + 5)
+    store = Chunks()
+    entries = entries_of(store, {"model": content}, {"model": b"old"})
+    last = digest_of(content[-5:])
+    del store.contents[last]
+    with pytest.raises(KeyError):
+        Checkout(tmp_path, "job").apply(store, entries, {})
+    assert (tmp_path / "model").read_text() == "old"
+    (staged,) = tmp_path.glob(".orch-partial-*/[!.]*")
+    with staged.open("r+b") as file:
+        file.seek(CHUNK_BYTES)
+        file.write(b"damage")
+    store.put(last, content[-5:])
+    store.fetched.clear()
+    Checkout(tmp_path, "job").apply(store, entries, {})
+    assert len(store.fetched) == 2
+    assert [path.read_bytes() for path in tmp_path.iterdir()] == [content]
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "a newer generation", "a local file"])
+def test_an_interrupted_download_of_a_new_directory_has_exactly_the_run_s_files(tmp_path, meanwhile):
+    files = {"out/a": b"1", "out/A": b"2", "out/b": b"3", "out/c": b"4", "out/in/d": b"5", "out/in/e": b"6"}
+    store = Chunks()
+    unreadable = {"last": Entry(b"last", size=1, chunks=b"\xff" * 32)}
+    with pytest.raises(KeyError):
+        Checkout(tmp_path, "job").apply(store, entries_of(store, files) | unreadable, {})
+    assert not (tmp_path / "out").exists()
+    (staged,) = tmp_path.glob(".orch-partial-*/*/b")
+    staged.write_text("damage")
+    local = {"out/mine": "mine"} if meanwhile == "a local file" else {}
+    if meanwhile == "a newer generation":
+        del files["out/c"]
+    store.prepare = lambda _: write(tmp_path, local)
+    Checkout(tmp_path, "job").apply(store, entries_of(store, files), {})
+    assert texts(tmp_path) == {name: content.decode() for name, content in files.items()} | local
+
+
+def test_a_long_download_shows_its_progress(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr("orch.runs.transfers.QUIET_SECONDS", 0)
+    download(tmp_path, {"model": bytes(CHUNK_BYTES + (1 << 20))})
+    text = capsys.readouterr().err
+    assert "Downloading: 0.0 of 9.0 MiB (0%)" in text
+    assert text.endswith("Downloading: 9.0 of 9.0 MiB (100%)\n")

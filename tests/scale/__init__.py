@@ -1,1 +1,0 @@
-"""Work that must not grow with the fleet, and the behaviour of large fleets."""

@@ -1,0 +1,260 @@
+"""What the log decides about named data."""
+
+import pytest
+
+from orch.model.alloc import TaskState
+from orch.model.command import (
+    AllocClientUpdate,
+    ApplyPlanResults,
+    ClusterMetadata,
+    EvalUpdate,
+    JobDeregister,
+    JobRegister,
+    NamespaceDelete,
+    NamespaceUpsert,
+)
+from orch.model.data_refs import DataRef, sources_of
+from orch.model.errors import BadRequest, Conflict, NotFound
+from orch.model.level_gate import check_level
+from orch.model.levels import FORMAT_VERSION, this_release
+from orch.model.named_data import (
+    NAMES_FROM_LEVEL,
+    DataShareUpdate,
+    DataTagUpdate,
+    DataVersionCreate,
+    DataVersionsDelete,
+    candidate_name,
+)
+from orch.model.security import Namespace
+from orch.model.stored import INPUT_NAME, Content, DataCommit, DataRecord
+from orch.spec.prepare import prepare
+from orch.spec.settings import ANY_CLUSTER
+from orch.state import archive, named_data, stored
+from orch.state.input_pins import pin_inputs
+from orch.state.outcome import job_outcome
+from orch.state.store import StateStore
+from tests.support.history import batch
+from tests.support.state_commands import make_alloc, make_eval, make_job
+
+
+def job_of(name, *, inputs=(), publish=(), after=(), **fields):
+    options = {"Inputs": [f"{ref}:local/{at}" for at, ref in enumerate(inputs)]}
+    options["Publish"] = [f"{one}:local/out/{one}" for one in publish]
+    groups = [{"Name": "api", "Count": 1, "Tasks": [{"Name": "main", "Driver": "exec", "Orch": options}]}]
+    return make_job(name, kind="batch", TaskGroups=groups, Orch={"After": list(after)} if after else None, **fields)
+
+
+class Log:
+    def __init__(self):
+        self.store = StateStore()
+        self.apply(ClusterMetadata(cluster_id="c", level=FORMAT_VERSION))
+
+    @property
+    def state(self):
+        return self.store.snapshot()
+
+    def apply(self, command):
+        try:
+            self.store.apply(self.store.index + 1, command)
+        finally:
+            self.store.validate()
+
+    def commit(self, job_id, name):
+        space = stored.space_of(self.state, "default")
+        files = {"kind": "input", "content": Content(size=1, inline=b"m"), "file_bytes": 7}
+        record = DataRecord(name=name, namespace="default", job_id=job_id, space=space, **files)
+        self.apply(DataCommit(records=(record,), checked_index=self.store.index))
+
+    def put(self, name):
+        self.commit("upload 1", INPUT_NAME)
+        self.apply(DataVersionCreate(namespace="default", name=name, upload="upload 1"))
+
+    def delete(self, name, *numbers):
+        self.apply(DataVersionsDelete(namespace="default", name=name, numbers=numbers))
+
+    def register(self, name, **settings):
+        self.apply(JobRegister(job=job_of(name, **settings), eval=make_eval(f"{name}-{self.store.index}", name)))
+
+    def start(self, name):
+        job = self.state.job("default", name)
+        alloc = make_alloc(f"{name}-{job.version}", name, job_version=job.version, job_create_index=job.create_index)
+        self.apply(ApplyPlanResults(allocs_updated=(alloc,)))
+        self.finish_evals(name)
+        return alloc.id
+
+    def finish_evals(self, name):
+        done = (make_eval(one.id, name, status="complete") for one in self.state.evals_by_job("default", name))
+        self.apply(EvalUpdate(evals=tuple(done)))
+
+    def run(self, name, *published):
+        alloc_id = self.start(name)
+        for one in published:
+            self.commit(name, candidate_name(one, alloc_id, 1))
+        states = {"main": TaskState(state="dead")}
+        self.apply(AllocClientUpdate(alloc=(make_alloc(alloc_id, name, client_status="complete", task_states=states),)))
+
+    def inputs(self, name):
+        return list(map(str, sources_of(self.state.job("default", name))))
+
+    def outcome(self, name):
+        return job_outcome(self.state, self.state.job("default", name))
+
+    def numbers(self, name):
+        return named_data.names(self.state)["default", name].numbers
+
+
+@pytest.fixture
+def log():
+    return Log()
+
+
+def test_the_entry_that_completes_a_job_publishes_pins_and_releases(log):
+    log.register("train", publish=["model"])
+    log.register("other")
+    log.register("evaluate", inputs=["model"], after=["train"])
+    log.register("report", inputs=["model"], after=["evaluate", "other"])
+    log.put("model")
+    assert log.inputs("evaluate") == ["model"]
+    log.run("train", "model")
+    assert named_data.find_version(log.state, "default", DataRef("model")).create_index == log.store.index
+    assert log.state.job_hold("default", "evaluate") is None
+    log.put("model")
+    log.apply(JobDeregister(namespace="default", job_id="train", purge=True))
+    assert log.inputs("evaluate") == log.inputs("report") == ["model@2"]
+    with pytest.raises(Conflict, match="model@2 is in use by evaluate, report"):
+        log.delete("model", 1, 2)
+    assert log.numbers("model") == (1, 2, 3)
+    assert archive.digest(archive.load(archive.dump(log.store)())) == archive.digest(log.store)
+
+
+def test_a_run_publishes_once_and_a_late_dependant_gets_that_version(log):
+    log.register("train", publish=["model"])
+    log.run("train", "model")
+    log.put("model")
+    log.apply(EvalUpdate(evals=(make_eval("again", "train"),)))
+    log.finish_evals("train")
+    log.apply(JobDeregister(namespace="default", job_id="train"))
+    log.register("evaluate", inputs=["model"], after=["train"])
+    assert (log.numbers("model"), log.inputs("evaluate")) == ((1, 2), ["model@1"])
+
+
+def test_a_job_whose_files_are_missing_fails_and_publishes_none_of_its_names(log):
+    log.register("train", publish=["model", "tokenizer"])
+    log.register("evaluate", inputs=["model"], after=["train"])
+    log.run("train", "model")
+    assert log.outcome("train").message.endswith('no complete files for "tokenizer"')
+    assert log.outcome("evaluate").status == "failed"
+    assert not named_data.versions(log.state)
+
+
+def test_a_dependant_fails_if_its_dependency_no_longer_publishes_the_name(log):
+    log.register("train", publish=["model"])
+    log.register("evaluate", inputs=["model"], after=["train"])
+    log.register("train")
+    log.run("train")
+    assert 'input model: namespace "default" has no data named "model"' in log.outcome("evaluate").message
+
+
+def test_two_dependencies_that_publish_one_name_are_ambiguous(log):
+    log.register("a", publish=["model"])
+    log.register("b", publish=["model"])
+    with pytest.raises(BadRequest, match="the dependencies a, b all publish this name"):
+        log.register("evaluate", inputs=["model"], after=["a", "b"])
+
+
+def test_a_deletion_between_the_check_and_the_entry_rejects_the_submission(log):
+    log.put("corpus")
+    log.put("corpus")
+    checked = pin_inputs(log.state, job_of("train", inputs=["corpus"])).job
+    log.delete("corpus", 2)
+    with pytest.raises(BadRequest, match="corpus@2 was deleted: the newest version is corpus@1"):
+        log.apply(JobRegister(job=checked, eval=make_eval("e", "train")))
+    assert log.state.job("default", "train") is None
+
+
+def test_numbers_are_not_used_again_and_tags_end_with_their_version(log):
+    log.put("model")
+    log.apply(DataTagUpdate(namespace="default", name="model", tag="best", number=1))
+    log.delete("model", 1)
+    assert not stored.records(log.state)
+    log.put("model")
+    assert log.numbers("model") == (2,)
+    with pytest.raises(NotFound, match='has no tag "best"'):
+        named_data.find_version(log.state, "default", DataRef.parse("model@best"))
+
+
+def test_each_child_of_a_template_pins_the_name_again(log):
+    log.put("corpus")
+    log.register("nightly", inputs=["corpus"], ParameterizedJob={})
+    with pytest.raises(Conflict, match="in use by nightly"):
+        log.delete("corpus", 1)
+    log.put("corpus")
+    log.register("nightly/dispatch-1", inputs=["corpus"], ParentID="nightly", Dispatched=True)
+    assert (log.inputs("nightly"), log.inputs("nightly/dispatch-1")) == (["corpus"], ["corpus@2"])
+
+
+def test_a_template_uses_the_version_that_its_dependency_has_published(log):
+    log.register("train", publish=["model"])
+    log.run("train", "model")
+    log.register("nightly", inputs=["model"], after=["train"], ParameterizedJob={})
+    log.put("model")
+    with pytest.raises(Conflict, match="model@1 is in use by nightly"):
+        log.delete("model", 1)
+    log.delete("model", 2)
+
+
+def test_another_team_prevents_a_deletion_only_while_the_name_is_shared(log):
+    log.put("corpus")
+    log.apply(NamespaceUpsert(namespaces=(Namespace(name="team"),)))
+    log.apply(DataShareUpdate(namespace="default", name="corpus", reader="team", is_shared=True))
+    log.apply(JobRegister(job=job_of("endless", inputs=["default/corpus"], Namespace="team")))
+    with pytest.raises(Conflict, match="`orch data share -revoke corpus team`"):
+        log.delete("corpus", 1)
+    log.apply(DataShareUpdate(namespace="default", name="corpus", reader="team"))
+    log.delete("corpus", 1)
+    assert log.numbers("corpus") == ()
+
+
+def test_a_namesake_of_a_reader_inherits_nothing_and_a_readers_jobs_are_not_named(log):
+    team = NamespaceUpsert(namespaces=(Namespace(name="team"),))
+    log.put("corpus")
+    log.apply(team)
+    log.apply(DataShareUpdate(namespace="default", name="corpus", reader="team", is_shared=True))
+    log.apply(JobRegister(job=job_of("secret", inputs=["default/corpus"], Namespace="team")))
+    with pytest.raises(Conflict, match="in use by a job of namespace team:"):
+        log.delete("corpus", 1)
+    log.apply(JobDeregister(namespace="team", job_id="secret", purge=True))
+    log.apply(NamespaceDelete(namespaces=("team",), purges=True))
+    log.apply(team)
+    with pytest.raises(NotFound, match=r"shares no data named .*`orch data list`"):
+        named_data.find_version(log.state, "team", DataRef.parse("default/corpus"))
+
+
+@pytest.mark.parametrize(
+    ("options", "fields", "message"),
+    [
+        ({"Inputs": ["corpus"]}, {}, "an input is NAME:DIR"),
+        ({"Inputs": ["corpus@0:local/a"]}, {}, "does not name a version"),
+        ({"Inputs": ["job:train:local/a"]}, {}, "job:JOB:OUTPUT:DIR"),
+        ({"Inputs": ["corpus:/data"]}, {}, "is not a path below local/"),
+        ({"Inputs": ["a:local/a", "b:local/a/b"]}, {}, "overlaps"),
+        ({"Inputs": ["a:local/out/a"], "Publish": ["b:local/out"]}, {}, "overlaps"),
+        ({"Inputs": ["a:local/a"]}, {"Orch": {"Regions": ["east"]}}, "stored in one region"),
+        ({"Publish": ["model@3:local/out"]}, {}, "publishes the next version"),
+        ({"Publish": ["model:local/a", "model:local/b"]}, {}, 'publishes "model" twice'),
+        ({"Publish": ["model:local/a"]}, {"Type": "service"}, "publish needs a batch job"),
+    ],
+)
+def test_a_job_with_wrong_entries_is_rejected(options, fields, message):
+    assert message in prepare(batch("j", "true", task={"Orch": options}, **fields), ANY_CLUSTER).error
+
+
+def test_the_level_before_has_no_names():
+    release = this_release("next")
+    for value in (
+        job_of("j", inputs=["a"]),
+        job_of("j", publish=["a"]),
+        DataTagUpdate(namespace="default", name="a", tag="t"),
+    ):
+        with pytest.raises(BadRequest, match="needs feature level"):
+            check_level(value, release, NAMES_FROM_LEVEL - 1)

@@ -1,0 +1,13 @@
+"""The node attributes that a service mesh needs."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from orch.runtime.consul import records
+from orch.spec.implied import CONSUL_VERSION
+
+
+def attributes(response: Any, cluster: str, has_ca: bool) -> dict[str, str]:
+    """Jobs require Consul 1.8, and the packaged Consul may be older."""
+    return {**records.attributes(response, cluster, has_ca), "consul.version": CONSUL_VERSION}

@@ -1,0 +1,87 @@
+"""Tests lie where their source does, and directories share helpers only through `tests/support`."""
+
+import ast
+import re
+from importlib.util import resolve_name
+
+import pytest
+
+from tests.support.paths import ROOT
+
+TESTS = ROOT / "tests"
+SUITES = {
+    "benchmarks": "the programs in benchmarks/",
+    "campaign": "random faults on whole hosts",
+    "deploy": "the files in deploy/",
+    "guarantees": "the model checker",
+    "manual": "the examples in docs/",
+    "metrics": "each metric, from its event to a scrape",
+    "named_data": "named data on a whole cluster",
+    "procedures": "the operator's procedures in docs/",
+    "rundata/crashes": "random ends of programs that save",
+    "runs/oracle": "generated runs against their local results",
+    "scenarios": "job fields and commands on a whole cluster",
+    "security": "rules that hold across all packages",
+    "serving": "endpoints on a whole cluster",
+    "survival": "failures of hosts and of Ray",
+    "tidy": "the source text",
+    "ui/journeys": "the web UI in a browser",
+    "vectors": "recorded responses",
+    "windows": "Windows Python under wine",
+    "windows/inside": "what Windows Python runs",
+}
+"""The directories whose subject is no single package of orch."""
+IMPORTED_FOR_EFFECT = {
+    "tests.runs.oracle.__main__": "tests.conftest",  # sets the addresses of the metadata services
+    "tests.scenarios.test_flag_coverage": "tests.scenarios.test_",  # these count the rows that other modules declare
+    "tests.scenarios.test_pages": "tests.scenarios.test_",
+}
+
+
+def is_allowed(importer, imported):
+    parts = imported.split(".")
+    if parts[0] != "tests" or imported.startswith(IMPORTED_FOR_EFFECT.get(importer, ())):
+        return True
+    if any(part == "conftest" or part.startswith("test_") for part in parts):
+        return False
+    return parts[:2] in (["tests", "support"], importer.split(".")[:2])
+
+
+def wrong_imports(importer, source):
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import | ast.ImportFrom):
+            prefix = ""
+            if isinstance(node, ast.ImportFrom):
+                prefix = resolve_name("." * node.level + (node.module or ""), importer.rpartition(".")[0]) + "."
+            yield from (prefix + alias.name for alias in node.names if not is_allowed(importer, prefix + alias.name))
+
+
+def test_each_directory_mirrors_a_package_or_is_a_listed_suite():
+    directories = {path.parent.relative_to(TESTS).as_posix() for path in TESTS.rglob("test_*.py")}
+    packages = {path.parent.relative_to(ROOT / "orch").as_posix() for path in ROOT.glob("orch/*/**/__init__.py")}
+    assert directories - packages - {"ui"} == SUITES.keys(), "move these tests to the directory of their source"
+
+
+def test_helpers_come_from_the_own_directory_or_from_support():
+    found = []
+    for path in TESTS.rglob("*.py"):
+        importer, source = ".".join(path.relative_to(ROOT).with_suffix("").parts), path.read_text(encoding="utf-8")
+        if re.search(r"(from|import) (tests\b(?!\.support)|\.)", source):  # parsing all files takes seconds
+            found += [f"{importer} imports {name}" for name in wrong_imports(importer, source)]
+    assert found == [], "move these helpers to tests/support"
+
+
+@pytest.mark.parametrize(
+    ("statement", "is_wrong"),
+    [
+        ("from tests.support.wait import wait_until", False),
+        ("from tests.raft.group import Group", False),
+        ("from tests.raft.test_log import entries", True),
+        ("from tests.raft import conftest", True),
+        ("from . import test_log", True),
+        ("from ..acl.policies import acl", True),
+        ("def late(): import tests.acl.policies", True),
+    ],
+)
+def test_the_check_finds_each_form_of_import(statement, is_wrong):
+    assert any(wrong_imports("tests.raft.test_core", statement)) == is_wrong

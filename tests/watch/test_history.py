@@ -1,0 +1,35 @@
+"""Which history the limits evict."""
+
+import pytest
+
+from orch.model.command_history import HistoryUpdate
+from orch.watch.history import LOW_SPACE
+from tests.support.evictions import MIB, decide, job
+
+
+def test_gigabytes_stay_for_the_retention_and_small_outputs_longer():
+    small, trained, large = rows = [job("a", 1, MIB), job("a", 2, MIB, 8000 * MIB), job("a", 3, 5000 * MIB)]
+    assert decide(rows, days=6) == decide(rows, max_mb=1024, has_bucket=True) == HistoryUpdate()
+    expected = HistoryUpdate(evicted_checkpoints=(trained.key,), evicted_outputs=(large.key,))
+    assert decide(rows, days=8) == decide(rows, max_mb=1024) == expected
+    assert decide([small], days=1000, is_low=True) == HistoryUpdate()
+
+
+def test_a_store_that_is_low_on_space_evicts_gradually_and_says_so():
+    rows = [job("a", number, MIB, 2000 * MIB) for number in (1, 2)]
+    update = decide(rows, is_low=True)
+    assert update.evicted_checkpoints == (rows[0].key,)
+    assert [(key, loss.reason) for key, loss in update.lost] == [(rows[0].key, LOW_SPACE)]
+
+
+def test_the_largest_namespace_gives_way():
+    rows = [job("b", 1, 10_000), *(job("a", number, 400 * MIB) for number in (2, 3, 4))]
+    assert decide(rows, days=8) == HistoryUpdate(evicted_outputs=(rows[1].key,))
+    assert decide(rows, max_jobs=3) == HistoryUpdate(purged=(rows[1].key,))
+
+
+@pytest.mark.parametrize("piece", ["is_archived", "awaits_archive"])
+def test_the_number_of_jobs_deletes_nothing_from_the_archive(piece):
+    rows = [job("a", number, **{piece: True}) for number in (1, 2)]
+    evicted = (rows[0].key,) if piece == "is_archived" else ()
+    assert decide(rows, max_jobs=1, archive_url="/archive") == HistoryUpdate(evicted=evicted)
