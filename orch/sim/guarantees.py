@@ -122,14 +122,15 @@ class Guarantees:
         others = _others_in_slot(alloc, job, state)
         is_proven = alloc.task_group in self.proven.get(job.create_index, ())
         is_rejected = job.create_index in self.rejected and not is_proven
+        group = deployment.task_groups.get(alloc.task_group)
+        is_unpromoted = group is not None and group.desired_canaries > 0 and not group.promoted
         if not self.is_current(alloc):
-            if before is None and not is_rejected and not self.is_concurrent:
+            if before is None and not (is_rejected or is_unpromoted or self.is_concurrent):
                 self._check_no_return(alloc, others)
             return
         if before is not None and self.is_current(before):
             return
-        group = deployment.task_groups.get(alloc.task_group)
-        if before is None and group and group.desired_canaries and not group.promoted and not alloc.is_canary:
+        if before is None and is_unpromoted and not alloc.is_canary:
             raise Violation("guarantee 2", f"{_name(alloc)} is no canary, and its version is not promoted")
         evaluation = state.eval(alloc.eval_id)
         if self.is_concurrent and evaluation and evaluation.create_index < self._status_since.get(deployment.id, 0):
