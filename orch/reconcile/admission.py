@@ -192,6 +192,8 @@ def admission_of(
     if not earlier or (deployment is not None and deployment.has_accepted(group.name)):
         return Admission(job=job, group=group, deployment=deployment, own_versions=own)
     slots = holders(allocs, job)
+    if job.type == SERVICE and deployment is not None and deployment.is_active:
+        slots = slots | _taken_by_promotion(slots, allocs, deployment.task_groups.get(group.name), own)
     if is_rolling(group.update):
         stable = _stable_version(earlier, group.name, slots.values())
     else:
@@ -213,6 +215,23 @@ def admission_of(
         own_versions=own,
         ranks=_ranks(slots.values(), group, max(count, group.count), own) if job.type == SERVICE else {},
     )
+
+
+def _taken_by_promotion(
+    slots: Mapping[Slot, Allocation], allocs: Sequence[Allocation], state: GroupDeployment | None, own: Collection[int]
+) -> dict[Slot, Allocation]:
+    """The promoted canaries that hold their slots, although repair has placed a newer, stable copy beside them."""
+    if state is None or not state.promoted:
+        return {}
+    canary_ids = frozenset(state.placed_canaries)
+    promoted = (alloc for alloc in allocs if alloc.id in canary_ids and health_of(alloc) and not alloc.is_canary)
+    return {
+        (alloc.name, ""): alloc
+        for alloc in promoted
+        if (newest := slots[alloc.name, ""]).job_version not in own
+        and newest.create_index < alloc.modify_index
+        and not alloc.next_allocation
+    }
 
 
 def _ranks(slots: Collection[Allocation], group: TaskGroup, count: int, own: Collection[int]) -> dict[int, int]:

@@ -244,3 +244,13 @@ def test_new_namespace_default_does_not_make_scaling_a_release(sequence: str) ->
     play(world, "scale 1")
     world.ask("job.revert", JobID=JOB, JobVersion=0)
     assert releases(play(world, "wait", "scale 3", "wait")) == "good good good"
+
+
+@pytest.mark.parametrize("repair", ["tick", "stop a[0], tick"])
+def test_promoted_canary_holds_its_slot(repair: str) -> None:
+    check(CANARY, f"submit good, {repair}, promote, pause, finish a[0]", "good-1 good-1", "paused")
+    world = run(
+        Scope(nodes=1, canary=1, cpu=1000, node_cpus=(4000, 2600)), f"submit big, join, {repair}, promote, down 2"
+    )
+    assert [alloc.name for alloc in world.running()] == ["app.a[1]"]
+    check_state(world)
