@@ -22,10 +22,11 @@ import math
 import resource
 import signal
 from collections import defaultdict
+from collections.abc import Iterable
 from functools import partial
 from itertools import product
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from benchmarks.clusters import poll
 from benchmarks.hosts.__main__ import sizes
@@ -39,6 +40,14 @@ from benchmarks.support import add_only, argument_parser, percentile, progress, 
 
 CASES: Final = {"lists": ("lists",), "submissions": ("submissions",), "both": ("lists", "submissions")}
 ALLOCATIONS: Final = 1000
+
+
+class Run(NamedTuple):
+    """`load` is a multiple of the capacity."""
+
+    case: str
+    load: int
+    retries: bool
 
 
 def prepare(system: System) -> str:
@@ -79,27 +88,32 @@ def report_run(outcome: Outcome, capacities: dict[str, float], config: dict[str,
     figure("overload.generator_late", outcome.lateness, "s")
 
 
-def measure(system: System, wanted: argparse.Namespace, config: dict[str, Any]) -> None:
-    """Run the selected cases on one cluster."""
+def planned_runs(wanted: argparse.Namespace) -> list[Run]:
+    """The selected runs, in their order."""
+    runs = (Run(*values) for values in product(wanted.only, wanted.loads, (False, True)))
+    return [run for run in runs if not run.retries or (wanted.retries and run.load > 1)]
+
+
+def measure(system: System, runs: Iterable[Run], wanted: argparse.Namespace) -> None:
+    """Make runs on one cluster."""
     addresses = [(client.url.hostname or "", client.port) for client in system.clients]
     new_flood = partial(Flood, addresses, system.processes, prepare(system))
-    with cpu_shares.limited([process.pid for process in system.processes], wanted.percent / 100):
-        for case, load in product(wanted.only, wanted.loads):
-            for retries in (False, True)[: 1 + (wanted.retries and load > 1)]:
-                run = {**config, "case": case, "load": load, "retries": retries}
-                capacities = {}
-                for kind in CASES[case]:  # again for each run: the state grows, and a machine's speed varies
-                    capacities[kind] = asyncio.run(new_flood().run({kind: 0}, wanted.capacity_seconds)).goodput[kind]
-                    report("overload.capacity", capacities[kind], "1/s", kind=kind, **run)
-                rates = {kind: load * rate / len(capacities) for kind, rate in capacities.items()}
-                term, nodes = term_and_nodes(system)
-                seconds = wanted.seconds if load > 1 else wanted.capacity_seconds
-                meter = Meter({str(process.pid): process for process in system.processes})
-                report_run(asyncio.run(new_flood().run(rates, seconds, retries=retries)), capacities, run)
-                report("overload.busiest", max(usage.cores for usage in meter.read().values()), "cores", **run)
-                later_term, later_nodes = term_and_nodes(system)
-                report("overload.elections", later_term - term, "terms", **run)
-                report("overload.nodes_down", len(later_nodes.items() - nodes.items()), "nodes", **run)
+    for run in runs:
+        config = {"system": "Nomad" if wanted.nomad else "orch", "hosts": wanted.hosts, **run._asdict()}
+        term, nodes = term_and_nodes(system)
+        with cpu_shares.limited([process.pid for process in system.processes], wanted.percent / 100):
+            capacities = {}
+            for kind in CASES[run.case]:  # again for each run: the state grows, and a machine's speed varies
+                capacities[kind] = asyncio.run(new_flood().run({kind: 0}, wanted.capacity_seconds)).goodput[kind]
+                report("overload.capacity", capacities[kind], "1/s", kind=kind, **config)
+            rates = {kind: run.load * rate / len(capacities) for kind, rate in capacities.items()}
+            seconds = wanted.seconds if run.load > 1 else wanted.capacity_seconds
+            meter = Meter({str(process.pid): process for process in system.processes})
+            report_run(asyncio.run(new_flood().run(rates, seconds, retries=run.retries)), capacities, config)
+            report("overload.busiest", max(usage.cores for usage in meter.read().values()), "cores", **config)
+        later_term, later_nodes = term_and_nodes(system)
+        report("overload.elections", later_term - term, "terms", **config)
+        report("overload.nodes_down", len(later_nodes.items() - nodes.items()), "nodes", **config)
 
 
 def draw_goodput(figures: Path, picture: Path) -> None:
@@ -132,8 +146,13 @@ def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cluster stops with the benchmark
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     gc.set_threshold(100_000)  # the generator must not pause
-    with nomad_servers(wanted.nomad, wanted.hosts) if wanted.nomad else orch_servers(wanted.hosts) as system:
-        measure(system, wanted, {"system": "Nomad" if wanted.nomad else "orch", "hosts": wanted.hosts})
+    if not wanted.nomad:
+        with orch_servers(wanted.hosts) as system:
+            measure(system, planned_runs(wanted), wanted)
+        return
+    for run in planned_runs(wanted):  # the backlog of a run would lower the next run's capacity
+        with nomad_servers(wanted.nomad, wanted.hosts) as system:
+            measure(system, [run], wanted)
 
 
 if __name__ == "__main__":

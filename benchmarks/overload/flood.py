@@ -28,7 +28,8 @@ LOCK: Final = f"/v1/var/lock?namespace={OTHER_TEAM}"
 BYSTANDER_PAUSE: Final = 0.5
 NORMAL_SECONDS: Final = 1.0
 """A server is back to normal when a write takes less."""
-RECOVERY_SECONDS: Final = 60.0
+RECOVERY_SECONDS: Final = 20.0
+"""A recovery of this length or more has not ended."""
 CLOSED_LOOP: Final = {"lists": 6, "submissions": 48}
 """The concurrent requests with which each kind's capacity is measured."""
 
