@@ -139,8 +139,9 @@ class Seats:
         elapsed = now - self._ticked
         self._ticked = now
         rejected = []
-        for caller in [caller for caller in self._callers.values() if caller.waiting]:
-            caller.delay += elapsed * self._counted_part(caller)
+        own_seats = self._seats_of_patient_clients()
+        for owner, caller in [pair for pair in self._callers.items() if pair[1].waiting]:
+            caller.delay += elapsed * self._counted_part(caller, own_seats.get(owner.member, caller.running))
             for ticket in list(takewhile(partial(self._is_overdue, caller=caller), caller.waiting)):
                 if caller.has_given_up or now >= ticket.awaited_until:
                     self._unqueue(ticket, caller)
@@ -160,13 +161,21 @@ class Seats:
     def _is_overdue(self, ticket: Ticket, caller: _Caller) -> bool:
         return caller.delay - ticket.delay_before >= self.limits.deadline
 
-    def _counted_part(self, caller: _Caller) -> float:
+    def _seats_of_patient_clients(self) -> dict[str, int]:
+        """By `Owner.member`: one client can be a caller in several namespaces."""
+        waiting: Counter[str] = Counter()
+        for owner, caller in self._callers.items():
+            waiting[owner.member] += len(caller.waiting)
+        seated = Counter(ticket.owner.member for ticket in self._seated)
+        return {member: seats for member, seats in seated.items() if waiting[member] <= PATIENT_REQUESTS}
+
+    def _counted_part(self, caller: _Caller, own_seats: int) -> float:
         """How much of the caller's waiting is due to other callers, or to a load that does not wait for responses."""
         if caller.has_given_up or len(caller.waiting) > PATIENT_REQUESTS:
             return 1.0
         if caller.running >= self.limits.per_caller or not self._seated:
             return 0.0
-        return 1.0 - caller.running / len(self._seated)
+        return 1.0 - own_seats / len(self._seated)
 
     def _has_seat(self, namespace: str) -> bool:
         """Whoever waits in a line has found no seat, so a seat that is free for the namespace is nobody else's."""

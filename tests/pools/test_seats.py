@@ -210,3 +210,17 @@ def test_a_caller_is_shed_only_after_a_missed_deadline_and_only_behind_others_of
     assert not seats.sheds(client, now=1.1 + module.SHED_SECONDS)
     seats.leave(colleague, now=1.0)
     assert not seats.sheds(client, now=1.0), "the rest of the namespace's queue is the client's own load"
+
+
+@pytest.mark.parametrize("work", [WorkClass.WRITE, WorkClass.LIST])
+@pytest.mark.parametrize(("namespaces", "connections"), [(2, 64), (16, 64), (16, 128)])
+def test_a_clients_requests_in_other_namespaces_are_its_own_load(work, namespaces, connections):
+    server = Server(LIMITS[work], 8)
+    owners = [Owner(str(number), "client") for number in range(namespaces)]
+    for step in range(1000):
+        for owner in owners if step % 20 == 0 else ():
+            for _ in range(connections // namespaces - server.open(owner)):
+                server.send(owner)
+        server.step()
+    assert server.served.total() > 60
+    assert bool(server.rejected.total()) == (connections > 64)
