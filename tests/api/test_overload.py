@@ -282,3 +282,22 @@ async def test_an_encrypted_message_keeps_its_class(tmp_path):
                     rpc.id, to_server.CLAIM_VOLUME, ClaimVolume(node_id="", secret_id="", alloc_id="", name="")
                 )
         assert not rpc.admission.rejected()
+
+
+@pytest.mark.parametrize("is_shed", [False, True])
+async def test_a_blocking_query_that_arrives_at_a_busy_server_keeps_its_wait(tmp_path, monkeypatch, is_shed):
+    monkeypatch.setattr("orch.pools.seats.SHED_SECONDS", 600.0 if is_shed else -1.0)
+    monkeypatch.setattr("orch.pools.seats.PATIENT_REQUESTS", 0)
+    monkeypatch.setitem(LIMITS, WorkClass.READ, LIMITS[WorkClass.READ]._replace(seats=1))
+    async with secured(tmp_path) as api:
+        await api.ok("PUT", "/v1/var/a", ITEMS)
+        path = f"/v1/var/a?index={api.state.table_index('variables')}"
+        watches = []
+        async with taken(api.cluster.server, WorkClass.READ, deadline=0.1) as seats:
+            for _ in range(3):
+                assert (await api.raw("GET", "/v1/var/a"))[0] == 429
+                watches.append(asyncio.create_task(api.raw("GET", path)))
+                await until(lambda: seats.waiting.total() == len(watches) or watches[-1].done())
+            assert (await api.raw("GET", f"{path}&wait=10ms"))[0] == 429
+        await api.ok("PUT", "/v1/var/a", {"Items": {"key": "changed"}})
+        assert [status for status, _ in await asyncio.gather(*watches)] == [200] * 3

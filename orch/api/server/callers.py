@@ -210,7 +210,7 @@ class Visit:
     async def arrive(self, work: WorkClass, url: str) -> None:
         """`enter` for a new request. While the request waits, its repetitions can be shed without being routed."""
         queued, key = self.caller.queued, (self._method, url)
-        if key in queued:
+        if key in queued or self.awaited_until:  # a blocking query is never shed
             return await self.enter(work)
         queued[key] = work, Owner(self.namespace, self.caller.name)
         try:

@@ -46,7 +46,7 @@ from orch.api.server.owners import namespace_of
 from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import Query
 from orch.api.server.request_body import LONG, MAX_BODY, MAX_PUBLIC_BODY, HalfRead, decoded, read_bytes, read_short
-from orch.api.server.results import call_response, serve_read, work_of
+from orch.api.server.results import call_response, end_of_wait, serve_read, work_of
 from orch.api.server.router import Place, Router
 from orch.api.server.routes import IGNORES_METHOD, ROUTES, ApiResponse, Route
 from orch.api.server.tls import files_of
@@ -243,6 +243,7 @@ async def _dispatch(
     if (entry := audit.current.get()) is not None:
         query = entry.begin(route, query)
     work = work_of(route, request, query)
+    visit.awaited_until = end_of_wait(route, query)
     if request.content.is_eof():  # a client that is still sending must not hold a seat
         await visit.arrive(work, request.raw_path)
     query = await _caught_up(server, authorizer, route, request, query, arrival=arrival)

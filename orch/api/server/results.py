@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine, Generator, Mapping
+from contextlib import suppress
 from functools import partial
 from inspect import iscoroutinefunction
 from typing import Any
@@ -19,6 +20,7 @@ from orch.api.server.lists import in_time_slices, list_response
 from orch.api.server.pagination import Page
 from orch.api.server.query import SECOND, Query
 from orch.api.server.routes import STARTS_AT_ZERO, ApiResponse, Found, Route
+from orch.model.errors import BadRequest
 from orch.model.work import WorkClass
 from orch.platform.jitter import JITTER
 
@@ -28,6 +30,15 @@ def work_of(route: Route, request: web.Request, query: Query) -> WorkClass:
     work = route.work if isinstance(route.work, WorkClass) else route.work(query)
     may_be_list = work is WorkClass.READ and route.kind == "read" and "index" not in query.values
     return WorkClass.LIST if may_be_list and callers.current.get().was_list(_read_key(request, query)) else work
+
+
+def end_of_wait(route: Route, query: Query) -> float:
+    """Until when a blocking query's client expects no response, in event loop time; 0 for any other request."""
+    if route.kind == "read" and "index" in query.values:
+        with suppress(BadRequest):  # reported after the authorization
+            if query.min_index:
+                return asyncio.get_running_loop().time() + query.wait / SECOND
+    return 0.0
 
 
 def _read_key(request: web.Request, query: Query) -> tuple[str, ...]:
@@ -43,8 +54,6 @@ async def serve_read(
     is_measured = visit.work in (WorkClass.READ, WorkClass.LIST)
     if is_measured and not query.min_index:
         await begin()
-    if query.min_index:  # one change may wake thousands of watchers, and none of them sends more before its response
-        visit.awaited_until = asyncio.get_running_loop().time() + query.wait / SECOND
     found = await _blocking_read(server, queries, route.handler, query)
     if is_measured and query.min_index:
         await begin()
@@ -79,9 +88,10 @@ async def _blocking_read(server: Server, queries: BlockingQueries, lookup: Looku
     if callable(found.body) and "filter" in query.values and not iscoroutinefunction(found.body):
         found.body()  # an invalid filter is reported now, not when the wait is over
     loop = asyncio.get_running_loop()
-    deadline = loop.time() + wait + JITTER.uniform(0, wait / 16)  # jitter, so that clients do not return together
-    callers.current.get().leave()
-    caller = callers.current.get().caller
+    visit = callers.current.get()
+    deadline = visit.awaited_until + JITTER.uniform(0, wait / 16)  # jitter, so that clients do not return together
+    visit.leave()
+    caller = visit.caller
     with caller.waiting():
         while found.index <= min_index and (remaining := deadline - loop.time()) > 0:
             await queries.wait(lookup, query, min_index, remaining)
