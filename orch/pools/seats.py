@@ -70,6 +70,9 @@ class _Line:
     def __bool__(self) -> bool:
         return bool(self.new or self.old)
 
+    def count_others(self, owner: Owner) -> int:
+        return len(self.new) + len(self.old) - (owner in self.new or owner in self.old)
+
     def pop(self) -> Owner:
         callers = self.new if self.new and (self._is_turn_of_new or not self.old) else self.old
         self._is_turn_of_new = callers is self.old
@@ -120,7 +123,10 @@ class Seats:
         if caller is None or not caller.waiting or now - self._missed.get(owner, -math.inf) > SHED_SECONDS:
             return False
         own = len(caller.waiting)
-        return own > max(PATIENT_REQUESTS, self.capacity) or self.waiting[owner.namespace] - own >= self.capacity
+        if max(own, self.waiting[owner.namespace] - own) > max(PATIENT_REQUESTS, self.capacity):
+            return True
+        line = self._lines.get(owner.namespace)  # callers take turns, so their number decides the wait
+        return line is not None and line.count_others(owner) >= int(self.capacity)
 
     def leave(self, ticket: Ticket, *, now: float, has_given_up: bool = False) -> list[Ticket]:
         """A request has ended, or its caller has left. Idempotent. Returns the requests that start now."""

@@ -224,3 +224,14 @@ def test_a_clients_requests_in_other_namespaces_are_its_own_load(work, namespace
         server.step()
     assert server.served.total() > 60
     assert bool(server.rejected.total()) == (connections > 64)
+
+
+@pytest.mark.parametrize(("work", "rate"), [(WorkClass.WRITE, 13), (WorkClass.LIST, 5)])
+def test_the_backlog_of_one_colleague_sheds_no_client_that_waits_for_its_responses(work, rate):
+    server, clients = Server(LIMITS[work], rate), (Owner("team", "a"), Owner("team", "b"))
+    for step in range(1500):
+        for client in clients if step % 25 == 0 else ():
+            for _ in range(32 - server.open(client)):
+                server.send(client)
+        server.step()
+    assert 0 < server.rejected.total() < server.served.total() and not server.unqueued
