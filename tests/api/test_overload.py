@@ -301,3 +301,27 @@ async def test_a_blocking_query_that_arrives_at_a_busy_server_keeps_its_wait(tmp
             assert (await api.raw("GET", f"{path}&wait=10ms"))[0] == 429
         await api.ok("PUT", "/v1/var/a", {"Items": {"key": "changed"}})
         assert [status for status, _ in await asyncio.gather(*watches)] == [200] * 3
+
+
+@pytest.mark.parametrize(("method", "path"), [("PUT", "/v1/var/lock?lock-renew"), ("GET", "/v1/status/leader")])
+async def test_urgent_requests_pass_their_callers_backlog(tmp_path, monkeypatch, method, path):
+    paused = []
+    async with secured(tmp_path) as api:
+        with monkeypatch.context() as patch:
+            patch.setattr(callers, "TURN_SECONDS", 600.0)
+            patch.setattr(callers, "WAKE_AT_ONCE", 1)
+            patch.setattr(callers.Caller, "_plan_turn", lambda *_: None)
+            patch.setattr(callers.Caller, "charge", lambda caller, _: paused.append(caller))
+            lock = (await api.ok("PUT", "/v1/var/lock?lock-acquire", {**ITEMS, "Lock": {"TTL": "1m"}}))["Lock"]
+            caller = paused[-1]
+            caller._spent = 600.0
+            paused.clear()
+            earlier = asyncio.create_task(api.ok("GET", "/v1/vars"))
+            await until(lambda: len(paused) == 1)
+            urgent = asyncio.create_task(api.ok(method, path, {"Lock": {"ID": lock["ID"]}}))
+            await until(lambda: len(paused) == 2)
+            caller._begin_turn()
+            first, _ = await asyncio.wait((earlier, urgent), return_when=asyncio.FIRST_COMPLETED)
+        caller._begin_turn()
+        await asyncio.gather(earlier, urgent)
+        assert first == {urgent}

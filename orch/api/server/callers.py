@@ -121,6 +121,7 @@ class Caller:
         self._waiting = 0
         self._spent = 0.0
         self._queue: deque[asyncio.Future[None]] = deque()
+        self._urgent: deque[asyncio.Future[None]] = deque()
         self._next_turn: asyncio.TimerHandle | None = None
 
     def charge(self, seconds: float) -> None:
@@ -129,10 +130,15 @@ class Caller:
         if self._spent >= TURN_SECONDS:
             self._plan_turn(min(self._spent, MAX_PAUSE) if self.callers.are_competing else 0.0)
 
-    async def turn(self) -> None:
-        """Wait until the caller may use the loop."""
-        while self._spent >= TURN_SECONDS:
-            self._queue.append(woken := asyncio.get_running_loop().create_future())
+    @property
+    def is_paused(self) -> bool:
+        """Whether the caller has used up its turn."""
+        return self._spent >= TURN_SECONDS
+
+    async def turn(self, *, is_urgent: bool = False) -> None:
+        """Wait until the caller may use the loop. An urgent request goes before the caller's other requests."""
+        while self.is_paused:
+            (self._urgent if is_urgent else self._queue).append(woken := asyncio.get_running_loop().create_future())
             await woken
 
     def _plan_turn(self, pause: float) -> None:
@@ -145,10 +151,10 @@ class Caller:
 
     def _begin_turn(self) -> None:
         self._spent, self._next_turn = 0.0, None
-        for _ in range(min(len(self._queue), WAKE_AT_ONCE)):
-            if not (woken := self._queue.popleft()).done():
+        for _ in range(min(len(self._urgent) + len(self._queue), WAKE_AT_ONCE)):
+            if not (woken := (self._urgent or self._queue).popleft()).done():
                 woken.set_result(None)
-        if self._queue:
+        if self._urgent or self._queue:
             self._plan_turn(0.0)
 
     @contextmanager

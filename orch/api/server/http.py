@@ -221,7 +221,8 @@ async def _dispatch(
     check_site(request, is_guarded=authorizer is not None, is_local=server.settings["http_host"] in LOOPBACK)
     visit = callers.current.get()
     arrival = Arrival(asyncio.get_running_loop().time(), server.replica.store.index)
-    await visit.caller.turn()
+    if visit.caller.is_paused:
+        await visit.caller.turn(is_urgent=_is_urgent(server, router, request))
     literal = find_literally(router, request)
     place = literal or router.find(path)
     if literal is None and (place is None or "//" in path or "/." in path):
@@ -266,6 +267,16 @@ async def _dispatch(
     is_expensive = work is WorkClass.EXPENSIVE or (query.is_large and route.is_json and route.kind == "call")
     await visit.enter(WorkClass.EXPENSIVE if is_expensive and work is WorkClass.WRITE else work)
     return await (visit.expensive(serve) if is_expensive else serve())
+
+
+def _is_urgent(server: Server, router: Router[Route], request: web.Request) -> bool:
+    """Whether a request that has not been routed yet is a health check, a lock's renewal or an operator's request."""
+    place = router.find(request.path)
+    if place is None or (route := place.methods.get(request.method)) is None:
+        return False
+    if isinstance(route.work, WorkClass):
+        return route.work <= WorkClass.OPERATOR
+    return route.work(make_query(server, request, request.method, place)) <= WorkClass.OPERATOR
 
 
 async def _named_region(server: Server, request: web.Request) -> str:
@@ -322,7 +333,8 @@ async def _serve(
     """Authorize a request whose body has arrived, and have its handler or another region serve it."""
     if route.is_json and len(data) > LONG:
         query = replace(query, body=await decoded(data, MAX_MAP_ENTRIES.of(server.settings)))
-    await callers.current.get().caller.turn()
+    if (caller := callers.current.get().caller).is_paused:
+        await caller.turn(is_urgent=work_of(route, request, query) <= WorkClass.OPERATOR)
     if (entry := audit.current.get()) is not None:
         entry.start()
     if (forwarded := await forwarding.by_content(server, request, route.path, query, data)) is not None:
