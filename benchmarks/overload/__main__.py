@@ -85,6 +85,7 @@ def report_run(outcome: Outcome, capacities: dict[str, float], config: dict[str,
             figure(f"overload.{name}.p99", percentile(served, 99), "s")
     figure("overload.memory", outcome.memory_growth, "times")
     figure("overload.recovery", outcome.recovery, "s")
+    figure("overload.backlog", outcome.backlog, "s")
     figure("overload.generator_late", outcome.lateness, "s")
 
 

@@ -62,6 +62,8 @@ class Outcome:
     renewals: list[float] = field(default_factory=list)
     memory_growth: float = 1.0
     recovery: float = 0.0
+    backlog: float = 0.0
+    """Seconds from the run's end until the flood's last request has ended. Writes can be quick long before that."""
     lateness: float = 0.0
     """How far the generator fell behind its schedule."""
 
@@ -126,6 +128,7 @@ class Flood:
         send = partial(user.send_with_retries, until=self._end) if retries else user.send
         status = await send(self._servers[number % len(self._servers)], REQUESTS[kind]())
         self._outcome.statuses[status] += 1
+        self._outcome.backlog = max(time.monotonic() - self._end, 0.0)
         if status == OK and self._half < time.monotonic() <= self._end:
             self._outcome.goodput[kind] += 1 / (self._end - self._half)
 
