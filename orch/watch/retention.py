@@ -53,9 +53,9 @@ class Retention:
         """Whether the slot's last allocation shows finished work, that a version has run, or what was admitted."""
         if job.type == BATCH:
             return alloc.job_version == job.version or (alloc.client_status == COMPLETE and job.status != DEAD)
-        if job.type in (SYSTEM, SYSBATCH) and self._snapshot.node(alloc.node_id) is None:
+        if job.type == SYSTEM and self._snapshot.node(alloc.node_id) is None:
             return self._is_unproven(job) and alloc.id in self._witness_ids(job)
-        if job.type == SYSBATCH:
+        if job.type == SYSBATCH:  # even a deleted node may return with its ID
             return True
         group = job.group(alloc.task_group)
         if job.type == SERVICE and job.version and group is not None and (not group.update or group.update.is_empty):

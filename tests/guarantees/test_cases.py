@@ -204,6 +204,12 @@ def test_unchanged_sysbatch_work_is_not_repeated_after_collection() -> None:
     assert len(submit(play(world, "collect"), Priority=60).running()) == 1
 
 
+def test_unchanged_sysbatch_work_is_not_repeated_on_a_collected_node() -> None:
+    world = run(Scope(kind="sysbatch", count=1), "finish a[0], scale 1, down 1, collect, collect")
+    assert world.state.node(world.node_ids[0]) is None
+    assert [alloc.node_name for alloc in play(world, "reconnect 1", "scale 1").running()] == ["fake-2"]
+
+
 @pytest.mark.parametrize("loss", ["down 1", "drain 1", "disconnect 1"])
 def test_a_canary_that_is_lost_with_all_old_allocations_returns_within_the_count(loss: str) -> None:
     scope = Scope(nodes=1, count=1, canary=1, disconnect=WAITS if loss.startswith("disconnect") else ())
