@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from orch.model.errors import BadRequest
+from tests.guarantees.properties import check_state
 from tests.guarantees.rollouts import APART, CANARY, SHORT, THREE, check, releases, run
 from tests.support.checker.actions import play
 from tests.support.checker.scopes import JOB, SELF_STOP, SINGLE, WAITS, Scope
