@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 from orch.model.alloc import FAILED, LOST, RUNNING, UNKNOWN, Allocation
 from orch.model.job import TaskGroup
@@ -55,8 +55,8 @@ def stop_surplus(
     if is_canarying:
         standing -= canaries
     surplus = len(standing) + len(classified.migrating) - group.count
-    if surplus > 0:
-        surplus -= sum([alloc.client_status == UNKNOWN for alloc in standing])
+    uncounted = standing.where(lambda alloc: alloc.client_status == UNKNOWN) if surplus > 0 else NOTHING
+    surplus -= len(uncounted)
     if surplus <= 0:
         return Kept(untainted=classified.untainted, migrating=classified.migrating, due=classified.due, names=names)
 
@@ -69,7 +69,7 @@ def stop_surplus(
     candidates = [*replaced, *failed, *bad, *first_to_go(classified.migrating), *(others - bad)]
     if slots_differ(group):  # the slots below the count must stay, whatever they run
         candidates.sort(key=lambda alloc: index_of(alloc) < group.count)
-    stopped = first_stopped(candidates, surplus)
+    stopped = first_stopped(candidates, surplus, uncounted.ids)
     into.stop(stopped, because=descriptions.NOT_NEEDED)
     return Kept(
         untainted=classified.untainted - stopped,
@@ -92,9 +92,9 @@ def bad_copies(allocs: AllocSet, admission: Admission) -> AllocSet:
     return allocs.where(lambda alloc: health_of(alloc) is False) | allocs.where(admission.is_distrusted)
 
 
-def first_stopped(candidates: Sequence[Allocation], surplus: int) -> AllocSet:
-    """The first candidates that make up the surplus. Stopping an unknown allocation does not reduce the surplus."""
-    counted = [position for position, alloc in enumerate(candidates) if alloc.client_status != UNKNOWN][:surplus]
+def first_stopped(candidates: Sequence[Allocation], surplus: int, uncounted: Container[str]) -> AllocSet:
+    """The first candidates that make up the surplus. A migrating allocation counts even if its status is unknown."""
+    counted = [position for position, alloc in enumerate(candidates) if alloc.id not in uncounted][:surplus]
     return AllocSet(candidates[: counted[-1] + 1] if counted else ())
 
 

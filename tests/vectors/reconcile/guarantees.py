@@ -150,7 +150,7 @@ def second_evaluation_continues(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
         repair, "ends_with_drain", lambda alloc, admission: alloc.desired_transition.migrate_disable_placement
     )
-    patch.setattr(surplus, "first_stopped", lambda candidates, number: AllocSet(candidates[:number]))
+    patch.setattr(surplus, "first_stopped", lambda candidates, number, _: AllocSet(candidates[:number]))
     patch.setattr(cluster, "joining_in_place", lambda in_place, admission: in_place)
     patch.setattr(cluster, "awaits_health", lambda admission, kept: False)
 
