@@ -23,7 +23,7 @@ from orch.model.shares import (
 )
 from orch.pools.slots import Slots
 from orch.pools.threads import SharedThreads
-from orch.pools.turns import Turns
+from orch.pools.turns import Backlog, Turns
 
 
 def test_the_manual_lists_every_pool():
@@ -110,3 +110,19 @@ def test_namespaces_take_turns_on_a_thread():
     released.set()
     threads.shutdown()
     assert "".join(order) == "babaa"
+
+
+def test_the_namespace_with_the_least_running_work_starts_first():
+    backlog = Backlog(3, spare=0)
+    started = [backlog.add(work[0], work) for work in ("a1", "a2", "c1", "a3", "b1")]
+    assert started == [["a1"], ["a2"], ["c1"], [], []]
+    assert backlog.finish("c") == ["b1"]
+    assert backlog.finish("b") == ["a3"]
+
+
+def test_the_larger_owner_loses_its_newest_slot():
+    evicted = []
+    slots = Slots(Pool.STREAMS, 4, lambda key, _: evicted.append(key))
+    for key in ("a1", "a2", "a3", "a4", "b1", "b2"):
+        slots.take(key, Owner(key[0]))
+    assert evicted == ["a4", "a3"]

@@ -342,3 +342,11 @@ def test_a_changed_proxy_replaces_the_allocation(old: Any, new: Any, is_replaced
         return Job.model_validate({"TaskGroups": [{"Name": "g", "Services": [{"Name": "s", "Connect": connect}]}]})
 
     assert tasks_updated(job(new), job(old), "g") == is_replaced
+
+
+@pytest.mark.parametrize(("status", "mark"), [("running", "migrate"), ("failed", "reschedule")])
+def test_an_unpromoted_canary_that_is_replaced_fills_no_empty_slot(status: str, mark: str) -> None:
+    canary = new_alloc(0, None, status, canary=True, id="c", desired_transition=DesiredTransition(**{mark: True}))
+    deployment = make_deployment(desired_canaries=1, placed_canaries=("c",))
+    result = roll_out([make_alloc(0), make_alloc(1), canary], deployment, canary=1, reschedule_policy=AT_ONCE)
+    assert sorted(name for name, _ in placed_in(result)) == ["web.api[0]", "web.api[2]"]

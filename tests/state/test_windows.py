@@ -13,7 +13,8 @@ from msgspec.structs import replace
 from orch.broker.loads import NodeLoads
 from orch.broker.queues import LeaderQueues
 from orch.broker.verify import verify_plan
-from orch.model.alloc import COMPLETE, FAILED
+from orch.model.alloc import COMPLETE, FAILED, DesiredTransition
+from orch.model.command import JobRegister
 from orch.model.command_csi import CSIVolumeClaim, CSIVolumeRegister
 from orch.model.command_volumes import HostVolumeRegister
 from orch.model.node import DeviceGroup, DeviceInstance
@@ -22,7 +23,9 @@ from orch.model.volume import ClientHostVolume, CSIClaim, CSIInfo, CSINodeInfo, 
 from orch.scheduling.generic import attempt_generic
 from orch.sim import lone_leader
 from orch.state.bundles import eval_bundle
+from orch.state.windows import slot_windows
 from orch.watch import nodes
+from tests.support.broker_cluster import Cluster, make_alloc, make_eval, make_job, make_node
 from tests.support.checker.actions import actions
 from tests.support.checker.scopes import JOB, WAITS, Scope
 from tests.support.checker.world import World
@@ -235,3 +238,16 @@ def test_the_cost_of_an_exit_does_not_grow_with_the_count(resources, group, limi
     worlds = {count: BatchWorld(resources, group, array_limit=limit) for count in (60, 300)}
     small, large = (lines_for_exits(world, count, endings, monkeypatch) for count, world in worlds.items())
     assert 1000 < large < 1.03 * small
+
+
+@pytest.mark.parametrize("migrating", [(), (1,), (0, 1)])
+@pytest.mark.parametrize(("slots", "has_window"), [((0, 9), True), ((0, 10), False), ((3, 3), False)])
+def test_a_surplus_allocation_needs_the_whole_job(slots, has_window, migrating):
+    cluster = Cluster(make_node("n"))
+    cluster.apply(JobRegister(job=make_job(Type="batch"), namespace="default"))
+    job = cluster.store.snapshot().job("default", "web")
+    for number, slot in enumerate(slots):
+        alloc = make_alloc(str(slot), "n", job_version=job.version, job_create_index=job.create_index)
+        transition = DesiredTransition(migrate=number in migrating or None)
+        cluster.place(replace(alloc, id=f"a{number}", desired_transition=transition))
+    assert bool(slot_windows(cluster.store.snapshot(), job, make_eval("e"))) == has_window

@@ -177,3 +177,12 @@ def test_pauses_stay_within_their_share_and_some_pause_is_long_enough(real_secon
         held += seconds == real_seconds
         assert paused <= 0.01 * now + 1e-9
     assert held >= 10
+
+
+def test_a_long_save_does_not_shorten_the_pause_that_ends_it():
+    program = Program([f"c/checkpoint-9/{name}" for name in TRAINER])
+    program.write(*(f"c/checkpoint-10/{name}" for name in TRAINER[:-1]))
+    assert {program.scan(15) for _ in range(10)} == {"local/c/checkpoint-10 lacks trainer_state.json"}
+    program.write("c/checkpoint-10/trainer_state.json")
+    assert "keeps changing" in program.scan(1)
+    assert program.scan(5) == ""

@@ -1,0 +1,29 @@
+"""Which files a rank must read again, although their status is the same."""
+
+import mmap
+
+from orch.model.stored import Part
+from orch.rundata.core.lineage import Lineage
+from orch.rundata.core.pacing import Timing
+from orch.rundata.core.tree import Baseline, Paths
+from orch.runtime.run_data.capture import Capture
+from orch.runtime.run_data.uploader import Subject
+from tests.support.wait import wait_until
+
+
+def test_a_mapped_file_is_never_taken_for_unchanged(tmp_path):
+    (directory := tmp_path / "local/c").mkdir(parents=True)
+    subject = Subject(Paths(b"local/c", ()), Part(slot="0", attempt=1, number=1), Baseline(), Lineage())
+    capture = Capture(tmp_path, subject, None, Timing(), lambda: None)
+
+    def has_settled(path):
+        capture.scan()
+        return path not in capture.unsettled()
+
+    (directory / "table").write_bytes(bytes(4096))
+    with (directory / "table").open("r+b") as file, mmap.mmap(file.fileno(), 0) as table:
+        table[0] = 1
+        (directory / "newer").write_bytes(b"closed")
+        wait_until(lambda: has_settled(b"local/c/newer"))
+        assert capture.unsettled() == {b"local/c/table"}
+    wait_until(lambda: has_settled(b"local/c/table"))
