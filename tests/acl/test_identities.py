@@ -10,7 +10,18 @@ import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from joserfc import jwk
 
-from orch.acl.identities import MAX_TOKEN, Head, check, keys_of_set, keys_of_strings, read_head, read_settings, suits
+from orch.acl.identities import (
+    MAX_TOKEN,
+    Head,
+    LoginSettings,
+    allows_redirect,
+    check,
+    keys_of_set,
+    keys_of_strings,
+    read_head,
+    read_settings,
+    suits,
+)
 from orch.model.errors import BadRequest, Unauthorized
 from orch.model.values import SECOND
 from tests.support.issuer import new_key, signed
@@ -135,3 +146,21 @@ def test_a_key_set_yields_only_public_signing_keys() -> None:
 
 def test_a_token_is_valid_up_to_the_edge_of_the_clock_skew() -> None:
     assert isinstance(told(token(exp=NOW - 60)), dict) and isinstance(told(token(nbf=NOW + 60)), dict)
+
+
+@pytest.mark.parametrize(
+    ("uri", "is_allowed"),
+    [
+        ("http://localhost:1234/back", True),
+        ("http://localhost:1234/other", False),
+        ("http://user@localhost:1234/back", False),
+        ("https://localhost:4649/back", True),
+        ("https://localhost:1234/back", False),
+        ("http://ui.example/back", True),
+        ("http://ui.example:1234/back", False),
+        ("http://[", False),
+    ],
+)
+def test_only_a_plain_redirect_to_loopback_may_choose_its_port(uri: str, is_allowed: bool) -> None:
+    allowed = ("http://localhost:4649/back", "https://localhost:4649/back", "http://ui.example/back")
+    assert allows_redirect(LoginSettings(redirects=allowed), uri) == is_allowed

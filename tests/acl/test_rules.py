@@ -125,3 +125,12 @@ def test_a_workload_reads_only_its_own_variables() -> None:
 def test_deny_overrides_a_workloads_own_variables() -> None:
     granted = acl(variables("nomad/jobs/web", "deny"), workload=Workload("default", "web"))
     assert not granted.allows_variable("default", "nomad/jobs/web", "read")
+
+
+def test_a_volume_s_rule_decides_who_alters_the_volume() -> None:
+    rules = 'host_volume "shared" { policy = "read" }', 'host_volume "own" { policy = "write" }'
+    names = ("shared", "shared[0]", "own", "own[0]", "unruled")
+    member, admin = acl(*rules), acl(*rules, 'namespace "default" { capabilities = ["host-volume-register"] }')
+    assert [name for name in names if member.may_alter_volume("default", name)] == ["own", "own[0]", "unruled"]
+    assert [name for name in names if member.may_alter_volume("default", name, needs_rule=True)] == ["own", "own[0]"]
+    assert all(admin.may_alter_volume("default", name, needs_rule=True) for name in names)
