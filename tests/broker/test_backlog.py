@@ -9,6 +9,7 @@ import pytest
 from orch.broker import backlog as module
 from orch.broker.backlog import Backlog
 from orch.broker.similarity import Profile
+from orch.model.waiting import Headroom
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -38,3 +39,13 @@ def test_the_first_due_job_is_that_of_a_plain_search(seed: int, monkeypatch: pyt
             if seen < min(before, 10) and cpu <= free
         ]
         assert backlog.first_of(backlog.due([rows]), before, shares.__getitem__) == (min(due)[-1] if due else None)
+
+
+def test_a_full_pool_rules_out_neither_unseen_jobs_nor_jobs_with_a_newer_failure() -> None:
+    backlog, profile = Backlog(), Profile(None, (100, 0, 0, 0, 1))
+    for seen in (module.UNSEEN, 0, 4, 5, 6):
+        row = backlog.add(rank=0, pool=0, space=0, order=0, kind=0, condition=0, profile=profile)
+        backlog.set_indexes(row, seen=seen, changed=5)
+    ruled_out = backlog.rule_out_larger(backlog.everything(), Headroom(), seen=5)
+    assert ruled_out.tolist() == [False, True, True, False, False]
+    assert backlog.due([]).tolist() == [True, False, False, False, False]

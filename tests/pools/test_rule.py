@@ -22,7 +22,7 @@ from orch.model.shares import (
     service_order,
 )
 from orch.pools.slots import Slots
-from orch.pools.threads import SharedThreads
+from orch.pools.threads import SharedThreads, release_seat
 from orch.pools.turns import Backlog, Turns
 
 
@@ -126,3 +126,27 @@ def test_the_larger_owner_loses_its_newest_slot():
     for key in ("a1", "a2", "a3", "a4", "b1", "b2"):
         slots.take(key, Owner(key[0]))
     assert evicted == ["a4", "a3"]
+
+
+def test_only_so_many_blocked_threads_give_up_their_seats():
+    threads = SharedThreads(1, "test", blocked=1)
+    all_wait, released = threading.Barrier(3, timeout=30), threading.Event()
+
+    def block():
+        release_seat()
+        all_wait.wait()
+        return released.wait(30)
+
+    first, second, third = threads.submit(block), threads.submit(block), threads.submit(int)
+    all_wait.wait()
+    threads.shutdown(wait=False, cancel_futures=True)
+    released.set()
+    assert first.result() and second.result() and third.cancelled()
+    with pytest.raises(RuntimeError, match="after shutdown"):
+        threads.submit(int)
+
+
+def test_work_that_raises_frees_its_thread():
+    with SharedThreads(1, "test") as threads:
+        assert isinstance(threads.submit(int, "x").exception(30), ValueError)
+        assert threads.submit(int, "1").result(30) == 1

@@ -173,3 +173,21 @@ def test_migrations_during_a_rollout_do_not_lift_max_parallel() -> None:
 def test_a_canary_takes_a_free_name_before_a_name_that_stays_in_use() -> None:
     result = roll_out([make_alloc(0), new_alloc(1, True)], None, canary=2)
     assert [one.name for one in result.places if one.is_canary] == ["web.api[0]", "web.api[2]"]
+
+
+@pytest.mark.parametrize(
+    ("status", "followup", "seconds", "is_replaced"),
+    [
+        ("lost", "later", 64, False),
+        ("lost", "later", 65, True),
+        ("lost", "eval", 1, True),
+        ("complete", "later", 1, True),
+    ],
+)
+def test_a_lost_allocation_holds_its_slot_while_it_may_still_run(
+    status: str, followup: str, seconds: int, is_replaced: bool
+) -> None:
+    alloc = make_alloc(0, status, followup_eval_id=followup, modify_time=NOW - seconds * SECOND)
+    strategy = DisconnectStrategy(stop_on_client_after=MINUTE)
+    result = reconcile_cluster(make_view([replace(alloc, desired_status="stop")], count=1, disconnect=strategy))
+    assert bool(result.places) == is_replaced

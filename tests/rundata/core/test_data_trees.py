@@ -1,0 +1,45 @@
+"""The files that a reader of named data or of an output gets."""
+
+import pytest
+
+from orch.model.errors import BadRequest, NotFound
+from orch.rundata.core.data_trees import contest_warning, subtree, tree_entries, unpacked
+from orch.rundata.core.manifest import Entry, Kind, Manifest
+
+GENERATION = Manifest(
+    entries=(Entry(b"local/out", Kind.DIRECTORY), Entry(b"local/out/new"), Entry(b"local/outside")),
+    unchanged=(Entry(b"local/out/kept"),),
+)
+
+
+@pytest.mark.parametrize(("output", "paths"), [("out", [b"kept", b"new"]), ("out/new", [b"new"])])
+def test_a_reader_gets_only_the_output(output, paths):
+    assert [entry.path for entry in tree_entries([GENERATION], output)] == paths
+
+
+def test_a_missing_output_is_named():
+    with pytest.raises(NotFound, match="nothing at model"):
+        tree_entries([GENERATION], "model")
+
+
+def test_a_link_must_stay_inside_the_tree():
+    def linked(target, root=b"local/out"):
+        return subtree(Manifest(entries=(Entry(b"local/out/a/last", Kind.SYMLINK, target=target),)), root).entries
+
+    assert linked(b"../../out/b") == (Entry(b"a/last", Kind.SYMLINK, target=b"../b"),)
+    for arguments in ([b"../../outside"], [b"/etc/hosts"], [b"last", b"local/out/a/last"]):
+        with pytest.raises(BadRequest, match="outside"):
+            linked(*arguments)
+
+
+@pytest.mark.parametrize(("digests", "warns"), [([b"1"], False), ([b"1", b"1"], False), ([b"1", b"2"], True)])
+def test_only_different_versions_of_a_file_get_a_warning(digests, warns):
+    ranks = [Manifest(entries=(Entry(b"weights", size=1, digest=digest),)) for digest in digests]
+    assert ("versions of weights" in contest_warning("model", ranks)) == warns
+
+
+def test_a_small_file_does_not_reveal_its_pack():
+    small = unpacked(Entry(b"small", size=1, digest=b"own", chunks=b"all", offset=7))
+    assert (small.chunks, small.offset) == (b"own", 0)
+    large = Entry(b"large", size=9, digest=b"own", chunks=b"onetwo")
+    assert unpacked(large) == large

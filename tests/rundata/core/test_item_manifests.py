@@ -1,0 +1,22 @@
+"""The outputs of an array's items in one directory."""
+
+from orch.rundata.core.item_manifests import outputs_by_item, with_item_names
+from orch.rundata.core.manifest import Entry, Kind, Manifest
+
+
+def test_only_declared_paths_below_an_index_are_outputs():
+    paths = (b"i/x/out", b"i/1/outside", b"i/" + b"9" * 20 + b"/out", b"i/1/out/a", b"i/12/out")
+    outputs = outputs_by_item(Manifest(entries=tuple(map(Entry, paths))), ["out"], b"i/")
+    assert outputs == {1: [Entry(b"out/a")], 12: [Entry(b"out")]}
+
+
+def test_files_of_one_name_get_free_names_and_links_follow_them():
+    outputs = [(item, entry) for item in (1, 2) for entry in (Entry(b"d", Kind.DIRECTORY), Entry(b"d/r.txt"))]
+    outputs += [(3, Entry(b"d/r.item-1.txt")), (2, Entry(b"last", Kind.SYMLINK, target=b"d/r.txt"))]
+    entries, renamed = with_item_names(outputs)
+    assert renamed == {(1, b"d/r.txt"): b"d/r.item-1-2.txt", (2, b"d/r.txt"): b"d/r.item-2.txt"}
+    assert entries[-1].target == entries[3].path == b"d/r.item-2.txt"
+
+
+def test_a_file_makes_way_for_the_directory_of_another_item():
+    assert with_item_names([(1, Entry(b"a")), (2, Entry(b"a/b"))])[1] == {(1, b"a"): b"a.item-1"}
