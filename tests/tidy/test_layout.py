@@ -21,6 +21,7 @@ SUITES = {
     "rundata/crashes": "random ends of programs that save",
     "runs/oracle": "generated runs against their local results",
     "scenarios": "job fields and commands on a whole cluster",
+    "scripts": "the programs in scripts/",
     "security": "rules that hold across all packages",
     "serving": "endpoints on a whole cluster",
     "survival": "failures of hosts and of Ray",

@@ -1,0 +1,53 @@
+"""Which tests run against a mutant, and in which order. A test is a test function with all of its cases."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Collection, Mapping
+from itertools import accumulate
+from typing import NamedTuple
+
+FILE_SECONDS = 0.1
+"""What the budget counts for the import and the collection of a test file."""
+
+
+class Cost(NamedTuple):
+    """In seconds. The CPU time hardly depends on the machine's load."""
+
+    cpu: float = 0.0
+    wall: float = 0.0
+
+
+def file_of(test: str) -> str:
+    return test.partition("::")[0]
+
+
+def reaching(source: str, line: int, tests_by_line: Mapping[int, Collection[str]]) -> set[str]:
+    """The tests that a change of the line can affect. A constant can affect each test that reaches the file."""
+    statements = [node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.stmt) and line in _lines(node)]
+    functions = [node for node in statements if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
+    if not functions:
+        return {test for tests in tests_by_line.values() for test in tests}
+    innermost = statements[-1]
+    if innermost not in functions and tests_by_line.get(line):
+        return set(tests_by_line[line])
+    return {test for number in _lines(innermost) for test in tests_by_line.get(number, ())}
+
+
+def _lines(node: ast.stmt) -> range:
+    first = min(part.lineno for part in (node, *getattr(node, "decorator_list", ())))
+    return range(first, (node.end_lineno or first) + 1)
+
+
+def within_budget(seconds: Mapping[str, float], package: str, budget: float) -> list[str]:
+    """The quickest tests that start within the budget. Tests of other packages count as ten times slower."""
+    ordered = sorted(
+        seconds, key=lambda test: ((seconds[test] + FILE_SECONDS) * (1 if is_own(test, package) else 10), test)
+    )
+    firsts = set({file_of(test): test for test in reversed(ordered)}.values())
+    starts = accumulate((seconds[test] + FILE_SECONDS * (test in firsts) for test in ordered), initial=0.0)
+    return [test for test, start in zip(ordered, starts, strict=False) if start < budget]
+
+
+def is_own(test: str, package: str) -> bool:
+    return test.startswith(f"tests/{package}/")

@@ -1,0 +1,32 @@
+"""The choice of the tests that run against a mutant."""
+
+import pytest
+
+from scripts.strength.selection import reaching, within_budget
+
+SOURCE = """LIMIT = 3
+@cache
+def first(step=1):
+    if step:
+        return (
+            2,
+        )
+    return 4
+def second():
+    return 5
+"""
+REACHED = {1: ["import"], 2: ["import"], 3: ["import"], 4: ["a", "b"], 5: ["a"], 10: ["c"]}
+
+
+@pytest.mark.parametrize(
+    ("line", "tests"), [(1, "import a b c"), (2, "import a b"), (3, "import a b"), (4, "a b"), (6, "a"), (8, "")]
+)
+def test_a_mutant_meets_the_tests_that_it_can_affect(line, tests):
+    assert reaching(SOURCE, line, REACHED) == set(tests.split())
+
+
+def test_quick_tests_of_the_package_come_first_and_the_budget_cuts_the_rest():
+    seconds = {"tests/acl/a::quick": 0.1, "tests/acl/a::next": 0.5, "tests/api/b::other": 0.1, "tests/acl/a::long": 9}
+    shuffled = dict(sorted(seconds.items()))
+    assert within_budget(shuffled, "acl", 5) == list(seconds)
+    assert within_budget(shuffled, "acl", 0.6) == list(seconds)[:2]
