@@ -76,7 +76,7 @@ def run_mutants(workspace: Workspace, options: argparse.Namespace) -> None:
         if not result["killer"]:
             costs = workspace.tests_for(mutant)
             seconds = {test: cost.cpu for test, cost in costs.items()}
-            chosen = within_budget(seconds, mutant.path.split("/")[1], options.seconds)
+            chosen = within_budget(seconds, mutant.path, options.seconds)
             digests = {test: workspace.files[file_of(test)]["digest"] for test in chosen}
             if due := {test: costs[test] for test in chosen if result["passed"].get(test) != digests[test]}:
                 result["killer"] = workspace.killer_of(mutant, due)

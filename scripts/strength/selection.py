@@ -39,11 +39,15 @@ def _lines(node: ast.stmt) -> range:
     return range(first, (node.end_lineno or first) + 1)
 
 
-def within_budget(seconds: Mapping[str, float], package: str, budget: float) -> list[str]:
-    """The quickest tests that start within the budget. Tests of other packages count as ten times slower."""
-    ordered = sorted(
-        seconds, key=lambda test: ((seconds[test] + FILE_SECONDS) * (1 if is_own(test, package) else 10), test)
-    )
+def within_budget(seconds: Mapping[str, float], path: str, budget: float) -> list[str]:
+    """The quickest tests that start within the budget. Tests of the module, and then of its package, are preferred."""
+    _, package, *_, module = path.split("/")
+
+    def weighted(test: str) -> float:
+        distance = 100 if not is_own(test, package) else 1 if file_of(test).endswith(f"/test_{module}") else 10
+        return (seconds[test] + FILE_SECONDS) * distance
+
+    ordered = sorted(sorted(seconds), key=weighted)
     firsts = set({file_of(test): test for test in reversed(ordered)}.values())
     starts = accumulate((seconds[test] + FILE_SECONDS * (test in firsts) for test in ordered), initial=0.0)
     return [test for test, start in zip(ordered, starts, strict=False) if start < budget]

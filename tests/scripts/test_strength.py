@@ -28,5 +28,10 @@ def test_a_mutant_meets_the_tests_that_it_can_affect(line, tests):
 def test_quick_tests_of_the_package_come_first_and_the_budget_cuts_the_rest():
     seconds = {"tests/acl/a::quick": 0.1, "tests/acl/a::next": 0.5, "tests/api/b::other": 0.1, "tests/acl/a::long": 9}
     shuffled = dict(sorted(seconds.items()))
-    assert within_budget(shuffled, "acl", 5) == list(seconds)
-    assert within_budget(shuffled, "acl", 0.6) == list(seconds)[:2]
+    assert within_budget(shuffled, "orch/acl/policy.py", 5) == list(seconds)
+    assert within_budget(shuffled, "orch/acl/policy.py", 0.6) == list(seconds)[:2]
+
+
+def test_the_tests_of_the_module_come_before_quicker_tests():
+    seconds = {"tests/acl/test_grants.py::quick": 0.1, "tests/acl/test_policy.py::own": 1}
+    assert within_budget(seconds, "orch/acl/policy.py", 1) == ["tests/acl/test_policy.py::own"]
