@@ -46,6 +46,8 @@ class Limits(NamedTuple):
     per_caller: float = math.inf
     target: float = 0.0
     """If set, the number of seats varies between a half and eight times `seats`, so that a request takes this long."""
+    shares_loop: bool = False
+    """The running requests divide one part of the loop's time, so fewer seats make each request quicker."""
 
 
 LIMITS: Final[Mapping[WorkClass, Limits]] = {
@@ -53,7 +55,7 @@ LIMITS: Final[Mapping[WorkClass, Limits]] = {
     WorkClass.CLUSTER: Limits("node reports and plans", seats=1024, deadline=10.0, spare=0),
     WorkClass.WRITE: Limits("writes", seats=8, deadline=2.0, spare=8, idle=5.0, target=0.4),
     WorkClass.READ: Limits("reads", seats=64, deadline=5.0, spare=16, idle=0.5),
-    WorkClass.LIST: Limits("long lists", seats=3, deadline=2.5, spare=3, idle=0.5, per_caller=2),
+    WorkClass.LIST: Limits("long lists", seats=3, deadline=2.5, spare=3, idle=0.5, per_caller=2, shares_loop=True),
     WorkClass.EXPENSIVE: Limits("expensive requests", seats=4, deadline=8.0, spare=12, per_caller=2),
 }
 """Each class has seats of its own, so no class starves. Users' classes have few, so the others stay quick."""

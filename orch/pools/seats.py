@@ -231,6 +231,8 @@ class Seats:
         _decrease(self.running, ticket.owner.namespace)
         if self.limits.target and ticket.started is not None:
             self._adapt(now - ticket.started)
+        if self.limits.shares_loop and ticket.started is not None:
+            self._adapt_to_crowd(now - ticket.started)
         self._line_up(ticket.owner, caller)
         self._forget_if_idle(ticket.owner, caller)
 
@@ -240,6 +242,15 @@ class Seats:
             self.capacity = max(self.capacity - SEATS_STEP, self.limits.seats / 2)
         elif self.waiting or self.capacity < self.limits.seats:
             self.capacity = min(self.capacity + SEATS_STEP, self.limits.seats * 8)
+
+    def _adapt_to_crowd(self, seconds: float) -> None:
+        """Most of a crowd is rejected anyway, and the admitted requests should end before their clients leave."""
+        if len(self._callers) <= 2 * self.limits.seats:
+            self.capacity = self.limits.seats
+        elif seconds > self.limits.deadline:
+            self.capacity = max(self.capacity - 1, 1)
+        else:
+            self.capacity = min(self.capacity + SEATS_STEP, self.limits.seats)
 
     def _unqueue(self, ticket: Ticket, caller: _Caller) -> None:
         owner = ticket.owner

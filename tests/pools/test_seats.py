@@ -235,3 +235,26 @@ def test_the_backlog_of_one_colleague_sheds_no_client_that_waits_for_its_respons
                 server.send(client)
         server.step()
     assert 0 < server.rejected.total() < server.served.total() and not server.unqueued
+
+
+def test_a_flood_of_slow_lists_runs_one_at_a_time_so_that_each_ends_sooner():
+    limits, other = LIMITS[WorkClass.LIST], Owner("other", "a")
+    server = Server(limits, 0.33)
+    for step in range(6000):
+        if step % 10 == 0:
+            server.send(Owner("team", str(step // 10 % 50)))
+        if step == 3000:
+            server.latencies.clear()
+        server.step()
+    latencies = [seconds for own in server.latencies.values() for seconds in own]
+    assert len(latencies) >= 9 and max(latencies) < limits.deadline + 3.1
+    server.send(other)
+    assert server.seats.running == {"team": 1, "other": 1}
+    while server.arrived:
+        server.step()
+    for _ in range(3000):
+        for owner in (Owner("team", name) for name in "abc"):
+            if not server.open(owner):
+                server.send(owner)
+        assert not server.seats.waiting, "a few slow lists run together"
+        server.step()
