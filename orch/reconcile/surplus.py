@@ -119,8 +119,10 @@ def with_count_in_force(
     ]
     if counts and admission.is_scaled:
         counts = [max(group.count, admission.earlier_count)]
-    if progress.is_canarying and admission.earlier_count > group.count:
-        counts.append(admission.earlier_count)
+    if admission.earlier_count > group.count and (
+        progress.is_canarying or view.decide_updates(group, classified.untainted).destructive
+    ):
+        counts.append(admission.earlier_count)  # repair fills that many slots, from the pass that asks for canaries
     return group.changed(count=max(counts)) if counts else group
 
 

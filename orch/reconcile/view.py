@@ -38,7 +38,7 @@ class UpdateDecisions(Record):
 NO_UPDATES: Final = UpdateDecisions()
 
 DecideUpdates: TypeAlias = Callable[[TaskGroup, AllocSet], UpdateDecisions]
-"""Called once per group for the remaining allocations.
+"""Classifies the updates of one group's allocations, and changes nothing.
 
 `updates.tasks_updated` finds the destructive updates, and the scheduler checks which of the others still fit on their
 nodes.

@@ -255,3 +255,20 @@ def test_promoted_canary_holds_its_slot(repair: str) -> None:
     )
     assert [alloc.name for alloc in world.running()] == ["app.a[1]"]
     check_state(world)
+
+
+def test_scaled_count_stays_when_a_lower_count_asks_for_canaries() -> None:
+    world = run(CANARY, "submit good, scale 3")
+    stable = {alloc.id for alloc in world.running() if not alloc.is_canary}
+    world.ask("job.register", Job=CANARY.job("good-3", 2))
+    world.settle()
+    assert {alloc.id for alloc in world.running() if not alloc.is_canary} == stable
+
+
+def test_lower_count_waits_for_canaries_that_only_a_constraint_needs() -> None:
+    world = run(CANARY, "tick")
+    stable = {alloc.id for alloc in world.running()}
+    constraint = {"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": "fake-3"}
+    world.ask("job.register", Job=CANARY.job("good", 1) | {"Constraints": [constraint]})
+    assert {alloc.id for alloc in play(world, "join").running() if not alloc.is_canary} == stable
+    assert [alloc.node_name for alloc in play(world, "tick", "promote").running()] == ["fake-3"]
