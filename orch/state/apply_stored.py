@@ -226,10 +226,11 @@ def follow_jobs(command: Command, view: Snapshot, start: int, *, into: Tables) -
 def _follow_releases(job: JobKey, view: Snapshot, *, into: Tables) -> None:
     """Give a service the uploads that its versions name, and delete those that they no longer name."""
     owner = stored.owner_of(view, job)
-    if not owner[2]:
+    unowned = view.data_records((*job, 0))
+    if not owner[2] or not (unowned or view.data_records(owner)):
         return
     named = releases.named_releases(view, job)
-    for record in view.data_records((*job, 0)):
+    for record in unowned:
         if release_in(record.name) in named:
             _change(record, replace(record, job_index=owner[2]), view, into=into)
     for record in view.data_records(owner):
