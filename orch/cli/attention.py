@@ -142,7 +142,7 @@ def _store_problems(health: objects.RunDataHealth) -> Iterator[Item]:
         if server.get("FallbackBytes", 0) >= NOTABLE_FALLBACK_BYTES:
             yield Item(
                 f"{size(server['FallbackBytes'])} of run data took the slower path through {name} in the last hour, "
-                "which delays other requests: open run_data.port to all hosts, and use a server on Linux or macOS",
+                "which delays other requests: open run_data.port to all hosts",
                 details,
             )
 

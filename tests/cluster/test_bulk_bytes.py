@@ -1,4 +1,4 @@
-"""On Ray, with three servers and no chunk port, a run's bytes stay off every server's event loop."""
+"""On Ray, with three servers and no chunk port, a server's event loop only streams a run's HTTP bodies."""
 
 import hashlib
 import json
@@ -64,4 +64,4 @@ def test_uploads_piped_input_logs_outputs_and_copies_take_other_threads(tmp_path
     assert all(server["FallbackBytes"] >= SIZE for server in health["Servers"]), "the chunks travel in messages"
     assert len(counts) == 3
     for on_loop in counts:
-        assert 0 < sum(on_loop.values()) < SIZE // 2, counts
+        assert 0 < sum(size for kind, size in on_loop.items() if kind not in ("read", "write")) < SIZE // 2, counts

@@ -112,7 +112,7 @@ async def _idempotency_and_errors(world: World) -> None:
         await world["eu"].server.regions.request("mars", "GET", "/v1/jobs")
 
 
-async def test_large_bodies_cross_the_event_loop_of_neither_region(
+async def test_the_event_loops_of_both_regions_only_stream_large_bodies(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     blob = random.Random(1).randbytes(12 << 20)
@@ -127,7 +127,7 @@ async def test_large_bodies_cross_the_event_loop_of_neither_region(
         counter = LoopBytes(asyncio.get_running_loop(), monkeypatch)
         await asyncio.to_thread(client.put, "/v1/blob/large", blob, job="run", region="us")
         assert await asyncio.to_thread(b"".join, client.read("/v1/blob/large", job="run", region="us")) == blob
-        assert 0 < counter.on_loop.total() < len(blob) // 6, counter.on_loop
+        assert counter.beyond_streaming() < len(blob) // 6, counter.on_loop
 
 
 async def test_requests_reuse_streams_and_each_gets_its_own_response(

@@ -1,9 +1,9 @@
 """The metrics of the run data store."""
 
-import asyncio
 from pathlib import Path
 
-from orch.client.sync_client import Client
+from orch.rundata.core import protocol
+from orch.rundata.core.chunks import digest_of
 from tests.metrics.probe import moves
 from tests.support.history import batch
 
@@ -39,14 +39,14 @@ async def test_an_object_that_no_chunk_has(probe, monkeypatch, tmp_path):
 
 
 @moves("orch.run_data.fallback_bytes")
-async def test_an_upload_through_the_event_loop(probe, monkeypatch):
-    monkeypatch.setattr("orch.api.server.lent_socket.WINDOWS", True)
+async def test_a_chunk_in_a_message(probe):
     upkeep = probe.cluster.server.run_data.upkeep
     await probe.run(batch("train", "true"))
     await upkeep.round(0)
     await probe.sees({"orch.run_data.fallback_bytes": 0})
-    client = Client(probe.cluster.address)
-    await asyncio.to_thread(client.put, f"/v1/blob/values-{'0' * 32}", bytes(1 << 20), job="train")
+    store, scope, data = probe.cluster.server.run_data, protocol.Scope(namespace="default"), bytes(1 << 20)
+    await store.ask(protocol.RESERVE, protocol.Reserve(scope=scope, chunks=((digest_of(data), len(data)),)))
+    await store.ask(protocol.PUT, protocol.Transfer(scope=scope, digest=digest_of(data), stored=data))
     await upkeep.round(0)
     await probe.sees({"orch.run_data.fallback_bytes": 1 << 20})
 

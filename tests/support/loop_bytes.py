@@ -38,6 +38,10 @@ class LoopBytes:
         real = zlib.compressobj
         monkeypatch.setattr(zlib, "compressobj", lambda *args, **named: _Packer(real(*args, **named), self._counted))
 
+    def beyond_streaming(self):
+        """The bytes of all work but the socket calls and the TLS that an HTTP body needs."""
+        return sum(size for kind, size in self.on_loop.items() if kind not in ("read", "write", "encrypt"))
+
     def _counted(self, kind, function, position):
         """Counts the argument at `position`, or else the result."""
 

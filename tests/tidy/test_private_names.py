@@ -21,8 +21,6 @@ SIMULATOR = ROOT / "orch/sim"
 ALLOWED = {
     # aiohttp reports a damaged body in no other way. The server also works without the attribute.
     "orch/api/server/connection_limits.py": {"_messages"},
-    # `can_lend` checks for the attributes, and the loop moves the bytes without them.
-    "orch/api/server/lent_socket.py": {"_ssl_protocol", "_ssl_reading_paused"},
 }
 
 

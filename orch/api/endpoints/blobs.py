@@ -90,11 +90,11 @@ async def get_blob(server: Server, query: Query, request: web.Request) -> web.St
     async with download_turn(server, None if record is None else record.content.size):
         if record is not None and record.content.size > MAX_BODY:
             blocks = store.contents.blocks(record.space, record.content.chunks, 0, record.content.size)
-            return await send_blocks(server, request, BINARY, blocks, record.content.size)
+            return await send_blocks(request, BINARY, blocks, record.content.size)
         if (data := await store.read(owner, name)) is None:
             await existing_job(server, query)  # a collected job is "not found" for all that history lacks
             raise NotFound("blob not found")
-        return await send_bytes(server, request, data)
+        return await send_bytes(request, data)
 
 
 async def _value(server: Server, query: Query, request: web.Request, span: re.Match[str]) -> web.StreamResponse:
@@ -108,7 +108,7 @@ async def _value(server: Server, query: Query, request: web.Request, span: re.Ma
         raise BadRequest(f"bytes {start} to {end} of blob {name} are not the result of a call")
     async with download_turn(server, end - start):
         content = await server.run_data.contents.read(record)
-        return await send_bytes(server, request, memoryview(content)[start:end])
+        return await send_bytes(request, memoryview(content)[start:end])
 
 
 @call("/v1/blobs", methods=("GET",), needs=READ_BLOBS, gives=list[str], params=JOB, work=WorkClass.WAITING)

@@ -98,7 +98,7 @@ async def _content(server: Server, query: Query, request: web.Request) -> web.St
         try:
             async for batch in batches_of(server, node_id, flow):
                 if download is None:
-                    download = Download(server, request, {"Content-Type": safe_type(batch[0]), **NO_SCRIPTS})
+                    download = Download(request, {"Content-Type": safe_type(batch[0]), **NO_SCRIPTS})
                     await download.begin()
                 await download.send_batch(batch)
         except OrchError:

@@ -15,9 +15,8 @@ from orch.actors.history.pieces import EVICTED
 from orch.actors.history.uploads import archive_failure
 from orch.actors.protocols.to_node import LogsRequest
 from orch.actors.server import Server
-from orch.api.server.downloads import Part, download_turn, send_parts
+from orch.api.server.downloads import Buffer, Part, download_turn, send_parts
 from orch.api.server.history import last_state
-from orch.api.server.lent_socket import Buffer
 from orch.api.server.permissions import DELETE_BLOBS, MANAGEMENT, READ_HISTORY_HEALTH, READ_JOB, spaces
 from orch.api.server.query import Query
 from orch.api.server.routes import ask, call
@@ -225,7 +224,7 @@ async def stored_logs(
     size = (_end_bytes(wanted) or None) if tail.is_cut else len(tail.data)
     parts = _parts(_content(server, row, piece, tail, wanted), tail, is_plain=wanted["plain"])
     async with download_turn(server, size):
-        return await send_parts(server, request, {**headers, "X-Orch-History": "1"}, parts, size)
+        return await send_parts(request, {**headers, "X-Orch-History": "1"}, parts, size)
 
 
 def _end_bytes(wanted: LogsRequest) -> int:

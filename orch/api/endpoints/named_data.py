@@ -265,4 +265,4 @@ async def shared_block(server: Server, query: Query, request: web.Request) -> we
         raise NotFound(f"{version.label} has no block with this digest") from None
     async with download_turn(server, None):
         content = await server.run_data.contents.block(files.space, chunk)
-        return await send_bytes(server, request, memoryview(content)[offset : offset + size])
+        return await send_bytes(request, memoryview(content)[offset : offset + size])

@@ -240,7 +240,7 @@ async def get_chunk(server: Server, query: Query, request: web.Request) -> web.S
     """The stored form of a chunk, for clients behind an HTTP proxy."""
     transfer = _transfer(query)
     async with download_turn(server, None):
-        return await send_bytes(server, request, await server.run_data.stored_form(transfer))
+        return await send_bytes(request, await server.run_data.stored_form(transfer))
 
 
 class RunDataServer(Record):

@@ -60,7 +60,7 @@ async def gang_log(server: Server, query: Query, request: web.Request) -> web.St
         except OrchError as error:
             await updates.put((alloc.id, error))
 
-    download = Download(server, request, {"Content-Type": "application/x-ndjson"})
+    download = Download(request, {"Content-Type": "application/x-ndjson"})
     await download.begin()
     followers = [asyncio.create_task(follow(alloc)) for alloc in allocs]
     try:

@@ -78,13 +78,12 @@ class ConnectionLimiter:
 class Passing(web.RequestHandler):
     """A connection that accepts raw bytes, so that one buffer can be sent to many clients."""
 
-    __slots__ = ("_address", "_body", "_home_loop", "server")
+    __slots__ = ("_address", "_body", "server")
 
     def __init__(self, server: web.Server, **options: Any) -> None:
         # `request_body.py` decompresses, within limits
         super().__init__(server, auto_decompress=False, read_bufsize=READ_AHEAD // 2, **options)
         self.server = server
-        self._home_loop: asyncio.AbstractEventLoop = options["loop"]
         self._address = "a task or region"
         self._body: StreamReader | None = None
         """The body that is still arriving."""
@@ -99,7 +98,7 @@ class Passing(web.RequestHandler):
                 error = web.RequestPayloadError()
                 self._body.set_exception(error)
                 # A reader that this data has already woken waits again without checking for an error.
-                self._home_loop.call_soon_threadsafe(self._body.set_exception, error)
+                asyncio.get_running_loop().call_soon(self._body.set_exception, error)
                 self._body = None
         if self._body is not None and self._body.is_eof():
             self._body = None
@@ -198,7 +197,7 @@ class HTTPConnection(Passing):
     def data_received(self, data: bytes) -> None:
         """Parse the client's data. Data that follows invalid HTTP is discarded."""
         if self.is_refused:
-            if data:  # aiohttp passes b"" to resume its parser, also on a thread of `lent_socket.py`
+            if data:  # aiohttp passes b"" to resume its parser
                 self._have_wait()
             return
         if not self.has_asked and data.startswith(PREFACE) and self._hand_to_grpc(data):

@@ -1,4 +1,4 @@
-"""Responses with run data, logs and files. The loop passes references: threads frame, compress, encrypt and write."""
+"""Responses with run data, logs and files. Threads encode and compress, and the loop writes in turns."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import asyncio
 import json
 import zlib
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
 from typing import Final, final
 
@@ -13,24 +14,30 @@ from aiohttp import web
 
 from orch.actors.server import Server
 from orch.api.encoding.responses import FAST, GZIP
-from orch.api.server import callers, lent_socket, node_proxy
-from orch.api.server.lent_socket import Buffer
-from orch.api.server.node_proxy import A, Sender, batches_of, framed, opened
+from orch.api.server import callers
+from orch.api.server.node_proxy import A, Sender, batches_of, opened
 from orch.model.errors import OrchError
 from orch.model.method import Method
 from orch.model.shares import CLOSED_EVENT, INTERRUPTED_EVENT, OverShare
 from orch.pools.turns import Turns
 from orch.rundata.core.chunks import SMALL_BYTES
 
+Buffer = bytes | memoryview
 Part = Iterable[Buffer]
 """At most a chunk of a body. Its pieces are taken on a thread, so a generator does its work there."""
 
 BINARY: Final = {"Content-Type": "application/octet-stream"}
 DOWNLOADS: Final = 12
 SPARE_DOWNLOADS: Final = 12
-"""Large downloads at once, each with a thread and about a chunk in memory. The spare is for other namespaces."""
+"""Large downloads at once, each with about a chunk in memory. The spare is for other namespaces."""
 SMALL_BATCH: Final = 32 << 10
-"""The loop itself writes this much of a live stream: handing over to a thread would cost more than the write."""
+"""The loop itself encodes this much of a live stream: handing over to a thread would cost more than the work."""
+TURN_BYTES: Final = 256 << 10
+"""How much the loop writes before other requests get a turn."""
+WRITE_BYTES: Final = 64 << 10
+"""The size of a write and of the write buffer. Small, because a slow link must drain the buffer in `WRITE_SECONDS`."""
+_encoders: Final = ThreadPoolExecutor(4, "orch-download")
+"""These threads never wait for a client, so all downloads share them."""
 
 
 @final
@@ -48,7 +55,7 @@ def download_turn(server: Server, size: int | None) -> AbstractAsyncContextManag
     return nullcontext() if _is_small(size) else server.api_state.of(_Downloads).turns.turn(callers.namespace())
 
 
-async def send_bytes(server: Server, request: web.Request, data: Buffer) -> web.StreamResponse:
+async def send_bytes(request: web.Request, data: Buffer) -> web.StreamResponse:
     """Respond with content that is in memory."""
     if _is_small(len(data)):
         return web.Response(body=bytes(data), headers=BINARY)
@@ -56,11 +63,11 @@ async def send_bytes(server: Server, request: web.Request, data: Buffer) -> web.
     async def blocks() -> AsyncGenerator[Buffer]:
         yield data
 
-    return await send_blocks(server, request, BINARY, blocks(), len(data))
+    return await send_blocks(request, BINARY, blocks(), len(data))
 
 
 async def send_blocks(
-    server: Server, request: web.Request, headers: Mapping[str, str], blocks: AsyncGenerator[Buffer], size: int
+    request: web.Request, headers: Mapping[str, str], blocks: AsyncGenerator[Buffer], size: int
 ) -> web.StreamResponse:
     """Respond with content of a known size. Raises: as `send_parts`."""
 
@@ -69,17 +76,17 @@ async def send_blocks(
             async for block in blocks:
                 yield (block,)
 
-    return await send_parts(server, request, {**headers, "Content-Length": str(size)}, parts(), size)
+    return await send_parts(request, {**headers, "Content-Length": str(size)}, parts(), size)
 
 
 async def send_parts(
-    server: Server, request: web.Request, headers: Mapping[str, str], parts: AsyncGenerator[Part], size: int | None
+    request: web.Request, headers: Mapping[str, str], parts: AsyncGenerator[Part], size: int | None
 ) -> web.StreamResponse:
     """Respond with content of about this size, which is compressed on request unless it has a `Content-Length`.
 
     Raises: the OrchError of the first part. After a later error, the client sees that the response is incomplete.
     """
-    download = Download(server, request, headers)
+    download = Download(request, headers)
     async with aclosing(parts):
         part = await anext(parts, None)
         await download.begin()
@@ -97,7 +104,7 @@ async def relay(
 ) -> web.StreamResponse:
     """Relay a node's stream. Raises: OrchError when the stream cannot start."""
     async with opened(server, node_id, method, wanted) as flow:
-        download = Download(server, request, headers)
+        download = Download(request, headers)
         await download.begin()
         try:
             async for batch in batches_of(server, node_id, flow):
@@ -121,11 +128,8 @@ class Download:
     Methods raise ConnectionError when the client has disconnected or stopped reading.
     """
 
-    def __init__(
-        self, server: Server, request: web.Request, headers: Mapping[str, str], *, may_compress: bool = True
-    ) -> None:
+    def __init__(self, request: web.Request, headers: Mapping[str, str], *, may_compress: bool = True) -> None:
         accepts_gzip = "gzip" in request.headers.get("Accept-Encoding", "")
-        self._server = server
         self._request = request
         self._encoding = _Encoding(may_compress and accepts_gzip and "Content-Length" not in headers)
         self._sender = Sender(request, {**headers, **self._encoding.headers}, may_compress=False)
@@ -140,19 +144,18 @@ class Download:
         await self.send(batch, is_small=sum(map(len, batch)) <= SMALL_BATCH)
 
     async def send(self, part: Part, *, is_small: bool) -> None:
-        """Send a part from a thread, unless the part `is_small`."""
+        """Send a part, which a thread encodes unless the part `is_small`."""
         pieces = self._encoding.encode(part)
         if is_small:
             await self._write_small(pieces)
             return
-        await lent_socket.flush(self._request, node_proxy.WRITE_SECONDS)
-        if not lent_socket.can_lend(self._request):
-            await self._write_on_loop(pieces)
-            return
-        if "Transfer-Encoding" in self._sender.response.headers:
-            pieces = _chunked(pieces)
-        watch = self._server.run_data.gateway.ending_at_close
-        await lent_socket.write(self._request, pieces, node_proxy.WRITE_SECONDS, watch)
+        if (transport := self._request.transport) is not None and not transport.is_closing():
+            transport.set_write_buffer_limits(WRITE_BYTES)
+        while data := await asyncio.get_running_loop().run_in_executor(_encoders, _take, pieces):
+            for start in range(0, len(data), WRITE_BYTES):
+                if start % TURN_BYTES == 0:
+                    await callers.rest()
+                await self._sender.send(bytes(data[start : start + WRITE_BYTES]))
 
     def abort(self) -> web.StreamResponse:
         """Close the connection, so that the client sees that the response is incomplete."""
@@ -167,15 +170,6 @@ class Download:
         for piece in pieces:
             if piece:
                 await self._sender.send(bytes(piece))
-
-    async def _write_on_loop(self, pieces: Part) -> None:
-        """The fallback: the loop only writes, in small pieces and in turns with the other callers."""
-        for piece in await asyncio.to_thread(lambda: [memoryview(buffer) for buffer in pieces]):
-            for start in range(0, len(piece), SMALL_BYTES):
-                data = bytes(piece[start : start + SMALL_BYTES])
-                await self._sender.send(data)
-                self._server.run_data.fallback.count(len(data))
-                await callers.rest()
 
 
 @final
@@ -197,7 +191,12 @@ class _Encoding:
             yield self._packer.flush()
 
 
-def _chunked(part: Part) -> Iterator[Buffer]:
-    for piece in part:
-        if piece:  # an empty chunk would end the body
-            yield framed(bytes(piece))
+def _take(pieces: Iterator[Buffer]) -> memoryview:
+    """The next pieces, until they fill a turn; empty at the end."""
+    taken, size = [], 0
+    for piece in pieces:
+        taken.append(piece)
+        size += len(piece)
+        if size >= TURN_BYTES:
+            break
+    return memoryview(taken[0] if len(taken) == 1 else b"".join(taken))

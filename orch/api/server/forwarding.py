@@ -12,20 +12,19 @@ from urllib.parse import unquote_plus, urlencode
 
 from aiohttp import WSCloseCode, web
 
-from orch.actors.bulk_loop import bulk_loop, run_on
 from orch.actors.protocols import to_region
 from orch.actors.regions.service import unknown_outcome
 from orch.actors.regions.wire import CHUNK, DATA, END, Broken, Frame, HTTPRequest, Stream
 from orch.actors.server import Server
 from orch.actors.tasks import end_tasks
 from orch.api.encoding.responses import GUESSED
-from orch.api.server import callers, lent_socket
+from orch.api.server import callers
 from orch.api.server.connection_limits import origin_of
 from orch.api.server.downloads import Download
 from orch.api.server.gateway import MAX_MESSAGE, end_to_end, relay_websocket
 from orch.api.server.idempotency import KEY_HEADER
 from orch.api.server.query import Query, Rejected
-from orch.api.server.request_body import HalfRead, chunks, is_for_threads
+from orch.api.server.request_body import HalfRead, chunks
 from orch.federation.replication import KINDS
 from orch.model.errors import Forbidden, OrchError
 from orch.model.federation import RegionUnreachable
@@ -173,7 +172,7 @@ async def forward(server: Server, request: web.Request, region: str, *, body: by
     for _ in range(2 if may_retry else 1):
         try:
             with closing(await server.regions.open(region, to_region.HTTP, outgoing)) as stream:
-                return await _proxy(server, request, region, stream, has_more=outgoing.has_more)
+                return await _proxy(request, region, stream, has_more=outgoing.has_more)
         except Broken as error:
             failure = error
             if time.monotonic() - started > RETRY_SECONDS:
@@ -206,9 +205,7 @@ def _outgoing(request: web.Request, region: str, body: bytes | None) -> HTTPRequ
     )
 
 
-async def _proxy(
-    server: Server, request: web.Request, region: str, stream: Stream, *, has_more: bool
-) -> web.StreamResponse:
+async def _proxy(request: web.Request, region: str, stream: Stream, *, has_more: bool) -> web.StreamResponse:
     """Raises: Broken only before the response has begun."""
     uploads = [asyncio.create_task(_upload(request, stream))] if has_more else []
     try:
@@ -216,26 +213,15 @@ async def _proxy(
         headers = {"Content-Type": GUESSED, **head.headers}  # `cors.share` removes this placeholder
         if head.status != 101 and not head.has_more:
             return web.Response(status=head.status, headers=headers, body=head.body)
-        if uploads:
-            await asyncio.wait(uploads)  # the upload may have borrowed the connection
         if head.status == 101:
             return await _websocket(request, region, stream)
-        return await _download(server, request, stream, head.status, headers)
+        return await _download(request, stream, head.status, headers)
     finally:
         await end_tasks(uploads)
 
 
 async def _upload(request: web.Request, stream: Stream) -> None:
-    received = bytearray()
-
-    async def pass_on() -> None:
-        for start in range(0, len(received), CHUNK):
-            await stream.send(Frame(kind=DATA, data=bytes(received[start : start + CHUNK])))
-        received.clear()
-
     try:
-        if is_for_threads(request):
-            await lent_socket.read(request, lambda: run_on(bulk_loop(), pass_on()), into=received)
         async for data in chunks(request, CHUNK):
             await stream.send(Frame(kind=DATA, data=data))
         await stream.send(Frame(kind=END))
@@ -244,9 +230,9 @@ async def _upload(request: web.Request, stream: Stream) -> None:
 
 
 async def _download(
-    server: Server, request: web.Request, stream: Stream, status: int, headers: Mapping[str, str]
+    request: web.Request, stream: Stream, status: int, headers: Mapping[str, str]
 ) -> web.StreamResponse:
-    download = Download(server, request, headers, may_compress=False)
+    download = Download(request, headers, may_compress=False)
     await download.begin(status)
     try:
         while (frame := await stream.receive()).kind == DATA:

@@ -22,7 +22,7 @@ from orch.actors.stalls import metered, watch_lag
 from orch.actors.tasks import end_tasks
 from orch.api.encoding.responses import error_response, text_response
 from orch.api.endpoints.event_stream import hub_of
-from orch.api.server import audit, callers, forwarding, lent_socket
+from orch.api.server import audit, callers, forwarding
 from orch.api.server.addressing import find_literally, resolved
 from orch.api.server.auth import Authorizer, authorizer_of, check_task, offered
 from orch.api.server.blocking_query import BlockingQueries
@@ -316,8 +316,7 @@ async def _screened_body(
             raise NoLeader
         await authorizer.screen(route, query)
     is_public = authorizer is not None and route.needs is PUBLIC
-    data = await read_bytes(request, MAX_PUBLIC_BODY if is_public else MAX_BODY)
-    return data if route.is_json or lent_socket.can_lend(request) else server.run_data.fallback.count_message(data)
+    return await read_bytes(request, MAX_PUBLIC_BODY if is_public else MAX_BODY)
 
 
 async def _serve(

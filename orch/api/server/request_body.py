@@ -12,7 +12,7 @@ from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
 from orch.api.encoding.json_text import read_json, read_large_json
-from orch.api.server import callers, lent_socket
+from orch.api.server import callers
 from orch.api.server.connection_limits import HTTPConnection
 from orch.model.errors import BadRequest
 from orch.requests.weight import is_heavy
@@ -28,7 +28,7 @@ BODY_SECONDS: Final = 60.0
 LONG: Final = 32 << 10
 """Bodies of this size are processed on a thread. For smaller bodies the handoff costs more than the work."""
 LARGE: Final = 256 << 10
-"""Bodies of this size are received and parsed on threads, so that other requests do not wait."""
+"""Bodies of this size are parsed on a thread, so that other requests do not wait."""
 COMPRESSED_CHUNK: Final = 16 << 10
 _large_bodies: Final = ThreadPoolExecutor(1, "large bodies")
 """A single thread: several would compete for the interpreter and delay every other request."""
@@ -88,32 +88,18 @@ async def read_bytes(request: web.Request, limit: int = MAX_BODY) -> bytes:
     if not request.body_exists:
         return b""
     visit, data = callers.current.get(), bytearray()
-
-    async def check() -> None:
-        _check_size(request, len(data), limit)
-        visit.hold(len(data))
-
     try:
         _check_size(request, request.content_length or 0, limit)  # rejected before any byte is buffered
         async with asyncio.timeout(BODY_SECONDS):
-            if is_for_threads(request, limit):
-                await lent_socket.read(request, check, into=data)
             async for chunk in chunks(request, LARGE):
                 data += chunk
-                await check()
-        if len(data) <= LARGE:
-            return bytes(data)
-        return await asyncio.wrap_future(lent_socket.receivers.submit(bytes, data))
+                _check_size(request, len(data), limit)
+                visit.hold(len(data))
+        return bytes(data)
     except TimeoutError:
         raise BadRequest(f"the body of the request did not arrive within {BODY_SECONDS:g} s") from None
     finally:
         data.clear()  # an error's traceback keeps this frame
-
-
-def is_for_threads(request: web.Request, limit: int = MAX_BODY) -> bool:
-    """Whether `lent_socket.read` should receive the body."""
-    may_be_large = (request.content_length or limit) > LARGE and not request.content.is_eof()
-    return may_be_large and "Content-Encoding" not in request.headers and lent_socket.can_lend(request)
 
 
 def _check_size(request: web.Request, size: int, limit: int) -> None:

@@ -1,6 +1,6 @@
 """Bounds and measures the run data that takes a slower path.
 
-That is a chunk in a message, where the chunk port is unreachable, and an HTTP body on Windows, which the loop moves.
+That is a chunk in a message, where the chunk port is unreachable.
 """
 
 from __future__ import annotations
@@ -31,15 +31,11 @@ class Fallback:
         self._received_bytes = 0
         self._reads = asyncio.Semaphore(READS)
 
-    def count(self, size: int) -> None:
-        """Record bytes of a large transfer that have taken a slower path."""
-        self._forget_old()
-        self._by_minute[self._now() // MINUTE] += size
-
     def count_message(self, data: bytes) -> bytes:
         """Record a message's content if that is large, and return the content."""
         if len(data) > SMALL_BYTES:
-            self.count(len(data))
+            self._forget_old()
+            self._by_minute[self._now() // MINUTE] += len(data)
         return data
 
     def recent_bytes(self) -> int:

@@ -7,8 +7,8 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from typing import Any, Final, final
 
 import msgspec
@@ -25,7 +25,7 @@ from orch.rundata import wire
 from orch.rundata.core import tickets
 from orch.rundata.core.protocol import Access
 from orch.rundata.server.copies import Copies
-from orch.rundata.server.host import STOPPING, Workers
+from orch.rundata.server.host import Workers
 from orch.rundata.server.lanes import Lanes
 
 log: Final = logging.getLogger("orch.rundata")
@@ -102,20 +102,6 @@ class Gateway:
             self._slots.release(connection)
             self._connections.discard(connection)
             connection.close()
-
-    @contextmanager
-    def ending_at_close(self, connection: socket.socket) -> Iterator[None]:
-        """Within the block, `close` also ends this connection, on which another thread may be waiting.
-
-        Raises: ConnectionError after `close`.
-        """
-        if self._is_closed:
-            raise ConnectionAbortedError(STOPPING)
-        self._connections.add(connection)
-        try:
-            yield
-        finally:
-            self._connections.discard(connection)
 
     def close(self) -> None:
         self._is_closed = True

@@ -67,12 +67,11 @@ def test_a_bug_is_logged_with_its_route_and_stack(connection, caplog, monkeypatc
     assert "SECRET" not in caplog.text
 
 
-@pytest.mark.parametrize("header", [b"", b"Content-Encoding: identity\r\n"], ids=["on threads", "on the loop"])
 @pytest.mark.parametrize("valid_bytes", [0, 10, 2 << 20])
 @pytest.mark.parametrize("rest", [b"SECRET", b"-1", b"f" * 20, b"1\r\nSECRET", b"0\r\nSECRET SECRET"])
-def test_an_invalid_chunk_is_rejected_without_a_timeout(connection, header, valid_bytes, rest, caplog):
+def test_an_invalid_chunk_is_rejected_without_a_timeout(connection, valid_bytes, rest, caplog):
     caplog.set_level("INFO")
-    connection.write(b"PUT /v1/jobs HTTP/1.1\r\nExpect: 100-continue\r\n" + CHUNKED + header + b"\r\n")
+    connection.write(b"PUT /v1/jobs HTTP/1.1\r\nExpect: 100-continue\r\n" + CHUNKED + b"\r\n")
     connection.flush()
     assert b"100 Continue" in connection.readline()
     if valid_bytes:

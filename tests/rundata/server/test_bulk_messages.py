@@ -81,7 +81,7 @@ async def test_a_tunnel_carries_bodies_in_both_directions(single, group_loop, mo
 
     await asyncio.to_thread(round_trip)
     await tunnels.release(listener)
-    assert (counter.on_loop.total() < 2 * MIB) == has_group, counter.on_loop
+    assert (counter.beyond_streaming() < 2 * MIB) == has_group, counter.on_loop
 
 
 async def test_chunks_in_messages_are_decoded_and_encoded_beside_the_loop(single, group_loop, monkeypatch):

@@ -1,9 +1,8 @@
-"""Downloads over HTTP: no bulk bytes cross the event loop, and the fallback is bounded and reported."""
+"""Downloads over HTTP: the event loop only writes, and the fallback is bounded and reported."""
 
 import io
 import socket
 import tarfile
-import threading
 from contextlib import closing
 from http.client import IncompleteRead
 
@@ -44,11 +43,7 @@ def fallback_bytes(world):
     return [server["FallbackBytes"] for server in wait_until(all_servers)]
 
 
-def download_threads():
-    return [thread for thread in threading.enumerate() if thread.name.startswith("orch-download")]
-
-
-def test_every_route_sends_from_a_thread_and_the_connection_stays_usable(single, client, monkeypatch):
+def test_every_route_streams_and_the_connection_stays_usable(single, client, monkeypatch):
     values = "values-" + "0" * 32
     single.client.put(f"/v1/blob/{values}", MODEL[:MIB], job="run")
     parts = [name for name in client.get("/v1/blobs", job="run").data if name.startswith("output")][1:]
@@ -64,7 +59,7 @@ def test_every_route_sends_from_a_thread_and_the_connection_stays_usable(single,
         assert connection.sock is first_socket
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
         assert [files.extractfile(member).read() for member in files if member.isfile()] == [MODEL]
-    assert 0 < counter.on_loop.total() < CONTROL_BYTES, counter.on_loop
+    assert counter.beyond_streaming() < CONTROL_BYTES, counter.on_loop
     assert fallback_bytes(single) == [0]
 
 
@@ -82,7 +77,7 @@ def test_a_lost_chunk_gives_an_error_or_an_incomplete_response(single, client):
 
 
 @pytest.mark.parametrize("how", ["leaves", "stalls"])
-def test_a_client_that_does_not_read_frees_its_thread_and_its_turn(client, how, monkeypatch):
+def test_a_client_that_does_not_read_frees_its_turn(client, how, monkeypatch):
     monkeypatch.setattr("orch.api.server.downloads.DOWNLOADS", 1)
     monkeypatch.setattr("orch.api.server.downloads.SPARE_DOWNLOADS", 0)
     with monkeypatch.context() as patch, closing(client.connect(60)) as stalled:
@@ -93,35 +88,19 @@ def test_a_client_that_does_not_read_frees_its_thread_and_its_turn(client, how, 
             if how == "stalls":
                 assert len(b"".join(client.read("/v1/runs/output", job="run", name="out/model"))) == len(MODEL)
     assert b"".join(client.read("/v1/runs/output", job="run", name="out/model")) == MODEL
-    wait_until(lambda: not download_threads())
 
 
-def test_a_thread_writes_to_a_tunnel(single, monkeypatch):
+def test_a_download_passes_a_tunnel(single, monkeypatch):
     ours, theirs = socket.socketpair()
     single.do(single.parts.server.tunnels.entry_points["clients"](theirs))
     counter = LoopBytes(single.cluster.loop, monkeypatch)
     with closing(single.client.connect(60)) as connection:
         connection.sock = ours
         assert get(connection, OUTPUT).read() == MODEL
-    assert 0 < counter.on_loop.total() < CONTROL_BYTES
+    assert counter.beyond_streaming() < CONTROL_BYTES
 
 
-def test_without_a_loan_the_loop_only_reads_and_writes_and_the_operator_is_told(single, monkeypatch, capsys):
-    monkeypatch.setattr("orch.api.server.lent_socket.WINDOWS", True)
-    counter = LoopBytes(single.cluster.loop, monkeypatch)
-    with closing(single.client.connect(60)) as connection:
-        assert get(connection, OUTPUT).read() == MODEL
-    single.client.put("/v1/blob/values", MODEL[:MIB], job="run")
-    assert counter.on_loop.pop("write") > len(MODEL) and counter.on_loop.pop("read") > MIB
-    assert counter.on_loop.total() < CONTROL_BYTES
-    assert fallback_bytes(single) == [len(MODEL) + MIB]
-    monkeypatch.setattr("orch.cli.command.Call.is_terminal", True)
-    monkeypatch.setattr("orch.cli.attention.NOTABLE_FALLBACK_BYTES", MIB)
-    assert main(["status", "-address", single.cluster.address]) == 0
-    assert "took the slower path through server 1" in " ".join(capsys.readouterr().out.split())
-
-
-def test_chunks_in_messages_are_counted_bounded_and_verified_on_threads(three, monkeypatch):
+def test_chunks_in_messages_are_counted_bounded_and_verified_on_threads(three, monkeypatch, capsys):
     three.store({"first": noise(MIB, 1)})
     assert fallback_bytes(three) == [0, 0, 0]
     for server in three.parts.servers.values():
@@ -130,6 +109,10 @@ def test_chunks_in_messages_are_counted_bounded_and_verified_on_threads(three, m
     three.store({"second": noise(MIB, 2)})
     wait_until(lambda: min(fallback_bytes(three)) >= MIB and sum(fallback_bytes(three)) >= 5 * MIB)
     assert counter.on_loop.total() < CONTROL_BYTES
+    monkeypatch.setattr("orch.cli.command.Call.is_terminal", True)
+    monkeypatch.setattr("orch.cli.attention.NOTABLE_FALLBACK_BYTES", MIB)
+    assert main(["status", "-address", three.cluster.address]) == 0
+    assert "took the slower path through server 1" in " ".join(capsys.readouterr().out.split())
     monkeypatch.setattr("orch.rundata.server.fallback.MAX_RECEIVED_BYTES", MIB - 1)
     with pytest.raises(Unavailable, match="try again later"):
         three.store({"third": noise(MIB, 3)}, 2)
@@ -140,6 +123,5 @@ def test_a_server_that_stops_ends_its_downloads(single, client, monkeypatch):
     with closing(client.connect(60)) as connection, get(connection, OUTPUT) as response:
         assert response.read(1) == MODEL[:1]
         single.stop(1)
-        wait_until(lambda: not download_threads())
         with pytest.raises((IncompleteRead, OSError)):
             response.read()

@@ -1,4 +1,4 @@
-"""Uploads over HTTP: threads receive the body, and the connection behaves as if the event loop had."""
+"""Uploads over HTTP: the event loop only reads, within the limits of size and time."""
 
 import socket
 from contextlib import closing
@@ -12,8 +12,7 @@ from tests.support.store_world import MIB, noise
 from tests.support.wait import wait_until
 
 BODY = noise(CHUNK_BYTES)
-FIRST_BYTES = MIB
-"""What the loop may have received and buffered before the handler asks for the body."""
+CONTROL_BYTES = 32 << 10
 
 
 def head(name, framing):
@@ -45,7 +44,7 @@ def connection(client):
         yield opened.sock
 
 
-def test_threads_receive_blobs_and_chunks_and_the_connection_stays_usable(single, client, monkeypatch):
+def test_blobs_and_chunks_arrive_and_the_connection_stays_usable(single, client, monkeypatch):
     chunk = BODY[::-1]
     with single.user() as remote:
         assert remote.reserve([(digest_of(chunk), len(chunk))], 0)
@@ -61,7 +60,7 @@ def test_threads_receive_blobs_and_chunks_and_the_connection_stays_usable(single
             response = connection.getresponse()
             assert response.status == 200, response.read()
             response.read()
-            assert 0 < counter.on_loop.total() < FIRST_BYTES, (path, counter.on_loop)
+            assert counter.beyond_streaming() < CONTROL_BYTES, (path, counter.on_loop)
         assert connection.sock is first_socket
     assert stored(single, "sized") == stored(single, "chunked") == BODY
     assert b"".join(client.read(chunk_path)) == chunk
