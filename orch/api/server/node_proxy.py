@@ -164,8 +164,8 @@ class Sender:
         return self.response
 
     async def end(self) -> web.StreamResponse:
-        """Flush the remaining data and finish the response."""
+        """Flush the remaining data and finish the response. Raises: ConnectionError, like `send`."""
         if self._packer is not None:
-            await self.response.write(self._packer.flush())
-        await self.response.write_eof()
+            await self._in_time(self.response.write(self._packer.flush()))
+        await self._in_time(self.response.write_eof())
         return self.response
