@@ -16,6 +16,7 @@ from orch.actors.server import Server
 from orch.api.encoding.responses import FAST, GZIP
 from orch.api.server import callers
 from orch.api.server.node_proxy import A, Sender, batches_of, opened
+from orch.api.server.pacing import TURN_BYTES, transfer_turn
 from orch.model.errors import OrchError
 from orch.model.method import Method
 from orch.model.shares import CLOSED_EVENT, INTERRUPTED_EVENT, OverShare
@@ -32,8 +33,6 @@ SPARE_DOWNLOADS: Final = 12
 """Large downloads at once, each with about a chunk in memory. The spare is for other namespaces."""
 SMALL_BATCH: Final = 32 << 10
 """The loop itself encodes this much of a live stream: handing over to a thread would cost more than the work."""
-TURN_BYTES: Final = 256 << 10
-"""How much the loop writes before other requests get a turn."""
 WRITE_BYTES: Final = 64 << 10
 """The size of a write and of the write buffer. Small, because a slow link must drain the buffer in `WRITE_SECONDS`."""
 _encoders: Final = ThreadPoolExecutor(4, "orch-download")
@@ -155,6 +154,7 @@ class Download:
             for start in range(0, len(data), WRITE_BYTES):
                 if start % TURN_BYTES == 0:
                     await callers.rest()
+                    await transfer_turn()
                 await self._sender.send(bytes(data[start : start + WRITE_BYTES]))
 
     def abort(self) -> web.StreamResponse:

@@ -162,7 +162,7 @@ async def _protocol(connection: socket.socket) -> str:
     """`HTTPS`, `GRPC` or `CHUNKS`. Empty for anything else: the connection is then closed, with advice."""
     try:
         async with asyncio.timeout(HANDSHAKE_SECONDS):
-            await readable(connection)
+            await _readable(connection)
             first = connection.recv(1, socket.MSG_PEEK)
             if first == HANDSHAKE:
                 return GRPC if await is_grpc_handshake(connection) else HTTPS
@@ -181,7 +181,7 @@ async def _protocol(connection: socket.socket) -> str:
     return ""
 
 
-async def readable(connection: socket.socket) -> None:
+async def _readable(connection: socket.socket) -> None:
     """Wait until the socket has data or is closed."""
     if WINDOWS:  # its event loop reports only completed reads, which would consume the data
         backoff = Backoff(0.002, 0.2)

@@ -14,6 +14,7 @@ from aiohttp.http import HttpProcessingError
 from orch.api.encoding.json_text import read_json, read_large_json
 from orch.api.server import callers
 from orch.api.server.connection_limits import HTTPConnection
+from orch.api.server.pacing import TURN_BYTES, transfer_turn
 from orch.model.errors import BadRequest
 from orch.requests.weight import is_heavy
 
@@ -30,6 +31,10 @@ LONG: Final = 32 << 10
 LARGE: Final = 256 << 10
 """Bodies of this size are parsed on a thread, so that other requests do not wait."""
 COMPRESSED_CHUNK: Final = 16 << 10
+MIN_PIECE: Final = 4 << 10
+"""Smaller pieces of a body are merged, or a body that arrives byte by byte would take many times its size."""
+_joiner: Final = ThreadPoolExecutor(1, "orch-upload")
+"""`bytes.join` releases the interpreter's lock during a large copy."""
 _large_bodies: Final = ThreadPoolExecutor(1, "large bodies")
 """A single thread: several would compete for the interpreter and delay every other request."""
 
@@ -49,10 +54,15 @@ async def chunks(request: web.Request, size: int) -> AsyncIterator[bytes]:
     encoding = request.headers.get("Content-Encoding", "").lower()
     if encoding in ("br", "zstd"):
         raise HalfRead(f"the body of the request cannot be read: use the content-encoding gzip, not {encoding}")
+    in_turn = 0
     try:
         is_compressed = encoding in ("gzip", "deflate")
         async for data in _inflated(request, encoding, size) if is_compressed else request.content.iter_chunked(size):
             yield data
+            in_turn += len(data)
+            if in_turn >= TURN_BYTES:
+                in_turn %= TURN_BYTES
+                await transfer_turn()
     except zlib.error:
         raise HalfRead(f"the body of the request cannot be read: Can not decode content-encoding: {encoding}") from None
     except (web.RequestPayloadError, HttpProcessingError):
@@ -87,19 +97,26 @@ async def read_bytes(request: web.Request, limit: int = MAX_BODY) -> bytes:
     """
     if not request.body_exists:
         return b""
-    visit, data = callers.current.get(), bytearray()
+    visit, size = callers.current.get(), 0
+    pieces: list[bytes] = []
     try:
         _check_size(request, request.content_length or 0, limit)  # rejected before any byte is buffered
         async with asyncio.timeout(BODY_SECONDS):
             async for chunk in chunks(request, LARGE):
-                data += chunk
-                _check_size(request, len(data), limit)
-                visit.hold(len(data))
-        return bytes(data)
+                size += len(chunk)
+                _check_size(request, size, limit)
+                visit.hold(size)
+                if pieces and len(pieces[-1]) < MIN_PIECE:
+                    pieces[-1] += chunk
+                else:
+                    pieces.append(chunk)
+        if size <= LARGE:
+            return b"".join(pieces)
+        return await asyncio.get_running_loop().run_in_executor(_joiner, b"".join, tuple(pieces))
     except TimeoutError:
         raise BadRequest(f"the body of the request did not arrive within {BODY_SECONDS:g} s") from None
     finally:
-        data.clear()  # an error's traceback keeps this frame
+        pieces.clear()  # an error's traceback keeps this frame
 
 
 def _check_size(request: web.Request, size: int, limit: int) -> None:
