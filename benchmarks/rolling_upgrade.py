@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import sys
 import time
+from contextlib import redirect_stdout
 from typing import Final
 
 from benchmarks.support import report
@@ -45,7 +46,8 @@ def measure() -> float:
 def main() -> None:
     """Print the pause, and compare the pause with the limit."""
     argparse.ArgumentParser(description=__doc__).parse_args()
-    pause = measure()
+    with redirect_stdout(sys.stderr):  # the hosts print their commands
+        pause = measure()
     report("rolling_upgrade.pause", pause, "s", servers=len(upgrades.SERVERS), limit=MAX_PAUSE)
     if pause >= MAX_PAUSE:
         sys.exit(f"writes paused for {pause:.2f} s, and the limit is {MAX_PAUSE:g} s")
