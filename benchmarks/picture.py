@@ -1,7 +1,8 @@
-"""Plots curves as an SVG file."""
+"""Plots curves or ratios as an SVG file."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from html import escape
 from itertools import cycle
@@ -13,6 +14,9 @@ HEIGHT: Final = 190
 MARGIN: Final = 64
 COLOURS: Final = ("#0b62a4", "#c2570c", "#2f7d32")
 LEGEND_WIDTH: Final = 90
+BAR_PITCH: Final = 28
+TITLE_WIDTH: Final = 270
+LABEL_WIDTH: Final = 130
 
 
 class Curve(NamedTuple):
@@ -23,6 +27,14 @@ class Curve(NamedTuple):
     label: str = ""
 
 
+class Bar(NamedTuple):
+    """A positive ratio. The title is in the margin, and the label beside the bar."""
+
+    title: str
+    ratio: float
+    label: str
+
+
 def draw(path: Path, heading: str, curves: Sequence[Curve], x_format: str = "{:.1f} s") -> None:
     """Draw the curves as stacked panels with a shared x axis."""
     end = max((x for curve in curves for x, _ in curve.points), default=1.0) or 1.0
@@ -31,11 +43,40 @@ def draw(path: Path, heading: str, curves: Sequence[Curve], x_format: str = "{:.
         by_title.setdefault(curve.title, []).append(curve)
     height = 40 + len(by_title) * HEIGHT
     panels = "".join(_panel(own, 40 + number * HEIGHT, end, x_format) for number, own in enumerate(by_title.values()))
+    _write(path, heading, height, panels)
+
+
+def draw_ratios(path: Path, heading: str, bars: Sequence[Bar]) -> None:
+    """Draw bars that start at 1 on a logarithmic axis, so a ratio and its inverse have the same length."""
+    powers = [math.log10(bar.ratio) for bar in bars]
+    lowest, highest = min(-1.0, *powers), max(1.0, *powers)
+    top, bottom = 44, 44 + len(bars) * BAR_PITCH
+
+    def place(power: float) -> int:
+        return round(TITLE_WIDTH + (power - lowest) / (highest - lowest) * (WIDTH - TITLE_WIDTH - LABEL_WIDTH))
+
+    parts = [
+        f'<path d="M{place(power)},{top}V{bottom}" stroke="{"#ddd" if power else "#555"}"/>'
+        f'<text x="{place(power)}" y="{bottom + 16}" text-anchor="middle" fill="#555">{10**power:g}x</text>'
+        for power in range(math.ceil(lowest), math.floor(highest) + 1)
+    ]
+    for bar, power, y in zip(bars, powers, range(top, bottom, BAR_PITCH), strict=True):
+        left, right = sorted((place(0), place(power)))
+        parts.append(
+            f'<g font-size="14"><text x="{TITLE_WIDTH - 10}" y="{y + 19}" text-anchor="end">{escape(bar.title)}</text>'
+            f'<rect x="{left}" y="{y + 5}" width="{right - left}" height="18" fill="{COLOURS[power < 0]}"/>'
+            f'<text x="{right + 6}" y="{y + 19}">{escape(bar.label)}</text></g>'
+        )
+    _write(path, heading, bottom + 28, "".join(parts))
+
+
+def _write(path: Path, heading: str, height: int, content: str) -> None:
     path.write_text(
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" '
         'font-size="12">'
         f'<rect width="{WIDTH}" height="{height}" fill="#fff"/>'
-        f'<text x="{MARGIN}" y="24" font-size="15">{escape(heading)}</text>{panels}</svg>\n'
+        f'<text x="{MARGIN}" y="24" font-size="15">{escape(heading)}</text>{content}</svg>\n',
+        encoding="utf-8",
     )
 
 
