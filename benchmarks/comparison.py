@@ -111,7 +111,7 @@ def table(results: Sequence[Result]) -> str:
 
 def bars(results: Sequence[Result]) -> list[Bar]:
     """The results for the chart."""
-    return [Bar(one.row.title, one.speed, f"{_rounded(one.speed, 2)}x {one.row.peer}") for one in results]
+    return [Bar(one.row.title, one.speed, f"{_rounded(one.speed, 2)}x as fast as {one.row.peer}") for one in results]
 
 
 def run(name: str, *arguments: str, into: list[str]) -> bool:

@@ -35,4 +35,7 @@ def test_a_loss_is_drawn_as_large_as_a_win_by_the_same_factor(results, tmp_path)
     win, loss = (bar.attrib for bar in chart.findall("{*}g/{*}rect"))
     assert int(win["x"]) - int(loss["x"]) == int(loss["width"]) == int(win["width"]) > 0
     assert win["fill"] != loss["fill"]
-    assert [text.text for text in chart.findall("{*}g/{*}text[2]")] == ["4x Nomad", "0.25x HAProxy"]
+    assert [text.text for text in chart.findall("{*}g/{*}text[2]")] == [
+        "4x as fast as Nomad",
+        "0.25x as fast as HAProxy",
+    ]
