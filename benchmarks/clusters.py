@@ -48,7 +48,9 @@ def poll(condition: Callable[[], T], what: str, interval: float = 0.05, timeout:
 
 
 @contextmanager
-def started(command: list[str], ready: str = "", env: Mapping[str, str] | None = None) -> Iterator[psutil.Popen]:
+def started(
+    command: list[str], ready: str = "", env: Mapping[str, str] | None = None, *, grace: float = TIMEOUT
+) -> Iterator[psutil.Popen]:
     """A process that has printed `ready`, and is stopped at the end. After a failure its output is shown."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the process is stopped with the benchmark
     with tempfile.NamedTemporaryFile(prefix="orch-benchmark-") as output:
@@ -66,7 +68,11 @@ def started(command: list[str], ready: str = "", env: Mapping[str, str] | None =
         finally:
             if process.poll() is None:
                 process.terminate()
-            process.wait()
+            try:
+                process.wait(grace)
+            except psutil.TimeoutExpired:
+                process.kill()
+                process.wait()
 
 
 class Dev(NamedTuple):

@@ -48,7 +48,9 @@ def nomad_servers(binary: str, hosts: int) -> Iterator[System]:
     group = [Ports(free_port(), free_port(), free_port()) for _ in range(SERVERS)]
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="orch-nomad-")))
-        processes = [stack.enter_context(started(server_command(binary, directory, one, group))) for one in group]
+        commands = [server_command(binary, directory, one, group) for one in group]
+        # After a flood, a server can hang in its shutdown.
+        processes = [stack.enter_context(started(command, grace=1.0)) for command in commands]
         leader_among([ports.http for ports in group])
         nodes = NomadNodes(group[0].rpc, hosts, other_ports=[ports.rpc for ports in group[1:]], pool=probe.HOLLOW)
         loop = asyncio.new_event_loop()
