@@ -136,7 +136,7 @@ def _rule(part: _Part, kind: _Kind) -> Rule:
     if kind.names is not None and not kind.names.fullmatch(name):
         raise BadPolicy(f"the {kind.noun} name '{name}' must be 1 to 128 letters, digits, - and *")
     level = part.content.get("policy", "")
-    if level not in kind.levels and (level or not kind.capabilities):
+    if str(level) not in kind.levels and (level or not kind.capabilities):
         raise BadPolicy(f"'{level}' is not a valid {kind.noun} policy{of}: use {', '.join(kind.levels)}")
     given = _capabilities(part, kind.noun, kind.capabilities, of)
     paths = tuple(_paths(part, name)) if kind is NAMED["namespace"] else ()
@@ -148,7 +148,7 @@ def _capabilities(part: _Part, noun: str, known: frozenset[str], of: str) -> tup
     if not isinstance(given, list):
         raise BadPolicy(f'the capabilities{of} must be a list, such as ["read-job"]')
     for one in given:
-        if one not in known:
+        if str(one) not in known:
             allowed = f"use {', '.join(sorted(known))}" if known else "there are none, only levels"
             raise BadPolicy(f"'{one}' is not a valid {noun} capability{of}: {allowed}")
     return tuple(given)

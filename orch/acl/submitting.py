@@ -23,7 +23,7 @@ def may_submit(acl: ACL, namespace: str, job: Any, capability: str) -> bool:
 
 def _may_mount(acl: ACL, namespace: str, volume: Mapping[str, Any]) -> bool:
     """A host volume is authorized by its source name, a CSI volume by a capability in the namespace."""
-    kinds = set(_values(volume, "type"))
+    kinds = set(map(str, _values(volume, "type")))
     if "csi" in kinds and not acl.allows(namespace, "csi-mount-volume"):
         return False
     if kinds == {"csi"}:

@@ -27,6 +27,8 @@ REJECTED = (
     ('agent { policy = "read" }\nnamespaces "a" {}', "unknown or repeated: namespaces, a"),
     ('agent { policy = "read" }\nx = 1', "unknown or repeated: x"),
     ('{"agent": {"policy": "read"}, "x": 1}', "unknown or repeated: x"),
+    ('namespace "a" { policy = ["read"] }', "is not a valid namespace policy"),
+    ('namespace "a" { capabilities = [["read-job"]] }', "is not a valid namespace capability"),
     ("other {}", "grants and denies nothing"),
     ("agent {", "not valid HCL"),
     ("{", "not valid JSON"),

@@ -42,6 +42,7 @@ def test_host_volumes_need_a_rule_for_their_name_and_mode(groups: str) -> None:
 
     read, write = (f'host_volume "data" {{ policy = "{level}" }}' for level in ("read", "write"))
     assert _may(job(), write) and _may(job(ReadOnly=True), read)
+    assert _may(job(Type=["csi"]), write) and not _may(job(Type=["csi"]))
     assert not _may(job(ReadOnly=True)) and not _may(job(Source="other"), write)
     assert not any(_may(one, read) for one in (job(), job(ReadOnly=False), job(ReadOnly=True, readonly=False)))
     assert not _may(job(type="csi")), "a second spelling of a key must not hide the first"
