@@ -80,9 +80,9 @@ class Member:
         self.leader = NOBODY
         self.leadership: Leadership | None = None
         self.election_timeout = 0
+        """Ticks without leader contact before this server campaigns; randomized for each term."""
         self.min_backoff = 1
         """The least factor for this server's timeouts. The owner raises it where servers are slow to respond."""
-        """Ticks without leader contact before this server campaigns; randomized for each term."""
         self._draw = draw
         self._votes: dict[int, bool] = {}
         self.silent_ticks = 0
