@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Collection, Mapping
 from itertools import accumulate
 from typing import NamedTuple
@@ -32,6 +33,12 @@ def reaching(source: str, line: int, tests_by_line: Mapping[int, Collection[str]
     if innermost not in functions and tests_by_line.get(line):
         return set(tests_by_line[line])
     return {test for number in _lines(innermost) for test in tests_by_line.get(number, ())}
+
+
+def imports(source: str, path: str) -> bool:
+    """Whether the source of a test file imports the module at this path, or imports a name from that module."""
+    package, _, module = path.removesuffix(".py").replace("/", ".").rpartition(".")
+    return re.search(rf"^from {re.escape(package)}(\.{module} import| import .*\b{module}\b)", source, re.M) is not None
 
 
 def _lines(node: ast.stmt) -> range:

@@ -18,7 +18,7 @@ from typing import Any, Final
 from coverage import CoverageData
 
 from scripts.strength.sample import Mutant
-from scripts.strength.selection import Cost, file_of, is_own, reaching
+from scripts.strength.selection import Cost, file_of, imports, is_own, reaching
 
 ROOT: Final = Path(__file__).parents[2]
 TIMED_OUT: Final = "the time limit"
@@ -83,6 +83,9 @@ class Workspace:
         tests = reaching(path.read_text(), mutant.line, self.coverage.contexts_by_lineno(str(path)))
         if tests == {""}:  # the code runs only at the import, and any test may use the result
             tests |= {test for test in costs if is_own(test, mutant.path.split("/")[1])}
+        elif "" in tests:  # a test may read a constant or a default without running any line of the module
+            importers = {file for file in self.files if imports((self.copy / file).read_text(), mutant.path)}
+            tests |= {test for test in costs if file_of(test) in importers}
         return {test: Cost(*costs[test]) for test in tests & costs.keys()}
 
     def killer_of(self, mutant: Mutant, costs: Mapping[str, Cost]) -> str:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from scripts.strength.selection import reaching, within_budget
+from scripts.strength.selection import imports, reaching, within_budget
 
 SOURCE = """LIMIT = 3
 @cache
@@ -35,3 +35,8 @@ def test_quick_tests_of_the_package_come_first_and_the_budget_cuts_the_rest():
 def test_the_tests_of_the_module_come_before_quicker_tests():
     seconds = {"tests/acl/test_grants.py::quick": 0.1, "tests/acl/test_policy.py::own": 1}
     assert within_budget(seconds, "orch/acl/policy.py", 1) == ["tests/acl/test_policy.py::own"]
+
+
+def test_both_forms_of_import_name_a_module():
+    lines = ["from orch.raft.log import RaftLog", "from orch.raft import core, log", "from orch.raft import logs"]
+    assert [imports(f"import os\n{line}\n", "orch/raft/log.py") for line in lines] == [True, True, False]
