@@ -1,0 +1,89 @@
+"""The stored form of a manifest, its limits, and the merge of a gang's manifests."""
+
+import msgspec
+import pytest
+from blake3 import blake3
+
+from orch.model.errors import BadRequest
+from orch.rundata.core.manifest import Entry, Kind, Manifest, contested, decode, encode, file_digest, local_path, merge
+
+
+def with_entry(**fields):
+    return Manifest(entries=(Entry(b"a", **fields),))
+
+
+def test_stored_manifests_keep_the_meaning_of_their_omitted_fields():
+    manifest = decode(msgspec.msgpack.encode({"version": 1, "entries": [[b"f"], [b"d", 1], [b"l", 2]]}))
+    assert [entry.kind for entry in manifest.entries] == [Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK]
+    assert manifest.entries[0] == Entry(b"f", 0, 0o644, 0, 0, b"", b"", 0, 0, 0, b"", b"", False, 0)
+    assert not (manifest.left_count or manifest.hidden_edits or manifest.unstored_count or manifest.declares)
+
+
+def test_the_digest_of_a_single_block_is_that_of_the_file():
+    assert file_digest([b"a"]) == b"a"
+    assert file_digest([b"a", b"b"]) == blake3(b"ab").digest()
+    assert file_digest([]) == blake3().digest()
+
+
+@pytest.mark.parametrize(
+    ("valid", "invalid"),
+    [
+        ({"mode": 0}, {"mode": -1}),
+        ({"mode": 0o7777}, {"mode": 0o10000}),
+        ({"uid": 0}, {"uid": -1}),
+        ({"uid": 2**32 - 1, "gid": 2**32 - 1}, {"gid": 2**32}),
+        ({"size": 0}, {"size": -1}),
+        ({"offset": 0}, {"offset": -1}),
+        ({"target": b"../x"}, {"target": b"x\0"}),
+        ({"size": 8 << 20, "chunks": bytes(32)}, {"size": 8 << 20, "chunks": bytes(64)}),
+        ({"size": 8 << 20, "offset": 1, "chunks": bytes(64)}, {"size": 8 << 20, "offset": 1, "chunks": bytes(32)}),
+    ],
+)
+def test_the_limits_of_an_entry(valid, invalid):
+    assert decode(encode(with_entry(**valid))) == with_entry(**valid)
+    with pytest.raises(BadRequest):
+        decode(encode(with_entry(**invalid)))
+
+
+@pytest.mark.parametrize("version", [0, 2])
+def test_another_format_is_rejected(version):
+    with pytest.raises(BadRequest, match=f"has format {version}"):
+        decode(encode(Manifest(version=version)))
+
+
+def test_a_download_names_a_file_from_the_working_directory():
+    assert list(map(local_path, (b"local/code/d/a", b"local/d/a", b"alloc/d/a"))) == [b"d/a", b"d/a", b"a"]
+
+
+@pytest.mark.parametrize(
+    ("actions", "creator", "winner"),
+    [
+        ("write write write write", 0, 1),
+        ("write keep write write", 0, 2),
+        ("write keep keep write", 0, 3),
+        ("write write write", 1, 0),
+        ("write write write", 3, 2),
+        ("keep write keep", 3, 1),
+        ("write delete", 0, 0),
+        ("keep delete", 0, None),
+    ],
+)
+def test_which_rank_decides_about_a_path(actions, creator, winner):
+    ranks = [
+        Manifest(removed=(Entry(b"a"),))
+        if action == "delete"
+        else with_entry(size=rank, digest=bytes([rank]), is_restored=action == "keep", creator=creator)
+        for rank, action in enumerate(actions.split())
+    ]
+    merged = merge(ranks)
+    kept = [(entry.size, entry.creator) for entry in merged.entries]
+    assert kept == ([] if winner is None else [(winner, creator or winner + 1)])
+    assert bool(merged.removed) == (winner is None)
+    assert contested(ranks) == [b"a"] * (actions.count("write") > 1)
+
+
+def test_an_upload_is_unchanged_only_if_no_rank_has_touched_the_file():
+    written, deleted, kept = map(Entry, (b"a", b"b", b"c"))
+    first = Manifest(checkpoint=b"first", unchanged=(written, deleted, kept), edited=(Entry(b"e", size=1),))
+    merged = merge([first, Manifest(entries=(written,), removed=(deleted,), edited=(Entry(b"e", size=2),))])
+    assert (merged.checkpoint, merged.unchanged, merged.edited) == (b"first", (kept,), first.edited)

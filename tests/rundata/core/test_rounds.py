@@ -1,0 +1,94 @@
+"""Single steps of the coordinator of cuts."""
+
+import pytest
+
+from orch.model.stored import FINAL_NUMBER, DataRecord, Part
+from orch.rundata.core.cuts import EXPIRY, Coordinator
+from orch.rundata.core.protocol import CutOrder, CutReport, Stage
+
+READY = {"is_ready": True, "is_due": True, "has_changes": True}
+
+
+class Gang:
+    """Two ranks in their attempt 5."""
+
+    def __init__(self):
+        self.coordinator, self.records, self.now = Coordinator(), [], 10 * EXPIRY
+
+    def report(self, rank, number=0, stage=Stage.WAITING, **flags):
+        part = Part(attempt=5, number=number, rank=rank, ranks=2)
+        report = CutReport(job=("team", "run"), part=part, stage=stage, **flags)
+        return self.coordinator.report(report, self.records, now=self.now)
+
+    def begin(self):
+        self.report(0, **READY)
+        return self.report(1, **READY).number
+
+    def commit(self, rank, number, attempt=5):
+        part = Part(attempt=attempt, number=number, rank=rank, ranks=2, is_final=number == FINAL_NUMBER)
+        self.records.append(DataRecord(name=part.name, part=part))
+
+
+def test_a_round_needs_due_changes_and_all_ranks_ready():
+    gang = Gang()
+    assert gang.report(0, is_ready=True, has_changes=True) == CutOrder(awaited_rank=1)
+    idle = gang.report(1, is_ready=True, is_due=True)
+    assert idle.is_idle and not (idle.number or idle.is_wanted)
+    assert gang.report(0, is_due=True, has_changes=True) == CutOrder(is_wanted=True, awaited_rank=0, is_idle=True)
+    order = gang.report(0, **READY)
+    assert order.number and order.is_wanted and gang.report(1) == order
+    for stage in (Stage.JOINED, Stage.LISTED, Stage.CONFIRMED):
+        assert gang.report(0, order.number, stage).stage < stage
+        assert gang.report(1, order.number, stage) == CutOrder(number=order.number, stage=stage, is_wanted=True)
+    assert [gang.report(0, order.number + other, Stage.JOINED).number for other in (-1, 1)] == [0, 0]
+
+
+def test_a_declaration_waits_for_the_declarations_of_all_ranks():
+    gang = Gang()
+    assert gang.report(0, is_declared=True) == CutOrder(is_wanted=True, awaited_rank=1, is_declared=True)
+    assert gang.report(1, **READY).awaited_rank == 1
+    order = gang.report(1, is_declared=True)
+    assert order.number and order.is_declared and gang.report(0) == order
+
+
+@pytest.mark.parametrize("stage", [Stage.LISTED, Stage.CONFIRMED])
+@pytest.mark.parametrize("event", ["leaves", "restarts", "exits", "stalls"])
+def test_only_an_unconfirmed_round_ends_with_a_rank(event, stage):
+    gang = Gang()
+    number = gang.begin()
+    gang.report(1, number, stage)
+    gang.now += EXPIRY
+    assert gang.report(0, number, stage).number == number
+    if event == "exits":
+        gang.commit(1, FINAL_NUMBER)
+    elif event == "stalls":
+        gang.now += 1
+    else:
+        gang.report(1, number if event == "leaves" else 0)
+    assert gang.report(0, number, stage).number == (number if stage is Stage.CONFIRMED else 0)
+
+
+def test_numbers_rise_past_the_stored_rounds_whatever_the_clock_says():
+    gang = Gang()
+    for rank in (0, 1):
+        gang.commit(rank, 10**15)
+        gang.commit(rank, 10**15 + 9, attempt=4)
+        gang.commit(rank, 10**15 + 8, attempt=6)
+    assert not gang.report(0, is_due=True).is_wanted
+    gang.commit(1, 10**15 + 1)
+    order = gang.report(0, is_due=True)
+    assert (order.stored_number, order.is_wanted) == (10**15, True)
+    assert 10**15 + 1 < gang.begin() < FINAL_NUMBER
+
+
+def test_a_round_repeats_the_record_of_a_rank_that_has_exited():
+    gang = Gang()
+    gang.commit(0, 3)
+    gang.commit(0, FINAL_NUMBER)
+    number = gang.report(1, is_ready=True, is_due=True).number
+    assert not gang.report(1, number, Stage.LISTED).repeated
+    (repeated,) = gang.report(1, number, Stage.CONFIRMED).repeated
+    assert (repeated.part.rank, repeated.part.number) == (0, number)
+    gang.records.append(repeated)
+    gang.commit(1, number)
+    assert not gang.report(1, number, is_ready=True, is_due=True).is_wanted

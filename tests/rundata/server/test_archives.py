@@ -1,0 +1,56 @@
+"""Stored archives of release 0.3.0 become generations, and generations read as such archives."""
+
+import json
+import tarfile
+
+import pytest
+
+from orch.model.errors import DataLost
+from orch.rundata.transfer import read_generation
+from tests.rundata.archives import CHECKPOINT, OUTPUT, blobs_of, member, packed
+
+WEIGHTS = packed(member("local/c", type=tarfile.DIRTYPE), member("local/c/w", 5))
+RESULTS = packed(member("local/out", type=tarfile.DIRTYPE), member("local/out/x", 7))
+
+
+def write(world, blobs):
+    store = world.parts.server.run_data
+    owner = world.do(store.owner(("default", "run")))
+    world.do(store.contents.write(owner, blobs, is_import=True))
+    return store, owner
+
+
+def test_each_slot_becomes_a_final_generation_whatever_the_limit(single):
+    single.register(Priority=60)
+    single.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 1}})
+    empty = packed(member("local/c", type=tarfile.DIRTYPE))
+    store, owner = write(
+        single,
+        blobs_of(CHECKPOINT._replace(generation=5), WEIGHTS)
+        | blobs_of(OUTPUT._replace(attempt=2, generation=6), RESULTS)
+        | blobs_of(CHECKPOINT._replace(slot="1" * 8, generation=7), empty, "other"),
+    )
+    with single.node() as remote:
+        parts = {record.time: record.part for (record,) in remote.describe().generations}
+    assert {time: (part.slot[0], part.attempt, part.work) for time, part in parts.items()} == {
+        6000: ("0", 2, "w"),
+        7000: ("1", 1, "other"),
+    }
+    assert all(part.is_final and part.job_version == 1 for part in parts.values())
+    heads = [archive._replace(attempt=2, generation=7) for archive in (CHECKPOINT, OUTPUT)]
+    assert single.do(store.names(owner)) == [name for head in heads for name in (head.name, head.part(0))]
+    for head, data in zip(heads, (WEIGHTS, RESULTS), strict=True):
+        assert json.loads(single.do(store.read(owner, head.name)))["work"] == "w"
+        assert [single.do(store.read(owner, head.part(at))) for at in (0, 1, 2, "x")] == [data, None, None, None]
+
+
+def test_a_checkpoint_among_the_outputs_is_converted_once_no_part_is_missing(single):
+    single.register(task={"Orch": {"Checkpoint": "local/out/"}})
+    blobs = blobs_of(OUTPUT, RESULTS)
+    write(single, {OUTPUT.name: blobs.pop(OUTPUT.name)})
+    with single.node() as remote:
+        with pytest.raises(DataLost, match=OUTPUT.part(0)):
+            remote.describe()
+        store, owner = write(single, blobs)
+        assert read_generation(remote, remote.describe().generations[0]).checkpoint == b"local/out"
+    assert {name.partition("-")[0] for name in single.do(store.names(owner))} == {"output"}

@@ -1,0 +1,32 @@
+"""The bound and the measure of the chunks that travel in messages."""
+
+import pytest
+
+from orch.model.errors import Unavailable
+from orch.model.values import MINUTE
+from orch.rundata.core.chunks import SMALL_BYTES
+from orch.rundata.server.fallback import Fallback
+
+SMALL, LARGE = bytes(SMALL_BYTES), bytes(SMALL_BYTES + 1)
+
+
+def test_large_messages_count_for_an_hour():
+    now = 1000 * MINUTE + 7
+    fallback = Fallback(lambda: now)
+    for data in (b"", SMALL, LARGE):
+        fallback.count_message(data)
+    now += 60 * MINUTE
+    fallback.count(5)
+    assert fallback.recent_bytes() == len(LARGE) + 5
+    now += MINUTE
+    assert fallback.recent_bytes() == 5
+
+
+def test_a_busy_server_takes_only_small_messages(monkeypatch):
+    monkeypatch.setattr("orch.rundata.server.fallback.MAX_RECEIVED_BYTES", 2 * len(LARGE))
+    receiving = Fallback(lambda: 0).receiving
+    with receiving(LARGE):
+        with receiving(b"1"), pytest.raises(Unavailable), receiving(LARGE):
+            pass
+        with receiving(LARGE), receiving(SMALL):
+            pass

@@ -1,0 +1,59 @@
+"""What the servers say that a restore would do."""
+
+import msgspec
+import pytest
+
+from orch.rundata.core.chunks import digest_of
+from orch.rundata.core.protocol import RestorePreview
+from tests.rundata.server.segments import store
+from tests.support.store_world import world_of
+
+OLD = {"a": b"old", "b": b"shared"}
+
+
+def snapshot_of(world):
+    return b"".join(world.client.read("/v1/operator/snapshot"))
+
+
+def preview(world, snapshot):
+    return msgspec.convert(world.client.put("/v1/operator/snapshot/preview", snapshot).data, RestorePreview)
+
+
+def lose(directory, content):
+    next(directory.rglob(f"{digest_of(content).hex()}-*")).unlink()
+
+
+@pytest.mark.parametrize("min_rows", [2, 99])
+def test_a_job_is_rewound_only_for_a_loss_that_the_snapshot_does_not_share(single, tmp_path, monkeypatch, min_rows):
+    monkeypatch.setattr("orch.rundata.core.folds.MIN_ROWS", min_rows)
+    store(single, OLD)
+    snapshot = snapshot_of(single)
+    store(single, OLD | {"a": b"new"}, 2)
+    single.register("later")
+    store(single, {"c": b"later"}, job="later")
+    plan = preview(single, snapshot)
+    assert [owner[1] for owner, size in plan.set_aside if size] == ["later"]
+    assert not (plan.missing or plan.rewound or plan.store_problem or plan.is_store_unused)
+    for content, rewound in ((b"shared", []), (b"new", ["run"])):
+        lose(tmp_path, content)
+        plan = preview(single, snapshot)
+        assert [digest for _, digest in plan.missing] == [digest_of(b"shared")]
+        assert [loss.missing_bytes for loss in plan.losses] == [6] * (min_rows == 2)
+        assert [owner[1] for owner in plan.rewound] == rewound
+
+
+def test_a_new_cluster_finds_the_objects_of_a_lost_cluster_only_in_the_same_bucket(single, tmp_path, monkeypatch):
+    monkeypatch.setattr("orch.rundata.core.folds.MIN_ROWS", 2)
+    options = {"run_data.url": str(tmp_path / "shared")}
+    with world_of(tmp_path / "old", options=options) as old:
+        old.register()
+        store(old, OLD)
+        snapshot = snapshot_of(old)
+    lose(tmp_path, b"old")
+    assert [loss.missing_bytes for loss in preview(single, snapshot).losses] == [9]
+    with world_of(tmp_path / "new", options=options) as new:
+        plan = preview(new, snapshot)
+        assert [digest for _, digest in plan.missing] == [digest_of(b"old")] and not plan.is_store_unused
+        (tmp_path / "shared").rename(tmp_path / "unmounted")
+        plan = preview(new, snapshot)
+        assert "lacks its file" in plan.store_problem and plan.is_store_unused

@@ -1,0 +1,75 @@
+"""Manifests as the tar archives of release 0.3.0, and back. Chunks and parts are tiny, so files span several."""
+
+import hashlib
+import tarfile
+
+import msgspec
+import pytest
+
+from orch.model.errors import DataLost
+from orch.model.run_data import Head
+from orch.rundata import packing, tar
+from orch.rundata.transfer import Sender
+from tests.rundata.archives import CHECKPOINT, OUTPUT, blobs_of, member, packed
+from tests.rundata.memory import Memory
+
+
+@pytest.fixture(autouse=True)
+def _tiny_chunks(monkeypatch):
+    for module in (tar, packing):
+        monkeypatch.setattr(module, "CHUNK_BYTES", 700)
+    monkeypatch.setattr(packing, "PACKED_BYTES", 600)
+
+
+def convert(blobs, *layers):
+    store = Memory()
+    with Sender(store) as sender:
+        manifest, work = tar.convert(layers, blobs.__getitem__, sender)
+        sender.flush()
+    return store, manifest, work
+
+
+@pytest.mark.parametrize("part_bytes", [333, 512, 5000])
+def test_an_archive_comes_back_byte_for_byte(part_bytes, monkeypatch):
+    monkeypatch.setattr(tar, "PART_BYTES", part_bytes)
+    data = packed(
+        member("c", type=tarfile.DIRTYPE),
+        *(member(f"c/{size:04}", size) for size in (0, 1, 30, 512, 700, 701, 4000)),
+        member("c/hard", type=tarfile.LNKTYPE, linkname="c/0701"),
+        member("c/soft", type=tarfile.SYMTYPE, linkname="0001"),
+    )
+    store, manifest, work = convert(blobs_of(CHECKPOINT, data), CHECKPOINT)
+    view = tar.TarView(store, reversed(manifest.entries))
+    parts = [data[start : start + part_bytes] for start in range(0, len(data), part_bytes)]
+    assert list(map(view.part, range(view.parts))) == parts
+    head = Head(parts=len(parts), size=len(data), sha256=hashlib.sha256(data).hexdigest(), work="w")
+    assert msgspec.json.decode(view.head(work), type=Head) == head
+
+
+def test_later_layers_replace_files_and_layers_of_other_work_are_left_out():
+    layers = [CHECKPOINT._replace(rank=rank) for rank in range(4)]
+    blobs = {
+        **blobs_of(layers[0], packed(member("c/stale")), "a"),
+        **blobs_of(layers[1], packed(member("c/stale")), "z"),
+        **blobs_of(layers[2], packed(member("c", type=tarfile.DIRTYPE), member("c/w", 1))),
+        **blobs_of(layers[3], packed(member("c/w", 2))),
+        **blobs_of(OUTPUT, packed(member("out", type=tarfile.DIRTYPE), member("out/x", 3)), "output"),
+    }
+    _, manifest, work = convert(blobs, *layers, OUTPUT)
+    assert {entry.path: entry.size for entry in manifest.entries} == {b"c": 0, b"c/w": 2, b"out": 0, b"out/x": 3}
+    assert (manifest.checkpoint, manifest.outputs, work) == (b"c", (b"out",), "w")
+    assert convert(blobs, OUTPUT)[2] == "output"
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        {OUTPUT.name: b"{"},
+        {OUTPUT.part(1): packed(member("a"))[99:] + b"\0"},
+        blobs_of(OUTPUT, b"no archive" * 99),
+        blobs_of(OUTPUT, packed(member("a", type=tarfile.LNKTYPE, linkname="absent"))),
+    ],
+)
+def test_a_damaged_archive_counts_as_lost(damage):
+    with pytest.raises(DataLost):
+        convert(blobs_of(OUTPUT, packed(member("a"))) | damage, OUTPUT)
