@@ -1,0 +1,61 @@
+"""Calls that a file system does not answer."""
+
+import errno
+import threading
+from types import SimpleNamespace
+
+import pytest
+
+from orch.pools import deadlines
+from orch.pools.deadlines import PathHangs, responds, within_deadline
+from tests.support.wait import wait_until
+
+
+def test_the_caller_gets_the_result_or_the_error(tmp_path):
+    assert within_deadline(tmp_path, lambda: threading.current_thread().daemon) is True
+    with pytest.raises(FileNotFoundError):
+        within_deadline(tmp_path, (tmp_path / "absent").stat)
+    assert responds(tmp_path / "absent") and responds("\0")
+
+
+def test_a_hung_path_fails_later_calls_at_once_until_the_first_call_returns(tmp_path, monkeypatch):
+    monkeypatch.setattr(deadlines, "TICK", 0.002)
+    released = threading.Event()
+    with pytest.raises(PathHangs, match=r"^the file system of .* does not respond") as raised:
+        within_deadline(tmp_path, released.wait, seconds=0.005)
+    assert (raised.value.errno, raised.value.filename) == (errno.ETIMEDOUT, str(tmp_path))
+    with pytest.raises(PathHangs):
+        within_deadline(tmp_path, pytest.fail, seconds=10**6)
+    assert not responds(tmp_path) and responds(tmp_path / "other")
+    released.set()
+    wait_until(lambda: responds(tmp_path))
+
+
+def test_the_deadline_counts_from_the_last_progress(tmp_path, monkeypatch):
+    monkeypatch.setattr(deadlines, "TICK", 1 / 512)
+    monkeypatch.setattr(deadlines, "_waits_for_cpu", lambda _: False)
+    released, values = threading.Event(), iter([None, None, 2, 2, 2, 1, 1, 1, 1, "unread"])
+    with pytest.raises(PathHangs):
+        within_deadline(tmp_path, released.wait, seconds=3 / 512, progress=values.__next__)
+    released.set()
+    assert list(values) == ["unread"]
+
+
+def test_the_caller_does_the_work_if_no_thread_can_start(tmp_path, monkeypatch):
+    def fail(_):
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(deadlines, "threading", SimpleNamespace(**vars(threading)))
+    deadlines.threading.Thread = type("Failing", (threading.Thread,), {"start": fail})
+    assert [within_deadline(tmp_path, threading.get_ident) for _ in range(2)] == [threading.get_ident()] * 2
+
+
+def test_a_response_is_trusted_briefly(monkeypatch):
+    probed, clock = [], SimpleNamespace()
+    monkeypatch.setattr(deadlines, "time", clock)
+    monkeypatch.setattr(deadlines, "_responded", {})
+    monkeypatch.setattr(deadlines, "probe", probed.append)
+    for passed, path in ((0, "a"), (0.5, "b"), (0.9, "a"), (1, "a"), (1.4, "b"), (2, "b")):
+        clock.monotonic = lambda passed=passed: 100 + passed * deadlines.RECENT
+        assert responds(path)
+    assert [path for path in probed if path in "ab"] == ["a", "b", "a", "b"]

@@ -1,0 +1,45 @@
+"""The order in which the callers of one namespace get a seat, and the exact times of a deadline."""
+
+import pytest
+
+from orch.model.shares import Owner
+from orch.model.work import Limits
+from orch.pools.seats import SEATS_STEP, Seats, Ticket
+
+
+def arrived(callers, seats=1, **limits):
+    pool = Seats(Limits("requests", seats=seats, deadline=2, spare=0, **limits))
+    tickets = [Ticket(Owner("team", name)) for name in callers]
+    assert all(pool.arrive(ticket, now=100) for ticket in tickets)
+    return pool, tickets
+
+
+def test_new_callers_alternate_with_callers_that_have_a_backlog():
+    pool, (running, *waiting) = arrived("aaaabbcd")
+    order = ""
+    for _ in waiting:
+        (running,) = pool.leave(running, now=100)
+        order += running.owner.member
+    assert order == "bacbdaa"
+
+
+def test_a_caller_at_its_own_limit_leaves_a_free_seat_and_misses_no_deadline():
+    pool, (first, second, other) = arrived("aab", seats=3, per_caller=1)
+    assert pool.tick(now=200) == ([], []) and pool.leave(other, now=200) == []
+    assert pool.leave(first, now=200) == [second]
+
+
+@pytest.mark.parametrize(("callers", "seconds"), [("bbbba", 2), ("aabba", 4), ("aaaba", 8)])
+def test_only_the_wait_behind_other_callers_counts(callers, seconds):
+    pool, tickets = arrived(callers, seats=4)
+    assert pool.tick(now=100 + seconds - 0.25) == ([], [])
+    later = Ticket(tickets[-1].owner)
+    pool.arrive(later, now=100 + seconds - 0.25)
+    assert [pool.tick(now=100 + rounds * seconds)[1] for rounds in (1, 2)] == [tickets[-1:], [later]]
+
+
+@pytest.mark.parametrize(("requests", "seconds", "steps"), [(9, 1, 1), (9, 1.5, -1), (1, 1, 0)])
+def test_the_seats_grow_only_if_quick_requests_wait(requests, seconds, steps):
+    pool, tickets = arrived("a" * requests, seats=4, target=1)
+    pool.leave(tickets[0], now=100 + seconds)
+    assert pool.capacity == 4 + steps * SEATS_STEP

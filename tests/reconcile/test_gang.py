@@ -1,0 +1,97 @@
+"""When a gang of three runs again, and on which nodes."""
+
+import pytest
+from msgspec.structs import replace
+
+from orch.model.alloc import DesiredTransition, GangAttempt, TaskEvent, TaskState
+from orch.model.gang import UNRECOVERABLE
+from orch.model.job import Task
+from orch.model.job_policies import RestartPolicy
+from orch.model.node import Node
+from orch.model.values import HOUR, MINUTE
+from orch.reconcile.gang import reconcile_gang
+from orch.reconcile.reschedule import CLOCK_SLACK
+from tests.reconcile.service_views import AT_ONCE, NOW, make_alloc, make_view, stopped_in
+
+FAILED_AT = NOW - MINUTE
+TWICE = RestartPolicy(attempts=2, interval=HOUR, delay=7, mode="fail")
+
+
+def reconciled(first=None, others="complete", *, ages=(), policy=TWICE, **view):
+    """By default the first member has failed. Earlier restarts have these `ages` at that failure."""
+    attempt = GangAttempt(number=3, size=3, restarts=tuple(FAILED_AT - age for age in ages))
+    members = [replace(make_alloc(0, "failed"), **first or {}), make_alloc(1, others), make_alloc(2, others)]
+    tasks = (Task(name="sidecar"), Task(name="main", restart_policy=policy))
+    made = make_view([replace(member, gang=attempt) for member in members], tasks=tasks, **view)
+    return reconcile_gang(made, made.job)
+
+
+@pytest.mark.parametrize(
+    ("ages", "mode", "delay", "counted"),
+    [
+        ((), "fail", 7, 1),
+        ((HOUR + 1, HOUR, 5), "fail", 7, 2),
+        ((HOUR - 1, 5), "fail", None, 0),
+        ((HOUR - 9, 5), "delay", 9, 0),
+    ],
+)
+def test_restarts_count_within_their_interval(ages, mode, delay, counted):
+    following = reconciled(ages=ages, policy=TWICE.changed(mode=mode)).next
+    assert (following and following.due - FAILED_AT) == delay
+    if following:
+        assert (following.attempt.number, len(following.attempt.restarts), following.requeues) == (4, counted, 0)
+        assert len(following.returning) == 3
+
+
+def test_a_reschedule_moves_only_the_failed_member():
+    following = reconciled(policy=TWICE.changed(attempts=0, mode="delay"), reschedule_policy=AT_ONCE).next
+    assert (len(following.tracker.events), following.returning) == (1, {"web.api[1]", "web.api[2]"})
+
+
+@pytest.mark.parametrize("reason", ["", UNRECOVERABLE, "Restart within policy"])
+def test_an_unrecoverable_error_gets_no_restart(reason):
+    main = TaskState(state="dead", failed=True, events=(TaskEvent(restart_reason=reason),))
+    following = reconciled({"task_states": {"sidecar": TaskState(state="dead"), "main": main}}).next
+    assert (following is None) == (reason == UNRECOVERABLE)
+
+
+def test_a_failure_outside_the_tasks_follows_the_policy_of_the_group():
+    assert reconciled({"task_states": {}}, restart_policy=TWICE).next
+    assert not reconciled({"task_states": {}}).next
+
+
+def test_a_gang_without_restarts_left_runs_again_after_a_loss_a_request_or_an_update():
+    assert reconciled(others="lost", ages=(2, 1)).next
+    assert reconciled(others="running", ages=(2, 1), tainted={"n1": None}).next
+    assert not reconciled(
+        {"desired_transition": DesiredTransition(force_reschedule=True)}, ages=(2, 1)
+    ).next.attempt.restarts
+    updated = reconciled(ages=(2, 1), version=1).next
+    assert (updated.attempt.number, updated.requeues, updated.returning) == (1, 0, frozenset())
+
+
+@pytest.mark.parametrize("more", [-1, 0, 1])
+def test_an_attempt_that_is_not_due_gets_an_evaluation(more):
+    changes = reconciled(policy=TWICE.changed(delay=MINUTE + CLOCK_SLACK + more)).changes
+    waits = [evaluation.wait_until - NOW for evaluation in changes.followup_evals["api"]]
+    assert (len(changes.places), waits) == ((0, [CLOCK_SLACK + 1]) if more > 0 else (3, []))
+
+
+@pytest.mark.parametrize(
+    ("first", "tainted", "what"),
+    [
+        ({"client_status": "failed", "desired_transition": DesiredTransition(migrate=True)}, {"n0": None}, "failed"),
+        ({"client_status": "lost"}, {}, "lost its node"),
+        ({}, {"n0": None}, "lost its node"),
+        ({"desired_status": "stop"}, {}, "was stopped"),
+        ({"desired_transition": DesiredTransition(migrate=True)}, {}, "was stopped"),
+        (
+            {"desired_transition": DesiredTransition(migrate=True)},
+            {"n0": Node(status="ready")},
+            "is on a draining node",
+        ),
+    ],
+)
+def test_the_others_stop_with_the_cause_before_anything_is_placed(first, tainted, what):
+    changes = reconciled({"client_status": "running", **first}, "running", tainted=tainted).changes
+    assert (stopped_in(changes)["a1"], changes.places) == (f"gang member web.api[0] {what}", ())
