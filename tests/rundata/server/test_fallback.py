@@ -16,10 +16,10 @@ def test_large_messages_count_for_an_hour():
     for data in (b"", SMALL, LARGE):
         fallback.count_message(data)
     now += 60 * MINUTE
-    fallback.count(5)
-    assert fallback.recent_bytes() == len(LARGE) + 5
+    fallback.count_message(LARGE * 2)
+    assert fallback.recent_bytes() == 3 * len(LARGE)
     now += MINUTE
-    assert fallback.recent_bytes() == 5
+    assert fallback.recent_bytes() == 2 * len(LARGE)
 
 
 def test_a_busy_server_takes_only_small_messages(monkeypatch):
