@@ -7,8 +7,8 @@ from orch.model.work import Limits
 from orch.pools.seats import SEATS_STEP, Seats, Ticket
 
 
-def arrived(callers, seats=1, **limits):
-    pool = Seats(Limits("requests", seats=seats, deadline=2, spare=0, **limits))
+def arrived(callers, seats=1, spare=0, **limits):
+    pool = Seats(Limits("requests", seats=seats, deadline=2, spare=spare, **limits))
     tickets = [Ticket(Owner("team", name)) for name in callers]
     assert all(pool.arrive(ticket, now=100) for ticket in tickets)
     return pool, tickets
@@ -43,3 +43,10 @@ def test_the_seats_grow_only_if_quick_requests_wait(requests, seconds, steps):
     pool, tickets = arrived("a" * requests, seats=4, target=1)
     pool.leave(tickets[0], now=100 + seconds)
     assert pool.capacity == 4 + steps * SEATS_STEP
+
+
+def test_only_a_namespace_within_its_share_gets_a_spare_seat():
+    pool, _ = arrived("abc", seats=2, spare=2)
+    for namespace in ("second", "second", "third", "fourth"):
+        pool.arrive(Ticket(Owner(namespace)), now=100)
+    assert pool.running == {"team": 2, "second": 1, "third": 1}
