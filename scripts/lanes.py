@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 
 class Lane(NamedTuple):
-    """`tests` are starts of test IDs below `tests/`. `needs` come on top of what the slow tests need."""
+    """`tests` are starts of paths below `tests/`. `needs` come on top of what the slow tests need."""
 
     tests: tuple[str, ...] = ()
     needs: tuple[str, ...] = ()

@@ -7,6 +7,7 @@ import logging
 import os
 import signal
 import sys
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -98,6 +99,14 @@ def _is_selected(config: pytest.Config, item: pytest.Item) -> bool:
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--lane", choices=list(LANES), help="run only the extended tests of this lane")
     parser.addoption("--group", help="run only the tests of this group, such as ray or docker")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """A lane does not import the test files of other lanes."""
+    lane = config.getoption("lane")
+    if lane is None or not collection_path.match("test_*.py"):
+        return None
+    return lane_of(collection_path.relative_to(config.rootpath).as_posix()) != lane or None
 
 
 @pytest.hookimpl(tryfirst=True)
