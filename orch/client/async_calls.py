@@ -22,6 +22,8 @@ class AwaitedCalls:
     Every method raises OrchError, or a subclass such as NotFound, with the server's message.
     """
 
+    namespace: str = ""
+
     async def request(self, method: str, path: str, body: Any, params: Mapping[str, object]) -> Reply:
         """Send one request and read its whole response.
 
@@ -111,6 +113,8 @@ class AwaitedCalls:
 
     async def register_job(self, job: Mapping[str, object], **params: Any) -> objects.JobRegisterResponse:
         """Register or update a job."""
+        if not self.namespace and isinstance(job, Mapping) and isinstance(named := job.get("Namespace"), str) and named:
+            params.setdefault("namespace", named)  # a server admits a request before it reads the body
         return await self._typed(api.put_jobs({"Job": job}, **params))
 
     async def plan_job(self, job: Mapping[str, Any], *, diff: bool = True, **params: Any) -> objects.JobPlanResponse:

@@ -25,6 +25,8 @@ class Calls:
     Every method raises OrchError, or a subclass such as NotFound, with the server's message.
     """
 
+    namespace: str = ""
+
     def request(self, method: str, path: str, body: Any, params: Mapping[str, object]) -> Reply:
         """Send one request and read its whole response.
 
@@ -112,6 +114,8 @@ class Calls:
 
     def register_job(self, job: Mapping[str, object], **params: Any) -> objects.JobRegisterResponse:
         """Register or update a job."""
+        if not self.namespace and isinstance(job, Mapping) and isinstance(named := job.get("Namespace"), str) and named:
+            params.setdefault("namespace", named)  # a server admits a request before it reads the body
         return self._typed(api.put_jobs({"Job": job}, **params))
 
     def plan_job(self, job: Mapping[str, Any], *, diff: bool = True, **params: Any) -> objects.JobPlanResponse:

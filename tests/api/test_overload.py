@@ -12,7 +12,7 @@ from orch.actors.consensus.read_lease import ReadLease
 from orch.actors.messages import ClaimVolume
 from orch.actors.protocols import to_server
 from orch.api.endpoints import volumes
-from orch.api.server import callers, http, lists
+from orch.api.server import callers, http, lists, request_body
 from orch.api.server.freshness import Freshness
 from orch.api.server.routes import ROUTES
 from orch.client import overload
@@ -325,3 +325,55 @@ async def test_urgent_requests_pass_their_callers_backlog(tmp_path, monkeypatch,
         caller._begin_turn()
         await asyncio.gather(earlier, urgent)
         assert first == {urgent}
+
+
+async def test_the_queue_for_a_callers_turn_has_a_bound(tmp_path, monkeypatch):
+    paused = []
+    async with secured(tmp_path) as api:
+        with monkeypatch.context() as patch:
+            patch.setattr("orch.pools.seats.MAX_WAITING", 2)
+            patch.setattr(callers, "TURN_SECONDS", 600.0)
+            patch.setattr(callers.Caller, "_plan_turn", lambda *_: None)
+            patch.setattr(callers.Caller, "charge", lambda caller, _: paused.append(caller))
+            await api.ok("GET", "/v1/vars")
+            caller = paused[-1]
+            caller._spent = 600.0
+            paused.clear()
+            requests = [("PUT", "/v1/var/a", ITEMS)] * 2 + [("GET", "/v1/status/leader")] * 3
+            waiting = [asyncio.create_task(api.ok(*request)) for request in requests]
+            await until(lambda: len(paused) == len(requests))
+            assert (await asyncio.wait_for(api.raw("PUT", "/v1/var/b", ITEMS), 20))[0] == 429
+        caller._begin_turn()
+        await asyncio.gather(*waiting)
+        assert [variable["Path"] for variable in await api.ok("GET", "/v1/vars")] == ["a"]
+
+
+async def test_a_registration_counts_for_the_namespace_that_gets_the_job(tmp_path, short_deadlines):
+    job = job_of("job", shell_task("true"), Namespace="other", Stop=True)
+    async with secured(tmp_path) as api:
+        await api.ok("PUT", "/v1/namespace", {"Name": "other"})
+        server = api.cluster.server
+        async with AsyncClient(api.cluster.address, api.root, timeout=10) as client, taken(server, WorkClass.WRITE):
+            await client.register_job(job)
+        assert server.state().job("other", "job") and not server.state().job("default", "job")
+        async with AsyncClient(api.cluster.address, api.root, namespace="default") as client:
+            await client.register_job(job)
+        assert server.state().job("default", "job")
+
+
+async def test_an_uploads_wait_for_its_turn_is_not_charged_to_the_client(tmp_path, monkeypatch):
+    deadlines, during_turns = [], []
+
+    def timeout(seconds):
+        deadlines.append(asyncio.timeout(seconds))
+        return deadlines[-1]
+
+    async def turn():
+        during_turns.append(deadlines[-1].when())
+
+    monkeypatch.setattr(request_body, "asyncio", Mock(wraps=asyncio, timeout=timeout))
+    monkeypatch.setattr(request_body, "transfer_turn", turn)
+    monkeypatch.setattr(request_body, "TURN_BYTES", 1000)
+    async with secured(tmp_path) as api:
+        await api.ok("PUT", "/v1/var/a", {"Items": {"key": "x" * 1000}})
+    assert during_turns == [None] and deadlines[-1].when() is not None

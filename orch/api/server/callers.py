@@ -26,8 +26,9 @@ from orch.model.shares import (
     admits,
     why,
 )
-from orch.model.work import WorkClass
+from orch.model.work import LIMITS, WorkClass
 from orch.options.server import BODY_MEMORY_MB, MAX_WAITING
+from orch.pools import seats
 from orch.pools.turns import Turns
 
 T = TypeVar("T")
@@ -117,6 +118,8 @@ class Caller:
         self.callers = callers
         self.queued: dict[tuple[str, str], tuple[WorkClass, Owner]] = {}
         """The class and owner of the requests that wait for a seat, by method and URL."""
+        self.arrivals: dict[WorkClass, int] = {}
+        """The number of new requests that wait for the caller's turn."""
         self._max_waiting = limit
         self._waiting = 0
         self._spent = 0.0
@@ -205,6 +208,19 @@ class Visit:
     def work(self) -> WorkClass | None:
         """The class of the request's seat."""
         return self._seat and self._seat.work
+
+    async def first_turn(self, work: WorkClass) -> None:
+        """Wait for the caller's turn, in a queue as long as the queue for seats. Raises: Overloaded."""
+        caller = self.caller
+        waiting = caller.arrivals.get(work, 0)
+        if waiting >= seats.MAX_WAITING and work is not WorkClass.LIVENESS:
+            counted_as = work if work in LIMITS else WorkClass.READ
+            raise await caller.callers.admission.shed(counted_as, Owner(self.namespace, caller.name))
+        caller.arrivals[work] = waiting + 1
+        try:
+            await caller.turn(is_urgent=work <= WorkClass.OPERATOR)
+        finally:
+            caller.arrivals[work] -= 1
 
     async def enter(self, work: WorkClass) -> None:
         """Wait for a seat of this class, in place of the present seat. Raises: Overloaded."""

@@ -222,7 +222,7 @@ async def _dispatch(
     visit = callers.current.get()
     arrival = Arrival(asyncio.get_running_loop().time(), server.replica.store.index)
     if visit.caller.is_paused:
-        await visit.caller.turn(is_urgent=_is_urgent(server, router, request))
+        await visit.first_turn(_declared_work(server, router, request))
     literal = find_literally(router, request)
     place = literal or router.find(path)
     if literal is None and (place is None or "//" in path or "/." in path):
@@ -269,14 +269,14 @@ async def _dispatch(
     return await (visit.expensive(serve) if is_expensive else serve())
 
 
-def _is_urgent(server: Server, router: Router[Route], request: web.Request) -> bool:
-    """Whether a request that has not been routed yet is a health check, a lock's renewal or an operator's request."""
+def _declared_work(server: Server, router: Router[Route], request: web.Request) -> WorkClass:
+    """The class of a request that has not been routed yet."""
     place = router.find(request.path)
     if place is None or (route := place.methods.get(request.method)) is None:
-        return False
+        return WorkClass.READ
     if isinstance(route.work, WorkClass):
-        return route.work <= WorkClass.OPERATOR
-    return route.work(make_query(server, request, request.method, place)) <= WorkClass.OPERATOR
+        return route.work
+    return route.work(make_query(server, request, request.method, place))
 
 
 async def _named_region(server: Server, request: web.Request) -> str:

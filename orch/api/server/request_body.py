@@ -49,7 +49,7 @@ class TooLarge(HalfRead):
     status = 413
 
 
-async def chunks(request: web.Request, size: int) -> AsyncIterator[bytes]:
+async def chunks(request: web.Request, size: int, deadline: asyncio.Timeout | None = None) -> AsyncIterator[bytes]:
     """The decompressed body, in pieces of at most this size. Raises: HalfRead."""
     encoding = request.headers.get("Content-Encoding", "").lower()
     if encoding in ("br", "zstd"):
@@ -62,7 +62,7 @@ async def chunks(request: web.Request, size: int) -> AsyncIterator[bytes]:
             in_turn += len(data)
             if in_turn >= TURN_BYTES:
                 in_turn %= TURN_BYTES
-                await transfer_turn()
+                await _turn_outside(deadline)
     except zlib.error:
         raise HalfRead(f"the body of the request cannot be read: Can not decode content-encoding: {encoding}") from None
     except (web.RequestPayloadError, HttpProcessingError):
@@ -70,6 +70,17 @@ async def chunks(request: web.Request, size: int) -> AsyncIterator[bytes]:
         if "Transfer-Encoding" in request.headers:
             reason = "its chunked encoding is invalid. Each chunk must start with its size in hexadecimal"
         raise HalfRead(f"the body of the request cannot be read: {reason}") from None
+
+
+async def _turn_outside(deadline: asyncio.Timeout | None) -> None:
+    """A wait for the server does not count towards the client's deadline."""
+    if deadline is None or (due := deadline.when()) is None:
+        return await transfer_turn()
+    clock = asyncio.get_running_loop().time
+    left = due - clock()
+    deadline.reschedule(None)
+    await transfer_turn()
+    deadline.reschedule(clock() + left)
 
 
 async def _inflated(request: web.Request, encoding: str, size: int) -> AsyncIterator[bytes]:
@@ -101,8 +112,8 @@ async def read_bytes(request: web.Request, limit: int = MAX_BODY) -> bytes:
     pieces: list[bytes] = []
     try:
         _check_size(request, request.content_length or 0, limit)  # rejected before any byte is buffered
-        async with asyncio.timeout(BODY_SECONDS):
-            async for chunk in chunks(request, LARGE):
+        async with asyncio.timeout(BODY_SECONDS) as deadline:
+            async for chunk in chunks(request, LARGE, deadline):
                 size += len(chunk)
                 _check_size(request, size, limit)
                 visit.hold(size)
