@@ -29,6 +29,8 @@ SHED_SECONDS: Final = 10.0
 """For how long after a missed deadline a caller can be shed."""
 SEATS_STEP: Final = 0.5
 """The change of the seats for each request that was quicker, or slower, than the class's target."""
+LONE_FACTOR: Final = 2.5
+"""The target is this much longer for a patient caller without competitors, whose writes then share larger batches."""
 
 
 @dataclass(slots=True, eq=False)
@@ -230,11 +232,16 @@ class Seats:
         caller.running -= 1
         _decrease(self.running, ticket.owner.namespace)
         if self.limits.target and ticket.started is not None:
-            self._adapt(now - ticket.started)
+            self._adapt((now - ticket.started) / (LONE_FACTOR if self._is_alone(ticket.owner, now) else 1))
         if self.limits.shares_loop and ticket.started is not None:
             self._adapt_to_crowd(now - ticket.started)
         self._line_up(ticket.owner, caller)
         self._forget_if_idle(ticket.owner, caller)
+
+    def _is_alone(self, owner: Owner, now: float) -> bool:
+        caller = self._callers[owner]
+        is_patient = caller.running + len(caller.waiting) < PATIENT_REQUESTS and not caller.has_given_up
+        return len(self._callers) == 1 and is_patient and now - self._missed.get(owner, -math.inf) > SHED_SECONDS
 
     def _adapt(self, seconds: float) -> None:
         """More requests in progress than the servers can finish only delay the other classes."""

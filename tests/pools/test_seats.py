@@ -258,3 +258,15 @@ def test_a_flood_of_slow_lists_runs_one_at_a_time_so_that_each_ends_sooner():
                 server.send(owner)
         assert not server.seats.waiting, "a few slow lists run together"
         server.step()
+
+
+@pytest.mark.parametrize(("clients", "is_throttled"), [(1, False), (4, True)])
+def test_only_competition_throttles_writes_that_take_under_a_second(clients, is_throttled):
+    server = Server(LIMITS[WorkClass.WRITE], 25)
+    owners = [Owner("team", str(number)) for number in range(clients)]
+    for _ in range(1000):
+        server.step()
+        for owner in owners:
+            for _ in range(20 // clients - server.open(owner)):
+                server.send(owner)
+    assert bool(server.seats.waiting) == is_throttled and not server.rejected
