@@ -19,6 +19,7 @@ from orch.model.federation import (
 )
 from orch.model.job import DEAD
 from orch.model.security import ACLBootstrap, ACLToken
+from orch.state import named_data
 from orch.state.namespace_purge import lasting_variables, purge_namesake, purge_namespace
 from orch.state.pieces import ROWS
 from orch.state.snapshot import Snapshot
@@ -114,6 +115,7 @@ def used_by(view: Snapshot, table: str, key: str, *, purges: bool = True) -> str
             "variables": (bool(lasting_variables(key, view, purges=purges)),),
             "volumes": [one.namespace == key for one in view.csi_volumes()]
             + [one.namespace == key for one in view.host_volumes()],
+            "named data": (one.namespace == key and bool(one.numbers) for one in named_data.names(view).values()),
             "allocations": (one.namespace == key and not one.is_client_terminal for one in view.allocs()),
         }
     elif table == "node_pools":

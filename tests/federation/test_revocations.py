@@ -9,6 +9,7 @@ import pytest
 
 from orch.agent.config import Setting
 from orch.cli.main import main
+from orch.client.sync_client import Client
 from orch.cluster.changes import Changes, apply
 from orch.federation.restoring import restore_effects
 from orch.model.command import ClusterMetadata
@@ -17,9 +18,11 @@ from orch.model.endpoints import EndpointToken
 from orch.model.values import DAY
 from orch.requests import Context
 from orch.requests.acl import DeleteToken
+from orch.sdk.cluster import Cluster
 from orch.sim.checkers import Violation
 from orch.sim.regions.mutants import REGIONS_MUTANTS
 from orch.sim.regions.tokens import Tokens
+from orch.state import named_data
 from orch.state.revocations import commands_to_store, revocations
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
@@ -171,3 +174,29 @@ async def test_a_restore_names_what_followers_lose_and_keeps_revocations(tmp_pat
         assert await is_rejected_everywhere(world, leaked)
         await until(lambda: not world["us"].server.state().namespace("team"))
         assert await is_rejected_everywhere(world, leaked)
+
+
+@pytest.mark.slow
+async def test_a_follower_keeps_its_named_data_through_a_restore_and_a_deletion(tmp_path):
+    async with local_regions(tmp_path) as world:
+        root, _ = await federate(world)
+        state = world["us"].server.state
+
+        async def snapshot(verb):
+            words = ["operator", "snapshot", verb, *to(world, "eu", root), str(tmp_path / "saved")]
+            assert await asyncio.to_thread(main, words) == 0
+
+        await snapshot("save")
+        for name in ("team", "unused"):
+            await ok(world, "eu", "PUT", "/v1/namespace", {"Name": name}, root)
+        await until(lambda: state().namespace("unused"))
+        (tmp_path / "weights").write_text("the only copy")
+        team = Cluster(Client(world["us"].address, root, namespace="team"))
+        await asyncio.to_thread(team.data.put, "model", tmp_path / "weights")
+        await snapshot("restore")
+        await until(lambda: not state().namespace("unused"))
+        assert ("team", "model") in named_data.names(state())
+
+        await ok(world, "eu", "PUT", "/v1/namespace", {"Name": "team"}, root)
+        reply = await world.http("eu", "DELETE", "/v1/namespace/team", token=root)
+        assert reply.text == 'namespace "team" has named data in region "us"'
