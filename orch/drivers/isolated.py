@@ -122,7 +122,7 @@ class IsolatedDriver(SupervisedDriver):
         self._directory = directory
         self._shown = tuple(shown)
         self._view = HostView(self._shown, tuple(hidden))
-        self.host_paths = (*self._shown, *hidden)
+        self.host_paths = self._shown
         """What each start touches, for `runtime/task_paths.py`."""
         self._runtime: str | None = None
         self._looking = threading.Lock()

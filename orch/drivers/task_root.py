@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 
 from orch.interfaces import Mount, TaskConfig
 from orch.model.errors import DriverError
+from orch.pools.deadlines import PathHangs, probe_unless_recent
 from orch.runtime.fs.confined import Confined, EscapesDirectory
 
 SHOWN: Final = (
@@ -28,6 +29,8 @@ SHOWN: Final = (
 HOST: Final = "/.host"
 MOUNT_POINTS: Final = ("/alloc", "/dev", "/proc", "/sys")
 PUBLIC: Final = stat.S_IROTH | stat.S_IXOTH
+_real_paths: Final[dict[str, Path]] = {}
+"""Where each hidden path led when the path last responded."""
 
 
 class HostView(NamedTuple):
@@ -37,15 +40,29 @@ class HostView(NamedTuple):
     hidden: Sequence[str] = ()
 
     def masks(self, mounts: Sequence[Mount]) -> list[str]:
-        """Where these mounts would show a hidden path to the task."""
-        hidden = {Path(path).resolve() for path in self.hidden} - {Path(path).resolve() for path in self.shown}
+        """Where these mounts would show a hidden path to the task. Raises: PathHangs."""
+        hidden = set(map(_real_path, self.hidden)) - {Path(path).resolve() for path in self.shown}
         sources = [(Path(mount.host_path).resolve(), mount.task_path) for mount in mounts]
-        return sorted(
-            str(Path("/", target, path.relative_to(source)))
+        exposed = [
+            (path, str(Path("/", target, path.relative_to(source))))
             for source, target in sources
             for path in hidden
             if source in path.parents and not hidden.intersection(path.parents[: -len(source.parts)])
-        )
+        ]
+        for path, _ in exposed:  # the container runtime touches these paths
+            probe_unless_recent(str(path))
+        return sorted(mask for _, mask in exposed)
+
+
+def _real_path(path: str) -> Path:
+    """Raises: PathHangs if the path has never responded, because a symlink there could lead anywhere."""
+    try:
+        probe_unless_recent(path)
+        _real_paths[path] = Path(path).resolve()
+    except PathHangs:
+        if path not in _real_paths:
+            raise
+    return _real_paths[path]
 
 
 def prepare_root(task: TaskConfig, view: HostView, group: int, *, can_change_user: bool) -> list[Mount]:

@@ -243,3 +243,23 @@ def test_an_allocation_waits_for_a_hung_directory_of_cni(tmp_path):
             alloc = node.submit(job({"script": "true"}, type="batch", Networks=[{"Mode": "cni/absent"}]))
             await_event(node, alloc, share)
         wait_until(lambda: 'has no network "absent"' in str(messages(node, alloc)))
+
+
+@pytest.mark.slow
+def test_a_hung_private_path_delays_only_the_tasks_that_would_see_the_path(tmp_path, monkeypatch):
+    """Every node hides the servers' `archive.url`, `run_data.url` and `audit.path`."""
+    monkeypatch.setattr(deadlines, "RECENT", 0.0)
+    private = tmp_path / "share/archive"
+    private.mkdir(parents=True)
+    (private / "secret").touch()
+    volume = ClientHostVolume(name="v", path=str(private.parent))
+    with closing(TestNode(tmp_path, private_paths=(str(private),), host_volumes=(volume,))) as node:
+        if not (found := node.client.fingerprint().drivers["exec"]).healthy:
+            pytest.skip(found.health_description)
+        task = {"script": "test -d /data/archive && test ! -e /data/archive/secret", "Driver": "exec"}
+        task["VolumeMounts"] = [{"Volume": "v", "Destination": "/data"}]
+        with hung_mount(private):
+            alloc = node.submit(job(task, type="batch", Volumes={"v": {"Name": "v", "Type": "host", "Source": "v"}}))
+            await_event(node, alloc, private)
+            node.wait(node.submit(job({"script": "true", "Driver": "exec"}, type="batch")), "complete")
+        node.wait(alloc, "complete")
