@@ -11,6 +11,7 @@ from typing import Final
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
 from orch.platform import disk
+from orch.pools.deadlines import probe_unless_recent
 
 QCOW: Final = struct.Struct(">4sIQI")
 """Magic, version, and the offset and length of the backing file's name."""
@@ -22,7 +23,9 @@ HINT: Final = "add its directory to the node option qemu.image_paths"
 
 
 def drive_source(task: TaskConfig, image_paths: Sequence[str]) -> str:
-    """The `file` and `format` settings of `-drive` for the task's image. Raises: DriverError."""
+    """The `file` and `format` settings of `-drive` for the task's image. Raises: DriverError, PathHangs."""
+    for directory in image_paths:
+        probe_unless_recent(directory)
     wanted = task.config["image_path"]
     path = os.path.realpath(Path(task.task_dir) / wanted)
     if not _is_below(path, (task.task_dir, task.alloc_dir, *image_paths)):

@@ -10,6 +10,8 @@ from typing import NamedTuple
 from docker import APIClient, auth
 from docker.errors import DockerException
 
+from orch.pools.deadlines import within_deadline
+
 
 class Credentials(NamedTuple):
     """The node's sources of credentials: a file in the format of Docker's `config.json`, and a credential helper."""
@@ -31,7 +33,7 @@ class Credentials(NamedTuple):
 def _read(file: str) -> auth.AuthConfig:
     """Read for each pull, since tokens are rotated. The library would silently use another file if this is missing."""
     try:
-        found = json.loads(Path(file).read_bytes())
+        found = json.loads(within_deadline(file, Path(file).read_bytes))
         stores = {key: found[key] for key in ("credsStore", "credHelpers") if found.get(key)}
         return auth.AuthConfig({"auths": auth.parse_auth(found.get("auths") or {}, raise_on_error=True), **stores})
     except OSError as error:

@@ -25,6 +25,7 @@ from orch.interfaces import ExecResult, ExecSession, ExitResult, TaskConfig, Tas
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
 from orch.platform import LINUX, processes, users
+from orch.pools.deadlines import probe_unless_recent
 from orch.runtime import cgroups, usage
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs.confined import Confined, EscapesDirectory
@@ -233,10 +234,11 @@ def find_program(command: str, task_dir: str, path: str = "") -> str:
             return inside
     if command.startswith("/") and os.path.exists(command):  # noqa: PTH110
         return command
-    found = shutil.which(command, path=search_path(path)) if "/" not in command else None
-    if found is None:
-        raise DriverError(f'the command "{command}" does not exist on this node: check its path, or PATH')
-    return found
+    for directory in search_path(path).split(os.pathsep) if "/" not in command else ():
+        probe_unless_recent(directory)
+        if found := shutil.which(command, path=directory):
+            return found
+    raise DriverError(f'the command "{command}" does not exist on this node: check its path, or PATH')
 
 
 def program_version(path: str, flag: str, changed_at: int) -> str:

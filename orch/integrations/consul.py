@@ -30,6 +30,7 @@ from orch.options.integrations import (
     Place,
     clusters,
 )
+from orch.pools.deadlines import within_deadline
 
 TIMEOUT: Final = 10.0
 """Timeout in seconds of requests other than blocking queries."""
@@ -161,7 +162,7 @@ class ConsulAgent:
         if not self._token_file:
             return self._token
         try:
-            return Path(self._token_file).read_text().strip()
+            return within_deadline(self._token_file, Path(self._token_file).read_text).strip()
         except (OSError, UnicodeDecodeError) as error:
             raise SystemFailure(f"cannot read the Consul token from {self._token_file}: {error}") from error
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from itertools import count
 
@@ -14,6 +15,9 @@ from orch.actors.regions.credentials import read_credentials
 from orch.agent.host_checks import check_host
 from orch.agent.settings import ClusterSettings
 from orch.client.sync_client import Client
+from orch.drivers import qemu_image, registry_login
+from orch.integrations.consul import open_agents
+from orch.interfaces import LogFiles, TaskConfig
 from orch.model.errors import DriverError, OrchError, SystemFailure, UserError
 from orch.model.volume import ClientHostVolume
 from orch.options.drivers import CHROOT_ENV, CNI_CONFIG_DIR
@@ -263,3 +267,37 @@ def test_a_hung_private_path_delays_only_the_tasks_that_would_see_the_path(tmp_p
             await_event(node, alloc, private)
             node.wait(node.submit(job({"script": "true", "Driver": "exec"}, type="batch")), "complete")
         node.wait(alloc, "complete")
+
+
+def test_a_task_waits_for_a_directory_of_its_path(tmp_path):
+    def submit(path):
+        return node.submit(job({"Config": {"command": "true"}, "Env": {"PATH": path}}, type="batch"))
+
+    with closing(TestNode(tmp_path)) as node:
+        with hung_mount(tmp_path / "share") as share:
+            alloc = submit(f"{share}:/bin")
+            await_event(node, alloc, share)
+            node.wait(submit(f"/bin:{share}"), "complete")
+        node.wait(alloc, "complete")
+
+
+def read_consul_token(path):
+    options = {"consul.address": f"unix://{path.parents[1]}/absent.sock", "consul.token_file": str(path)}
+    open_agents(options)["default"].read("/v1/agent/self")
+
+
+def read_registry_logins(path):
+    registry_login._read(str(path))
+
+
+def find_image(path):
+    places = dict.fromkeys(("task_dir", "alloc_dir"), str(path.parents[1]))
+    logs = LogFiles(folder="", name="")
+    task = TaskConfig(id="t", alloc_id="a", task_name="t", logs=logs, config={"image_path": "/disk.img"}, **places)
+    qemu_image.drive_source(task, [str(path)])
+
+
+@pytest.mark.parametrize("use", [read_consul_token, read_registry_logins, find_image])
+def test_a_path_that_is_read_for_each_use_is_named(tmp_path, use):
+    with ThreadPoolExecutor(1) as thread, hung_mount(tmp_path / "share") as share:
+        assert f"{share}/file does not respond" in str(thread.submit(use, share / "file").exception(TIMEOUT))

@@ -21,6 +21,7 @@ from orch.actors.logs.settings import file_of, read_settings
 from orch.actors.recent_log import keep_log
 from orch.model.values import SECOND
 from orch.options import log
+from orch.pools.deadlines import within_deadline
 from orch.storage.rotation import append_line, rotate_if_old
 
 POLL_SECONDS: Final = 1.0
@@ -147,9 +148,10 @@ class LogOutput(logging.Handler):
                 return False
             text = self._format(line, self._actor).encode()
             path = file_of(self._actor, self._data_dir, options)
-            if period := log.ROTATE_DURATION.of(options):
-                rotate_if_old(path, period / SECOND, log.MAX_FILES.of(options), now=time.time())
-            append_line(path, text, log.ROTATE_BYTES.of(options), log.MAX_FILES.of(options))
+            if log.FILE.text(options):
+                within_deadline(path, lambda: _rotate_and_append(path, text, options))
+            else:
+                _rotate_and_append(path, text, options)
         except OSError as error:
             if not self._error:
                 self._error = f"cannot write the log file, so the log continues on stderr: {error}"
@@ -157,6 +159,12 @@ class LogOutput(logging.Handler):
             return False
         self._error = ""
         return True
+
+
+def _rotate_and_append(path: Path, text: bytes, options: dict[str, str]) -> None:
+    if period := log.ROTATE_DURATION.of(options):
+        rotate_if_old(path, period / SECOND, log.MAX_FILES.of(options), now=time.time())
+    append_line(path, text, log.ROTATE_BYTES.of(options), log.MAX_FILES.of(options))
 
 
 def _warning(text: str) -> LogLine:

@@ -16,6 +16,8 @@ from orch.agent.config.layers import to_settings
 from orch.agent.host.log_relay import LogRelay
 from orch.agent.log_setup import open_host_log
 from orch.model.errors import UserError
+from orch.pools import deadlines
+from tests.support.hung_mount import hung_mount
 from tests.support.wait import TIMEOUT, wait_until
 
 LOG = logging.getLogger("orch.test")
@@ -157,3 +159,13 @@ async def test_debug_lines_exist_only_while_a_reader_follows_them(tmp_path, monk
     lines = await recent_log.read_log(recent_log.ReadLog(level="debug", wait=0.001))
     assert "for the reader" in [line.text for line in lines] and not LOG.isEnabledFor(logging.DEBUG)
     assert "for the reader" not in written(tmp_path / "logs/server-1.log")
+
+
+def test_the_log_continues_on_stderr_while_its_file_hangs(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(deadlines, "DEADLINE", 0.2)
+    with hung_mount(tmp_path / "share") as share:
+        open_host_log("server-1", tmp_path, {"file": f"{share}/"})
+        LOG.info("not lost")
+        log_output().wait_until_written(TIMEOUT)
+        printed = capsys.readouterr().err
+    assert "not lost" in printed and f"{share}/server-1.log does not respond" in printed
