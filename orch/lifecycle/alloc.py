@@ -142,6 +142,10 @@ class AllocMachine:
         """Whether the group's shutdown delay is passing."""
         return self._group_deadline is not None
 
+    def ends_on_success(self, task: str) -> bool:
+        """As `TaskMachine.ends_on_success`."""
+        return self._tasks[task].ends_on_success
+
     @property
     def deadline(self) -> int | None:
         """When `tick` must be called next."""

@@ -78,6 +78,11 @@ class TaskMachine:
         return self.phase == "dead"
 
     @property
+    def ends_on_success(self) -> bool:
+        """Whether exit code 0 would end the task now, and so could use no restart attempt."""
+        return self.is_killed or not (self.is_restarting or self._restarts.restarts_on_success)
+
+    @property
     def hook(self) -> str:
         """`prestart`, `poststart`, `poststop`; "" for a main task."""
         return self.task.lifecycle.hook if self.task.lifecycle else ""

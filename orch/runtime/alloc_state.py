@@ -16,6 +16,7 @@ from typing import final
 from orch.interfaces import TaskHandle, Write
 from orch.lifecycle.alloc import AllocMachine
 from orch.lifecycle.effects import Effect
+from orch.lifecycle.restart import ExitResult
 from orch.model.alloc import TASK_DEAD, TaskEvent, TaskState
 from orch.model.job import BATCH, SERVICE
 from orch.model.run_usage import Usage
@@ -97,6 +98,10 @@ class AllocState:
     def is_dead(self, task: str) -> bool:
         """Whether a task will not restart."""
         return self._machine.states[task].state == TASK_DEAD
+
+    def is_success(self, task: str, result: ExitResult) -> bool:
+        """Exit code 0 is no success for a service, or for a task that is stopped for a stall or a failed check."""
+        return result.is_successful and self._machine.ends_on_success(task)
 
     def is_serving(self, task: str) -> bool:
         """Whether the services of a task, or ("") of the group, should be registered now."""

@@ -107,6 +107,6 @@ class TaskCoordinator:
         self._services.deregister(name)
         if result.oom_killed:
             self._shared.counters.add(group_key(self._context.alloc, self._context.job), name, "oom_killed")
-        if not result.is_successful and self.state.blames_host(name, events.terminated(result)):
+        if not self.state.is_success(name, result) and self.state.blames_host(name, events.terminated(result)):
             return
         self.state.step(lambda machine, now: machine.task_exited(name, result, now))

@@ -278,8 +278,8 @@ class TaskRunner:
         self._state.restart(self._name, event)
 
     def fail(self, event: TaskEvent) -> None:
-        """Stop the task and mark it failed."""
-        self._state.fail(self._name, event)
+        """Stop the task and mark it failed, or requeue the allocation on a faulty disk. May block."""
+        self._state.fail_or_requeue(self._name, event)
 
     def environment_changed(self) -> None:
         """Interpolate the task's services again."""
@@ -318,7 +318,7 @@ class TaskRunner:
             if result.is_successful and self._context.alloc.group.max_run_duration:
                 self._state.step(lambda machine, now: machine.task_storing(self._name, now))
             self._shared.workers.submit(self._finish, result, hooks)
-        elif result.is_successful or self._state.is_stopping or self._shared.closing.is_set():
+        elif self._state.is_success(self._name, result) or self._state.is_stopping or self._shared.closing.is_set():
             self._finish(result, ())
         else:  # a failure checks the disk, and the caller may watch all tasks
             self._shared.workers.submit(self._finish, result, ())

@@ -20,7 +20,7 @@ from tests.support.cluster import local_cluster, until
 from tests.support.disk import abort, ext4_disk, fill, small_disk, unmount_all
 from tests.support.hung_mount import hung_mount
 from tests.support.node import TestNode, job
-from tests.support.wait import TIMEOUT
+from tests.support.wait import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -203,3 +203,26 @@ async def test_a_call_that_fails_with_its_disk_runs_again(tmp_path, monkeypatch,
             abort(disk)
             (tmp_path / "go").touch()
             assert await run == [0, 1]
+
+
+@pytest.mark.parametrize("judge", ["check_restart", "change_script"])
+def test_a_task_that_is_stopped_for_a_symptom_of_its_disk_is_requeued(tmp_path, judge):
+    """The task itself exits with 0, as most servers do on a signal."""
+    task = {"script": f"trap 'exit 0' INT TERM; touch {tmp_path}/ready; while :; do sleep 0.05; done"}
+    writes = f"until test -e {tmp_path}/go; do sleep 0.05; done; touch local/probe"
+    probe = {"Command": "/bin/sh", "Args": ["-c", writes], "Timeout": 10**11}
+    if judge == "change_script":
+        script = {**probe, "FailOnError": True, "RunOnFirstRender": True}
+        template = {"EmbeddedTmpl": "x", "DestPath": "local/x", "ChangeMode": "script", "ChangeScript": script}
+        task["Templates"] = [template]
+    else:
+        check = {**probe, "Name": "writes", "Type": "script", "Interval": 10**9, "CheckRestart": {"Limit": 1}}
+        task["Services"] = [{"Name": "web", "Provider": "nomad", "Checks": [check]}]
+    (tmp_path / "data").mkdir()
+    with ext4_disk(tmp_path / "data/alloc") as disk, closing(TestNode(tmp_path)) as node:
+        alloc = node.submit(job(task, type="service"))
+        node.wait(alloc, "running")
+        wait_until((tmp_path / "ready").exists)
+        abort(disk)
+        (tmp_path / "go").touch()
+        assert rule_of([node.wait(alloc, "failed")]) == REQUEUE
