@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from orch.client import api
 from orch.client.sync_client import Client
 from orch.model.calls import ITEM_WORK
-from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound
+from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound, OrchError
 from orch.model.generations import (
     by_preference,
     distinct,
@@ -46,10 +47,12 @@ def find_start(client: Client, earlier: JobKey, new_outputs: Sequence[str], want
     """`start_of`, with a client for the region that has the checkpoint: the earlier run may have overflowed."""
     try:
         return client, start_of(client, earlier, new_outputs, wanted)
-    except NotFound:
+    except NotFound as error:
         where = None
         with suppress(Forbidden):
             where = whereabouts(client, earlier[1], earlier[0])
+        if where is None and (region := _other_region(client, earlier)):
+            raise NotFound(f'{error}. Region "{region}" has a job with that ID: add -region {region}') from None
         if where is None or not where.is_overflow:
             raise
     if not where.region:
@@ -58,6 +61,25 @@ def find_start(client: Client, earlier: JobKey, new_outputs: Sequence[str], want
     start = start_of(client, earlier, new_outputs, wanted)
     note = f'The checkpoint of job {earlier[1]!r} is in region "{where.region}", so this run starts there'
     return client, start._replace(note="\n".join(filter(None, (note, start.note))))
+
+
+def _other_region(client: Client, job: JobKey) -> str:
+    """A region that has a job which the client's region lacks. That job may be a namesake, so the user decides.
+
+    The home region forgets an overflow job when the job is garbage-collected, long before the checkpoint expires.
+    """
+    with suppress(OrchError):
+        regions = api.get_regions().send(client)
+        if len(regions) > 1 and not _has_job(client, job):
+            return next((region for region in regions if _has_job(in_region(client, region), job)), "")
+    return ""
+
+
+def _has_job(client: Client, job: JobKey) -> bool:
+    with suppress(OrchError), open_store(client, job, 0) as remote:
+        remote.describe()
+        return True
+    return False
 
 
 def start_of(client: Client, earlier: JobKey, new_outputs: Sequence[str], wanted: str = "") -> Start:

@@ -226,10 +226,14 @@ class RunOptions:
 
         The earlier run's checkpoint directory is kept, unless this run names a directory.
         """
+        from orch.runs.regions import in_region
         from orch.runs.resuming import find_start
 
         if self.job.get("regions"):
             raise BadRequest("a checkpoint is stored in one region, so resume cannot be combined with regions")
+        earlier = getattr(self.settings.get("resume"), "client", client)
+        if earlier.region and not client.region:
+            client = in_region(client, earlier.region)
         wanted = self.settings.get("generation") or ""
         outputs = [*kept.get("outputs", ()), *(f"{CODE}/{one.path}" for one in self._data.published)]
         client, start = find_start(client, (namespace, self._earlier_id), outputs, wanted)

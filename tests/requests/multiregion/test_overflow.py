@@ -12,10 +12,13 @@ from typing import Any
 import pytest
 
 import orch
+from orch.agent.server import keep_history
 from orch.client.run_data import open_remote
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 from orch.model.run_data import INPUT_KEY
+from orch.runs.regions import in_region, whereabouts
+from orch.runs.resuming import find_start
 from orch.runs.retries import patiently
 from orch.sdk.cluster import Cluster
 from orch.sdk.handle import JobHandle, register
@@ -156,7 +159,10 @@ def test_a_run_resumes_in_the_region_to_which_its_predecessor_overflowed(federat
     first = orch.function(regions=["us"], **settings)(step).submit()
     assert first.result(TIMEOUT) == ("us", 0)
     first.wait("complete", TIMEOUT)
-    assert orch.function(resume=first.id, **settings)(step).submit().result(TIMEOUT) == ("us", 1)
+    second = orch.function(resume=first.id, **settings)(step).submit()
+    assert second.result(TIMEOUT) == ("us", 1)
+    second.wait("complete", TIMEOUT)
+    assert orch.function(resume=second, **settings)(step).submit().result(TIMEOUT) == ("us", 2)
 
 
 def test_an_upload_reaches_the_other_region_between_threads(federation: Federation, monkeypatch: Any) -> None:
@@ -204,3 +210,32 @@ def test_a_resumed_command_has_its_inputs_and_outputs_in_the_other_region(
     assert "put `-region us -resume " in ran.err
     ran = run("run", *flags, "-input", "only-us:in", "--", "cp", "-r", "in", "out")
     assert ran.code == 0, ran.err
+
+
+@pytest.fixture
+def history_in_us(federation: Federation) -> Iterator[None]:
+    federation.loop.call_soon_threadsafe(keep_history, federation.world["us"].server)
+    yield
+    federation.restart("us")
+    federation.heal()
+
+
+@pytest.mark.usefixtures("history_in_us")
+def test_a_resume_names_the_region_of_a_collected_run(federation: Federation, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("orch.requests.multiregion.driver.FINISHED_POLL", 10**8)
+
+    def save() -> None:
+        import os
+
+        Path(os.environ["ORCH_CHECKPOINT_DIR"], "n").write_text("first")
+
+    def is_forgotten() -> bool:
+        federation.us.put("/v1/system/gc", None)
+        return whereabouts(federation.eu, first.id, "default") is None
+
+    first = orch.function(regions=["us"], cpu=1, memory=100, cluster=Cluster(federation.eu))(save).submit()
+    first.wait("complete", TIMEOUT)
+    wait_until(is_forgotten)
+    assert find_start(in_region(federation.eu, "us"), ("default", first.id), ())[1].checkpoint
+    with pytest.raises(OrchError, match="add -region us"):
+        find_start(federation.eu, ("default", first.id), ())
