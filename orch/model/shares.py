@@ -49,6 +49,7 @@ class Pool(StrEnum):
     CHUNK_TRANSFERS = "chunks in flight for clients"
     BODY_MEMORY = "request bodies"
     SERVER_THREADS = "threads for expensive requests"
+    BODY_TURNS = "turns of large HTTP bodies"
     WORKER_PROCESS = "large job files"
     DRY_RUNS = "plans and explanations"
     FORECASTS = "forecasts"

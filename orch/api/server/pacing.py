@@ -9,19 +9,22 @@ import asyncio
 from typing import Final
 from weakref import WeakValueDictionary
 
+from orch.api.server import callers
+from orch.pools.turns import Turns
+
 TURN_BYTES: Final = 256 << 10
 """How much of a body the loop moves in one turn."""
 GAP_ITERATIONS: Final = 8
 """The loop's iterations between two turns. Unlike a timer, they hardly slow a transfer on an idle server."""
 MAX_GAP_SECONDS: Final = 0.002
 """Ends the gap early, so that transfers also progress on a busy server."""
-_queues: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock]] = WeakValueDictionary()
+_queues: Final[WeakValueDictionary[asyncio.AbstractEventLoop, Turns]] = WeakValueDictionary()
 
 
 async def transfer_turn() -> None:
     """Wait until the current transfer may move `TURN_BYTES`. Nothing is held afterwards, so a client may stall."""
     loop = asyncio.get_running_loop()
-    async with _queues.setdefault(loop, asyncio.Lock()):
+    async with _queues.setdefault(loop, Turns(1)).turn(callers.namespace()):
         end = loop.time() + MAX_GAP_SECONDS
         for _ in range(GAP_ITERATIONS):
             await asyncio.sleep(0)

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from orch.api.server import pacing
+from orch.api.server import callers, pacing
 
 
 @pytest.mark.parametrize(("gap_seconds", "gap"), [(600, pacing.GAP_ITERATIONS), (0, 1)], ids=["idle", "busy"])
@@ -24,3 +24,16 @@ async def test_transfers_take_turns_with_free_iterations_between(gap_seconds, ga
         await asyncio.sleep(0)
     assert "".join(name for name, _ in turns) == "abcabc"
     assert {later - earlier - 1 for (_, earlier), (_, later) in pairwise(turns)} == {gap}
+
+
+async def test_a_namespace_gets_no_more_turns_for_more_transfers():
+    turns = []
+
+    async def transfer(namespace):
+        callers.current.set(callers.Visit(None, "PUT", lambda: namespace))
+        for _ in range(4):
+            await pacing.transfer_turn()
+            turns.append(namespace)
+
+    await asyncio.gather(*map(transfer, ["flood"] * 100 + ["other"]))
+    assert turns[:12].count("other") == 4
