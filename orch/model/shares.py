@@ -50,6 +50,7 @@ class Pool(StrEnum):
     BODY_MEMORY = "request bodies"
     SERVER_THREADS = "threads for expensive requests"
     BODY_TURNS = "turns of large HTTP bodies"
+    DOWNLOADS = "HTTP downloads of run data and stored logs"
     WORKER_PROCESS = "large job files"
     DRY_RUNS = "plans and explanations"
     FORECASTS = "forecasts"

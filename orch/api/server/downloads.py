@@ -7,7 +7,7 @@ import json
 import zlib
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
+from contextlib import AbstractAsyncContextManager, aclosing
 from typing import Final, final
 
 from aiohttp import web
@@ -43,6 +43,8 @@ _encoders: Final = ThreadPoolExecutor(4, "orch-download")
 class _Downloads:
     def __init__(self) -> None:
         self.turns = Turns(DOWNLOADS, spare=SPARE_DOWNLOADS)
+        self.small_turns = Turns(DOWNLOADS, spare=SPARE_DOWNLOADS)
+        """A small response may be cut from a whole chunk, but must not wait for large downloads."""
 
 
 def _is_small(size: int | None) -> bool:
@@ -51,7 +53,8 @@ def _is_small(size: int | None) -> bool:
 
 def download_turn(server: Server, size: int | None) -> AbstractAsyncContextManager[None]:
     """Encloses the reading and the sending of a response. `size` is None if it is not known yet."""
-    return nullcontext() if _is_small(size) else server.api_state.of(_Downloads).turns.turn(callers.namespace())
+    pools = server.api_state.of(_Downloads)
+    return (pools.small_turns if _is_small(size) else pools.turns).turn(callers.namespace())
 
 
 async def send_bytes(request: web.Request, data: Buffer) -> web.StreamResponse:

@@ -3,7 +3,7 @@
 import io
 import socket
 import tarfile
-from contextlib import closing
+from contextlib import ExitStack, closing
 from http.client import IncompleteRead
 
 import pytest
@@ -125,3 +125,26 @@ def test_a_server_that_stops_ends_its_downloads(single, client, monkeypatch):
         single.stop(1)
         with pytest.raises((IncompleteRead, OSError)):
             response.read()
+
+
+def test_small_responses_hold_a_bounded_number_of_chunks(single, client, monkeypatch):
+    monkeypatch.setattr("orch.api.server.downloads.DOWNLOADS", 2)
+    values = "values-" + "0" * 32
+    single.client.put(f"/v1/blob/{values}", MODEL[:CHUNK_BYTES], job="run")
+    contents, held = single.parts.server.run_data.contents, [0]
+    block = contents.block
+
+    async def counted(*key):
+        held.append(held[-1] + 1)
+        try:
+            return await block(*key)
+        finally:
+            held.append(held[-1] - 1)
+
+    monkeypatch.setattr(contents, "block", counted)
+    with ExitStack() as stack:
+        connections = [stack.enter_context(closing(client.connect(60))) for _ in range(32)]
+        for connection in connections:
+            connection.request("GET", f"/v1/blob/{values}.0.10?job=run")
+        assert {connection.getresponse().read() for connection in connections} == {MODEL[:10]}
+    assert 0 < max(held) <= 2
