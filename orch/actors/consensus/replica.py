@@ -297,9 +297,11 @@ class Replica:
         clock = asyncio.get_running_loop().time
         last = clock()
         while True:
-            await asyncio.sleep(self.tick_seconds)
-            self.disk.sync_times.tick(self.tick_seconds, clock() - self.ticked_at)
-            self.ticked_at = clock()
+            parts = max(round(self.tick_seconds / TICK_SECONDS), 1)  # longer ticks are too coarse to time a sync
+            for _ in range(parts):
+                await asyncio.sleep(self.tick_seconds / parts)
+                self.disk.sync_times.tick(self.tick_seconds / parts, clock() - self.ticked_at)
+                self.ticked_at = clock()
             due = int((clock() - last) / self.tick_seconds)
             last += due * self.tick_seconds
             nodes = self.store.snapshot().node_count()

@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from orch.actors.consensus.lost_entries import LostEntries
+from orch.actors.consensus.server_status import tick_seconds
 from orch.actors.leadership import findings as module
 from orch.actors.leadership.findings import GIB, FindingLog, findings, node_findings
 from orch.actors.status import ServerFacts, ServerHealth, Vitals
@@ -26,6 +27,7 @@ from orch.raft.messages import Message, MessageKind
 from tests.support.certificates import SERVER, make, server_options
 from tests.support.cluster import local_cluster, until
 from tests.support.disk import small_disk
+from tests.support.wait import TIMEOUT
 
 NOW = 20_000 * DAY
 
@@ -189,3 +191,16 @@ async def test_a_leader_with_a_slow_disk_hands_over_and_is_named(tmp_path, monke
         finally:
             await end_tasks([writes])
         assert named.server == slow.id and "is slow: a sync takes at least" in named.message
+
+
+@pytest.mark.slow
+async def test_a_slow_disk_is_noticed_with_long_ticks(tmp_path, monkeypatch):
+    monkeypatch.setattr(disk_speed, "SLOW_TOTAL", 1.0)
+    async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster, asyncio.timeout(TIMEOUT):
+        replica = cluster.server.replica
+        replica.tick_seconds = tick_seconds({"raft_multiplier": "5"})
+        sync = replica._log.sync
+        monkeypatch.setattr(replica._log, "sync", lambda: (time.sleep(0.7), sync()))
+        while not (slow := replica.disk.sync_times.speed(replica.ticked_at).slow):
+            await replica.propose(ACLPolicyDelete(names=("none",)))
+        assert slow >= disk_speed.SLOW_SYNC
