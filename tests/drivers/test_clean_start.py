@@ -95,7 +95,7 @@ driver = RawExecDriver(supervisors) if sys.argv[2] == "raw_exec" else IsolatedDr
 running = Running(driver, folder, {"command": "sleep", "args": [600]})
 try:
     process = Path("/proc", driver.inspect(running.handle).attributes["pid"])
-    while (process / "comm").read_text() != "sleep\\n":
+    while "(sleep) S" not in (process / "stat").read_text():  # until then, the program opens libraries and locales
         os.sched_yield()
     found = {name: (process / name).read_text() for name in ("status", "limits", "oom_score_adj")}
     found["fds"] = sorted(os.listdir(process / "fd"))
