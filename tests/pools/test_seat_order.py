@@ -38,9 +38,12 @@ def test_only_the_wait_behind_other_callers_counts(callers, seconds):
     assert [pool.tick(now=100 + rounds * seconds)[1] for rounds in (1, 2)] == [tickets[-1:], [later]]
 
 
-@pytest.mark.parametrize(("requests", "seconds", "steps"), [(9, 1, 1), (9, 1.5, -1), (1, 1, 0)])
-def test_the_seats_grow_only_if_quick_requests_wait(requests, seconds, steps):
-    pool, tickets = arrived("a" * requests, seats=4, target=1)
+@pytest.mark.parametrize(
+    ("callers", "seconds", "steps"),
+    [("ab" * 5, 1, 1), ("ab" * 5, 1.5, -1), ("a", 1, 0), ("a" * 9, 2.5, 1), ("a" * 9, 3, -1), ("a" * 65, 1.5, -1)],
+)
+def test_the_seats_grow_only_if_quick_requests_wait(callers, seconds, steps):
+    pool, tickets = arrived(callers, seats=4, target=1)
     pool.leave(tickets[0], now=100 + seconds)
     assert pool.capacity == 4 + steps * SEATS_STEP
 
