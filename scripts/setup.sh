@@ -30,23 +30,6 @@ find_python() {
     fail "orch needs Python 3.11 to 3.14; found $(python3 --version 2>&1 || echo none). Install python3.12."
 }
 
-prefer_optimized_python() {
-    # pyenv builds Python without optimization by default, and the slow tests then take much longer.
-    # A distribution's Python is optimized, although its configuration need not say so.
-    local system=/usr/bin/python$version
-    "$system" -c 'import ensurepip' 2>/dev/null && ! "$python" -c 'import sys, sysconfig
-sys.exit(sys.base_prefix != "/usr" and "--enable-optimizations" not in sysconfig.get_config_var("CONFIG_ARGS"))' || return 0
-    say "$python was built without optimization: the tests use $system"
-    python=$system
-}
-
-is_environment_usable() {
-    [ -x .venv/bin/python ] && .venv/bin/python -c "import sys; sys.exit('$version' != '%d.%d' % sys.version_info[:2])" || return 1
-    # The guest cannot mount the system's Python, which an earlier set-up may have preferred.
-    local prefix='import sys; print(sys.base_prefix)'
-    ! is_needed guest || [ "$(.venv/bin/python -c "$prefix")" != /usr ] || [ "$("$python" -c "$prefix")" = /usr ]
-}
-
 missing_packages() {
     # command or file that proves it, then the package that brings it
     local proof package
@@ -193,8 +176,7 @@ go golang-go
 fish fish
 ip iproute2
 /usr/lib/cni/bridge containernetworking-plugins
-ps procps
-/usr/share/doc/python3-venv python3-venv"
+ps procps"
 GUEST_PACKAGES="debootstrap debootstrap"
 PROTOCOL_PACKAGES="protoc protobuf-compiler
 /usr/include/google/protobuf/descriptor.proto libprotobuf-dev
@@ -229,8 +211,7 @@ if [ -n "$packages" ]; then
     install_packages "$browser" || say "no browser could be installed: the tests of the web pages are skipped"
 fi
 
-if ! is_environment_usable; then
-    [ -z "$packages" ] || is_needed guest || prefer_optimized_python
+if [ ! -x .venv/bin/python ] || ! .venv/bin/python -c "import sys; sys.exit('$version' != '%d.%d' % sys.version_info[:2])"; then
     say "making a virtual environment with Python $version in .venv"
     rm -rf .venv
     make_environment
