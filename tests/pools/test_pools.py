@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import select
 import socket
@@ -18,7 +19,7 @@ import pytest
 import websocket
 
 from orch.api.endpoints import forecast
-from orch.api.server import dry_views, worker_process
+from orch.api.server import downloads, dry_views, pacing, worker_process
 from orch.client.logs import log_chunks
 from orch.integrations.consul import ConsulAgent
 from orch.lifecycle.events import hook_message
@@ -26,6 +27,7 @@ from orch.model.errors import DiskFull
 from orch.model.shares import OverShare, Pool, why
 from orch.model.sizes import MIB
 from orch.options.integrations import place_of
+from orch.pools.turns import Turns
 from orch.rundata import wire
 from orch.rundata.core import protocol
 from orch.rundata.core.chunks import digest_of
@@ -293,6 +295,32 @@ def forecasts(site: Site) -> None:
     assert second.status_code == 429 and why(Pool.FORECASTS, "a") in second.text
 
 
+def body_turns(site: Site) -> None:
+    async def pool() -> Turns:
+        return pacing._queues.setdefault(asyncio.get_running_loop(), Turns(1))
+
+    turns = site.do(pool())
+    body = {"Context": "jobs", "Padding": " " * MIB}
+    assert goes_next(site, turns, "/v1/search", body, lambda _: turns.count("a") == 2)[0].result().ok
+
+
+def http_downloads(site: Site) -> None:
+    def stored_blob(team: Team) -> str:
+        path = f"/v1/blob/model?job={team.start().job.id}"
+        team.request("PUT", path, data=content).raise_for_status()
+        return path
+
+    content = os.urandom(MIB)
+    turns = site.server.api_state.of(downloads._Downloads).turns
+    for _ in range(downloads.DOWNLOADS):
+        turn = turns.turn("a")
+        site.do(turn.__aenter__())
+        site.held.callback(lambda turn=turn: site.do(turn.__aexit__(None, None, None)))
+    site.a.send(f"GET {stored_blob(site.a)}&namespace=a")
+    until(lambda: "a" in turns._backlog.waiting)
+    assert site.b.request("GET", stored_blob(site.b)).content == content
+
+
 def run_data(site: Site) -> None:
     leave(site, site.disk, 70)
     store = site.a.store()
@@ -338,6 +366,8 @@ EXHAUST: dict[Pool, Callable[[Site], None]] = {
     Pool.CHUNK_TRANSFERS: chunk_transfers,
     Pool.BODY_MEMORY: body_memory,
     Pool.SERVER_THREADS: lambda site: plans(site, 20),
+    Pool.BODY_TURNS: body_turns,
+    Pool.DOWNLOADS: http_downloads,
     Pool.WORKER_PROCESS: large_job_files,
     Pool.DRY_RUNS: lambda site: plans(site, 3),
     Pool.FORECASTS: forecasts,
