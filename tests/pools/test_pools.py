@@ -306,9 +306,9 @@ def body_turns(site: Site) -> None:
 
 def http_downloads(site: Site) -> None:
     def stored_blob(team: Team) -> str:
-        path = f"/v1/blob/model?job={team.start().job.id}"
-        team.request("PUT", path, data=content).raise_for_status()
-        return path
+        job_id = team.start().job.id
+        site.do(site.server.run_data.write((team.name, job_id), "model", content))
+        return f"/v1/blob/model?job={job_id}"
 
     content = os.urandom(MIB)
     turns = site.server.api_state.of(downloads._Downloads).turns
