@@ -78,17 +78,18 @@ def apply(stored: Layer, files: Layer, changes: Changes, hosts: Mapping[str, Lay
     """
     layer = {key: one for key, one in stored.items() if not _is_from(one, changes.config_paths)}
     for name in changes.unset:
-        layer = {key: one for key, one in layer.items() if key != name and not key.startswith(f"{name}.")}
+        layer = {key: one for key, one in layer.items() if not _covers(name, key)}
     layer |= {**files, **changes.flags}
     warnings = [
         f"-unset {name}: no such setting is stored; `orch config show` lists the settings"
         for name in changes.unset
-        if not any(key == name or key.startswith(f"{name}.") for key in stored)
+        if not any(_covers(name, key) for key in stored)
     ]
     warnings += _respell(into=layer)
     for label, own in hosts.items():
         warnings += _adopt(label, own, changes.flags, into=layer)
     warnings += _overridden(changes.flags, hosts)
+    warnings += _still_set(changes.unset, hosts)
     for block, main in (("tls.", "tls.http"), ("audit.", "audit.enabled")):
         named = [key for key in changes.flags if key.startswith(SERVER_OPTION + block) and key not in PROTECTIONS]
         if named and flag(layer, SERVER_OPTION + main) is False:
@@ -144,6 +145,20 @@ def _overridden(flags: Layer, hosts: Mapping[str, Layer]) -> Iterator[str]:
                 f"{given.source.removeprefix('flag ')} has no effect on host {labels[0]}{more}: {own.source} sets "
                 f'{_name(key).removeprefix(OPTION)} to "{redacted(key, own.value)}"; change the setting there'
             )
+
+
+def _still_set(unset: Iterable[str], hosts: Mapping[str, Layer]) -> Iterator[str]:
+    """A warning for each `-unset` of a setting that some hosts have themselves."""
+    for name in unset:
+        kept = {label: one for label, own in hosts.items() for key, one in own.items() if _covers(name, key)}
+        if kept:
+            first, *others = kept
+            more = f" and {len(others)} more" if others else ""
+            yield f"-unset {name} has no effect on host {first}{more}: remove the setting from {kept[first].source}"
+
+
+def _covers(name: str, key: str) -> bool:
+    return key == name or key.startswith(f"{name}.")
 
 
 def _differ(key: str, first: str, second: str) -> bool:

@@ -27,6 +27,11 @@ def restore_effects(
     elif is_authoritative and (changes := list(_changes(current, saved))):
         yield f"This region is authoritative, so the restore also changes its followers among {others}:"
         yield from (f"  * {line}" for line in changes)
+        if current.rows("namespaces").keys() - saved.rows("namespaces").keys():
+            yield (
+                "Warning: a follower deletes a namespace together with the outputs and checkpoints of its finished "
+                "jobs. A follower retains a namespace that has unfinished jobs, variables, volumes or named data"
+            )
 
 
 def _revoked(current: Snapshot, saved: Snapshot) -> Iterator[str]:

@@ -101,6 +101,14 @@ def test_a_flag_that_a_hosts_file_overrides_gives_a_warning():
     assert "hidden" not in warnings("server_option.acl.replication_token", "new", "hidden")[0]
 
 
+def test_an_unset_that_a_hosts_file_overrides_gives_a_warning():
+    stored = {"meta.rack": Setting(value="r1", source="flag -meta")}
+    hosts = {name: {"meta.rack": Setting(value="r2", source="/etc/orch/a.hcl:3")} for name in "ab"}
+    warning = "-unset meta has no effect on host a and 1 more: remove the setting from /etc/orch/a.hcl:3"
+    assert apply(stored, {}, Changes(unset=("meta",)), {"c": {}, **hosts}) == ({}, [warning])
+    assert apply(stored, {}, Changes(unset=("meta",)), {"c": {}}) == ({}, [])
+
+
 def to(world, name, secret):
     return f"-address={world[name].address}", f"-token={secret}"
 
@@ -164,7 +172,9 @@ async def test_a_restore_names_what_followers_lose_and_keeps_revocations(tmp_pat
         assert revocations(world["us"].server.state())
 
         for kind in ("backup", "snapshot"):
-            assert (await operator(kind, "restore", "-dry-run", str(tmp_path / kind))).splitlines()[:4] == [
+            preview = await operator(kind, "restore", "-dry-run", str(tmp_path / kind))
+            assert "a follower deletes a namespace together with the outputs and checkpoints" in preview
+            assert preview.splitlines()[:4] == [
                 f'ACL token "leaked" ({leaked["AccessorID"]}) is in the snapshot, but stays revoked',
                 'This region is authoritative, so the restore also changes its followers among "us":',
                 '  * namespace "team" is not in the snapshot, and will be deleted',
