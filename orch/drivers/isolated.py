@@ -57,7 +57,7 @@ from orch.options.drivers import EXEC_CAPS, EXEC_IPC_MODE, EXEC_IPC_MODES, EXEC_
 from orch.options.option import renamed
 from orch.platform import users
 from orch.platform.types import User
-from orch.pools.deadlines import PathHangs, probe_unless_recent
+from orch.pools.deadlines import PathHangs, probe_unless_recent, which
 from orch.runtime import cgroups
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs import mounts
@@ -230,7 +230,7 @@ class IsolatedDriver(SupervisedDriver):
     def _which(self, command: str, path: str = "") -> str | None:
         """Search the part of the PATH that tasks can see."""
         visible = [one for one in search_path(path).split(":") if any(map(Path(one).is_relative_to, self._shown))]
-        return shutil.which(command, path=":".join(visible))
+        return which(command, path=":".join(visible))
 
     def plan(self, task: TaskConfig, cpuset: str = "") -> Launch:
         self._require_runtime()  # before any file exists that only the runtime can clean up

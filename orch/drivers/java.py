@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 from pathlib import Path
 from typing import Final, final
 
@@ -16,6 +15,7 @@ from orch.drivers.supervised import program_version, search_path
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
+from orch.pools.deadlines import which
 from orch.runtime.supervisor.messages import Launch
 
 ISOLATION_KEYS: Final = ("pid_mode", "ipc_mode", "cap_add", "cap_drop")
@@ -29,14 +29,14 @@ class HostJavaDriver(RawExecDriver):
     fields = JAVA
 
     def fingerprint(self) -> DriverInfo:
-        return java_info(shutil.which("java", path=search_path()))
+        return java_info(which("java", path=search_path()))
 
     def validate(self, config: Written) -> tuple[str, ...]:
         isolation = (f"{key} needs a Linux node" for key in ISOLATION_KEYS if config.get(key))
         return (*super().validate(config), *isolation, *java_problems(config))
 
     def plan(self, task: TaskConfig, cpuset: str = "") -> Launch:
-        java = shutil.which("java", path=search_path(task.env.get("PATH", "")))
+        java = which("java", path=search_path(task.env.get("PATH", "")))
         if java is None:
             raise DriverError("java is not installed")
         jar = task.config.get("jar_path", "")

@@ -7,7 +7,6 @@ import hashlib
 import json
 import os
 import re
-import shutil
 import socket
 import sys
 from collections.abc import Sequence
@@ -26,6 +25,7 @@ from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
 from orch.model.sizes import MIB
 from orch.options.drivers import QEMU_EMULATORS
+from orch.pools.deadlines import which
 from orch.runtime.executor import Supervisors
 from orch.runtime.supervisor.messages import Launch
 
@@ -64,10 +64,10 @@ class QemuDriver(SupervisedDriver):
         self._emulators = tuple(map(_program, emulators))
 
     def fingerprint(self) -> DriverInfo:
-        found = [name for name in self._emulators if shutil.which(name, path=search_path())]
+        found = [name for name in self._emulators if which(name, path=search_path())]
         if not found:
             return DriverInfo(detected=False, healthy=False, health_description="no qemu-system program is installed")
-        emulator = str(shutil.which(found[0], path=search_path()))
+        emulator = str(which(found[0], path=search_path()))
         words = program_version(emulator, "--version", Path(emulator).stat().st_mtime_ns).split()
         version = words[words.index("version") + 1] if "version" in words else ""
         attributes = {"driver.qemu": "1", "driver.qemu.version": version, "driver.qemu.emulators": ",".join(found)}
@@ -92,7 +92,7 @@ class QemuDriver(SupervisedDriver):
     def plan(self, task: TaskConfig, cpuset: str = "") -> Launch:
         config = config_of(task, QemuConfig)
         program = _program(config.get("emulator") or next(iter(self._emulators), QEMU_EMULATORS.default[0]))
-        emulator = shutil.which(program, path=search_path())
+        emulator = which(program, path=search_path())
         if emulator is None:
             raise DriverError(f"{program} is not installed")
         drive, memory = drive_source(task, self._image_paths), task.resources.memory.memory_mb

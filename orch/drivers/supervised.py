@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import stat
 import subprocess
 import sys
@@ -25,7 +24,7 @@ from orch.interfaces import ExecResult, ExecSession, ExitResult, TaskConfig, Tas
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
 from orch.platform import LINUX, processes, users
-from orch.pools.deadlines import probe_unless_recent
+from orch.pools.deadlines import which
 from orch.runtime import cgroups, usage
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs.confined import Confined, EscapesDirectory
@@ -162,7 +161,7 @@ class SupervisedDriver(WatchedDriver, ABC):
             raise DriverError("no command given")
         spec = Command(argv=list(command), path=command[0], tty=tty, env={"TERM": "xterm"} if tty else {})
         if "cores" not in handle.state:  # the supervisor may be too old to search the task's PATH
-            spec["path"] = shutil.which(command[0], path=search_path()) or command[0]
+            spec["path"] = which(command[0], path=search_path()) or command[0]
         return SupervisedSession(self._supervisors, handle.id, spec)
 
 
@@ -234,10 +233,8 @@ def find_program(command: str, task_dir: str, path: str = "") -> str:
             return inside
     if command.startswith("/") and os.path.exists(command):  # noqa: PTH110
         return command
-    for directory in search_path(path).split(os.pathsep) if "/" not in command else ():
-        probe_unless_recent(directory)
-        if found := shutil.which(command, path=directory):
-            return found
+    if "/" not in command and (found := which(command, search_path(path))):
+        return found
     raise DriverError(f'the command "{command}" does not exist on this node: check its path, or PATH')
 
 

@@ -140,3 +140,15 @@ def responds(path: str | Path) -> bool:
     except PathHangs:
         return False
     return True
+
+
+def which(command: str, path: str | None = None) -> str | None:
+    """`shutil.which`. Raises: PathHangs for a directory that comes before the program's directory."""
+    if os.path.dirname(command):  # noqa: PTH120  # a Path drops the "./"
+        probe_unless_recent(command)
+        return shutil.which(command)
+    for directory in os.get_exec_path() if path is None else filter(None, path.split(os.pathsep)):
+        probe_unless_recent(directory)
+        if found := shutil.which(command, path=directory or os.curdir):
+            return found
+    return None

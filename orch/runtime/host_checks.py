@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import shlex
-import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -12,6 +11,7 @@ from typing import Any, Final
 
 from orch.model.values import SECOND
 from orch.options.kinds import DURATION, Kind, Read, matching, number
+from orch.pools.deadlines import PathHangs, which
 
 PREFIX: Final = "health_check."
 DEFAULT_TIMEOUT: Final = 20.0
@@ -85,5 +85,8 @@ def problems(options: Mapping[str, str]) -> Iterator[str]:
 def missing_programs(options: Mapping[str, str]) -> Iterator[str]:
     """The checks of valid options that cannot run on this host, a sentence each."""
     for check in checks_of(options):
-        if shutil.which(check.command[0]) is None:
-            yield f'health_check "{check.name}": {check.command[0]} is not an executable file on this host'
+        try:
+            if which(check.command[0]) is None:
+                yield f'health_check "{check.name}": {check.command[0]} is not an executable file on this host'
+        except PathHangs as error:
+            yield f'health_check "{check.name}": {error}'

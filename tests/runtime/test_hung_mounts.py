@@ -16,6 +16,7 @@ from orch.agent.host_checks import check_host
 from orch.agent.settings import ClusterSettings
 from orch.client.sync_client import Client
 from orch.drivers import qemu_image, registry_login
+from orch.drivers.qemu import QemuDriver
 from orch.integrations.consul import open_agents
 from orch.interfaces import LogFiles, TaskConfig
 from orch.model.errors import DriverError, OrchError, SystemFailure, UserError
@@ -24,6 +25,7 @@ from orch.options.drivers import CHROOT_ENV, CNI_CONFIG_DIR
 from orch.pools import deadlines
 from orch.rundata.bucket import read_key
 from orch.runtime.client import MAX_STARTERS
+from orch.runtime.consul.mesh import consul_program, mesh_attributes
 from orch.runtime.csi import volumes
 from orch.runtime.fs.disk_space import measure
 from orch.runtime.fs.volume_plugins import HostVolumeRequest
@@ -281,6 +283,14 @@ def test_a_task_waits_for_a_directory_of_its_path(tmp_path):
         node.wait(alloc, "complete")
 
 
+def test_a_driver_names_a_hung_directory_of_the_agents_path(tmp_path, monkeypatch):
+    with closing(TestNode(tmp_path)) as node, ThreadPoolExecutor(1) as thread, hung_mount(tmp_path / "share") as share:
+        with monkeypatch.context() as patch:
+            patch.setenv("PATH", str(share))
+            error = thread.submit(QemuDriver(node.supervisors).fingerprint).exception(TIMEOUT)
+        assert f"{share} does not respond" in str(error)
+
+
 def read_consul_token(path):
     options = {"consul.address": f"unix://{path.parents[1]}/absent.sock", "consul.token_file": str(path)}
     open_agents(options)["default"].read("/v1/agent/self")
@@ -297,7 +307,13 @@ def find_image(path):
     qemu_image.drive_source(task, [str(path)])
 
 
-@pytest.mark.parametrize("use", [read_consul_token, read_registry_logins, find_image])
+def find_consul(path):
+    options = {"consul.program": str(path)}
+    assert "consul.grpc" in mesh_attributes({"consul.grpc": "8502"}, options)
+    consul_program(options)
+
+
+@pytest.mark.parametrize("use", [read_consul_token, read_registry_logins, find_image, find_consul])
 def test_a_path_that_is_read_for_each_use_is_named(tmp_path, use):
     with ThreadPoolExecutor(1) as thread, hung_mount(tmp_path / "share") as share:
         assert f"{share}/file does not respond" in str(thread.submit(use, share / "file").exception(TIMEOUT))

@@ -21,6 +21,7 @@ from orch.model.errors import BadRequest, UserError
 from orch.model.federation import PROTOCOL, RegionUnreachable
 from orch.model.values import host_port
 from orch.options.server import TLS_CERT_FILE, TLS_KEY_FILE
+from orch.pools.deadlines import within_deadline
 
 PROBE_SECONDS: Final = 10.0
 MAX_RESPONSE: Final = 64 << 10
@@ -91,7 +92,8 @@ def _context(credentials: Credentials, settings: Mapping[str, object]) -> ssl.SS
     context.check_hostname = False  # the expected name depends on the region in the response
     try:
         context.load_verify_locations(cadata=credentials.ca.decode(errors="ignore"))
-        context.load_cert_chain(TLS_CERT_FILE.text(settings), TLS_KEY_FILE.text(settings), password="")
+        certificate, key = TLS_CERT_FILE.text(settings), TLS_KEY_FILE.text(settings)
+        within_deadline(certificate, lambda: context.load_cert_chain(certificate, key, password=""))
     except OSError as error:
         raise UserError(f"the TLS files of this server cannot be loaded: {error}") from None
     return context

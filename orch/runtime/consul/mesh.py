@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 from collections.abc import Mapping
 from contextlib import suppress
@@ -15,6 +14,7 @@ from orch.model.errors import SystemFailure, UserError
 from orch.model.job import TaskGroup
 from orch.model.mesh import BUILTIN, PROXY_ATTRIBUTE, is_default_proxy
 from orch.options.integrations import CONSUL_PROGRAM, CONSUL_PROXY
+from orch.pools.deadlines import PathHangs, which
 from orch.runtime.consul.records import GRPC_CA
 from orch.runtime.consul.sidecars import with_builtin_proxies
 
@@ -24,8 +24,8 @@ BOOTSTRAP_TIMEOUT: Final = 30
 
 
 def consul_program(options: Mapping[str, str]) -> str:
-    """The path of the node's `consul` program; "" if the node has none."""
-    found = shutil.which(CONSUL_PROGRAM.of(options))
+    """The path of the node's `consul` program; "" if the node has none. Raises: PathHangs."""
+    found = which(CONSUL_PROGRAM.of(options))
     return os.path.realpath(found) if found else ""
 
 
@@ -33,8 +33,9 @@ def mesh_attributes(found: Mapping[str, str], options: Mapping[str, str]) -> dic
     """Consul's attributes for this node. Proxies need `consul.grpc`, so a node without the program omits it."""
     if "consul.grpc" not in found:
         return dict(found)
-    if not consul_program(options):
-        return {name: value for name, value in found.items() if name != "consul.grpc"}
+    with suppress(PathHangs):  # a proxy then waits for the program, and names the path
+        if not consul_program(options):
+            return {name: value for name, value in found.items() if name != "consul.grpc"}
     return {**found, PROXY_ATTRIBUTE: CONSUL_PROXY.of(options)}
 
 
