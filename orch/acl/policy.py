@@ -140,7 +140,7 @@ def _rule(part: _Part, kind: _Kind) -> Rule:
         raise BadPolicy(f"'{level}' is not a valid {kind.noun} policy{of}: use {', '.join(kind.levels)}")
     given = _capabilities(part, kind.noun, kind.capabilities, of)
     paths = tuple(_paths(part, name)) if kind is NAMED["namespace"] else ()
-    return Rule(name, str(level), levels.expand(given, kind.levels, str(level)), paths or None)
+    return Rule(name, str(level or ""), levels.expand(given, kind.levels, str(level)), paths or None)
 
 
 def _capabilities(part: _Part, noun: str, known: frozenset[str], of: str) -> tuple[str, ...]:
