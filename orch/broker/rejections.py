@@ -48,7 +48,7 @@ class RejectionTracker:
             return result
         bad = tuple(node_id for node_id in result.rejected_nodes if self._is_bad(node_id, now) and self._may_act(now))
         for node_id in bad:
-            del self._times[node_id]
+            self._times.pop(node_id, None)  # later nodes of this plan may have displaced the node
         return replace(result, ineligible_nodes=bad) if bad else result
 
     def _is_bad(self, node_id: str, now: int) -> bool:
