@@ -1,5 +1,6 @@
 """Frames and links, against a port that echoes."""
 
+import hmac
 import socket
 import socketserver
 import threading
@@ -7,6 +8,7 @@ from contextlib import closing, suppress
 from types import SimpleNamespace
 
 import pytest
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from orch.model.errors import NotFound, Unavailable
 from orch.rundata import wire
@@ -137,3 +139,29 @@ def test_a_greeting_is_read_to_its_end_and_no_further(ends, received):
     for other in (bytes(99), b"G" + bytes(99)):
         with pytest.raises(ConnectionError):
             wire.receive_greeting(server.socket, other)
+
+
+@pytest.mark.parametrize(("header", "is_valid"), [(b"\x80", True), (b"\xc1", False), (b"\x81\xa5error\xa1\xff", False)])
+def test_frames_keep_their_form_and_a_malformed_header_ends_the_connection(ends, header, is_valid):
+    caller, server = ends
+    frame = AESGCM(hmac.digest(b"key", b"up", "sha256")).encrypt(bytes(12), header, None)
+    caller.socket.sendall(len(frame).to_bytes(4) + frame)
+    if is_valid:
+        assert server.receive_header() == Header(awaits_turn=False)
+    else:
+        with pytest.raises(ConnectionError, match="malformed"):
+            server.receive_header()
+
+
+def test_a_link_falls_back_to_another_address_and_sends_without_delay(port):
+    with closing(Link(lambda: Access(key=b"key"), [port.server_address])) as link:
+        assert link.exchange(Header(), b"x") == b"x"
+        assert port.accepted[0].getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+
+
+def test_the_whole_greeting_has_one_deadline(ends, monkeypatch):
+    caller, server = ends
+    monkeypatch.setattr(wire, "time", SimpleNamespace(monotonic=iter([1000, 1001, 1002, 1099]).__next__))
+    caller.socket.sendall(wire.PREFACE + bytes(wire.SALT_BYTES))
+    with pytest.raises(BlockingIOError):
+        wire.receive_greeting(server.socket)

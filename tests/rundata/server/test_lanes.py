@@ -1,8 +1,13 @@
 """A client's turn at the chunk port."""
 
+import threading
 from contextlib import ExitStack
 
+import pytest
+
 from orch.rundata.server import lanes
+from tests.rundata.calls import calls_of
+from tests.support.wait import wait_until
 
 
 def test_a_client_takes_the_newest_slot_of_a_larger_client_and_a_node_needs_no_slot(monkeypatch):
@@ -18,3 +23,23 @@ def test_a_client_takes_the_newest_slot_of_a_larger_client_and_a_node_needs_no_s
             assert not evicted
             turns.enter_context(port.turn("user", "2-modest", "client"))
             assert evicted.pop() == (lanes.TRANSFERS - 1, True)
+
+
+@pytest.mark.parametrize("limit", ["TRANSFERS", "CLIENT_TRANSFERS"])
+def test_a_client_at_a_limit_waits_for_its_own_transfer(monkeypatch, limit):
+    monkeypatch.setattr(lanes, limit, 1)
+    monkeypatch.setattr(lanes, "WAIT_SECONDS", 0.001)
+    port, order = lanes.Lanes(lambda *_: order.append("evicted")), []
+    waits = calls_of(monkeypatch, port._changed, "wait")
+
+    def transfer():
+        with port.turn("second", "1-a", "client"):
+            order.append("second")
+
+    with port.turn("first", "1-a", "client"):
+        assert not waits
+        threading.Thread(target=transfer, daemon=True).start()
+        wait_until(lambda: order or len(waits) > 2)
+        order.append("first")
+    wait_until(lambda: len(order) > 1)
+    assert order == ["first", "second"]

@@ -1,15 +1,19 @@
 """Which blob directories of earlier releases a server converts."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
 
-from orch.model.errors import Unavailable
+from orch.model.errors import CopiesPending, Unavailable
+from orch.raft.messages import Change, ChangeKind
 from orch.rundata.core import protocol
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.server import migration
+from orch.rundata.server.contents import Contents
 from orch.state import stored
+from tests.rundata.calls import calls_of
 from tests.support.wait import wait_until
 
 
@@ -70,3 +74,37 @@ def test_a_failing_migration_holds_back_requests_and_continues_later(single, mon
     (root / "job/unreadable").rename(root.parent / "aside")
     wait_until(lambda: not status().is_migrating)
     assert (status().error, single.do(store.read(single.do(store.owner(("default", "run"))), "a"))) == ("", b"a")
+
+
+def test_only_new_blobs_are_committed_in_bounded_batches(single, monkeypatch, caplog):
+    caplog.set_level("INFO", "orch.rundata")
+    monkeypatch.setattr(migration, "BATCH_FILES", 3)
+    monkeypatch.setattr(migration, "BATCH_BYTES", 5)
+    single.store({"w": b"1"})
+    single.client.put("/v1/blob/stored", b"other", job="run")
+    writes = calls_of(monkeypatch, Contents, "write")
+    names = ("aaaa", "b", "cccc", "d", "e", "f", "g", "hhhhhh", "i", "output-00000000-1-0-1", "stored")
+    _, store = restart_with(single, first=(["default", "run"], *names), second=(["default", "run"],))
+    single.do(store.catch_up())
+    assert [" ".join(blobs) for _, _, blobs in writes] == ["aaaa b", "cccc d", "e f g", "hhhhhh", "i"]
+    assert re.findall(r"converting the run data of (\d+) jobs", caplog.text) == ["2"]
+
+
+def test_a_migration_ignores_the_limit_and_names_a_damaged_blob(single, caplog):
+    single.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 1}})
+    _, store = restart_with(single, job=(["default", "run"], "result", "part-" + "0" * 64))
+    assert single.do(store.names(single.do(store.owner(("default", "run"))))) == ["result"]
+    assert "of job 'run' is damaged" in caplog.text
+
+
+def test_a_change_of_the_voters_waits_for_a_voter_that_is_still_migrating(three, monkeypatch):
+    async def change(kind):
+        async with three.parts.server.run_data.changing(Change(kind, 4)):
+            pass
+
+    monkeypatch.setattr(migration, "WAIT_SECONDS", 0)
+    monkeypatch.setattr(migration, "ASK_SECONDS", 60)
+    three.parts.servers[3].run_data._migration.is_running = True
+    three.do(change(ChangeKind.ADD_LEARNER))
+    with pytest.raises(CopiesPending, match="still converting"):
+        three.do(change(ChangeKind.ADD_VOTER))

@@ -3,8 +3,11 @@
 import msgspec
 import pytest
 
+from orch.model.job_history import DIRECTORY
+from orch.rundata.core import protocol
 from orch.rundata.core.chunks import digest_of
 from orch.rundata.core.protocol import RestorePreview
+from tests.rundata.server.parts import SIZED, mark
 from tests.rundata.server.segments import store
 from tests.support.store_world import world_of
 
@@ -57,3 +60,27 @@ def test_a_new_cluster_finds_the_objects_of_a_lost_cluster_only_in_the_same_buck
         (tmp_path / "shared").rename(tmp_path / "unmounted")
         plan = preview(new, snapshot)
         assert "lacks its file" in plan.store_problem and plan.is_store_unused
+
+
+def test_history_is_not_set_aside_and_a_lost_segment_rewinds_its_job(single, monkeypatch):
+    monkeypatch.setattr("orch.rundata.core.folds.MIN_ROWS", 4)
+    store(single, OLD)
+    snapshot = snapshot_of(single)
+    store(single, SIZED, 2)
+    single.do(single.parts.server.run_data.contents.write(("default", DIRECTORY, 0), {"piece": b"1"}))
+    mark(single, "lost")
+    plan = preview(single, snapshot)
+    assert (plan.set_aside, [owner[1] for owner in plan.rewound]) == ((), ["run"])
+
+
+def test_a_repeated_upload_is_set_aside_only_if_it_differs(single):
+    def upload(**blobs):
+        for job, content in blobs.items():
+            with single.node(job) as remote:
+                remote.call(protocol.DISCARD, protocol.Describe(job=("default", job)))
+            single.client.put("/v1/blob/input", content, job=job)
+
+    upload(same=b"1", changed=b"1")
+    snapshot = snapshot_of(single)
+    upload(same=b"1", changed=b"22")
+    assert [(owner[1], size) for owner, size in preview(single, snapshot).set_aside] == [("changed", 2)]

@@ -1,0 +1,96 @@
+"""When a node announces its topics, and whose tickets the node accepts."""
+
+import threading
+from concurrent.futures import CancelledError
+from contextlib import closing, suppress
+from types import SimpleNamespace
+
+import pytest
+
+from orch.model.errors import Unavailable
+from orch.rundata import wire
+from orch.rundata.core.protocol import Access
+from orch.rundata.core.tracker import Tracker
+from orch.rundata.peers import node as nodes
+from tests.rundata.memory import Memory
+from tests.support.wait import wait_until
+
+TREE = SimpleNamespace(exists=lambda: True, read=lambda _: None)
+
+
+class Leader:
+    """Its clock is far from the node's clock."""
+
+    def __init__(self):
+        self.tracker, self.requests, self.threads, self.error = Tracker(b"first"), [], set(), None
+
+    def __call__(self, _, request):
+        self.threads.add(threading.current_thread())
+        try:
+            if self.error:
+                raise self.error
+            self.response = self.tracker.announce(request, -(10.0**9))
+            return self.response
+        finally:
+            self.requests.append(request)
+
+    def await_announcements(self):
+        count = len(self.requests)
+        wait_until(lambda: len(self.requests) > count + 2)
+
+
+@pytest.fixture
+def leader(monkeypatch):
+    monkeypatch.setattr(nodes, "FIRST_SECONDS", 0.002)
+    monkeypatch.setattr(nodes, "FETCHING_SECONDS", 0.002)
+    monkeypatch.setattr(nodes, "HOLDING_SECONDS", 3600)
+    return Leader()
+
+
+@pytest.fixture
+def node(leader):
+    with closing(nodes.PeerNode("own", leader, ("127.0.0.1", 0))) as opened:
+        yield opened
+
+
+def is_admitted(peer):
+    with (
+        suppress(ConnectionError),
+        wire.connect((peer.host, peer.port), Access(ticket=peer.ticket, key=peer.key)).socket,
+    ):
+        return True
+    return False
+
+
+def test_the_tickets_of_the_last_two_leaders_open_the_port(leader, node):
+    tickets = []
+    with node.sharing(b"t", TREE, Memory(), lambda: None) as source:
+        source.prepare([b"d"])
+        for secret in (b"a", b"b", b"c"):
+            leader.tracker = Tracker(secret)
+            leader.await_announcements()
+            tickets += leader.response.views[0]
+        assert list(map(is_admitted, tickets)) == [False, True, True]
+
+
+@pytest.mark.parametrize("error", [Unavailable("no leader"), RuntimeError(), CancelledError()])
+def test_one_thread_announces_through_failures_until_the_node_closes(leader, node, error):
+    leader.error = error
+    with node.sharing(b"t", TREE, Memory(), lambda: None) as source:
+        source.prepare([b"d"])
+        leader.await_announcements()
+    wait_until(lambda: not leader.requests[-1].fetching)
+    (thread,) = leader.threads
+    node.close()
+    wait_until(lambda: not thread.is_alive())
+    assert thread.daemon and sum(not request.fetching for request in leader.requests) == 1
+
+
+def test_the_thread_ends_with_the_last_topic_and_returns_with_the_next_topic(leader, node):
+    for count in (1, 2):
+        with suppress(InterruptedError), node.sharing(b"t", TREE, Memory(), lambda: None) as source:
+            source.prepare([b"d"])
+            leader.await_announcements()
+            raise InterruptedError
+        wait_until(lambda: not any(thread.is_alive() for thread in leader.threads))
+        assert len(leader.threads) == count

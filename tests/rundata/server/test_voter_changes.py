@@ -1,0 +1,74 @@
+"""What the guard of membership changes reports, and how long commits must satisfy the next voters."""
+
+from contextlib import suppress
+
+import pytest
+
+from orch.model.errors import Conflict, CopiesPending, DiskFull, OrchError, Unavailable
+from orch.raft.messages import Change, ChangeKind
+from orch.rundata.disk import ChunkDirectory
+from orch.rundata.server.index import ChunkIndex
+from tests.rundata.server.parts import SIZED, add_non_voter, found, parts_of, raising, reserved
+from tests.rundata.server.segments import store
+from tests.support.store_world import MIB
+
+
+def change(world, kind, server, *, error=None, accepts_loss=False):
+    """Pass the guard without writing the change."""
+
+    async def guarded():
+        async with world.parts.server.run_data.changing(Change(kind, server), *[True] * accepts_loss):
+            if error:
+                raise error
+
+    world.do(guarded())
+
+
+def test_the_next_voters_count_while_the_outcome_of_a_change_is_unknown(single):
+    for error, is_open in ((Unavailable("timeout"), True), (Conflict("rejected"), False), (None, False)):
+        with suppress(OrchError):
+            change(single, ChangeKind.ADD_VOTER, 2, error=error)
+        assert parts_of(single).durability.next_groups == ((1, 2), (2,)) * is_open
+
+
+def test_a_promotion_says_how_much_is_left_of_rows_and_members(single, monkeypatch):
+    monkeypatch.setattr("orch.rundata.core.folds.MIN_ROWS", 3)
+    store(single, {name: name.encode() * MIB for name in "abc"})
+    store(single, {"copied": b"d" * MIB, "lacking": b"e" * (MIB // 2)}, 2)
+    reserved(single, bytes(MIB))
+    other = add_non_voter(single)
+    single.do(parts_of(single, other).copies.fetch(found(single, b"d" * MIB)))
+    monkeypatch.setattr(ChunkDirectory, "put", raising(DiskFull("full")))
+    with pytest.raises(CopiesPending, match=r"at most 3\.5 MiB are left"):
+        change(single, ChangeKind.ADD_VOTER, other)
+    assert parts_of(single).durability.next_groups == ()
+
+
+def test_a_server_stays_for_a_badly_reading_file_that_no_other_server_has(single):
+    other = add_non_voter(single)
+    for job in "abcdefg":
+        store(single, {"w": b"content"}, job=job)
+    (chunk,), staying, leaving = found(single, b"content"), parts_of(single).copies, parts_of(single, other).copies
+    staying.disk.delete(chunk.name)
+    change(single, ChangeKind.REMOVE, other)
+    for copies in (staying, leaving):
+        copies.disk.put(chunk.name, b"damaged")
+        copies.suspects.add(chunk.name)
+    change(single, ChangeKind.REMOVE, other)
+    staying.disk.delete(chunk.name)
+    change(single, ChangeKind.REMOVE, 99)
+    with pytest.raises(Conflict, match=r"cannot read .*\(default/a, .*/e and 2 more\): check that server's disk"):
+        change(single, ChangeKind.REMOVE, other)
+    assert not staying.lost
+    change(single, ChangeKind.REMOVE, other, accepts_loss=True)
+    assert list(staying.lost) == [chunk.key]
+
+
+def test_only_a_forced_removal_passes_over_a_segment_that_cannot_be_listed(single, monkeypatch):
+    monkeypatch.setattr("orch.rundata.core.folds.MIN_ROWS", 2)
+    store(single, SIZED)
+    other = add_non_voter(single)
+    monkeypatch.setattr(ChunkIndex, "members", raising(Unavailable("the index is away")))
+    with pytest.raises(CopiesPending, match="the index is away"):
+        change(single, ChangeKind.REMOVE, other)
+    change(single, ChangeKind.REMOVE, other, accepts_loss=True)
