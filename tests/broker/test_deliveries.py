@@ -62,3 +62,27 @@ def test_the_sizes_count_each_evaluation_once():
     assert (broker.sizes(), broker.census().delayed, broker.next_wake()) == (({"batch": 1}, 3, 2), 1, 12)
     assert broker.census().by_queue() == {"batch": (1, 0), "service": (0, 1)}
     assert [broker.drop_waiting(name) for name in "eeg"] == [True, False, False]
+
+
+def test_only_the_deliveries_of_one_scheduler_are_taken_back_and_a_lone_delivery_is_counted():
+    broker = broker_with(*(make_eval(name, name) for name in "abc"), delivery_limit=1)
+    for name in "abc":
+        broker.dequeue(["service"], now=7, holder=name)
+    assert broker.take_back("b", now=7) == 1 and broker.has_failed
+    assert [broker.is_holder(name) for name in "abc"] == [True, False, True]
+
+
+def test_an_evaluation_that_has_timed_out_is_next_delivered_alone():
+    broker = broker_with(make_eval("suspect", "b"), nack_timeout=1, first_delay=0)
+    take(broker, 7)
+    for name, priority in (("a", 60), ("c", 40), ("d", 40)):
+        broker.enqueue(make_eval(name, name, priority=priority), now=7)
+    assert [len(take(broker, 8)) for _ in range(3)] == [1, 1, 2]
+
+
+@pytest.mark.parametrize("token", ["", "a", "token", "z"])
+def test_only_the_holder_enqueues_an_evaluation_again(token):
+    broker = broker_with(make_eval("e"))
+    broker.enqueue(*take(broker, 7), now=7, token=token)
+    broker.ack("e", "token", now=7)
+    assert broker.has_ready("service") == (token == "token")

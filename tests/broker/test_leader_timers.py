@@ -3,19 +3,30 @@
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from orch.broker.eval_broker import DeliveryPolicy
 from orch.broker.gang_holds import GangHolds
 from orch.broker.queues import CLEAN_UP_INTERVAL, RETRY_FAILED_INTERVAL, LeaderQueues
-from orch.model.alloc import GangAttempt
-from orch.model.command import EvalUpdate, NodeRegister
+from orch.model.alloc import AllocMetric, GangAttempt
+from orch.model.command import (
+    AllocClientUpdate,
+    ApplyPlanResults,
+    EvalUpdate,
+    Event,
+    JobRegister,
+    NodeRegister,
+    SchedulerConfigUpdate,
+)
 from orch.model.command_csi import CSIVolumeRegister
-from orch.model.evaluation import MAX_PLAN_ATTEMPTS
+from orch.model.command_quota import QuotaSpecUpsert
+from orch.model.evaluation import MAX_PLAN_ATTEMPTS, SchedulerConfig
 from orch.model.job import CORE
-from orch.model.volume import CSIVolume
-from orch.model.waiting import INFEASIBLE, Waiting
+from orch.model.quota import QuotaSpec
+from orch.model.volume import CSIClaim, CSIVolume
+from orch.model.waiting import INFEASIBLE, Claim, Reservation, Waiting
 from tests.broker.states import State
-from tests.support.broker_cluster import make_eval, make_node
+from tests.support.broker_cluster import make_alloc, make_eval, make_node
 
 
 class Leader(State):
@@ -95,3 +106,107 @@ def test_the_hold_of_a_gang_expires_even_if_the_timer_is_late(late):
     state.run(job, gang=GangAttempt(number=1, size=1), client_status="lost")
     holds = GangHolds(state.snapshot)
     assert len(holds.expire(holds.next_wake() + late)) == (not holds) == (late >= 0)
+
+
+@pytest.mark.parametrize("kind", ["batch", "system"])
+@pytest.mark.parametrize("has_quotas", [False, True])
+@pytest.mark.parametrize("status", ["running", "lost", "failed", "complete"])
+def test_only_an_exit_frees_capacity(kind, has_quotas, status):
+    leader = Leader(kind)
+    if has_quotas:
+        leader.apply(QuotaSpecUpsert(region="global", quotas=(QuotaSpec(name="q"),)))
+    alloc = leader.run(leader.snapshot.job("default", "web"))
+    leader.write(AllocClientUpdate(alloc=(replace(alloc, client_status=status),)))
+    assert leader.is_released() == (status in ("failed", "complete"))
+
+
+@pytest.mark.parametrize("kind", ["batch", "system"])
+@pytest.mark.parametrize(
+    ("outcome", "stays"),
+    [
+        ({"status": "complete"}, False),
+        ({"status": "canceled"}, True),
+        ({"status": "failed"}, True),
+        ({"status": "complete", "failed_tg_allocs": {"g": AllocMetric()}}, True),
+    ],
+)
+def test_another_evaluation_ends_the_wait_only_if_it_has_placed_everything(kind, outcome, stays):
+    leader = Leader(kind)
+    leader.write(EvalUpdate(evals=(make_eval("later", "run", type=kind, **outcome),)))
+    assert bool(leader.queues.blocked_evals()) == stays
+
+
+@pytest.mark.parametrize("kind", ["batch", "system"])
+def test_a_new_leader_tries_the_jobs_that_wait_for_a_quota(kind):
+    leader = Leader(kind, waiting=Waiting(keys=("quota:q",)))
+    leader.apply(QuotaSpecUpsert(region="global", quotas=(QuotaSpec(name="q"),)))
+    leader.queues.restore(leader.snapshot, now=7)
+    assert leader.is_released()
+
+
+def test_an_unchanged_configuration_releases_nothing():
+    leader = Leader("batch")
+    leader.apply(SchedulerConfigUpdate(config=SchedulerConfig()))
+    leader.block(leader.snapshot.job("default", "run"))
+    leader.queues.restore(leader.snapshot, now=7)
+    leader.write(SchedulerConfigUpdate(config=SchedulerConfig()))
+    assert [(one.id, one.status) for one in leader.queues.tick(leader.snapshot, now=7).evals] == [("b", "canceled")]
+    assert not leader.is_released()
+
+
+@pytest.mark.parametrize(("readers", "writers"), [(3, 1), (2, 2), (4, 0), (3, 2), (2, 1), (3, 0), (0, 2)])
+def test_a_volume_releases_a_job_only_when_it_has_fewer_claims(readers, writers):
+    def volume(*counts):
+        reads, writes = (dict.fromkeys(map(str, range(count)), CSIClaim()) for count in counts)
+        return CSIVolume(id="data", namespace="default", read_allocs=reads, write_allocs=writes)
+
+    leader = Leader("batch", escaped_computed_class=True)
+    event = Event(
+        index=1, topic="CSIVolume", type="", key="data", payload=volume(readers, writers), previous=volume(3, 1)
+    )
+    for is_deleted in (True, False):
+        leader.queues.observe([replace(event, deleted=is_deleted)], leader.snapshot, now=7)
+        assert leader.is_released() == (readers + writers < 4 and not is_deleted)
+
+
+@pytest.mark.parametrize(
+    ("kind", "status", "is_concerned"),
+    [
+        ("service", "pending", True),
+        ("system", "pending", True),
+        ("batch", "pending", False),
+        ("service", "complete", False),
+    ],
+)
+def test_only_new_lasting_work_on_a_reserved_node_concerns_the_head(kind, status, is_concerned):
+    leader = Leader("batch", waiting=Waiting(reservation=Reservation(claims=(Claim(node_id="n1"),))))
+    job = leader.register("work", Type=kind)
+    earlier = leader.run(job)
+    ((head, token),) = leader.queues.broker.dequeue(["batch"], now=7)
+    leader.write(EvalUpdate(evals=(replace(head, snapshot_index=leader.store.index),)))
+    leader.queues.broker.ack(head.id, token, now=7)
+    leader.write(AllocClientUpdate(alloc=(replace(earlier, client_status="running"),)))
+    assert not leader.is_released() and leader.queues.changes_with_time
+    leader.write(ApplyPlanResults(job=job, allocs_updated=(replace(earlier, id="new", client_status=status),)))
+    assert leader.is_released() == is_concerned
+
+
+@pytest.mark.parametrize("end", ["stop", "delay", "placement", "expiry"])
+def test_a_hold_binds_other_jobs_and_its_end_releases_them(end):
+    leader = Leader("batch")
+    job = leader.register("gang", Orch={"Gang": True})
+    leader.block(job)
+    member = make_alloc(
+        "member", "n1", job_id="gang", job_create_index=job.create_index, gang=GangAttempt(number=1, size=1)
+    )
+    leader.write(ApplyPlanResults(job=job, allocs_updated=(replace(member, client_status="lost"),)))
+    (hold,) = leader.queues.bundle(leader.snapshot, leader.snapshot.eval("b"), "").terms.holds
+    assert not leader.is_released()
+    commands = {
+        "stop": JobRegister(job=job.changed(stop=True), namespace="default"),
+        "delay": EvalUpdate(evals=(make_eval("restart", "gang", wait_until=hold.until),)),
+        "placement": ApplyPlanResults(job=job, allocs_updated=(replace(member, id="next"),)),
+    }
+    if end in commands:
+        leader.write(commands[end])
+    assert leader.is_released(hold.until if end == "expiry" else 7)

@@ -103,3 +103,32 @@ def test_an_update_in_flight_counts_with_its_new_resources(stored):
     ahead = [PlanResult(node_allocation={"n1": (update,)})]
     results = [verify_plan(state.snapshot, plan(asking(cpu=cpu)), ahead=ahead, loads=state.loads) for cpu in (400, 401)]
     assert [result.rejected_nodes for result in results] == [(), ("n1",)]
+
+
+def test_an_allocation_without_resources_takes_nothing():
+    state, empty = Loaded(), replace(asking(), allocated_resources=None)
+    assert state.fits(asking(cpu=1000, memory=1000, disk=1000), empty)
+    assert not any(state.fits(asking(**{amount: 1001}), empty) for amount in ("cpu", "memory", "disk"))
+
+
+def test_one_address_may_reserve_ports():
+    state, node = Loaded(), make_node("n1")
+    (network,) = node.node_resources.node_networks
+    network = replace(network, addresses=(replace(network.addresses[0], reserved_ports="22"),))
+    state.apply(NodeRegister(node=replace(node, node_resources=replace(node.node_resources, node_networks=(network,)))))
+    assert [state.fits(asking(port=port)) for port in (22, 23)] == [False, True]
+
+
+def test_each_allocation_of_a_command_counts_once():
+    state = Loaded()
+    job = state.register("run")
+    same = state.run(job)
+    gone, expected, ended, new = (replace(same, id=name) for name in "abcd")
+    state.loads.expect([replace(gone, node_id="gone"), expected, ended], state.snapshot)
+    assert state.loads.expects(expected) and not state.loads.expects(new)
+    allocs = (replace(gone, node_id="gone"), expected, same, replace(ended, client_status="failed"), new)
+    state.apply(ApplyPlanResults(job=job, allocs_updated=allocs))
+    assert [state.fits(asking(cpu=cpu)) for cpu in (700, 701)] == [True, False]
+    state.loads.expect([asking()], state.snapshot)
+    with pytest.raises(AssertionError, match="cpu of node n1 is wrong"):
+        state.loads.validate(state.snapshot)

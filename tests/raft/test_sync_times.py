@@ -36,3 +36,17 @@ def test_more_than_half_of_the_voters_must_be_much_faster(voters, faster):
         4: DiskSpeed(slowest=2.1),
     }
     assert much_faster(2, speeds, voters) == faster
+
+
+def test_slow_syncs_add_up_until_the_disk_is_typically_fast_again(monkeypatch):
+    monkeypatch.setattr("orch.raft.disk_speed.SLOW_SYNC", 1)
+    monkeypatch.setattr("orch.raft.disk_speed.SLOW_TOTAL", 7)
+    times, verdicts = SyncTimes(), ""
+    for seconds in "11111111" + "000" + "1111111":
+        times.begin(1000)
+        for elapsed in (0.5, 0.75, *[0.625] * 2 * int(seconds)):
+            times.tick(0.5, elapsed)
+        times.end(1000)
+        verdicts += f"{times.speed(1000).slow:g}"
+        assert times.speed(1000).was_slow == ("1" in verdicts)
+    assert verdicts == "00000011" + "110" + "0000001"

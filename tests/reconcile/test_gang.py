@@ -5,13 +5,16 @@ from msgspec.structs import replace
 
 from orch.model.alloc import DesiredTransition, GangAttempt, TaskEvent, TaskState
 from orch.model.gang import UNRECOVERABLE
-from orch.model.job import Task
+from orch.model.job import Task, TaskGroup
 from orch.model.job_policies import RestartPolicy
 from orch.model.node import Node
 from orch.model.values import HOUR, MINUTE
+from orch.reconcile import descriptions
+from orch.reconcile.allocs import NOTHING
 from orch.reconcile.gang import reconcile_gang
 from orch.reconcile.reschedule import CLOCK_SLACK
-from tests.reconcile.service_views import AT_ONCE, NOW, make_alloc, make_view, stopped_in
+from orch.reconcile.view import UpdateDecisions
+from tests.reconcile.service_views import AT_ONCE, NOW, make_alloc, make_view, stopped_in, with_job_fields
 
 FAILED_AT = NOW - MINUTE
 TWICE = RestartPolicy(attempts=2, interval=HOUR, delay=7, mode="fail")
@@ -95,3 +98,33 @@ def test_an_attempt_that_is_not_due_gets_an_evaluation(more):
 def test_the_others_stop_with_the_cause_before_anything_is_placed(first, tainted, what):
     changes = reconciled({"client_status": "running", **first}, "running", tainted=tainted).changes
     assert (stopped_in(changes)["a1"], changes.places) == (f"gang member web.api[0] {what}", ())
+
+
+def updated(status="running", unfit="", **job):
+    """Version 1 needs no restart of a gang with a member in each of three groups."""
+    members = [
+        replace(make_alloc(at), task_group=name, gang=GangAttempt(number=1, size=3)) for at, name in enumerate("abc")
+    ]
+    members[0] = replace(members[0], client_status=status)
+    view = with_job_fields(make_view(members, version=1), task_groups=groups(a=1, b=1, c=1))
+    view = replace(
+        view, decide_updates=lambda group, allocs: UpdateDecisions(in_place=NOTHING if group.name == unfit else allocs)
+    )
+    return reconcile_gang(view, view.job.changed(**job)).changes
+
+
+def groups(**counts):
+    return tuple(TaskGroup(name=name, count=count) for name, count in counts.items())
+
+
+def test_a_gang_is_updated_in_place_only_whole_and_in_the_same_shape():
+    assert [group.in_place_updates.ids for group in updated().groups.values()] == [{"a0"}, {"a1"}, {"a2"}]
+    assert [len(group.ignores) for group in updated(version=0).groups.values()] == [1, 1, 1]
+    resized = [updated(task_groups=groups(a=1, b=count, c=1)) for count in (0, 2)]
+    for changes in (updated("complete"), updated(unfit="b"), *resized):
+        assert stopped_in(changes)["a2"] == descriptions.UPDATING and not changes.in_place_updates
+
+
+def test_a_member_that_the_servers_have_stopped_uses_no_restart():
+    following = reconciled({"desired_status": "stop"}, ages=(2, 1)).next
+    assert (len(following.attempt.restarts), following.due, following.requeues) == (2, 0, 0)
