@@ -21,6 +21,31 @@ Given = TypeVarTuple("Given")
 
 
 @final
+class Callback:
+    """Stands for `asyncio.Handle` and `asyncio.TimerHandle`, which keep their function and context private."""
+
+    __slots__ = ("args", "context", "due", "function")
+
+    def __init__(
+        self, due: float, function: Callable[..., object], args: tuple[Any, ...], context: Context | None
+    ) -> None:
+        self.due = due
+        self.function: Callable[..., object] | None = function
+        self.args = args
+        self.context = copy_context() if context is None else context
+
+    def cancel(self) -> None:
+        """A cancelled timer stays queued until it is due, and must keep no object alive meanwhile."""
+        self.function, self.args = None, ()
+
+    def cancelled(self) -> bool:
+        return self.function is None
+
+    def when(self) -> float:
+        return self.due
+
+
+@final
 class Process:
     """The unit that is killed, paused and resumed."""
 
@@ -29,7 +54,7 @@ class Process:
         self.is_alive = True
         self.disk_seconds = 0.001
         """The simulated duration of thread pool work."""
-        self.held: list[asyncio.Handle] | None = None
+        self.held: list[Callback] | None = None
         """The callbacks that accumulate while the process is paused; None while it runs."""
         self.context: Final = copy_context()
         self.context.run(PROCESS.set, self)
@@ -51,8 +76,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._rng = rng
         self._now = 0.0
         self._count = 0
-        self._soon: deque[asyncio.Handle] = deque()
-        self._later: list[tuple[float, int, asyncio.TimerHandle]] = []
+        self._soon: deque[Callback] = deque()
+        self._later: list[tuple[float, int, Callback]] = []
         self._dead: list[asyncio.Task[Any]] = []
         """Tasks of dead processes, referenced so that they are not finalized while other processes run."""
         self.ran = 0
@@ -64,9 +89,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def call_soon(
         self, callback: Callable[[Unpack[Given]], object], *args: *Given, context: Context | None = None
     ) -> asyncio.Handle:
-        handle = asyncio.Handle(callback, args, self, context)
+        handle = Callback(self._now, callback, args, context)
         self._soon.append(handle)
-        return handle
+        return handle  # type: ignore[return-value]
 
     def call_soon_threadsafe(
         self, callback: Callable[[Unpack[Given]], object], *args: *Given, context: Context | None = None
@@ -89,13 +114,10 @@ class VirtualLoop(asyncio.BaseEventLoop):
         *args: *Given,
         context: Context | None = None,
     ) -> asyncio.TimerHandle:
-        timer = asyncio.TimerHandle(when, callback, args, self, context)
+        timer = Callback(when, callback, args, context)
         self._count += 1
         heapq.heappush(self._later, (when, self._count, timer))
-        return timer
-
-    def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
-        """Cancelled timers are dropped when they are due."""
+        return timer  # type: ignore[return-value]
 
     def run_in_executor(self, executor: object, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]  # what is asked of threads is done here
         process = PROCESS.get()
@@ -122,7 +144,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
 
     def run_until(self, end: float, *, limit: int = 2**62) -> None:
         """Run all callbacks due up to `end`. Raises: Endless if that takes more than `limit` callbacks."""
-        asyncio.events._set_running_loop(self)
+        asyncio._set_running_loop(self)
         limit += self.ran
         try:
             while True:
@@ -136,13 +158,12 @@ class VirtualLoop(asyncio.BaseEventLoop):
                 self._run(timer)
             self._now = end
         finally:
-            asyncio.events._set_running_loop(None)
+            asyncio._set_running_loop(None)
 
-    def _run(self, handle: asyncio.Handle) -> None:
-        if handle._cancelled:
+    def _run(self, handle: Callback) -> None:
+        if handle.function is None:
             return
-        context: Context = handle._context  # type: ignore[attr-defined]
-        process = context.get(PROCESS)
+        process = handle.context.get(PROCESS)
         if process is not None:
             if not process.is_alive:
                 return
@@ -150,7 +171,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
                 process.held.append(handle)
                 return
         self.ran += 1
-        context.run(handle._callback, *handle._args)  # type: ignore[attr-defined]
+        handle.context.run(handle.function, *handle.args)
 
 
 def _work(result: asyncio.Future[Any], func: Callable[..., Any], args: tuple[Any, ...]) -> None:

@@ -16,11 +16,11 @@ import aiohttp
 
 ROOT = Path(__file__).parents[2]
 LIBRARY = re.compile(r"\b(asyncio|aiohttp|web)\b")
-SIMULATOR = ROOT / "orch/sim"
-"""Implements an event loop, for which asyncio has no complete public interface. No cluster runs this code."""
 ALLOWED = {
     # aiohttp reports a damaged body in no other way. The server also works without the attribute.
     "orch/api/server/connection_limits.py": {"_messages"},
+    # `asyncio.__all__` exports this function for implementations of event loops.
+    "orch/sim/loop.py": {"_set_running_loop"},
 }
 
 
@@ -57,7 +57,7 @@ def test_only_the_listed_private_names_are_used() -> None:
     found = {}
     for path in (ROOT / "orch").rglob("*.py"):
         source = path.read_text("utf-8")
-        if SIMULATOR not in path.parents and LIBRARY.search(source) and (names := private_names(source)):
+        if LIBRARY.search(source) and (names := private_names(source)):
             found[path.relative_to(ROOT).as_posix()] = names
     assert found == ALLOWED
 

@@ -347,9 +347,8 @@ def describe(number: int) -> Node:
 
 def close_tasks(loop: VirtualLoop) -> None:
     """Cancel the remaining tasks at the end of a run."""
-    loop.set_exception_handler(lambda *_: None)
+    loop.set_exception_handler(lambda *_: None)  # also hears of each task that is destroyed while pending
     for task in asyncio.all_tasks(loop):
-        task._log_destroy_pending = False  # type: ignore[attr-defined]
         try:
             task.get_coro().close()
         except Exception:
