@@ -10,6 +10,7 @@ from orch.model.codec import Versions, check_format, decode_ahead, decode_checke
 from orch.model.command import Command, JobRegister
 from orch.model.document import Document
 from orch.model.untracked import untrack
+from orch.platform import memory_tuning
 
 LARGE: Final = 256 << 10
 """The size from which a command is decoded on a thread: a job of 2,000 tasks takes as long as a hundred requests."""
@@ -27,7 +28,7 @@ async def read_command(data: bytes, versions: Versions, newest: int) -> Command:
 def _read_large(data: bytes, versions: Versions) -> Command:
     command = decode_ahead(data, versions)
     for part in parts_of(command):
-        if isinstance(part, JobRegister):
+        if isinstance(part, JobRegister) and memory_tuning.is_on():
             _hide_from_collector(part.job)
     return command
 
