@@ -21,6 +21,8 @@ MODULES: Final[Mapping[str, str]] = {
     "jobs": "job jobs allocation allocations evaluation evaluations deployment deployments",
     "nodes": "node nodes client volume volumes plugin plugins",
     "acl": "acl",
+    "data": "blob blobs data history run-data",
+    "servers": "agent metrics operator regions status system",
     "cluster": "",
 }
 """The generated modules, each with the first words of its paths; the last module has the rest."""

@@ -387,6 +387,7 @@ BLOCK_MODULES: Final[Mapping[str, str]] = {
     "health_blocks": "Health",
     "storage_blocks": "StoredGeneration RunDataHealth HistoryHealth CollectedJob",
     "endpoint_blocks": "EndpointStatus EndpointTokenInfo EndpointTokenResponse IngressInfo",
+    "node_blocks": "Node NodeListStub NodePool",
     "other_blocks": "",
 }
 """The same for the other types. Released types name these lazily, so that a client does not import them."""

@@ -5,5 +5,7 @@ A function is named after its method and path: `get_job_summary(job_id)` is `GET
 
 from orch.client.api.acl import *  # noqa: F403
 from orch.client.api.cluster import *  # noqa: F403
+from orch.client.api.data import *  # noqa: F403
 from orch.client.api.jobs import *  # noqa: F403
 from orch.client.api.nodes import *  # noqa: F403
+from orch.client.api.servers import *  # noqa: F403

@@ -10,114 +10,6 @@ if TYPE_CHECKING:
     from orch.client import objects
 
 
-def put_agent_force_leave(
-    *, prune: bool | None = None, node: str | None = None, **options: Unpack[Options]
-) -> Request[None]:
-    return Request("PUT", "/v1/agent/force-leave", {"prune": prune, "node": node, **options})
-
-
-def get_agent_health(*, type: str | None = None, **options: Unpack[Options]) -> Request[objects.AgentHealthResponse]:
-    return Request("GET", "/v1/agent/health", {"type": type, **options}, kind="AgentHealthResponse")
-
-
-def get_agent_host(**options: Unpack[Options]) -> Request[dict[str, object]]:
-    return Request("GET", "/v1/agent/host", options)
-
-
-def put_agent_join(
-    body: object, /, *, address: str | None = None, **options: Unpack[Options]
-) -> Request[objects.JoinResponse]:
-    return Request("PUT", "/v1/agent/join", {"address": address, **options}, kind="JoinResponse", body=body)
-
-
-def get_agent_members(**options: Unpack[Options]) -> Request[objects.ServerMembers]:
-    return Request("GET", "/v1/agent/members", options, kind="ServerMembers")
-
-
-def put_agent_reload(**options: Unpack[Options]) -> Request[dict[str, str]]:
-    return Request("PUT", "/v1/agent/reload", options)
-
-
-def get_agent_schedulers(**options: Unpack[Options]) -> Request[objects.AgentSchedulers]:
-    return Request("GET", "/v1/agent/schedulers", options, kind="AgentSchedulers")
-
-
-def get_agent_schedulers_config(**options: Unpack[Options]) -> Request[dict[str, object]]:
-    return Request("GET", "/v1/agent/schedulers/config", options)
-
-
-def put_agent_schedulers_config(body: object, /, **options: Unpack[Options]) -> Request[dict[str, object]]:
-    return Request("PUT", "/v1/agent/schedulers/config", options, body=body)
-
-
-def get_agent_self(**options: Unpack[Options]) -> Request[objects.AgentSelf]:
-    return Request("GET", "/v1/agent/self", options, kind="AgentSelf")
-
-
-def get_agent_servers(**options: Unpack[Options]) -> Request[list[str]]:
-    return Request("GET", "/v1/agent/servers", options)
-
-
-def put_agent_servers(*, address: str | None = None, **options: Unpack[Options]) -> Request[None]:
-    return Request("PUT", "/v1/agent/servers", {"address": address, **options})
-
-
-def put_blob(name: str, body: object, /, *, job: str | None = None, **options: Unpack[Options]) -> Request[None]:
-    return Request("PUT", at("blob", name), {"job": job, **options}, body=body)
-
-
-def delete_blobs(*, job: str | None = None, release: str | None = None, **options: Unpack[Options]) -> Request[None]:
-    return Request("DELETE", "/v1/blobs", {"job": job, "release": release, **options})
-
-
-def get_blobs(*, job: str | None = None, **options: Unpack[Options]) -> Request[list[str]]:
-    return Request("GET", "/v1/blobs", {"job": job, **options})
-
-
-def get_data(*, job: str | None = None, **options: Unpack[Options]) -> Request[list[objects.DataInfo]]:
-    return Request("GET", "/v1/data", {"job": job, **options}, kind="DataInfo")
-
-
-def get_data_lineage(ref: str, /, **options: Unpack[Options]) -> Request[list[objects.DataVersionInfo]]:
-    return Request("GET", at("data", "lineage", ref), options, kind="DataVersionInfo")
-
-
-def delete_data_name(
-    ref: str, /, *, all: bool | None = None, **options: Unpack[Options]
-) -> Request[objects.WriteResponse]:
-    return Request("DELETE", at("data", "name", ref), {"all": all, **options}, kind="WriteResponse")
-
-
-def get_data_name(ref: str, /, **options: Unpack[Options]) -> Request[objects.DataInfo]:
-    return Request("GET", at("data", "name", ref), options, kind="DataInfo")
-
-
-def put_data_name(ref: str, body: object, /, **options: Unpack[Options]) -> Request[objects.DataVersionInfo]:
-    return Request("PUT", at("data", "name", ref), options, kind="DataVersionInfo", body=body)
-
-
-def delete_data_share(
-    ref: str, /, *, reader: str | None = None, **options: Unpack[Options]
-) -> Request[objects.WriteResponse]:
-    return Request("DELETE", at("data", "share", ref), {"reader": reader, **options}, kind="WriteResponse")
-
-
-def put_data_share(
-    ref: str, /, *, reader: str | None = None, **options: Unpack[Options]
-) -> Request[objects.WriteResponse]:
-    return Request("PUT", at("data", "share", ref), {"reader": reader, **options}, kind="WriteResponse")
-
-
-def delete_data_tag(
-    ref: str, /, *, tag: str | None = None, **options: Unpack[Options]
-) -> Request[objects.WriteResponse]:
-    return Request("DELETE", at("data", "tag", ref), {"tag": tag, **options}, kind="WriteResponse")
-
-
-def put_data_tag(ref: str, /, *, tag: str | None = None, **options: Unpack[Options]) -> Request[objects.WriteResponse]:
-    return Request("PUT", at("data", "tag", ref), {"tag": tag, **options}, kind="WriteResponse")
-
-
 def get_endpoint(
     name: str, /, *, sync: bool | None = None, **options: Unpack[Options]
 ) -> Request[objects.EndpointStatus]:
@@ -152,44 +44,8 @@ def get_health_jobs(**options: Unpack[Options]) -> Request[list[objects.Health]]
     return Request("GET", "/v1/health/jobs", options, kind="Health")
 
 
-def get_history_expiry(*, job: str | None = None, **options: Unpack[Options]) -> Request[objects.ResultExpiry]:
-    return Request("GET", "/v1/history/expiry", {"job": job, **options}, kind="ResultExpiry")
-
-
-def get_history_health(**options: Unpack[Options]) -> Request[objects.HistoryHealth]:
-    return Request("GET", "/v1/history/health", options, kind="HistoryHealth")
-
-
-def get_history_jobs(**options: Unpack[Options]) -> Request[list[objects.CollectedJob]]:
-    return Request("GET", "/v1/history/jobs", options, kind="CollectedJob")
-
-
-def delete_history_keep(*, job: str | None = None, **options: Unpack[Options]) -> Request[objects.WriteResponse]:
-    return Request("DELETE", "/v1/history/keep", {"job": job, **options}, kind="WriteResponse")
-
-
-def put_history_keep(*, job: str | None = None, **options: Unpack[Options]) -> Request[objects.WriteResponse]:
-    return Request("PUT", "/v1/history/keep", {"job": job, **options}, kind="WriteResponse")
-
-
 def get_ingress(**options: Unpack[Options]) -> Request[objects.IngressInfo]:
     return Request("GET", "/v1/ingress", options, kind="IngressInfo")
-
-
-def get_metrics(
-    *,
-    format: str | None = None,
-    node_id: str | None = None,
-    leader: bool | None = None,
-    max_jobs: int | str | None = None,
-    **options: Unpack[Options],
-) -> Request[objects.MetricsSummary]:
-    return Request(
-        "GET",
-        "/v1/metrics",
-        {"format": format, "node_id": node_id, "leader": leader, "max_jobs": max_jobs, **options},
-        kind="MetricsSummary",
-    )
 
 
 def get_multiregion_job(job_id: str, /, **options: Unpack[Options]) -> Request[objects.JobRegions]:
@@ -218,122 +74,6 @@ def get_namespaces(**options: Unpack[Options]) -> Request[list[objects.Namespace
 
 def put_namespaces_plan(body: object, /, **options: Unpack[Options]) -> Request[objects.NamespacePlan]:
     return Request("PUT", "/v1/namespaces/plan", options, kind="NamespacePlan", body=body)
-
-
-def put_operator_archive_take_over(**options: Unpack[Options]) -> Request[None]:
-    return Request("PUT", "/v1/operator/archive/take-over", options)
-
-
-def get_operator_autopilot_configuration(**options: Unpack[Options]) -> Request[objects.AutopilotConfiguration]:
-    return Request("GET", "/v1/operator/autopilot/configuration", options, kind="AutopilotConfiguration")
-
-
-def put_operator_autopilot_configuration(
-    body: object, /, *, cas: int | str | None = None, **options: Unpack[Options]
-) -> Request[bool]:
-    return Request("PUT", "/v1/operator/autopilot/configuration", {"cas": cas, **options}, body=body)
-
-
-def get_operator_autopilot_health(**options: Unpack[Options]) -> Request[objects.OperatorHealthReply]:
-    return Request("GET", "/v1/operator/autopilot/health", options, kind="OperatorHealthReply")
-
-
-def get_operator_federation(**options: Unpack[Options]) -> Request[objects.Federation]:
-    return Request("GET", "/v1/operator/federation", options, kind="Federation")
-
-
-def get_operator_hardening(**options: Unpack[Options]) -> Request[list[objects.HardeningCheck]]:
-    return Request("GET", "/v1/operator/hardening", options, kind="HardeningCheck")
-
-
-def delete_operator_keyring_key(
-    key_id: str, /, *, force: bool | None = None, **options: Unpack[Options]
-) -> Request[None]:
-    return Request("DELETE", at("operator", "keyring", "key", key_id), {"force": force, **options})
-
-
-def get_operator_keyring_keys(**options: Unpack[Options]) -> Request[list[objects.RootKeyMeta]]:
-    return Request("GET", "/v1/operator/keyring/keys", options, kind="RootKeyMeta")
-
-
-def put_operator_keyring_rotate(
-    *, full: bool | None = None, publish_time: int | str | None = None, **options: Unpack[Options]
-) -> Request[objects.KeyringRotateResponse]:
-    return Request(
-        "PUT",
-        "/v1/operator/keyring/rotate",
-        {"full": full, "publish_time": publish_time, **options},
-        kind="KeyringRotateResponse",
-    )
-
-
-def get_operator_raft_configuration(**options: Unpack[Options]) -> Request[objects.RaftConfiguration]:
-    return Request("GET", "/v1/operator/raft/configuration", options, kind="RaftConfiguration")
-
-
-def delete_operator_raft_peer(
-    *, address: str | None = None, id: str | None = None, force: bool | None = None, **options: Unpack[Options]
-) -> Request[None]:
-    return Request("DELETE", "/v1/operator/raft/peer", {"address": address, "id": id, "force": force, **options})
-
-
-def put_operator_raft_peer(
-    *, host: str | None = None, non_voting: bool | None = None, **options: Unpack[Options]
-) -> Request[objects.AddedPeer]:
-    return Request(
-        "PUT", "/v1/operator/raft/peer", {"host": host, "non_voting": non_voting, **options}, kind="AddedPeer"
-    )
-
-
-def put_operator_raft_promote(*, id: str | None = None, **options: Unpack[Options]) -> Request[None]:
-    return Request("PUT", "/v1/operator/raft/promote", {"id": id, **options})
-
-
-def put_operator_raft_transfer_leadership(
-    *, id: str | None = None, address: str | None = None, **options: Unpack[Options]
-) -> Request[objects.LeadershipTransferResponse]:
-    return Request(
-        "PUT",
-        "/v1/operator/raft/transfer-leadership",
-        {"id": id, "address": address, **options},
-        kind="LeadershipTransferResponse",
-    )
-
-
-def put_operator_run_data_take_over(**options: Unpack[Options]) -> Request[None]:
-    return Request("PUT", "/v1/operator/run-data/take-over", options)
-
-
-def get_operator_scheduler_configuration(**options: Unpack[Options]) -> Request[objects.SchedulerConfigurationResponse]:
-    return Request("GET", "/v1/operator/scheduler/configuration", options, kind="SchedulerConfigurationResponse")
-
-
-def put_operator_scheduler_configuration(
-    body: object, /, *, cas: int | str | None = None, **options: Unpack[Options]
-) -> Request[objects.SchedulerSetConfigurationResponse]:
-    return Request(
-        "PUT",
-        "/v1/operator/scheduler/configuration",
-        {"cas": cas, **options},
-        kind="SchedulerSetConfigurationResponse",
-        body=body,
-    )
-
-
-def put_operator_snapshot(body: object, /, **options: Unpack[Options]) -> Request[None]:
-    return Request("PUT", "/v1/operator/snapshot", options, body=body)
-
-
-def get_operator_upgrade_check(check: str, /, **options: Unpack[Options]) -> Request[dict[str, object]]:
-    return Request("GET", at("operator", "upgrade-check", check), options)
-
-
-def put_operator_upgrade_finalize(**options: Unpack[Options]) -> Request[objects.FeatureLevel]:
-    return Request("PUT", "/v1/operator/upgrade/finalize", options, kind="FeatureLevel")
-
-
-def get_operator_upgrade_status(**options: Unpack[Options]) -> Request[objects.UpgradeStatus]:
-    return Request("GET", "/v1/operator/upgrade/status", options, kind="UpgradeStatus")
 
 
 def get_outcome_job(job_id: str, /, **options: Unpack[Options]) -> Request[objects.Outcome]:
@@ -376,18 +116,6 @@ def get_quotas(**options: Unpack[Options]) -> Request[list[objects.QuotaSpec]]:
     return Request("GET", "/v1/quotas", options, kind="QuotaSpec")
 
 
-def get_regions(**options: Unpack[Options]) -> Request[list[str]]:
-    return Request("GET", "/v1/regions", options)
-
-
-def get_run_data_generations(**options: Unpack[Options]) -> Request[list[objects.StoredGeneration]]:
-    return Request("GET", "/v1/run-data/generations", options, kind="StoredGeneration")
-
-
-def get_run_data_health(**options: Unpack[Options]) -> Request[objects.RunDataHealth]:
-    return Request("GET", "/v1/run-data/health", options, kind="RunDataHealth")
-
-
 def get_scaling_policies(
     *, job: str | None = None, type: str | None = None, **options: Unpack[Options]
 ) -> Request[list[objects.ScalingPolicyListStub]]:
@@ -420,22 +148,6 @@ def delete_service(name: str, service_id: str, /, **options: Unpack[Options]) ->
 
 def get_services(**options: Unpack[Options]) -> Request[list[objects.ServiceRegistrationListStub]]:
     return Request("GET", "/v1/services", options, kind="ServiceRegistrationListStub")
-
-
-def get_status_leader(**options: Unpack[Options]) -> Request[str]:
-    return Request("GET", "/v1/status/leader", options)
-
-
-def get_status_peers(**options: Unpack[Options]) -> Request[list[str]]:
-    return Request("GET", "/v1/status/peers", options)
-
-
-def put_system_gc(**options: Unpack[Options]) -> Request[None]:
-    return Request("PUT", "/v1/system/gc", options)
-
-
-def put_system_reconcile_summaries(**options: Unpack[Options]) -> Request[None]:
-    return Request("PUT", "/v1/system/reconcile/summaries", options)
 
 
 def get_usage(*, since: str | None = None, **options: Unpack[Options]) -> Request[objects.UsageReport]:

@@ -10,6 +10,7 @@ _MODULES = (
     "health_blocks",
     "storage_blocks",
     "endpoint_blocks",
+    "node_blocks",
     "other_blocks",
 )
 
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from orch.client.objects.endpoint_blocks import *  # noqa: F403
     from orch.client.objects.health_blocks import *  # noqa: F403
     from orch.client.objects.job_blocks import *  # noqa: F403
+    from orch.client.objects.node_blocks import *  # noqa: F403
     from orch.client.objects.other_blocks import *  # noqa: F403
     from orch.client.objects.service_blocks import *  # noqa: F403
     from orch.client.objects.shared import *  # noqa: F403

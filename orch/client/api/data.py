@@ -1,0 +1,94 @@
+"""Generated from the routes by `python -m scripts.generate`; do not edit."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Unpack
+
+from orch.client.request import Options, Request, at
+
+if TYPE_CHECKING:
+    from orch.client import objects
+
+
+def put_blob(name: str, body: object, /, *, job: str | None = None, **options: Unpack[Options]) -> Request[None]:
+    return Request("PUT", at("blob", name), {"job": job, **options}, body=body)
+
+
+def delete_blobs(*, job: str | None = None, release: str | None = None, **options: Unpack[Options]) -> Request[None]:
+    return Request("DELETE", "/v1/blobs", {"job": job, "release": release, **options})
+
+
+def get_blobs(*, job: str | None = None, **options: Unpack[Options]) -> Request[list[str]]:
+    return Request("GET", "/v1/blobs", {"job": job, **options})
+
+
+def get_data(*, job: str | None = None, **options: Unpack[Options]) -> Request[list[objects.DataInfo]]:
+    return Request("GET", "/v1/data", {"job": job, **options}, kind="DataInfo")
+
+
+def get_data_lineage(ref: str, /, **options: Unpack[Options]) -> Request[list[objects.DataVersionInfo]]:
+    return Request("GET", at("data", "lineage", ref), options, kind="DataVersionInfo")
+
+
+def delete_data_name(
+    ref: str, /, *, all: bool | None = None, **options: Unpack[Options]
+) -> Request[objects.WriteResponse]:
+    return Request("DELETE", at("data", "name", ref), {"all": all, **options}, kind="WriteResponse")
+
+
+def get_data_name(ref: str, /, **options: Unpack[Options]) -> Request[objects.DataInfo]:
+    return Request("GET", at("data", "name", ref), options, kind="DataInfo")
+
+
+def put_data_name(ref: str, body: object, /, **options: Unpack[Options]) -> Request[objects.DataVersionInfo]:
+    return Request("PUT", at("data", "name", ref), options, kind="DataVersionInfo", body=body)
+
+
+def delete_data_share(
+    ref: str, /, *, reader: str | None = None, **options: Unpack[Options]
+) -> Request[objects.WriteResponse]:
+    return Request("DELETE", at("data", "share", ref), {"reader": reader, **options}, kind="WriteResponse")
+
+
+def put_data_share(
+    ref: str, /, *, reader: str | None = None, **options: Unpack[Options]
+) -> Request[objects.WriteResponse]:
+    return Request("PUT", at("data", "share", ref), {"reader": reader, **options}, kind="WriteResponse")
+
+
+def delete_data_tag(
+    ref: str, /, *, tag: str | None = None, **options: Unpack[Options]
+) -> Request[objects.WriteResponse]:
+    return Request("DELETE", at("data", "tag", ref), {"tag": tag, **options}, kind="WriteResponse")
+
+
+def put_data_tag(ref: str, /, *, tag: str | None = None, **options: Unpack[Options]) -> Request[objects.WriteResponse]:
+    return Request("PUT", at("data", "tag", ref), {"tag": tag, **options}, kind="WriteResponse")
+
+
+def get_history_expiry(*, job: str | None = None, **options: Unpack[Options]) -> Request[objects.ResultExpiry]:
+    return Request("GET", "/v1/history/expiry", {"job": job, **options}, kind="ResultExpiry")
+
+
+def get_history_health(**options: Unpack[Options]) -> Request[objects.HistoryHealth]:
+    return Request("GET", "/v1/history/health", options, kind="HistoryHealth")
+
+
+def get_history_jobs(**options: Unpack[Options]) -> Request[list[objects.CollectedJob]]:
+    return Request("GET", "/v1/history/jobs", options, kind="CollectedJob")
+
+
+def delete_history_keep(*, job: str | None = None, **options: Unpack[Options]) -> Request[objects.WriteResponse]:
+    return Request("DELETE", "/v1/history/keep", {"job": job, **options}, kind="WriteResponse")
+
+
+def put_history_keep(*, job: str | None = None, **options: Unpack[Options]) -> Request[objects.WriteResponse]:
+    return Request("PUT", "/v1/history/keep", {"job": job, **options}, kind="WriteResponse")
+
+
+def get_run_data_generations(**options: Unpack[Options]) -> Request[list[objects.StoredGeneration]]:
+    return Request("GET", "/v1/run-data/generations", options, kind="StoredGeneration")
+
+
+def get_run_data_health(**options: Unpack[Options]) -> Request[objects.RunDataHealth]:
+    return Request("GET", "/v1/run-data/health", options, kind="RunDataHealth")
