@@ -115,7 +115,7 @@ OBSERVED: Final = {
     ),
     "tests/named_data/test_runs.py::test_a_gang_publishes_the_files_of_all_ranks": "OrchTask.publish",
     "tests/sdk/test_runs.py::test_a_job_file_has_the_same_settings": "OrchJob.nodes  OrchTask.outputs",
-    "tests/sdk/test_runs.py"
+    "tests/sdk/test_attempts.py"
     "::test_a_drained_script_resumes_on_another_node_with_its_checkpoint_and_outputs": "OrchTask.checkpoint",
     "tests/sdk/test_readiness.py::test_an_update_under_load_loses_no_request": (
         "TaskGroup.orch  OrchGroup.list_passing_only"

@@ -131,14 +131,14 @@ NAMED: Final = {
         "run -extra -group, shell -extra -group -python"
     ),
     "sdk/test_run_environment.py::test_a_project_gets_its_python_and_a_plain_script_is_warned": "run -python",
-    "sdk/test_runs.py::test_a_requeued_script_continues_from_its_checkpoint_without_a_retry": (
+    "sdk/test_attempts.py::test_a_requeued_script_continues_from_its_checkpoint_without_a_retry": (
         "run -requeue-on-exit-code"
     ),
-    "sdk/test_runs.py::test_a_script_that_is_requeued_at_its_time_limit_saves_and_continues": (
+    "sdk/test_attempts.py::test_a_script_that_is_requeued_at_its_time_limit_saves_and_continues": (
         "run -requeue-at-time-limit"
     ),
     "actors/history/test_results.py::test_a_result_shows_its_expiry_and_one_command_keeps_it": "job keep -undo",
-    "sdk/test_runs.py::test_a_gang_can_restore_only_each_ranks_own_files": "run -restore-own-files",
+    "sdk/test_attempts.py::test_a_gang_can_restore_only_each_ranks_own_files": "run -restore-own-files",
     "sdk/test_streams.py::test_other_kinds_of_input": "run -stdin",
     "serving/test_serve.py::test_releases_keep_their_url_and_each_has_its_own_code_secret_and_model": (
         "serve -name -port -check -input -secret"

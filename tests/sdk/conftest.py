@@ -3,6 +3,7 @@
 import pytest
 
 import orch
+from orch.model.volume import ClientHostVolume
 from tests.support.projects import write
 from tests.support.sdk_cluster import Running
 
@@ -14,12 +15,26 @@ def running(tmp_path_factory):
     made.close()
 
 
+@pytest.fixture(scope="module")
+def volume(tmp_path_factory):
+    path = tmp_path_factory.mktemp("volume")
+    path.chmod(0o777)
+    return path
+
+
+@pytest.fixture(scope="module")
+def two_nodes(tmp_path_factory, volume):
+    """A cluster whose nodes share the host volume `data`."""
+    volumes = (ClientHostVolume(name="data", path=str(volume)),)
+    made = Running(tmp_path_factory.mktemp("runs"), nodes=2, host_volumes=volumes)
+    yield made
+    made.close()
+
+
 @pytest.fixture
 def cache(tmp_path_factory, monkeypatch):
-    """The directory of the upload indexes, apart from the user's."""
-    path = tmp_path_factory.mktemp("cache")
-    monkeypatch.setenv("XDG_CACHE_HOME", str(path))
-    return path / "orch/uploads"
+    """Keeps the upload indexes apart from the user's."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path_factory.mktemp("cache")))
 
 
 @pytest.fixture

@@ -12,7 +12,13 @@ from orch.runs import transfers, upload, upload_index
 from orch.runs.project_files import survey
 from tests.support.projects import Chunks, uploaded, write
 
-pytestmark = pytest.mark.usefixtures("cache")
+
+@pytest.fixture(autouse=True)
+def cache(tmp_path_factory, monkeypatch):
+    """The directory of the upload indexes, apart from the user's."""
+    path = tmp_path_factory.mktemp("cache")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(path))
+    return path / "orch/uploads"
 
 
 @pytest.fixture
