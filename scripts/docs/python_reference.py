@@ -32,7 +32,7 @@ def _annotation(hint: Any) -> Any:
 
 def _signature(name: str, thing: Any) -> str:
     try:
-        signature = inspect.signature(thing)
+        signature = inspect.signature(Caller if thing is orch.Client else thing)  # `Client` passes its arguments on
     except ValueError:
         return name
     parameters = []
@@ -54,7 +54,7 @@ def _entry(name: str, thing: Any, level: str) -> str:
     # An overload for one type of `self` would look like the general overload.
     forms = [form for form in overloads if "self" not in form.__annotations__] or [thing]
     signatures = "\n".join(_signature(name, form) for form in forms)
-    return f"{level} {name}\n```text\n{signatures}\n```\n{text}\n"
+    return f"{level} {name}\n```python\n{signatures}\n```\n{text}\n"
 
 
 def _methods(owner: type, shown_as: str = "") -> Iterator[str]:
