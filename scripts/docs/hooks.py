@@ -6,6 +6,7 @@ below `project/`. The site has no source files, so a link to a source file becom
 
 from __future__ import annotations
 
+import logging
 import posixpath
 import re
 from pathlib import Path
@@ -17,6 +18,7 @@ from mkdocs.structure.pages import Page
 
 ROOT: Final = Path(__file__).parents[2]
 PROJECT: Final = "project/"
+log: Final = logging.getLogger("mkdocs.hooks")
 
 
 def contents() -> dict[str, dict[str, str]]:
@@ -64,3 +66,13 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
 
 def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
     return with_site_links(markdown, page.file.src_uri)
+
+
+def on_page_content(html: str, page: Page, **_: Any) -> str:
+    """Handle what Python-Markdown reads differently from GitHub. A warning fails a strict build."""
+    prose = re.sub(r"<pre.*?</pre>", "", html, flags=re.DOTALL)
+    for line in re.findall(r"^ *(?:-|\d+\.|\|) .*", prose, re.MULTILINE):
+        log.warning("%s: a list or table needs a blank line before it: %s", page.file.src_uri, line)
+    if prose.count("<ol") > len(re.findall(r"^ *1\. ", page.markdown or "", re.MULTILINE)):
+        log.warning("%s: a list's numbers start again: indent a step's blocks by four spaces", page.file.src_uri)
+    return re.sub(r"<td.*?</td>", lambda cell: cell[0].replace("\\|", "|"), html)
