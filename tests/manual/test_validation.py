@@ -124,3 +124,8 @@ def test_an_invalid_example_is_reported(language: str, text: str, tmp_path: Path
 def test_examples_listed_as_not_run_exist() -> None:
     for page, marker in NOT_RUN:
         example(page, marker)
+
+
+def test_the_deployment_guide_starts_a_cluster_as_the_tutorial_does() -> None:
+    """tests/cluster/test_readme.py runs the tutorial's commands."""
+    assert example("deployment.md", "ray start --head") == example("tutorial.md", "ray start --head")

@@ -64,6 +64,7 @@ NOT_RUN: Final = {
     ("deployment.md", 'module "orch"'): "provisions cloud hosts",
     ("deployment.md", "pip wheel"): "downloads all packages",
     ("deployment.md", "tofu -chdir"): "provisions cloud hosts",
+    ("deployment.md", "ray start --head"): RAY,
     ("deployment.md", "orch down -stop-tasks"): RAY,
     ("deployment.md", "orch down -host"): RAY,
     ("devices.md", 'job "train"'): "needs two GPUs and a public image",
