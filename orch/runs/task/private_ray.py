@@ -48,7 +48,10 @@ def run_with_ray(python: str, command: Sequence[str]) -> int:
     for number in (signal.SIGINT, signal.SIGTERM):  # until the program runs
         signal.signal(number, lambda number, _: sys.exit(128 + number))
     ray = _Ray(python, found.stdout.strip(), _host(size))
-    return _lead(ray, command, rendezvous, size) if rank == 0 else _follow(ray, rendezvous, rank)
+    if rank:
+        return _follow(ray, rendezvous, rank)
+    with reserved_port() as port, reserved_port() as client_port:
+        return _lead(ray, command, rendezvous, size, (port, client_port))
 
 
 def _host(size: int) -> str:
@@ -60,13 +63,28 @@ def _host(size: int) -> str:
     return "127.0.0.2" if own == LOOPBACK else own
 
 
-def _lead(ray: _Ray, command: Sequence[str], rendezvous: tuple[str, int], size: int) -> int:
+@contextlib.contextmanager
+def reserved_port() -> Iterator[int]:
+    """A port that is free on every address, because Ray may listen on all of them.
+
+    Ray binds the port only seconds later. Linux assigns a bound port to no other socket, yet lets a server with
+    SO_REUSEADDR listen there.
+    """
+    is_dual = socket.has_dualstack_ipv6()
+    with socket.socket(socket.AF_INET6 if is_dual else socket.AF_INET) as holder:
+        if is_dual:
+            holder.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("", 0))
+        port = holder.getsockname()[1]
+        if sys.platform != "linux":
+            holder.close()
+        yield port
+
+
+def _lead(ray: _Ray, command: Sequence[str], rendezvous: tuple[str, int], size: int, ports: tuple[int, int]) -> int:
     family = socket.AF_INET6 if ":" in rendezvous[0] else socket.AF_INET
-    with (
-        socket.create_server((rendezvous[0], 0), family=family) as first,
-        socket.create_server((rendezvous[0], 0), family=family) as second,
-    ):
-        port, client_port = first.getsockname()[1], second.getsockname()[1]
+    port, client_port = ports
     address = f"[{ray.host}]:{port}" if ":" in ray.host else f"{ray.host}:{port}"
     token, name = secrets.token_hex(32), f"private-ray-{os.environ['NOMAD_ALLOC_ID']}"
     put(name, json.dumps({"address": address, "token": token, "versions": ray.versions}).encode())
