@@ -100,15 +100,14 @@ def wait(child, stdout):
     """The exit code. Presses Ctrl-C when the program asks for that."""
     deadline = time.monotonic() + TIMEOUT
     is_interrupted = False
-    exited = os.pidfd_open(child)
-    while not select.select([exited], [], [], 0.05)[0]:
+    while not (exited := os.waitpid(child, os.WNOHANG))[0]:  # conda's Python lacks `os.pidfd_open`
+        time.sleep(0.02)
         if time.monotonic() > deadline:
             os.killpg(child, signal.SIGKILL)
         elif not is_interrupted and b"waiting for Ctrl-C" in stdout.read_bytes():
             os.killpg(child, signal.SIGINT)
             is_interrupted = True
-    os.close(exited)
-    code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    code = os.waitstatus_to_exitcode(exited[1])
     if time.monotonic() > deadline:
         return f"no exit within {TIMEOUT} s"
     return code if code >= 0 else 128 - code
