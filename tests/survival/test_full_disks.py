@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 
 import pytest
@@ -40,6 +40,14 @@ def grow(group: Group, place: int = 1) -> str:
     except OrchError as rejection:
         return str(rejection)
     return ""
+
+
+def grow_until(group: Group, is_reached: Callable[[str], bool], what: str) -> None:
+    """The time limit starts once the log's own space is used up, so that the host's speed does not matter."""
+    for _ in range(LOG_LEFT // len(LARGE)):
+        if is_reached(grow(group)):
+            return
+    wait_until(lambda: is_reached(grow(group)), what, timeout=120)
 
 
 def reads(client: Client) -> bool:
@@ -81,10 +89,10 @@ def test_full_disks_reject_writes_and_serve_reads(group: Group) -> None:
     writers.stop()
     first = wait_until(group.leader, "a leader", timeout=60)
     ballast = [fill(group.data / f"server-{HOSTS[first - 1]}")]
-    wait_until(lambda: not grow(group) and group.leader() not in (0, first), "another one to lead", timeout=120)
+    grow_until(group, lambda error: not error and group.leader() not in (0, first), "another leader")
 
     ballast += [fill(group.data / f"server-{host}") for host in HOSTS if host != HOSTS[first - 1]]
-    wait_until(lambda: "is full: free some space to resume writes" in grow(group), "writes to be refused", timeout=120)
+    grow_until(group, lambda error: "is full: free some space to resume writes" in error, "a rejected write")
     for client in group.clients:
         wait_until(lambda client=client: reads(client), "what a server knows to be read")
     for client in group.clients:
