@@ -24,12 +24,11 @@ class Lane(NamedTuple):
 
 LANES: Final = {
     "core": Lane(("",)),
+    "scheduling": Lane(("scheduling/",)),
     "runs": Lane(("sdk/", "runs/", "compat/", "manual/", "ui/"), ("frameworks", "poetry")),
     "programs": Lane(("cluster/test_team_programs.py",), ("frameworks", "poetry", "serve")),
-    "frameworks": Lane(
-        ("cluster/test_frameworks.py", "cluster/test_sweep_examples.py", "devices/", "sdk/test_forwarding.py"),
-        ("frameworks",),
-    ),
+    "frameworks": Lane(("cluster/test_frameworks.py",), ("frameworks",)),
+    "examples": Lane(("cluster/test_sweep_examples.py", "devices/", "sdk/test_forwarding.py"), ("frameworks",)),
     "gangs": Lane(("cluster/test_gang_recovery.py",), ("frameworks",)),
     "real-size": Lane(("cluster/test_real_size.py", "named_data/test_real_pipeline.py"), ("frameworks", "stores")),
     "serving": Lane(("serving/test_real_model.py", "serving/test_benchmark.py"), ("llama", "serve")),
@@ -49,6 +48,8 @@ LANES: Final = {
     "procedures": Lane(("procedures/",)),
     "agents": Lane(("survival/test_agent.py", "survival/test_dedicated.py", "survival/test_group.py")),
     "survival": Lane(("survival/",)),
+    "disks": Lane(("survival/test_full_disks.py", "survival/test_wrong_disks.py")),
+    "shutdown": Lane(("survival/test_shutdown_drain.py", "survival/test_systemd.py", "survival/test_leaving.py")),
     "campaign": Lane(("campaign/",)),
     "benchmarks": Lane(("benchmarks/",), ("frameworks", "stores")),
     "guarantees": Lane(("guarantees/", "sim/test_guarantees.py")),

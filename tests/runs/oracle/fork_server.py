@@ -9,7 +9,6 @@ import importlib
 import json
 import os
 import pkgutil
-import select
 import signal
 import socket
 import sys
