@@ -16,6 +16,7 @@ from orch.model.command import (
     Event,
     JobRegister,
     NodeRegister,
+    NodeUpdateEligibility,
     SchedulerConfigUpdate,
 )
 from orch.model.command_csi import CSIVolumeRegister
@@ -210,3 +211,12 @@ def test_a_hold_binds_other_jobs_and_its_end_releases_them(end):
     if end in commands:
         leader.write(commands[end])
     assert leader.is_released(hold.until if end == "expiry" else 7)
+
+
+def test_any_update_of_a_ready_node_releases_an_infeasible_job_but_a_report_does_not():
+    leader = Leader("batch", waiting=Waiting(reason=INFEASIBLE))
+    alloc = leader.run(leader.snapshot.job("default", "web"))
+    leader.write(AllocClientUpdate(alloc=(replace(alloc, client_status="running"),)))
+    assert not leader.is_released()
+    leader.write(NodeUpdateEligibility(node_id="n1", eligibility="eligible"))
+    assert leader.is_released()

@@ -222,3 +222,17 @@ def test_kept_quota_binds_the_lower_arrays_of_that_quota_until_the_job_leaves():
     assert kept.take_released() == []
     kept.remove(key)
     assert [kept.take_released(), kept.take_released()] == [["b"], []]
+
+
+def test_the_headroom_of_a_job_behind_the_head_rules_out_only_jobs_behind_the_head():
+    line = with_head()
+    line.free_capacity()
+    line.fail("large", headroom=Headroom())
+    assert line.all_due() == ["urgent", "head", "apart"]
+
+
+def test_an_earlier_job_of_another_namespace_respects_the_head():
+    line = with_quotas(Line())
+    earlier = line.block(line.register("earlier", Namespace="free"))
+    line.add("head", reservation=ON_N1)
+    assert line.queue.terms(line.snapshot, earlier).ahead == (ON_N1,)

@@ -43,3 +43,9 @@ def test_a_second_snapshot_is_saved_although_the_first_is_still_being_installed(
     log.install(second)
     log.installed(20)
     assert log.unsaved_snapshot() == second
+
+
+def test_only_new_entries_are_written():
+    log = log_of(11, 12)
+    log.append([Entry(1, 13)])
+    assert log.unsaved() == (Entry(1, 13),)

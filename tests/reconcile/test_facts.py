@@ -18,10 +18,10 @@ from orch.reconcile.cluster import groups_of
 from orch.reconcile.facts import MIN_STOP_TIME, doubles_last, in_order, indexes_of
 from orch.reconcile.followups import BATCH_WINDOW, plan_timeouts
 from orch.reconcile.names import NameIndex
-from orch.reconcile.reschedule import Due
+from orch.reconcile.reschedule import Due, Rescheduling, split_reschedulable
 from orch.reconcile.rollout import Rollout
 from orch.reconcile.view import ids_from
-from tests.reconcile.service_views import AWAY, NOW, make_alloc, make_view
+from tests.reconcile.service_views import AT_ONCE, AWAY, NOW, make_alloc, make_view
 
 
 def test_a_name_of_another_form_has_the_index_0_and_duplicates_come_last():
@@ -129,3 +129,12 @@ def test_a_set_has_each_allocation_once_in_its_newest_form():
 def test_the_ids_of_an_attempt_are_the_same_on_every_scheduler():
     digest = hashlib.blake2b(b"purpose", key=b"s" * 64, digest_size=16).digest()
     assert ids_from("s" * 99)("purpose") == str(uuid.UUID(bytes=digest))
+
+
+@pytest.mark.parametrize(
+    ("alloc", "is_disconnecting"),
+    [(make_alloc(0, "failed", next_allocation="b"), False), (make_alloc(0, "unknown"), True)],
+)
+def test_a_handled_allocation_neither_keeps_its_slot_nor_is_replaced_again(alloc, is_disconnecting):
+    (group,) = groups_of(make_view([alloc], reschedule_policy=AT_ONCE), Rollout())
+    assert split_reschedulable(group.allocs, group, is_disconnecting=is_disconnecting) == Rescheduling()

@@ -128,3 +128,9 @@ def test_a_gang_is_updated_in_place_only_whole_and_in_the_same_shape():
 def test_a_member_that_the_servers_have_stopped_uses_no_restart():
     following = reconciled({"desired_status": "stop"}, ages=(2, 1)).next
     assert (len(following.attempt.restarts), following.due, following.requeues) == (2, 0, 0)
+
+
+def test_a_gang_of_one_member_restarts():
+    member = make_alloc(0, "failed", gang=GangAttempt(number=1, size=1))
+    view = make_view([member], count=1, restart_policy=TWICE)
+    assert reconcile_gang(view, view.job).next.attempt.number == 2

@@ -53,3 +53,8 @@ def test_an_attempt_without_a_started_successor_commits(first, second, kind):
 def test_an_allocation_commits_only_for_its_own_job(job, alloc_id):
     with pytest.raises(NotFound):
         rules.writer_index(two_attempts({}, {}), job, alloc_id, is_generation=False)
+
+
+def test_an_allocation_of_a_purged_namesake_is_no_successor():
+    state = two_attempts(STOPPED, {"job_create_index": 99})
+    assert rules.writer_index(state, JOB, "first", is_generation=True) == state.job(*JOB).create_index

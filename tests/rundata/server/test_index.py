@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from orch.model.errors import ChunksMissing, DataLost, DiskFull, NotFound, PreconditionFailed, Unavailable
+from orch.model.segments import SegmentCreate
 from orch.model.stored import Part
 from orch.rundata import increments
 from orch.rundata.core import folds
@@ -26,7 +27,7 @@ from tests.rundata.calls import calls_of
 from tests.rundata.server.parts import SIZED, bucket_world, found, mark, parts_of, raising, reserved, segments_of
 from tests.rundata.server.segments import health, rows, store, store_as_rows
 from tests.support.many_chunks import send_apart, shards
-from tests.support.store_world import DAY, flip
+from tests.support.store_world import DAY, flip, saved
 
 
 @pytest.fixture(autouse=True)
@@ -221,3 +222,24 @@ def test_a_node_learns_addresses_from_its_own_newest_manifest_and_only_for_many_
         for error in (NotFound("replaced"), DataLost("lost")):
             monkeypatch.setattr(increments, "read_manifest", raising(error))
             assert increments.Increments(0).keep(remote, sender, [*digests, bytes(32)]) == {bytes(32)}
+
+
+def test_a_few_new_chunks_beside_known_chunks_need_no_manifest(single, monkeypatch):
+    store(single, SIZED)
+    known, digests = increments.Increments(0), list(map(digest_of, SIZED.values()))
+    with single.node() as remote, Sender(remote) as sender:
+        known.keep(remote, sender, digests)
+        requests = calls_of(monkeypatch, remote, "folded_records")
+        assert (known.keep(remote, sender, [*digests[:3], bytes(32)]), requests) == ({bytes(32)}, [])
+
+
+def test_a_restore_rewrites_only_twins_and_discards_no_object_that_twins_share(tmp_path, monkeypatch):
+    with bucket_world(tmp_path) as world:
+        store_as_rows(world, shards(range(4)), monkeypatch, number=2)
+        before, restore = found(world), saved(world)
+        world.rounds()
+        restore()
+        commands = calls_of(monkeypatch, type(parts_of(world).host), "propose")
+        world.do(parts_of(world).repair.settle(before[0].space))
+        assert [chunk.address for chunk in found(world)] == [chunk.address for chunk in before]
+        assert [one.garbage for _, one in commands if isinstance(one, SegmentCreate)] == [()]

@@ -84,3 +84,10 @@ def test_a_repeated_upload_is_set_aside_only_if_it_differs(single):
     snapshot = snapshot_of(single)
     upload(same=b"1", changed=b"22")
     assert [(owner[1], size) for owner, size in preview(single, snapshot).set_aside] == [("changed", 2)]
+
+
+def test_a_job_without_data_in_the_snapshot_has_nothing_to_rewind_to(single, tmp_path):
+    snapshot = snapshot_of(single)
+    store(single, OLD)
+    lose(tmp_path, b"old")
+    assert preview(single, snapshot).rewound == ()

@@ -54,6 +54,7 @@ def test_losses_and_orphans_of_a_bucket_end_with_their_cause(shared, tmp_path, c
     moved, damaged = object_of(tmp_path, b"1"), object_of(tmp_path, b"22")
     orphan = moved.rename(f"{moved}0")
     assert (lost_after_a_round(shared), health(shared).orphan_bytes) == (1, 1)
+    assert orphan.name in caplog.text
     assert (lost_after_a_round(shared), caplog.text.count(orphan.name)) == (1, 1)
     orphan.rename(moved)
     assert (lost_after_a_round(shared), health(shared).orphan_bytes) == (0, 0)

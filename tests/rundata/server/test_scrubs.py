@@ -124,3 +124,12 @@ def test_a_tour_stops_at_its_size_and_a_fork_continues_from_the_same_chunk(singl
         first, rest = single.do(tour.take(9, size)), single.do(tour.fork().take(9))
         assert (len(first), len({*first, *rest}), tour.is_over) == (count, 4, False)
         assert single.do(tour.take(9)) == rest and tour.is_over
+
+
+def test_a_damaged_copy_is_replaced_before_the_pass_reaches_its_page(single, monkeypatch):
+    monkeypatch.setattr(scrubs, "CLEAN_PAGES", 0)
+    store(single, SIZED)
+    other, (chunk, *_) = add_non_voter(single), found(single)
+    parts_of(single, other).copies.disk.put(chunk.name, b"damaged")
+    single.do(scrubs_of(single, other).tend_disk())
+    assert [path.read_bytes() for path in single.copies(other)] == [b"1"]
