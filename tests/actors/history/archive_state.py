@@ -6,6 +6,7 @@ import time
 from contextlib import contextmanager
 from io import StringIO
 
+from orch.actors.history.archive_owner import MARKER
 from orch.cli.attention import show_cluster
 from orch.cli.command import COMMON, Call
 from orch.cli.flags import parse
@@ -31,7 +32,8 @@ def is_archived(world, name):
 
 
 def files(archive):
-    return [one for one in archive.rglob("*") if one.is_file()]
+    """Without the owner's marker, which outlasts every job."""
+    return [one for one in archive.rglob("*") if one.is_file() and one.name != MARKER]
 
 
 @contextmanager
