@@ -205,7 +205,7 @@ class IndexRepair:
         if segment.condition == "lost":
             return
         now = asyncio.get_running_loop().time()
-        if (left := self._doubted_since.setdefault(segment.id, now) + DOUBT_SECONDS - now) > 0:
+        if (left := DOUBT_SECONDS - (now - self._doubted_since.setdefault(segment.id, now))) > 0:
             raise Unavailable(
                 f"a part of the index of run data in namespace {namespace_of(segment.space)!r} reads as damaged; "
                 f"if that lasts {math.ceil(left / 60)} min longer, the leader rebuilds the part from the manifests"
