@@ -28,7 +28,7 @@ from orch.pools.deadlines import which
 from orch.runtime import cgroups, usage
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs.confined import Confined, EscapesDirectory
-from orch.runtime.run_directory import is_alive, is_supervised, read_exit, read_state
+from orch.runtime.run_directory import is_alive, is_supervised, read_exit, read_exit_time, read_state
 from orch.runtime.supervisor.messages import Command, Confinement, Launch, Logs
 
 VERSION_TIMEOUT: Final = 10
@@ -142,7 +142,9 @@ class SupervisedDriver(WatchedDriver, ABC):
             if is_supervised(directory):
                 attributes["supervisor_pid"] = str(state["supervisor"])
             return TaskStatus(state="running", started_at=started, attributes=attributes)
-        return TaskStatus(state="exited", started_at=started, exit=read_exit(directory))
+        return TaskStatus(
+            state="exited", started_at=started, finished_at=read_exit_time(directory), exit=read_exit(directory)
+        )
 
     def stats(self, handle: TaskHandle) -> TaskUsage:
         state = read_state(self._supervisors.run_folder(handle.id))

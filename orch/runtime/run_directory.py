@@ -61,6 +61,15 @@ def read_exit(directory: Path) -> ExitResult:
         return ExitResult(error="the supervisor of the task exited unexpectedly: its exit code is lost")
 
 
+def read_exit_time(directory: Path) -> int:
+    """When the task's main process exited, in ns; 0 if that is not recorded."""
+    try:
+        recorded: Exit = json.loads((directory / "exit.json").read_text())
+    except (OSError, ValueError):
+        return 0
+    return recorded.get("time", 0)
+
+
 def exit_result(recorded: Exit) -> ExitResult:
     """Decode a supervisor's exit record."""
     return ExitResult(

@@ -345,7 +345,7 @@ class TaskRunner:
             return  # the task has exited
         self._was_stopped = True
         for hook in self._hooks:
-            guarded(hook.stopping)
+            guarded(hook.stopping, timeout / SECOND)
         if self.task.csi_plugin_config is not None:
             self._shared.volumes.wait_until_given_back(self.task.csi_plugin_config.id)
         try:

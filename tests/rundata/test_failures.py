@@ -2,13 +2,16 @@
 
 import json
 import os
+import threading
 
 import pytest
 
 import orch
 from orch.client.run_data import resume
 from orch.rundata.core.pacing import Timing
+from orch.rundata.core.saves import KILL_SECONDS
 from orch.runs.resuming import start_of
+from orch.runtime.task_runner import TaskRunner
 from tests.support.history import cli
 from tests.support.steered_run import GANG, PINNED
 from tests.support.wait import wait_until
@@ -169,7 +172,28 @@ def test_spare_generations_make_way_for_another_jobs_upload(run):
     assert len(run.generations()) == 2
 
 
-def test_a_save_that_the_kill_timeout_cuts_off_is_not_resumed(run):
+def report_exits_late(monkeypatch):
+    """As with a busy agent, or a slow container daemon."""
+    exited = TaskRunner._exited
+    monkeypatch.setattr(TaskRunner, "_exited", lambda *given: threading.Timer(2 * KILL_SECONDS, exited, given).start())
+
+
+def test_a_kill_during_a_save_counts_although_the_agent_learns_of_the_kill_late(run, monkeypatch):
+    report_exits_late(monkeypatch)
+    run.start("write('c/model', 'xxxx'); wait('next'); write('c/model', 'y'); os.kill(os.getpid(), 9)")
+    wait_until(run.files)
+    run.release("next")
+    run.end("failed")
+    assert "c/model is incomplete" in run.log("stderr")
+    assert resumed(run, "print(read('c/model'))") == "xxxx\n"
+
+
+@pytest.mark.parametrize("late", ["nothing", "exit", "looks"])
+def test_a_save_that_the_kill_timeout_cuts_off_is_not_resumed(run, monkeypatch, late):
+    if late == "exit":
+        report_exits_late(monkeypatch)
+    elif late == "looks":
+        monkeypatch.setattr("orch.runtime.run_data.polls.LOOK_SHARE", 1e-9)
     code = """
         def save_slowly(*_):
             os.mkdir("c/step-200")

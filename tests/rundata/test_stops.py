@@ -14,6 +14,13 @@ def start(run, code, **fields):
     run.world.submit(job)
 
 
+def stop_between_generations(run):
+    """On a busy machine, a program's exit takes long enough for another generation of the running program."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("orch.rundata.core.pacing.Pacer.is_due", lambda *_: False)
+        run.stop()
+
+
 def test_a_shorter_save_that_the_program_has_closed_is_not_cut_off(run, monkeypatch):
     monkeypatch.setattr("orch.runtime.run_data.polls.RECENT_SECONDS", 60)
     code = """
@@ -26,7 +33,7 @@ def test_a_shorter_save_that_the_program_has_closed_is_not_cut_off(run, monkeypa
     """
     start(run, code)
     wait_until(run.files)
-    run.stop()
+    stop_between_generations(run)
     assert (run.generations()[0].origin, run.generations()[0].is_default) == ("failure", True)
 
 
@@ -44,7 +51,7 @@ def test_a_gang_continues_from_a_save_that_each_saving_rank_made_at_the_stop(run
     """
     start(run, code, **GANG)
     wait_until(lambda: len(run.files()) == len(before) and len(list(run.directory.glob("ready-*"))) == 2)
-    run.stop()
+    stop_between_generations(run)
     newest = run.generations()[0]
     assert (newest.origin, newest.is_default, bool(newest.suspicion)) == ("failure", is_default, True)
 

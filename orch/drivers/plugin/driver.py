@@ -240,7 +240,8 @@ class PluginDriver:
         started = found.task.started_at.seconds * SECOND + found.task.started_at.nanos
         if found.task.state != schema.EXITED:
             return TaskStatus(state="running", started_at=started, attributes=dict(found.driver.attributes))
-        return TaskStatus(state="exited", started_at=started, exit=_result(found.task.result))
+        finished = found.task.completed_at.seconds * SECOND + found.task.completed_at.nanos
+        return TaskStatus(state="exited", started_at=started, finished_at=finished, exit=_result(found.task.result))
 
     def stats(self, handle: TaskHandle) -> TaskUsage:
         request = schema.make("TaskStats", task_id=handle.id, collection_interval=_moment(1))

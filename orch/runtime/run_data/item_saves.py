@@ -53,9 +53,9 @@ class ItemSaves:
         )
         self._storer = Storer(context, notices, subject, find_freezer)
 
-    def poll(self, is_over: threading.Event) -> float:
+    def poll(self, is_over: threading.Event, may_have_ended: Callable[[], bool]) -> float:
         """See `Storer.poll`."""
-        return self._storer.poll(is_over)
+        return self._storer.poll(is_over, may_have_ended)
 
     def _as_stored(self, manifest: Manifest) -> Manifest:
         if not self._is_running():  # the files may be those of the next item

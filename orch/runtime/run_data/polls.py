@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final, final
 
+from orch.interfaces import TaskStatus
 from orch.model.errors import DriverError
 from orch.model.values import SECOND
 from orch.rundata.core.lineage import Ending, Stop
@@ -36,7 +38,7 @@ class StorePolls:
         name: str,
         notices: Notices,
         lock: threading.Lock,
-        poll: Callable[[threading.Event], float],
+        poll: Callable[[threading.Event, Callable[[], bool]], float],
     ) -> None:
         self.signal: Stop | None = None
         self._context = context
@@ -50,6 +52,9 @@ class StorePolls:
         self._has_declared = False
         self._stopping: Scanner | None = None
         self._last_open: dict[bytes, float] = {}
+        self._looks: list[tuple[float, float]] = []
+        """When each look at the stopping task's files began and ended."""
+        self._kill_at = math.inf
         self._schedule(self._poll_timer, storer.TIMING.poll, self._run)
         self._schedule(self._look_timer, storer.TIMING.poll, self._look)
 
@@ -64,7 +69,7 @@ class StorePolls:
             return None if self._stopping else freezer_of(*self._control.running())
         return None
 
-    def note_stop(self, roots: Iterable[bytes]) -> None:
+    def note_stop(self, roots: Iterable[bytes], kill_seconds: float) -> None:
         """The task is about to get its stop signal. Watch from now on which files it writes."""
         if self._stopping is None and not self._is_over.is_set():
             self._stopping = Scanner(self._context.directory, roots)
@@ -73,6 +78,26 @@ class StorePolls:
             Declarations(self._context.files).note_stop(self.signal.time_ns)
             time.sleep(CLOCK_TICK_SECONDS)  # so that no later write gets an earlier ctime
             self._schedule(self._look_timer, storer.TIMING.declared_poll, self._look)
+        self._kill_at = time.monotonic() + kill_seconds
+
+    def last_seen_alive(self) -> float:
+        """For a killed task. The agent may learn of a kill late, and its looks at the files may be late too."""
+        killed_at = min(time.monotonic(), self._kill_at)
+        if (status := self._status()) is not None and status.finished_at > 0:
+            killed_at = min(killed_at, time.monotonic() - (time.time_ns() - status.finished_at) / SECOND)
+        return max((began for began, ended in self._looks if ended <= killed_at), default=killed_at)
+
+    def _may_have_ended(self) -> bool:
+        """A kill closes the files before the agent learns of the exit, so a save that was cut off looks finished."""
+        if self._is_over.is_set() or time.monotonic() >= self._kill_at:
+            return True
+        return (status := self._status()) is not None and status.state == "exited"
+
+    def _status(self) -> TaskStatus | None:
+        with suppress(DriverError, OSError):
+            driver, handle = self._control.running()
+            return driver.inspect(handle)
+        return None
 
     def open_at_end(self, ending: Ending, exited_at: float) -> set[bytes]:
         """The files whose writing the stop signal or the kill may have interrupted."""
@@ -80,9 +105,11 @@ class StorePolls:
         return {*(self.signal.open_files if self.signal else ()), *(recent if ending == "killed" else ())}
 
     def _note_open_files(self, scanner: Scanner) -> None:
+        began = time.monotonic()
         with suppress(OSError):
             written = [path for path, probe in scanner.scan({}).probes.items() if probe.is_open]
             self._last_open = self._last_open | dict.fromkeys(written, time.monotonic())
+            self._looks.append((began, time.monotonic()))
 
     def _schedule(self, timer: str, seconds: float, work: Callable[[], None]) -> None:
         shared = self._context.shared
@@ -111,7 +138,7 @@ class StorePolls:
             if self._is_over.is_set():
                 return
             try:
-                delay = self._poll(self._is_over)
+                delay = self._poll(self._is_over, self._may_have_ended)
             except Exception as error:  # a bug must not end the storing silently, nor hold up the program
                 self._notices.problem(storer.CANNOT_STORE, f"{storer.CANNOT_STORE}: {error!r}")
                 Declarations(self._context.files).reject(repr(error))

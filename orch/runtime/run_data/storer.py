@@ -77,7 +77,7 @@ class Storer:
 
     # --- while the task runs ---------------------------------------------------------------------------------------
 
-    def poll(self, is_over: threading.Event) -> float:
+    def poll(self, is_over: threading.Event, may_have_ended: Callable[[], bool]) -> float:
         """Take a generation if this is the time. Returns the seconds until the next poll."""
         capture = self._capture
         capture.scan_seconds = 0.0
@@ -90,7 +90,7 @@ class Storer:
             self._declarer.follow(self._order)
             if self._order.number:
                 self._part = replace(self._part, number=self._order.number)
-                self._take_part(is_over, is_declared=self._order.is_declared)
+                self._take_part(is_over, may_have_ended, is_declared=self._order.is_declared)
             elif not (self._order.is_wanted or capture.has_changes) and self._pacer.is_due(time.monotonic()):
                 self._notices.resolve(STORED)
         except FileChanged:
@@ -158,7 +158,7 @@ class Storer:
                 break
         return None
 
-    def _take_part(self, is_over: threading.Event, *, is_declared: bool) -> None:
+    def _take_part(self, is_over: threading.Event, may_have_ended: Callable[[], bool], *, is_declared: bool) -> None:
         """An upload continues after the task's exit, because the task may have left a half-written save."""
         if (is_declared and not self._declarer.is_declared) or not self._barrier(Stage.JOINED, is_over):
             return
@@ -166,7 +166,7 @@ class Storer:
             taken = self._capture.hold(
                 resources, lambda: self._barrier(Stage.LISTED, is_over) is not None, is_declared=is_declared
             )
-            if taken is None or (not self._declarer.still_waits() if is_declared else is_over.is_set()):
+            if taken is None or (not self._declarer.still_waits() if is_declared else may_have_ended()):
                 return
             if is_declared and self._declarer.is_overtaken(self._changed_save):
                 return

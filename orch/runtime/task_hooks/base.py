@@ -41,8 +41,8 @@ class TaskHook:
         """The task is running. Must not block. The returned watch is stopped when the task exits."""
         return None
 
-    def stopping(self) -> None:
-        """The task is about to get its stop signal."""
+    def stopping(self, kill_seconds: float) -> None:
+        """The task is about to get its stop signal, and is killed so many seconds later."""
 
     @property
     def works_at_exit(self) -> bool:

@@ -10,6 +10,7 @@ import os
 import socket
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -196,17 +197,17 @@ class ItemsHook(WorkerSocketHook):
             self._polls = StorePolls(self.context, control, "item data", self._notices, self._lock, self._poll)
         return self._polls
 
-    def stopping(self) -> None:
+    def stopping(self, kill_seconds: float) -> None:
         """Note the files whose writing the signal may interrupt."""
         if self._polls is not None and (item := self._running()[0]):
-            self._polls.note_stop([item.checkpoint])
+            self._polls.note_stop([item.checkpoint], kill_seconds)
 
-    def _poll(self, is_over: threading.Event) -> float:
+    def _poll(self, is_over: threading.Event, may_have_ended: Callable[[], bool]) -> float:
         item, _ = self._running()
         if item is None or item == self._finished:
             declarations.Declarations(self.context.files).reject("this call has no checkpoint")
             return storer.TIMING.poll
-        return self._saves_of(item).poll(is_over)
+        return self._saves_of(item).poll(is_over, may_have_ended)
 
     def _freezer(self) -> Freezer | None:
         return self._polls.freezer() if self._polls else None
@@ -273,6 +274,8 @@ class ItemsHook(WorkerSocketHook):
         context = self.context
         notices = self._notices
         waiting_text = f"The task has exited, and waits until the files of item {item.number} can be stored"
+        if self._polls and ending == "killed":
+            exited_at = min(exited_at, self._polls.last_seen_alive())
         try:
             open_at_end = self._polls.open_at_end(ending, exited_at) if self._polls else ()
             lineage = self._saves_of(item).note_exit(ending, open_at_end, exited_at, was_stopped=was_stopped)

@@ -181,13 +181,13 @@ class RunDataHook(TaskHook):
         self._polls = StorePolls(self.context, control, "run data", self._notices, self._lock, self._poll)
         return self._polls
 
-    def _poll(self, is_over: threading.Event) -> float:
-        return self._load_storer().poll(is_over)
+    def _poll(self, is_over: threading.Event, may_have_ended: Callable[[], bool]) -> float:
+        return self._load_storer().poll(is_over, may_have_ended)
 
-    def stopping(self) -> None:
+    def stopping(self, kill_seconds: float) -> None:
         """Note the files whose writing the signal may interrupt."""
         if self._polls is not None:
-            self._polls.note_stop(paths_of(self.context.task).roots)
+            self._polls.note_stop(paths_of(self.context.task).roots, kill_seconds)
 
     # --- after the task --------------------------------------------------------------------------------------------
 
@@ -229,6 +229,8 @@ class RunDataHook(TaskHook):
 
     def _note_exit(self, result: ExitResult, exited_at: float, *, was_stopped: bool) -> None:
         ending = self._ending(result)
+        if self._polls and ending == "killed":
+            exited_at = min(exited_at, self._polls.last_seen_alive())
         open_at_end = self._polls.open_at_end(ending, exited_at) if self._polls else ()
         stop = self._polls.signal if self._polls and not result.signal else None
         if evidence := self._load_storer().note_exit(ending, open_at_end, exited_at, stop, was_stopped=was_stopped):
