@@ -30,6 +30,7 @@ from msgspec.structs import replace
 
 from orch.drivers.bundle import bundle_config, capabilities
 from orch.drivers.cores import Cores
+from orch.drivers.hidden_paths import HiddenPaths
 from orch.drivers.java import java_arguments, java_info, java_problems
 from orch.drivers.policy import (
     DEFAULT_USER,
@@ -121,7 +122,7 @@ class IsolatedDriver(SupervisedDriver):
         super().__init__(supervisors, cores=cores, denied_users=self._policy.denied_users)
         self._directory = directory
         self._shown = tuple(shown)
-        self._view = HostView(self._shown, tuple(hidden))
+        self._view = HostView(self._shown, HiddenPaths(hidden, directory / f".hidden-{self.name}.json"))
         self.host_paths = self._shown
         """What each start touches, for `runtime/task_paths.py`."""
         self._runtime: str | None = None

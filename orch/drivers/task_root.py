@@ -17,9 +17,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from orch.drivers.hidden_paths import HiddenPaths
 from orch.interfaces import Mount, TaskConfig
 from orch.model.errors import DriverError
-from orch.pools.deadlines import PathHangs, probe_unless_recent
+from orch.pools.deadlines import probe_unless_recent
 from orch.runtime.fs.confined import Confined, EscapesDirectory
 
 SHOWN: Final = (
@@ -29,19 +30,17 @@ SHOWN: Final = (
 HOST: Final = "/.host"
 MOUNT_POINTS: Final = ("/alloc", "/dev", "/proc", "/sys")
 PUBLIC: Final = stat.S_IROTH | stat.S_IXOTH
-_real_paths: Final[dict[str, Path]] = {}
-"""Where each hidden path led when the path last responded."""
 
 
 class HostView(NamedTuple):
     """What tasks see of the host. `hidden` paths look empty, unless `shown` or a volume names exactly that path."""
 
-    shown: Sequence[str] = SHOWN
-    hidden: Sequence[str] = ()
+    shown: Sequence[str]
+    hidden: HiddenPaths
 
     def masks(self, mounts: Sequence[Mount]) -> list[str]:
         """Where these mounts would show a hidden path to the task. Raises: PathHangs."""
-        hidden = set(map(_real_path, self.hidden)) - {Path(path).resolve() for path in self.shown}
+        hidden = self.hidden.resolved() - {Path(path).resolve() for path in self.shown}
         sources = [(Path(mount.host_path).resolve(), mount.task_path) for mount in mounts]
         exposed = [
             (path, str(Path("/", target, path.relative_to(source))))
@@ -52,17 +51,6 @@ class HostView(NamedTuple):
         for path, _ in exposed:  # the container runtime touches these paths
             probe_unless_recent(str(path))
         return sorted(mask for _, mask in exposed)
-
-
-def _real_path(path: str) -> Path:
-    """Raises: PathHangs if the path has never responded, because a symlink there could lead anywhere."""
-    try:
-        probe_unless_recent(path)
-        _real_paths[path] = Path(path).resolve()
-    except PathHangs:
-        if path not in _real_paths:
-            raise
-    return _real_paths[path]
 
 
 def prepare_root(task: TaskConfig, view: HostView, group: int, *, can_change_user: bool) -> list[Mount]:
@@ -120,7 +108,7 @@ def _make_missing_target(root: Confined, mount: Mount, shown: Sequence[Path]) ->
 
 def _link_entries(root: Confined, path: Path, view: HostView) -> None:
     """Add the entries of a host directory that the task's directory lacks. Names that are not public stay unknown."""
-    if path.stat().st_mode & PUBLIC != PUBLIC or str(path) in view.hidden:
+    if path.stat().st_mode & PUBLIC != PUBLIC or str(path) in view.hidden.paths:
         return
     with root.directory(_inside(path)) as directory:
         own = set(directory.names())

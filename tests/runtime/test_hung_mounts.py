@@ -16,6 +16,7 @@ from orch.agent.host_checks import check_host
 from orch.agent.settings import ClusterSettings
 from orch.client.sync_client import Client
 from orch.drivers import qemu_image, registry_login
+from orch.drivers.hidden_paths import HiddenPaths
 from orch.drivers.qemu import QemuDriver
 from orch.integrations.consul import open_agents
 from orch.interfaces import LogFiles, TaskConfig
@@ -269,6 +270,47 @@ def test_a_hung_private_path_delays_only_the_tasks_that_would_see_the_path(tmp_p
             await_event(node, alloc, private)
             node.wait(node.submit(job({"script": "true", "Driver": "exec"}, type="batch")), "complete")
         node.wait(alloc, "complete")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("through_link", [False, True])
+def test_an_agent_that_starts_beside_a_hung_private_path_runs_isolated_tasks(tmp_path, through_link):
+    share = tmp_path / "mounts/share"
+    (share / "archive").mkdir(parents=True)
+    (share / "archive/secret").touch()
+    (tmp_path / "link").symlink_to("mounts/share")
+    private = (tmp_path / "link" if through_link else share) / "archive"
+    volume = ClientHostVolume(name="v", path=str(share.parent))
+    with ExitStack() as hung:
+        hung.enter_context(hung_mount(share))
+        with closing(TestNode(tmp_path, private_paths=(str(private),), host_volumes=(volume,))) as node:
+            found = node.client.fingerprint().drivers["exec"]
+            assert "does not respond" not in found.health_description
+            if not found.healthy:
+                pytest.skip(found.health_description)
+            task = {"script": "test -d /data/share/archive && test ! -e /data/share/archive/secret", "Driver": "exec"}
+            task["VolumeMounts"] = [{"Volume": "v", "Destination": "/data"}]
+            alloc = node.submit(job(task, type="batch", Volumes={"v": {"Name": "v", "Type": "host", "Source": "v"}}))
+            await_event(node, alloc, share / "archive")
+            node.wait(node.submit(job({"script": "true", "Driver": "exec"}, type="batch")), "complete")
+            hung.close()
+            node.wait(alloc, "complete")
+
+
+@pytest.mark.parametrize("damage", [None, b"", b"[1]", b"\xff"])
+def test_a_later_agent_hides_the_target_of_a_link_on_a_hung_mount(tmp_path, monkeypatch, caplog, damage):
+    monkeypatch.setattr(deadlines, "RECENT", 0.0)
+    link, cache = tmp_path / "share/link", tmp_path / "cache"
+    link.parent.mkdir()
+    link.symlink_to(tmp_path / "keys")
+    assert HiddenPaths([str(link)], cache).resolved() == {tmp_path / "keys"}
+    if damage is not None:
+        cache.write_bytes(damage)
+    later = HiddenPaths([str(link)], cache)
+    with hung_mount(link.parent):
+        assert later.resolved() == {tmp_path / "keys" if damage is None else link}
+    assert ("is not followed" in caplog.text) == (damage is not None)
+    wait_until(lambda: later.resolved() == {tmp_path / "keys"})
 
 
 def test_a_task_waits_for_a_directory_of_its_path(tmp_path):
