@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, final
 
 from orch.model.node import NodeFault
+from orch.platform import LINUX
 from orch.pools.deadlines import PathHangs, within_deadline
 
 SOURCE: Final = "disk"
@@ -73,7 +74,7 @@ def _write(directory: Path, *, is_durable: bool) -> None:
 
 def _completed_writes(device: int) -> str:
     """A counter that tells a busy disk from a stalled disk; empty without a block device of Linux."""
-    if sys.platform == "linux":
+    if sys.platform == "linux" and LINUX:
         with suppress(OSError, IndexError):
             counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
             return counters.split()[WRITES_COMPLETED]
