@@ -34,7 +34,7 @@ from orch.model.errors import (
     Unauthorized,
     Unavailable,
 )
-from orch.model.work import OVERLOAD_HEADER
+from orch.model.work import OVERLOAD_HEADER, WorkClass
 from orch.platform import WINDOWS
 from orch.platform.tls import client_context
 
@@ -204,12 +204,13 @@ class Caller:
         """Seconds until a request that an overloaded server did not start is repeated; None for any other response.
 
         Retries end with the budget, or with the request's `timeout`, counted from `began` on the monotonic clock.
-        A stream has none, and gets the client's timeout.
+        A stream has none, and gets the client's timeout. A download waits for others, however long those take.
         """
         if headers.get(OVERLOAD_HEADER) is None:
             self._budget.note_response()
             return None
-        until = began + (timeout or self.timeout or math.inf)
+        is_download = headers.get(OVERLOAD_HEADER) in (WorkClass.DOWNLOAD.label, WorkClass.SMALL_DOWNLOAD.label)
+        until = began + (timeout or (None if is_download else self.timeout) or math.inf)
         return self._budget.pause(retries, headers.get("Retry-After"), until=until)
 
     def broken(self, error: Exception) -> OrchError:

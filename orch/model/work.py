@@ -25,6 +25,10 @@ class WorkClass(IntEnum):
     """Work on a thread, such as a dry run or a large job file."""
     WAITING = 7
     """Streams, long polls, transfers, and calls that wait for a node or a plugin. These have pools of their own."""
+    SMALL_DOWNLOAD = 8
+    """A small response may be cut from a whole chunk, but must not wait for large downloads."""
+    DOWNLOAD = 9
+    """Run data and stored logs over HTTP, each with about a chunk in memory. The handler chooses by the size."""
 
     @property
     def label(self) -> str:
@@ -57,6 +61,8 @@ LIMITS: Final[Mapping[WorkClass, Limits]] = {
     WorkClass.READ: Limits("reads", seats=64, deadline=5.0, spare=16, idle=0.5),
     WorkClass.LIST: Limits("long lists", seats=3, deadline=2.5, spare=3, idle=0.5, per_caller=2, shares_loop=True),
     WorkClass.EXPENSIVE: Limits("expensive requests", seats=4, deadline=8.0, spare=12, per_caller=2),
+    WorkClass.SMALL_DOWNLOAD: Limits("small downloads", seats=12, deadline=60.0, spare=12),
+    WorkClass.DOWNLOAD: Limits("downloads", seats=12, deadline=300.0, spare=12),
 }
 """Each class has seats of its own, so no class starves. Users' classes have few, so the others stay quick."""
 OVERLOAD_HEADER: Final = "X-Orch-Overloaded"

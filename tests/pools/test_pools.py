@@ -19,13 +19,14 @@ import pytest
 import websocket
 
 from orch.api.endpoints import forecast
-from orch.api.server import downloads, dry_views, pacing, worker_process
+from orch.api.server import dry_views, pacing, worker_process
 from orch.client.logs import log_chunks
 from orch.integrations.consul import ConsulAgent
 from orch.lifecycle.events import hook_message
 from orch.model.errors import DiskFull
 from orch.model.shares import OverShare, Pool, why
 from orch.model.sizes import MIB
+from orch.model.work import WorkClass
 from orch.options.integrations import place_of
 from orch.pools.turns import Turns
 from orch.rundata import wire
@@ -41,6 +42,7 @@ from orch.watch.history import trim
 from tests.pools.site import CLIENT_SLOTS, DISK_MB, SLEEP, SLOTS, WAIT, Site, Team, events, python, until
 from tests.pools.workloads import container, fill, keep_writing, leave, with_cache, write
 from tests.support.consul import consul
+from tests.support.overload import taken
 from tests.support.store_world import start_chunk
 
 pytestmark = pytest.mark.slow
@@ -311,13 +313,11 @@ def http_downloads(site: Site) -> None:
         return f"/v1/blob/model?job={job_id}"
 
     content = os.urandom(MIB)
-    turns = site.server.api_state.of(downloads._Downloads).turns
-    for _ in range(downloads.DOWNLOADS):
-        turn = turns.turn("a")
-        site.do(turn.__aenter__())
-        site.held.callback(lambda turn=turn: site.do(turn.__aexit__(None, None, None)))
+    busy = taken(site.server, WorkClass.DOWNLOAD, "a")
+    seats = site.do(busy.__aenter__())
+    site.held.callback(lambda: site.do(busy.__aexit__(None, None, None)))
     site.a.send(f"GET {stored_blob(site.a)}&namespace=a")
-    until(lambda: "a" in turns._backlog.waiting)
+    until(lambda: "a" in seats.waiting)
     assert site.b.request("GET", stored_blob(site.b)).content == content
 
 

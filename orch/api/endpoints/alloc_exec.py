@@ -19,6 +19,7 @@ from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.encoding.json_text import read_json
 from orch.api.encoding.numbers import bool_param
+from orch.api.server.connection_limits import open_websocket
 from orch.api.server.cors import check_tokenless
 from orch.api.server.node_proxy import ask_host, node_of_alloc, opened, parts_of
 from orch.api.server.permissions import EXEC, READ_STACKS
@@ -130,7 +131,7 @@ async def _session(
     if request.headers.get("Upgrade", "").lower() != "websocket":
         raise Rejected("this route needs a WebSocket: send an Upgrade request")
     socket = web.WebSocketResponse(max_msg_size=MAX_MESSAGE, heartbeat=30.0, timeout=1.0, compress=False)
-    await socket.prepare(request)
+    await open_websocket(request, socket)
     try:
         if query.text("ws_handshake") == "true":
             first = await socket.receive()  # browsers cannot set headers, so the first message has the token

@@ -87,7 +87,7 @@ async def get_blob(server: Server, query: Query, request: web.Request) -> web.St
     query.demand(record is None or not record.is_upload or may_read_upload(query))
     if record is None and not name.startswith(ARCHIVE_PREFIXES):
         raise NotFound("blob not found")
-    async with download_turn(server, None if record is None else record.content.size):
+    async with download_turn(None if record is None else record.content.size):
         if record is not None and record.content.size > MAX_BODY:
             blocks = store.contents.blocks(record.space, record.content.chunks, 0, record.content.size)
             return await send_blocks(request, BINARY, blocks, record.content.size)
@@ -106,7 +106,7 @@ async def _value(server: Server, query: Query, request: web.Request, span: re.Ma
         raise NotFound("blob not found")
     if not start < end <= record.content.size <= 2 * CHUNK_BYTES:
         raise BadRequest(f"bytes {start} to {end} of blob {name} are not the result of a call")
-    async with download_turn(server, end - start):
+    async with download_turn(end - start):
         content = await server.run_data.contents.read(record)
         return await send_bytes(request, memoryview(content)[start:end])
 

@@ -223,7 +223,7 @@ async def stored_logs(
     tail = next((one for one in tails if (one.alloc_id, one.task, one.kind) == (alloc_id, task, empty.kind)), empty)
     size = (_end_bytes(wanted) or None) if tail.is_cut else len(tail.data)
     parts = _parts(_content(server, row, piece, tail, wanted), tail, is_plain=wanted["plain"])
-    async with download_turn(server, size):
+    async with download_turn(size):
         return await send_parts(request, {**headers, "X-Orch-History": "1"}, parts, size)
 
 

@@ -263,6 +263,6 @@ async def shared_block(server: Server, query: Query, request: web.Request) -> we
         chunk, offset, size = files.blocks[bytes.fromhex(query.text("digest"))]
     except (KeyError, ValueError):
         raise NotFound(f"{version.label} has no block with this digest") from None
-    async with download_turn(server, None):
+    async with download_turn(None):
         content = await server.run_data.contents.block(files.space, chunk)
         return await send_bytes(request, memoryview(content)[offset : offset + size])

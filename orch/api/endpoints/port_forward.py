@@ -15,6 +15,7 @@ from aiohttp import WSCloseCode, WSMsgType, web
 from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.actors.tasks import end_tasks
+from orch.api.server.connection_limits import open_websocket
 from orch.api.server.node_proxy import READ_WAIT, ask_host, node_of_alloc
 from orch.api.server.permissions import of_alloc
 from orch.api.server.query import Query, Rejected
@@ -59,7 +60,7 @@ async def forward_port(server: Server, query: Query, request: web.Request) -> we
             raise Rejected("this route needs a WebSocket: send an Upgrade request")
         # No heartbeat: a peer that waits for a slow reader cannot answer a ping.
         socket = web.WebSocketResponse(max_msg_size=MAX_MESSAGE, compress=False)
-        await socket.prepare(request)
+        await open_websocket(request, socket)
         await _relay(forward, socket)
         return socket
     finally:

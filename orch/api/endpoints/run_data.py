@@ -239,7 +239,7 @@ async def put_chunk(server: Server, query: Query) -> None:
 async def get_chunk(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """The stored form of a chunk, for clients behind an HTTP proxy."""
     transfer = _transfer(query)
-    async with download_turn(server, None):
+    async with download_turn(None):
         return await send_bytes(request, await server.run_data.stored_form(transfer))
 
 

@@ -62,9 +62,9 @@ async def run_output(server: Server, query: Query, request: web.Request) -> web.
     run = await find_run(server, job_of(query))
     if declared_outputs(run.job.meta):
         file = await find_item_file(server, run.job, query.text("item"), query.text("name"))
-        async with download_turn(server, file.size):
+        async with download_turn(file.size):
             return await send_blocks(request, DOWNLOAD, file_blocks(server, run.job, file), file.size)
     space, entry = await find_output(server, run.owner, query.text("name"))
     blocks = server.run_data.contents.blocks(space, entry.chunks, entry.offset, entry.offset + entry.size)
-    async with download_turn(server, entry.size):
+    async with download_turn(entry.size):
         return await send_blocks(request, DOWNLOAD, blocks, entry.size)

@@ -11,7 +11,7 @@ import logging
 import socket
 from collections import Counter
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple, final
+from typing import Any, Final, NamedTuple, cast, final
 
 from aiohttp import StreamReader, web
 from aiohttp.http import HttpProcessingError
@@ -41,7 +41,7 @@ READ_AHEAD: Final = 128 << 10
 FIRST_REQUEST_SECONDS: Final = 20.0
 """How long a new connection may take to send its first request."""
 IDLE_SECONDS: Final = 120.0
-"""How long a connection stays open between two requests."""
+"""How long a connection stays open between two requests, and at least while its client reads nothing."""
 REJECTED_PAUSE: Final = 0.005
 """Seconds between two reads of data that follows a rejected request, multiplied by the number of such clients."""
 ORIGIN_HEADER: Final = "X-Orch-Origin"
@@ -78,7 +78,7 @@ class ConnectionLimiter:
 class Passing(web.RequestHandler):
     """A connection that accepts raw bytes, so that one buffer can be sent to many clients."""
 
-    __slots__ = ("_address", "_body", "server")
+    __slots__ = ("_address", "_body", "_reader_check", "_unsent", "server")
 
     def __init__(self, server: web.Server, **options: Any) -> None:
         # `request_body.py` decompresses, within limits
@@ -87,12 +87,46 @@ class Passing(web.RequestHandler):
         self._address = "a task or region"
         self._body: StreamReader | None = None
         """The body that is still arriving."""
+        self._reader_check: asyncio.TimerHandle | None = None
+        self._unsent = 0
+        """The size of the write buffer at the last check; 0 if the client has made progress since."""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """From now on, a client that stops reading is disconnected, whatever the response."""
+        super().connection_made(transport)
+        self._check_reader(cast(asyncio.Transport, transport))
+
+    def _check_reader(self, transport: asyncio.Transport) -> None:
+        unsent = transport.get_write_buffer_size()
+        if unsent and unsent == self._unsent:
+            log.info("a connection from %s is closed: the client does not read", self._address)
+            transport.abort()
+            return
+        self._unsent = unsent
+        self._reader_check = asyncio.get_running_loop().call_later(IDLE_SECONDS, self._check_reader, transport)
+
+    def resume_writing(self) -> None:
+        """The client has read."""
+        self._unsent = 0
+        super().resume_writing()
+
+    def end_reader_checks(self) -> None:
+        """Let the client pause for any time."""
+        if self._reader_check is not None:
+            self._reader_check.cancel()
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """The timer would keep the connection in memory."""
+        self.end_reader_checks()
+        super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
         """aiohttp queues an error in a body's framing as the next request, so the body's reader would wait forever."""
         super().data_received(data)
         if (newest := self._newest_request()) is not None:
             if not isinstance(newest, BaseException):
+                if not self.writing_paused:  # two equal responses may be equally far at two checks
+                    self._unsent = 0
                 self._body = newest
             elif self._body is not None and not self._body.is_eof():
                 error = web.RequestPayloadError()
@@ -274,6 +308,13 @@ class RegionConnection(Passing):
     """A connection from `gateway.py`, for the requests of other regions."""
 
     __slots__ = ()
+
+
+async def open_websocket(request: web.Request, response: web.WebSocketResponse) -> None:
+    """A WebSocket carries another program's connection, whose reader may pause for any time."""
+    await response.prepare(request)
+    if isinstance(request.protocol, Passing):
+        request.protocol.end_reader_checks()
 
 
 class Origin(NamedTuple):

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 import zlib
-from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, aclosing
+from contextlib import aclosing, asynccontextmanager
 from typing import Final, final
 
 from aiohttp import web
@@ -20,7 +20,7 @@ from orch.api.server.pacing import TURN_BYTES, transfer_turn
 from orch.model.errors import OrchError
 from orch.model.method import Method
 from orch.model.shares import CLOSED_EVENT, INTERRUPTED_EVENT, OverShare
-from orch.pools.turns import Turns
+from orch.model.work import WorkClass
 from orch.rundata.core.chunks import SMALL_BYTES
 
 Buffer = bytes | memoryview
@@ -28,9 +28,6 @@ Part = Iterable[Buffer]
 """At most a chunk of a body. Its pieces are taken on a thread, so a generator does its work there."""
 
 BINARY: Final = {"Content-Type": "application/octet-stream"}
-DOWNLOADS: Final = 12
-SPARE_DOWNLOADS: Final = 12
-"""Large downloads at once, each with about a chunk in memory. The spare is for other namespaces."""
 SMALL_BATCH: Final = 32 << 10
 """The loop itself encodes this much of a live stream: handing over to a thread would cost more than the work."""
 WRITE_BYTES: Final = 64 << 10
@@ -39,22 +36,19 @@ _encoders: Final = ThreadPoolExecutor(4, "orch-download")
 """These threads never wait for a client, so all downloads share them."""
 
 
-@final
-class _Downloads:
-    def __init__(self) -> None:
-        self.turns = Turns(DOWNLOADS, spare=SPARE_DOWNLOADS)
-        self.small_turns = Turns(DOWNLOADS, spare=SPARE_DOWNLOADS)
-        """A small response may be cut from a whole chunk, but must not wait for large downloads."""
-
-
 def _is_small(size: int | None) -> bool:
     return size is not None and size <= SMALL_BYTES
 
 
-def download_turn(server: Server, size: int | None) -> AbstractAsyncContextManager[None]:
-    """Encloses the reading and the sending of a response. `size` is None if it is not known yet."""
-    pools = server.api_state.of(_Downloads)
-    return (pools.small_turns if _is_small(size) else pools.turns).turn(callers.namespace())
+@asynccontextmanager
+async def download_turn(size: int | None) -> AsyncIterator[None]:
+    """Encloses the reading and the sending of a response. `size` is None if not known yet. Raises: Overloaded."""
+    visit = callers.current.get()
+    await visit.enter(WorkClass.SMALL_DOWNLOAD if _is_small(size) else WorkClass.DOWNLOAD)
+    try:
+        yield
+    finally:
+        visit.leave()
 
 
 async def send_bytes(request: web.Request, data: Buffer) -> web.StreamResponse:

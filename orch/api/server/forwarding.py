@@ -19,7 +19,7 @@ from orch.actors.server import Server
 from orch.actors.tasks import end_tasks
 from orch.api.encoding.responses import GUESSED
 from orch.api.server import callers
-from orch.api.server.connection_limits import origin_of
+from orch.api.server.connection_limits import open_websocket, origin_of
 from orch.api.server.downloads import Download
 from orch.api.server.gateway import MAX_MESSAGE, end_to_end, relay_websocket
 from orch.api.server.idempotency import KEY_HEADER
@@ -246,7 +246,7 @@ async def _download(
 
 async def _websocket(request: web.Request, region: str, stream: Stream) -> web.StreamResponse:
     connection = web.WebSocketResponse(max_msg_size=MAX_MESSAGE, heartbeat=30.0, timeout=1.0, compress=False)
-    await connection.prepare(request)
+    await open_websocket(request, connection)
     try:
         last = await relay_websocket(connection, stream, is_client=True)
     except OrchError:

@@ -3,6 +3,7 @@
 import io
 import socket
 import tarfile
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from http.client import IncompleteRead
 
@@ -11,8 +12,10 @@ import pytest
 from orch.cli.main import main
 from orch.model.errors import DataLost, Unavailable
 from orch.model.run_data import INPUT_KEY
+from orch.model.work import OVERLOAD_HEADER, WorkClass
 from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
 from tests.support.loop_bytes import LoopBytes
+from tests.support.overload import taken
 from tests.support.store_world import MIB, noise
 from tests.support.wait import wait_until
 
@@ -33,6 +36,12 @@ def get(connection, path):
     response = connection.getresponse()
     assert response.status == 200, response.read()
     return response
+
+
+def limit(world, work, count, **limits):
+    seats = world.parts.server.rpc.admission.seats(work)
+    seats.capacity = count
+    seats.limits = seats.limits._replace(spare=0, **limits)
 
 
 def fallback_bytes(world):
@@ -77,9 +86,8 @@ def test_a_lost_chunk_gives_an_error_or_an_incomplete_response(single, client):
 
 
 @pytest.mark.parametrize("how", ["leaves", "stalls"])
-def test_a_client_that_does_not_read_frees_its_turn(client, how, monkeypatch):
-    monkeypatch.setattr("orch.api.server.downloads.DOWNLOADS", 1)
-    monkeypatch.setattr("orch.api.server.downloads.SPARE_DOWNLOADS", 0)
+def test_a_client_that_does_not_read_frees_its_turn(single, client, how, monkeypatch):
+    limit(single, WorkClass.DOWNLOAD, 1)
     with monkeypatch.context() as patch, closing(client.connect(60)) as stalled:
         patch.setattr("orch.api.server.node_proxy.WRITE_SECONDS", 0.2 if how == "stalls" else 600)
         with get(stalled, OUTPUT) as response:
@@ -88,6 +96,37 @@ def test_a_client_that_does_not_read_frees_its_turn(client, how, monkeypatch):
             if how == "stalls":
                 assert len(b"".join(client.read("/v1/runs/output", job="run", name="out/model"))) == len(MODEL)
     assert b"".join(client.read("/v1/runs/output", job="run", name="out/model")) == MODEL
+
+
+def test_a_download_behind_colleagues_is_rejected_at_its_deadline_and_the_sdk_keeps_trying(single, monkeypatch):
+    async def rejections():
+        return sum(one.count for one in single.parts.server.rpc.admission.rejected())
+
+    busy = taken(single.parts.server, WorkClass.DOWNLOAD, deadline=0.1)
+    with ThreadPoolExecutor(1) as pool, monkeypatch.context() as patch:
+        single.do(busy.__aenter__())
+        try:
+            with closing(single.client.connect(60)) as connection:
+                connection.request("GET", OUTPUT)
+                response = connection.getresponse()
+                assert (response.status, response.headers[OVERLOAD_HEADER]) == (429, "download")
+            patch.setattr(single.client, "timeout", 0.01)
+            reading = pool.submit(b"".join, single.client.read("/v1/runs/output", job="run", name="out/model"))
+            wait_until(lambda: single.do(rejections()) >= 2)
+        finally:
+            single.do(busy.__aexit__(None, None, None))
+        assert reading.result() == MODEL
+
+
+def test_a_client_is_not_rejected_for_its_own_downloads(single):
+    limit(single, WorkClass.DOWNLOAD, 1, deadline=0.001)
+
+    def download(_):
+        with closing(single.client.connect(60)) as connection:
+            return get(connection, OUTPUT).read() == MODEL
+
+    with ThreadPoolExecutor(8) as pool:
+        assert all(pool.map(download, range(8)))
 
 
 def test_a_download_passes_a_tunnel(single, monkeypatch):
@@ -128,7 +167,7 @@ def test_a_server_that_stops_ends_its_downloads(single, client, monkeypatch):
 
 
 def test_small_responses_hold_a_bounded_number_of_chunks(single, client, monkeypatch):
-    monkeypatch.setattr("orch.api.server.downloads.DOWNLOADS", 2)
+    limit(single, WorkClass.SMALL_DOWNLOAD, 2)
     values = "values-" + "0" * 32
     single.client.put(f"/v1/blob/{values}", MODEL[:CHUNK_BYTES], job="run")
     contents, held = single.parts.server.run_data.contents, [0]
