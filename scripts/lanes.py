@@ -16,12 +16,13 @@ from typing import Final, NamedTuple
 
 
 class Lane(NamedTuple):
-    """`tests` are starts of paths below `tests/`. `needs` come on top of what the slow tests need."""
+    """`tests` are starts of test IDs below `tests/`. `needs` come on top of what the slow tests need."""
 
     tests: tuple[str, ...] = ()
     needs: tuple[str, ...] = ()
 
 
+FINE_TUNE: Final = "cluster/test_real_size.py::test_an_interrupted_fine_tune_ends_with_the_weights_of_a_local_run"
 LANES: Final = {
     "core": Lane(("",)),
     "scheduling": Lane(("scheduling/",)),
@@ -30,7 +31,9 @@ LANES: Final = {
     "frameworks": Lane(("cluster/test_frameworks.py",), ("frameworks",)),
     "examples": Lane(("cluster/test_sweep_examples.py", "devices/", "sdk/test_forwarding.py"), ("frameworks",)),
     "gangs": Lane(("cluster/test_gang_recovery.py",), ("frameworks",)),
-    "real-size": Lane(("cluster/test_real_size.py", "named_data/test_real_pipeline.py"), ("frameworks", "stores")),
+    "real-size": Lane(("cluster/test_real_size.py",), ("frameworks", "stores")),
+    "real-shards": Lane((f"{FINE_TUNE}[with_shards",), ("frameworks", "stores")),
+    "pipeline": Lane(("named_data/test_real_pipeline.py",), ("frameworks", "stores")),
     "serving": Lane(("serving/test_real_model.py", "serving/test_benchmark.py"), ("llama", "serve")),
     "peers": Lane(("cli/test_migrate.py", "deploy/", "actors/history/", "rundata/"), ("nomad", "stores", "tofu")),
     "plugins": Lane(("plugin/",), ("nomad", "podman_plugin", "protocols")),
@@ -53,6 +56,8 @@ LANES: Final = {
     "campaign": Lane(("campaign/",)),
     "benchmarks": Lane(("benchmarks/",), ("frameworks", "stores")),
     "guarantees": Lane(("guarantees/", "sim/test_guarantees.py")),
+    "sequences": Lane(("guarantees/test_search.py::test_every_sequence",)),
+    "walks": Lane(("guarantees/test_search.py::test_long_random_sequences",)),
     "simulations": Lane(("sim/",)),
     # scripts/versions.sh runs these.
     "oldest": Lane(),
@@ -65,6 +70,12 @@ def lane_of(test_id: str) -> str:
     names = {start: name for name, lane in LANES.items() for start in lane.tests}
     matches = [start for start in names if test_id.removeprefix("tests/").startswith(start)]
     return names[max(matches, key=len)]
+
+
+def lanes_of_file(path: str) -> set[str]:
+    """The lanes that may have tests of this file."""
+    inside = f"{path.removeprefix('tests/')}::"
+    return {lane_of(path), *(name for name, lane in LANES.items() for start in lane.tests if start.startswith(inside))}
 
 
 def main() -> None:

@@ -14,7 +14,7 @@ from hypothesis import HealthCheck, settings
 
 from orch.platform.memory_tuning import freeze_heap
 from orch.storage.wal import WriteAheadLog
-from scripts.lanes import LANES, lane_of
+from scripts.lanes import LANES, lane_of, lanes_of_file
 from tests.support import wait
 from tests.support.metadata import serve_no_cloud
 from tests.support.ports import refusing_address
@@ -106,7 +106,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     lane = config.getoption("lane")
     if lane is None or not collection_path.match("test_*.py"):
         return None
-    return lane_of(collection_path.relative_to(config.rootpath).as_posix()) != lane or None
+    return lane not in lanes_of_file(collection_path.relative_to(config.rootpath).as_posix()) or None
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -4,7 +4,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from scripts.lanes import LANES, lane_of
+from scripts.lanes import LANES, lane_of, lanes_of_file
 
 ROOT = Path(__file__).parents[2]
 
@@ -13,7 +13,16 @@ def test_each_start_names_a_test_file_once():
     files = [path.relative_to(ROOT / "tests").as_posix() for path in ROOT.glob("tests/**/test_*.py")]
     starts = [start for lane in LANES.values() for start in lane.tests]
     assert len(starts) == len(set(starts))
-    assert [start for start in starts if not any(file.startswith(start) for file in files)] == []
+    for path, _, test in (start.partition("::") for start in starts):
+        assert any(file.startswith(path) for file in files), path
+        assert not test or f"def {test.partition('[')[0]}(" in (ROOT / "tests" / path).read_text()
+
+
+def test_several_lanes_can_share_a_file():
+    file = "tests/guarantees/test_search.py"
+    assert lanes_of_file(file) == {"guarantees", "sequences", "walks"}
+    assert lane_of(f"{file}::test_every_sequence[batch]") == "sequences"
+    assert lane_of(f"{file}::test_new") == "guarantees"
 
 
 def test_the_longest_match_decides_and_no_test_is_left_out():
