@@ -15,6 +15,8 @@ MODULES = (
     "pyroute2", "orch.platform.linux", "orch.drivers.isolated", "orch.drivers.bundle", "orch.drivers.podman",
     "orch.drivers.qemu", "orch.drivers.plugin.load", "orch.runtime.fetch.linux_sandbox",
 )  # fmt: skip
+OPTIONAL = f"{PACKAGE}pools/deadlines.py"
+"""Tries /proc on every system when a call is slow, and works without. Its layer cannot import the backend's switch."""
 
 
 def audit(event, arguments):
@@ -32,7 +34,7 @@ def audit(event, arguments):
     frame = sys._getframe(1) if is_linux else None
     while frame is not None:
         file = frame.f_code.co_filename
-        if file.startswith(PACKAGE):
+        if file.startswith(PACKAGE) and file != OPTIONAL:
             with open(LOG, "a") as log:
                 log.write(f"{file}:{frame.f_lineno}: {event} {used}\n")
         if "site-packages" in file or not file.startswith(("<", STANDARD_LIBRARY)):
