@@ -35,15 +35,18 @@ class HiddenPaths:
         self._lock = threading.Lock()
 
     def resolved(self) -> set[Path]:
-        """The real paths. A path that hangs leads where the path last led."""
+        """The real paths. For a path that hangs: where the path last led, and where its readable symlinks lead now."""
+        found = set()
         for path in self.paths:
             if responds(path):
                 self._real[path] = str(Path(path).resolve())
-            elif path not in self._real:
-                real = self._real.setdefault(path, str(_resolve_until_hung(Path(path).absolute())))
+                continue
+            found.add(real := _resolve_until_hung(Path(path).absolute()))
+            if path not in self._real:
+                self._real.setdefault(path, str(real))
                 log.warning("%s does not respond: tasks cannot see %s, but a symlink there is not followed", path, real)
         self._write_cache()
-        return {Path(self._real[path]) for path in self.paths}
+        return found | {Path(self._real[path]) for path in self.paths}
 
     def _write_cache(self) -> None:
         with self._lock, suppress(OSError):  # the next start of a task tries again
@@ -60,7 +63,8 @@ def _resolve_until_hung(path: Path, links_left: int = MAX_LINKS) -> Path:
         found = found.parent if name == ".." else found / name
         rest = path.parts[position:]
         try:
-            target = within_deadline(found, partial(_link_target, found))
+            # A separate name, because a probe of `found` also hangs if only the symlink's target hangs.
+            target = within_deadline(f"the link {found}", partial(_link_target, found))
         except PathHangs:
             return found.joinpath(*rest)
         if target is not None and links_left:

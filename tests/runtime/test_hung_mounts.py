@@ -308,9 +308,21 @@ def test_a_later_agent_hides_the_target_of_a_link_on_a_hung_mount(tmp_path, monk
         cache.write_bytes(damage)
     later = HiddenPaths([str(link)], cache)
     with hung_mount(link.parent):
-        assert later.resolved() == {tmp_path / "keys" if damage is None else link}
+        assert later.resolved() == ({link, tmp_path / "keys"} if damage is None else {link})
     assert ("is not followed" in caplog.text) == (damage is not None)
     wait_until(lambda: later.resolved() == {tmp_path / "keys"})
+
+
+def test_a_link_that_now_leads_to_a_hung_mount_hides_its_new_target(tmp_path, monkeypatch):
+    monkeypatch.setattr(deadlines, "RECENT", 0.0)
+    link, cache, share = tmp_path / "link", tmp_path / "cache", tmp_path / "share"
+    share.mkdir()
+    link.symlink_to("old")
+    assert HiddenPaths([str(link)], cache).resolved() == {tmp_path / "old"}
+    link.unlink()
+    link.symlink_to("share/archive")
+    with hung_mount(share):
+        assert share / "archive" in HiddenPaths([str(link)], cache).resolved()
 
 
 def test_a_task_waits_for_a_directory_of_its_path(tmp_path):
