@@ -362,7 +362,12 @@ class ContainerDriver(WatchedDriver):
             state = self._client.inspect_container(_container(handle))["State"]
         if state["Running"] or is_supervised(self._supervisors.run_folder(handle.id)):
             attributes = {"pid": str(state["Pid"])}
-            return TaskStatus(state="running", started_at=_nanoseconds(state["StartedAt"]), attributes=attributes)
+            return TaskStatus(
+                state="running",
+                started_at=_nanoseconds(state["StartedAt"]),
+                attributes=attributes,
+                is_exiting=not state["Running"],
+            )
         return TaskStatus(
             state="exited",
             started_at=_nanoseconds(state["StartedAt"]),

@@ -141,7 +141,9 @@ class SupervisedDriver(WatchedDriver, ABC):
             attributes = {"pid": str(state["pid"])}
             if is_supervised(directory):
                 attributes["supervisor_pid"] = str(state["supervisor"])
-            return TaskStatus(state="running", started_at=started, attributes=attributes)
+            return TaskStatus(
+                state="running", started_at=started, attributes=attributes, is_exiting=not is_alive(state)
+            )
         return TaskStatus(
             state="exited", started_at=started, finished_at=read_exit_time(directory), exit=read_exit(directory)
         )

@@ -139,6 +139,8 @@ class TaskStatus(Value):
     finished_at: int = 0
     exit: ExitResult | None = None
     attributes: Mapping[str, str] = {}
+    is_exiting: bool = False
+    """The main process has ended, but the task counts as running until the driver has cleaned up."""
 
 
 class TaskUsage(Value):

@@ -3,11 +3,13 @@
 import json
 import os
 import threading
+from pathlib import Path
 
 import pytest
 
 import orch
 from orch.client.run_data import resume
+from orch.platform import LINUX
 from orch.rundata.core.pacing import Timing
 from orch.rundata.core.saves import KILL_SECONDS
 from orch.runs.resuming import start_of
@@ -185,6 +187,20 @@ def test_a_kill_during_a_save_counts_although_the_agent_learns_of_the_kill_late(
     run.release("next")
     run.end("failed")
     assert "c/model is incomplete" in run.log("stderr")
+    assert resumed(run, "print(read('c/model'))") == "xxxx\n"
+
+
+@pytest.mark.skipif(not LINUX, reason="opens the task's output through /proc")
+def test_no_generation_is_taken_while_the_supervisor_cleans_up_after_a_kill(run):
+    run.start("""
+        print(os.getpid()), write("c/model", "xxxx"), wait("next")
+        with open("c/model", "r+b", 0) as file:
+            file.write(b"y"), os.kill(os.getpid(), 9)
+    """)
+    wait_until(lambda: run.files() and run.log())
+    with Path(f"/proc/{int(run.log())}/fd/1").open("wb"):  # delays the supervisor, like a child that is slow to die
+        run.release("next")
+        run.end("failed")
     assert resumed(run, "print(read('c/model'))") == "xxxx\n"
 
 

@@ -91,7 +91,7 @@ class StorePolls:
         """A kill closes the files before the agent learns of the exit, so a save that was cut off looks finished."""
         if self._is_over.is_set() or time.monotonic() >= self._kill_at:
             return True
-        return (status := self._status()) is not None and status.state == "exited"
+        return (status := self._status()) is not None and (status.state == "exited" or status.is_exiting)
 
     def _status(self) -> TaskStatus | None:
         with suppress(DriverError, OSError):
