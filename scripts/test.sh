@@ -33,7 +33,7 @@ if [ "$tier" = --lane ]; then
         oldest | newest) exec scripts/versions.sh "$2" ;;
         guarantees | sequences | walks | simulations) pytest+=(-n 2) ;;  # the clusters of the other lanes need both cores
     esac
-    exec "${pytest[@]}" --lane "$2" --verbose --verbose --durations=10 --junitxml=".venv/lane-$2.xml"
+    exec "${pytest[@]}" --lane="$2" --verbose --verbose --durations=10 --junitxml=".venv/lane-$2.xml"
 fi
 
 ruff check
