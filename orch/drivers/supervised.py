@@ -15,6 +15,8 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final
 
+import psutil
+
 from orch.drivers.cores import Cores
 from orch.drivers.policy import check_user
 from orch.drivers.resources import locked_memory
@@ -141,9 +143,8 @@ class SupervisedDriver(WatchedDriver, ABC):
             attributes = {"pid": str(state["pid"])}
             if is_supervised(directory):
                 attributes["supervisor_pid"] = str(state["supervisor"])
-            return TaskStatus(
-                state="running", started_at=started, attributes=attributes, is_exiting=not is_alive(state)
-            )
+            is_reaped = not psutil.pid_exists(state["pid"])  # a zombie's other threads may still run
+            return TaskStatus(state="running", started_at=started, attributes=attributes, is_exiting=is_reaped)
         return TaskStatus(
             state="exited", started_at=started, finished_at=read_exit_time(directory), exit=read_exit(directory)
         )
