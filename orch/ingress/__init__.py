@@ -12,7 +12,6 @@ side, and `runtime/relay/` the replica's side.
     control      how a server or a successor reaches the process
     process      the ports, and the link to the server
     connections  callers' connections and their limits
-    tls          the encryption of those connections
     front        a request's route, token and admission
     endpoint     one endpoint's replicas, queue and measurements
     relays       connections to replicas

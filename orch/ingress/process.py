@@ -12,10 +12,10 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from orch.api.server.tls_layer import TlsLayer
 from orch.ingress.control import retire
 from orch.ingress.front import Front
 from orch.ingress.messages import SOCKET, Config, Done, Measured, Update, receive, send
-from orch.ingress.tls import TlsLayer
 from orch.model.endpoint_load import LoadReport
 from orch.model.errors import UserError
 from orch.model.values import host_port

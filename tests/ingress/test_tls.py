@@ -9,8 +9,8 @@ import tracemalloc
 import pytest
 from aiohttp import web
 
+from orch.api.server import tls_layer
 from orch.api.server.tls import Files, open_context
-from orch.ingress import tls
 from tests.ingress.replicas import HEAD, Held, says
 from tests.support import certificates
 from tests.support.cluster import until
@@ -33,7 +33,7 @@ class Port:
         files = [certificates.server_options(keys)[f"tls.{name}_file"] for name in ("cert", "key", "ca")]
         context = open_context(Files(*files, must_verify))
         server = await asyncio.get_running_loop().create_server(
-            lambda: tls.TlsLayer(context, rig.front.connections.accept()), "127.0.0.1"
+            lambda: tls_layer.TlsLayer(context, rig.front.connections.accept()), "127.0.0.1"
         )
         rig.stack.callback(server.close)
         self.address = server.sockets[0].getsockname()
@@ -62,11 +62,11 @@ async def test_records_may_arrive_byte_by_byte_and_the_session_ends_in_order(rig
     async def scheme(request):
         return web.Response(text=request.headers["X-Forwarded-Proto"])
 
-    def trickle(layer, data, receive=tls.TlsLayer.data_received):
+    def trickle(layer, data, receive=tls_layer.TlsLayer.data_received):
         for byte in data:
             receive(layer, bytes([byte]))
 
-    monkeypatch.setattr(tls.TlsLayer, "data_received", trickle)
+    monkeypatch.setattr(tls_layer.TlsLayer, "data_received", trickle)
     await rig.serve(scheme)
     port.trust.maximum_version = version
     assert (await asyncio.to_thread(port.fetch)).endswith(b"\r\n\r\nhttps")
@@ -123,7 +123,7 @@ async def test_a_disconnect_reaches_the_program(rig, port, leave):
 
 @pytest.mark.parametrize("sent", [b"", b"\x16\x03\x01", LAST_REQUEST], ids=["nothing", "a part", "plain HTTP"])
 async def test_a_connection_without_a_handshake_is_closed(rig, port, monkeypatch, sent):
-    monkeypatch.setattr(tls, "HANDSHAKE_SECONDS", 600 if sent == LAST_REQUEST else 0.05)
+    monkeypatch.setattr(tls_layer, "HANDSHAKE_SECONDS", 600 if sent == LAST_REQUEST else 0.05)
     with socket.create_connection(port.address, 60) as connection, connection.makefile("rb") as incoming:
         connection.sendall(sent)
         assert b"HTTP" not in await asyncio.to_thread(incoming.read)

@@ -1,8 +1,8 @@
 """The listener of the HTTP API, with or without TLS.
 
-A TLS handshake precedes the connection that `connection_limits.py` tracks, so this module has its own limits: each
-handshake is a task with a deadline, and counts toward its address's connection limit. The first byte reveals a client
-that speaks plain HTTP to a TLS port, and that client gets an explanatory error.
+The first bytes on a TLS port tell which protocol the client speaks, and a client that speaks plain HTTP gets an
+explanatory error. Those bytes precede the connection that `connection_limits.py` tracks, so this module has its own
+limits: each wait is a task with a deadline, and counts toward its address's connection limit.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from typing import Any, Final, final
 from orch.api.server.connection_limits import ConnectionLimiter, HTTPConnection
 from orch.api.server.grpc_relay import Relays, is_grpc_handshake
 from orch.api.server.tls import Certificates, Files
+from orch.api.server.tls_layer import TlsLayer
 from orch.model.backoff import Backoff
 from orch.platform import WINDOWS
 from orch.rundata import wire
@@ -28,10 +29,8 @@ from orch.rundata import wire
 log: Final = logging.getLogger("orch.api")
 
 BACKLOG: Final = 1024
-HANDSHAKE_SECONDS: Final = 10.0
-"""How long a client may take for its first byte, and again for the handshake."""
-GOODBYE_SECONDS: Final = 5.0
-"""How long a client may take to acknowledge the TLS shutdown."""
+FIRST_BYTES_SECONDS: Final = 10.0
+"""How long a client may take for the bytes that tell its protocol."""
 PAUSE_SECONDS: Final = 0.5
 """How long accepting pauses when the process is out of file descriptors."""
 HANDSHAKE: Final = b"\x16"
@@ -86,7 +85,7 @@ async def open_port(
 
 @final
 class HandshakePool:
-    """Holds connections until their TLS handshake is complete."""
+    """Holds connections until their first bytes have arrived."""
 
     def __init__(
         self,
@@ -118,7 +117,7 @@ class HandshakePool:
             await asyncio.sleep(0)  # a burst of new connections must not starve the open ones
 
     async def take(self, connection: socket.socket) -> None:
-        """Pass a connection to the HTTP server after its handshake."""
+        """Pass a connection to the server of its protocol."""
         connection.setblocking(False)
         task = asyncio.create_task(self._greet(connection))
         self.greeted.add(task)
@@ -132,36 +131,30 @@ class HandshakePool:
         self._waiting[address] += 1
         try:
             protocol = await _protocol(connection)
-            if protocol == GRPC and self._relays is not None:
-                self._relays.take_socket(connection)
-            elif protocol == CHUNKS and self._limiter.take_chunks is not None:
-                self._limiter.take_chunks(connection, b"")
-            elif protocol:
-                await self._shake_hands(connection, address)
         finally:
             self._waiting[address] -= 1
             if not self._waiting[address]:
                 del self._waiting[address]
+        if protocol == GRPC and self._relays is not None:
+            self._relays.take_socket(connection)
+        elif protocol == CHUNKS and self._limiter.take_chunks is not None:
+            self._limiter.take_chunks(connection, b"")
+        elif protocol:
+            await self._serve_https(connection, address)
 
-    async def _shake_hands(self, connection: socket.socket, address: str) -> None:
-        try:
-            await asyncio.get_running_loop().connect_accepted_socket(
-                self._new_connection,
-                connection,
-                ssl=self._certificates.context,
-                ssl_handshake_timeout=HANDSHAKE_SECONDS,
-                ssl_shutdown_timeout=GOODBYE_SECONDS,
-            )
-        except ssl.SSLError as error:
+    async def _serve_https(self, connection: socket.socket, address: str) -> None:
+        def report(error: ssl.SSLError) -> None:
             log.info("TLS handshake with %s failed: %s", address, error.reason or error)
-        except OSError:
-            return  # the client disconnected or timed out
+
+        layer = partial(TlsLayer, self._certificates.context, self._new_connection(), report)
+        with suppress(OSError):  # the client has disconnected
+            await asyncio.get_running_loop().connect_accepted_socket(layer, connection)
 
 
 async def _protocol(connection: socket.socket) -> str:
     """`HTTPS`, `GRPC` or `CHUNKS`. Empty for anything else: the connection is then closed, with advice."""
     try:
-        async with asyncio.timeout(HANDSHAKE_SECONDS):
+        async with asyncio.timeout(FIRST_BYTES_SECONDS):
             await _readable(connection)
             first = connection.recv(1, socket.MSG_PEEK)
             if first == HANDSHAKE:

@@ -1,9 +1,14 @@
-"""TLS for callers' connections. asyncio's own TLS keeps a buffer of 256 KiB for each connection."""
+"""TLS for the connections of the API and of the ingress.
+
+asyncio's own TLS keeps a buffer of 256 KiB for each connection. It also hides how much the socket has yet to send, and
+drops those bytes soon after `close`, so a slow reader would lose the end of a response.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import ssl
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, cast, final
 
@@ -19,9 +24,15 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
     The layer holds back no complete record in either direction, so the socket's own flow control suffices.
     """
 
-    def __init__(self, context: ssl.SSLContext, inner: asyncio.Protocol) -> None:
+    def __init__(
+        self,
+        context: ssl.SSLContext,
+        inner: asyncio.Protocol,
+        on_failed_handshake: Callable[[ssl.SSLError], None] = lambda _: None,
+    ) -> None:
         super().__init__()
         self._inner = inner
+        self._on_failed_handshake = on_failed_handshake
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._session = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._handshake_deadline: asyncio.TimerHandle | None = None
@@ -40,8 +51,10 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
             for start in range(0, len(data), RECORD_BYTES):
                 self._incoming.write(data[start : start + RECORD_BYTES])
                 self._decrypt(parts)
-        except (ssl.SSLError, EOFError):
+        except (ssl.SSLError, EOFError) as error:
             is_over = True
+            if self._handshake_deadline is not None and isinstance(error, ssl.SSLError):
+                self._on_failed_handshake(error)
         if self._outgoing.pending:  # a part of the handshake, or an alert
             self._socket.write(self._outgoing.read())
         if parts:
@@ -110,6 +123,9 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
 
     def resume_reading(self) -> None:
         self._socket.resume_reading()
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        self._socket.set_write_buffer_limits(high, low)
 
     def get_write_buffer_size(self) -> int:
         return self._socket.get_write_buffer_size()
