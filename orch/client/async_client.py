@@ -134,6 +134,8 @@ def _cause(error: Exception) -> Exception:
         return ConnectionResetError(error.message)
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         return error.certificate_error
+    if isinstance(error, aiohttp.ClientOSError) and isinstance(error.__cause__, OSError):
+        return error.__cause__
     return getattr(error, "os_error", error)
 
 

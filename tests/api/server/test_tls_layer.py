@@ -14,8 +14,12 @@ from aiohttp import web
 from orch.api.server.connection_limits import ConnectionLimiter
 from orch.api.server.listener import open_port
 from orch.api.server.tls import files_of
+from orch.client.async_client import AsyncClient
+from orch.client.base import TLS
+from orch.model.errors import SystemFailure
 from tests.support.certificates import client_tls, make, server_options
 from tests.support.cluster import until
+from tests.support.ports import free_port
 
 SIZE = 1 << 20
 BODY = os.urandom(SIZE)
@@ -110,3 +114,22 @@ async def test_a_failed_handshake_is_logged_with_its_reason(keys, caplog):
         with pytest.raises(ssl.SSLCertVerificationError):
             await asyncio.to_thread(ssl.create_default_context().wrap_socket, plain, server_hostname="localhost")
     assert "failed: TLSV1_ALERT_UNKNOWN_CA" in caplog.text
+
+
+@asynccontextmanager
+async def listening(keys, handle):
+    """The address of a TCP port, and the server."""
+    limiter, server, port = ConnectionLimiter(patience=3600), web.Server(handle), free_port()
+    new_connection = partial(limiter.visitor, server, asyncio.get_running_loop())
+    async with open_port(limiter, new_connection, "127.0.0.1", port, files_of(server_options(keys))):
+        yield f"https://127.0.0.1:{port}", server
+        await until(lambda: not server.connections)
+
+
+async def test_the_async_client_is_advised_to_pass_a_certificate(keys):
+    async def handle(_):
+        return web.Response()
+
+    async with listening(keys, handle) as (address, _), AsyncClient(address, tls=TLS(ca=client_tls(keys).ca)) as client:
+        with pytest.raises(SystemFailure, match="pass -client-cert"):
+            await client.get("/")
