@@ -148,6 +148,8 @@ async def _session(
         async with opened(server, node_id, to_node.OPEN_EXEC, to_node.Exec(alloc_id=alloc_id, **arguments)) as flow:
             await _talk(server, node_id, flow, socket)
     except ConnectionError:
+        if isinstance(socket.exception(), TimeoutError) and request.transport is not None:
+            request.transport.abort()  # after a missed heartbeat, `close` would wait for the reader without limit
         return socket
     except OrchError as error:
         reason = str(error).encode()[:MAX_REASON].decode(errors="ignore").encode()

@@ -5,17 +5,21 @@ import logging
 import os
 import socket
 import ssl
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing, nullcontext
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 from aiohttp import web
 
+from orch.api.endpoints import alloc_exec
 from orch.api.server.connection_limits import ConnectionLimiter
 from orch.api.server.listener import open_port
 from orch.api.server.tls import files_of
+from orch.cli.websocket import WebSocket
 from orch.client.async_client import AsyncClient
 from orch.client.base import TLS
+from orch.client.sync_client import Client
 from orch.model.errors import SystemFailure
 from tests.support.certificates import client_tls, make, server_options
 from tests.support.cluster import until
@@ -133,3 +137,35 @@ async def test_the_async_client_is_advised_to_pass_a_certificate(keys):
     async with listening(keys, handle) as (address, _), AsyncClient(address, tls=TLS(ca=client_tls(keys).ca)) as client:
         with pytest.raises(SystemFailure, match="pass -client-cert"):
             await client.get("/")
+
+
+@asynccontextmanager
+async def exec_session(keys, monkeypatch, messages, send_buffer):
+    """The client and the server's transport, for a command that prints `messages` of 10 kB and exits."""
+    transports, command = [], {"task": "t", "tty": False, "command": []}
+
+    async def output(*_):
+        for _ in range(messages):
+            yield b'{"stdout": "%b"}' % (b"a" * 10_000)
+        yield b'{"exited": true}'
+
+    async def handle(request):
+        transports.append(request.transport)
+        request.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, send_buffer)
+        return await alloc_exec._session(Mock(), Mock(), request, "", lambda: command)
+
+    monkeypatch.setattr(alloc_exec, "node_of_alloc", Mock())
+    monkeypatch.setattr(alloc_exec, "opened", lambda *_: nullcontext())
+    monkeypatch.setattr(alloc_exec, "parts_of", output)
+    async with listening(keys, handle) as (address, _):
+        with closing(await asyncio.to_thread(WebSocket, Client(address, tls=client_tls(keys)), "/")) as client:
+            yield client, transports[0]
+
+
+async def test_an_exec_client_that_misses_the_heartbeat_is_disconnected(keys, monkeypatch, pass_time):
+    async with exec_session(keys, monkeypatch, 1000, 4096) as (_, transport):
+        connection = transport.get_extra_info("socket")
+        await until(transport.get_write_buffer_size)
+        for _ in range(20):
+            await pass_time(60)
+        await until(lambda: connection.fileno() < 0)
