@@ -169,3 +169,19 @@ async def test_an_exec_client_that_misses_the_heartbeat_is_disconnected(keys, mo
         for _ in range(20):
             await pass_time(60)
         await until(lambda: connection.fileno() < 0)
+
+
+async def test_input_after_the_exit_does_not_cut_off_the_output(keys, monkeypatch):
+    monkeypatch.setattr("orch.api.server.listener.LINGER_SECONDS", 3600)
+    async with exec_session(keys, monkeypatch, 25, 1 << 20) as (client, transport):
+        await until(transport.is_closing)
+        await asyncio.to_thread(client.send, {})
+        assert await asyncio.to_thread(any, ("exited" in message for message in client.messages()))
+
+
+async def test_a_client_that_stays_after_the_exit_is_disconnected(keys, monkeypatch, pass_time):
+    async with exec_session(keys, monkeypatch, 1, 1 << 20) as (_, transport):
+        connection = transport.get_extra_info("socket")
+        await until(transport.is_closing)
+        await pass_time(60)
+        await until(lambda: connection.fileno() < 0)
