@@ -39,6 +39,6 @@ def test_a_small_run_reports_figures(command, tmp_path):
     root = Path(__file__).parents[2]
     done = subprocess.run([sys.executable, "-m", *words], cwd=root, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr[-3000:]
-    names = [json.loads(line)["name"] for line in done.stdout.splitlines() if line.startswith("{")]
-    assert names
-    assert not [name for name in names if name.endswith(("failed", "gave up"))]
+    figures = [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]
+    assert figures
+    assert not [figure for figure in figures if figure["name"].endswith(("failed", "gave up")) and figure["value"]]
