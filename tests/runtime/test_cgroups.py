@@ -38,11 +38,12 @@ def test_a_task_is_in_its_cgroup_from_its_first_instruction(root: Path, tmp_path
     home = Path(cgroups.home(root))
     home.mkdir(parents=True, exist_ok=True)
     seen = tmp_path / "t.stdout.0"
+    os.mkfifo(gate := tmp_path / "gate")  # holds the task, because a supervisor may exit with its task
     try:
         started = supervisors.start(
             "t",
             {
-                "argv": ["cat", "/proc/self/cgroup"],
+                "argv": ["cat", "/proc/self/cgroup", str(gate)],
                 "path": "/bin/cat",
                 "env": {},
                 "cwd": "/",
@@ -51,11 +52,12 @@ def test_a_task_is_in_its_cgroup_from_its_first_instruction(root: Path, tmp_path
                 "logs": {"folder": str(tmp_path), "name": "t", "max_files": 1, "max_bytes": 1 << 20},
             },
         )
-        assert supervisors.wait("t", 60) is not None
-        assert "/orch/test-first\n" in seen.read_text()
         assert str(started["supervisor"]) in (home / "cgroup.procs").read_text().split(), (
             "it stayed in the task's group"
         )
+        gate.write_text("")
+        assert supervisors.wait("t", 60) is not None
+        assert "/orch/test-first\n" in seen.read_text()
     finally:
         supervisors.destroy("t", groups)
         supervisors.quit_zygote()
