@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from orch.model import generations
 from orch.model.stored import Chunk
 from orch.rundata import disk
 from orch.rundata.bucket import Bucket
@@ -67,7 +66,7 @@ RUN_DATA_MUTANTS: Final = (
     Mutant("a cut has no barriers", cuts, "_progress", altered(lambda order: replace(order, stage=Stage.CONFIRMED))),
     Mutant("history counts against the quota", apply_stored, "_count", _with_first(is_history=False)),
     Mutant("garbage collection drops the newest generation", stored, "lasting_records", always([])),
-    Mutant("failures displace a good generation", generations, "is_good", always(False)),
+    Mutant("failures displace a good generation", apply_stored, "kept", altered(lambda staying: staying[:1])),
     Mutant("the records of a purged job stay", apply_stored, "_end_job", always(None)),
     Mutant("a restore drops newer run data", restoring, "carry_over", always(None)),
     Mutant("ranks that start again count as exited", apply_stored, "undone_exits", always(UndoneExits([], []))),
