@@ -19,12 +19,12 @@ from orch.actors.protocols import to_node
 from orch.actors.server import Server
 from orch.api.encoding.json_text import read_json
 from orch.api.encoding.numbers import bool_param
-from orch.api.server.connection_limits import open_websocket
 from orch.api.server.cors import check_tokenless
 from orch.api.server.node_proxy import ask_host, node_of_alloc, opened, parts_of
 from orch.api.server.permissions import EXEC, READ_STACKS
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import call, raw
+from orch.api.server.session_socket import SessionSocket
 from orch.model.errors import BadRequest, Forbidden, NotFound, OrchError, UserError
 from orch.model.job import Task
 from orch.model.mapped_user import mapped_user
@@ -32,7 +32,6 @@ from orch.model.security import policy_of
 from orch.model.work import WorkClass
 from orch.spec.run_as import user_of
 
-MAX_MESSAGE: Final = 4 << 20
 MAX_REASON: Final = 123
 """The longest close reason of a websocket, in bytes."""
 
@@ -130,8 +129,8 @@ async def _session(
     """Always open the websocket, because errors are reported through it too."""
     if request.headers.get("Upgrade", "").lower() != "websocket":
         raise Rejected("this route needs a WebSocket: send an Upgrade request")
-    socket = web.WebSocketResponse(max_msg_size=MAX_MESSAGE, heartbeat=30.0, timeout=1.0, compress=False)
-    await open_websocket(request, socket)
+    socket = SessionSocket(request)
+    await socket.open()
     try:
         if query.text("ws_handshake") == "true":
             first = await socket.receive()  # browsers cannot set headers, so the first message has the token
@@ -148,8 +147,6 @@ async def _session(
         async with opened(server, node_id, to_node.OPEN_EXEC, to_node.Exec(alloc_id=alloc_id, **arguments)) as flow:
             await _talk(server, node_id, flow, socket)
     except ConnectionError:
-        if isinstance(socket.exception(), TimeoutError) and request.transport is not None:
-            request.transport.abort()  # after a missed heartbeat, `close` would wait for the reader without limit
         return socket
     except OrchError as error:
         reason = str(error).encode()[:MAX_REASON].decode(errors="ignore").encode()
@@ -157,8 +154,8 @@ async def _session(
         code = WSCloseCode.POLICY_VIOLATION if is_theirs else WSCloseCode.INTERNAL_ERROR
         await socket.close(code=code, message=reason)
         return socket
-    if request.transport is not None:
-        request.transport.close()  # as Nomad does after the exit message
+    await socket.wait_until_read()
+    socket.disconnect()
     return socket
 
 

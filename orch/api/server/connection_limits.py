@@ -78,7 +78,7 @@ class ConnectionLimiter:
 class Passing(web.RequestHandler):
     """A connection that accepts raw bytes, so that one buffer can be sent to many clients."""
 
-    __slots__ = ("_address", "_body", "_reader_check", "_unsent", "server")
+    __slots__ = ("_address", "_body", "_reader_check", "_unsent", "may_pause", "server")
 
     def __init__(self, server: web.Server, **options: Any) -> None:
         # `request_body.py` decompresses, within limits
@@ -90,6 +90,8 @@ class Passing(web.RequestHandler):
         self._reader_check: asyncio.TimerHandle | None = None
         self._unsent = 0
         """The size of the write buffer at the last check; 0 if the client has made progress since."""
+        self.may_pause: Callable[[], bool] = lambda: False
+        """Whether the client may now read nothing for any time."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """From now on, a client that stops reading is disconnected, whatever the response."""
@@ -97,7 +99,7 @@ class Passing(web.RequestHandler):
         self._check_reader(cast(asyncio.Transport, transport))
 
     def _check_reader(self, transport: asyncio.Transport) -> None:
-        unsent = transport.get_write_buffer_size()
+        unsent = 0 if self.may_pause() else transport.get_write_buffer_size()
         if unsent and unsent == self._unsent:
             log.info("a connection from %s is closed: the client does not read", self._address)
             transport.abort()
@@ -110,14 +112,11 @@ class Passing(web.RequestHandler):
         self._unsent = 0
         super().resume_writing()
 
-    def end_reader_checks(self) -> None:
-        """Let the client pause for any time."""
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """The timer and `may_pause` would keep the connection in memory."""
         if self._reader_check is not None:
             self._reader_check.cancel()
-
-    def connection_lost(self, exc: BaseException | None) -> None:
-        """The timer would keep the connection in memory."""
-        self.end_reader_checks()
+        self.may_pause = lambda: False
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
@@ -310,11 +309,13 @@ class RegionConnection(Passing):
     __slots__ = ()
 
 
-async def open_websocket(request: web.Request, response: web.WebSocketResponse) -> None:
-    """A WebSocket carries another program's connection, whose reader may pause for any time."""
+async def open_websocket(
+    request: web.Request, response: web.WebSocketResponse, may_pause: Callable[[], bool] = lambda: True
+) -> None:
+    """A WebSocket carries another program's connection, whose reader may pause."""
     await response.prepare(request)
     if isinstance(request.protocol, Passing):
-        request.protocol.end_reader_checks()
+        request.protocol.may_pause = may_pause
 
 
 class Origin(NamedTuple):

@@ -19,12 +19,13 @@ from orch.actors.server import Server
 from orch.actors.tasks import end_tasks
 from orch.api.encoding.responses import GUESSED
 from orch.api.server import callers
-from orch.api.server.connection_limits import open_websocket, origin_of
+from orch.api.server.connection_limits import origin_of
 from orch.api.server.downloads import Download
-from orch.api.server.gateway import MAX_MESSAGE, end_to_end, relay_websocket
+from orch.api.server.gateway import end_to_end, relay_websocket
 from orch.api.server.idempotency import KEY_HEADER
 from orch.api.server.query import Query, Rejected
 from orch.api.server.request_body import HalfRead, chunks
+from orch.api.server.session_socket import SessionSocket
 from orch.federation.replication import KINDS
 from orch.model.errors import Forbidden, OrchError
 from orch.model.federation import RegionUnreachable
@@ -245,15 +246,17 @@ async def _download(
 
 
 async def _websocket(request: web.Request, region: str, stream: Stream) -> web.StreamResponse:
-    connection = web.WebSocketResponse(max_msg_size=MAX_MESSAGE, heartbeat=30.0, timeout=1.0, compress=False)
-    await open_websocket(request, connection)
+    connection = SessionSocket(request)
+    await connection.open()
     try:
         last = await relay_websocket(connection, stream, is_client=True)
     except OrchError:
         reason = f'the connection to region "{region}" was lost'.encode()[:MAX_REASON].decode(errors="ignore")
         last = Frame(kind=END, code=WSCloseCode.INTERNAL_ERROR, data=reason.encode())
+    if last is not None and last.code in (0, WSCloseCode.OK):
+        await connection.wait_until_read()
     if last is not None and last.code:
         await connection.close(code=last.code, message=last.data)
-    elif request.transport is not None:
-        request.transport.close()
+    else:
+        connection.disconnect()
     return connection

@@ -36,7 +36,6 @@ from orch.api.server.connection_limits import ORIGIN_HEADER
 from orch.model.codec import pack
 from orch.model.errors import BadRequest
 
-MAX_MESSAGE: Final = 4 << 20
 HOP_BY_HOP: Final = frozenset({
     "connection", "keep-alive", "proxy-authorization", "proxy-connection", "te", "trailer", "transfer-encoding",
     "upgrade", "content-length", "date", "server",

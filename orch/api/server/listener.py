@@ -31,8 +31,6 @@ log: Final = logging.getLogger("orch.api")
 BACKLOG: Final = 1024
 FIRST_BYTES_SECONDS: Final = 10.0
 """How long a client may take for the bytes that tell its protocol."""
-LINGER_SECONDS: Final = 5.0
-"""How long a client may take to close its side of a TLS connection."""
 PAUSE_SECONDS: Final = 0.5
 """How long accepting pauses when the process is out of file descriptors."""
 HANDSHAKE: Final = b"\x16"
@@ -148,7 +146,7 @@ class HandshakePool:
         def report(error: ssl.SSLError) -> None:
             log.info("TLS handshake with %s failed: %s", address, error.reason or error)
 
-        layer = partial(TlsLayer, self._certificates.context, self._new_connection(), report, LINGER_SECONDS)
+        layer = partial(TlsLayer, self._certificates.context, self._new_connection(), report)
         with suppress(OSError):  # the client has disconnected
             await asyncio.get_running_loop().connect_accepted_socket(layer, connection)
 

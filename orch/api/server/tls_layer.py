@@ -15,8 +15,6 @@ from typing import Any, Final, cast, final
 HANDSHAKE_SECONDS = 10.0
 RECORD_BYTES: Final = 1 << 14
 """The most that a TLS record holds. A `MemoryBIO` never shrinks, so no larger piece goes into a `MemoryBIO`."""
-LINGER_BYTES: Final = 1 << 20
-"""How much input is discarded after `close`."""
 
 
 @final
@@ -24,9 +22,6 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
     """The protocol of a socket, and the transport of `inner`, which must not write before it has received.
 
     The layer holds back no complete record in either direction, so the socket's own flow control suffices.
-
-    Input for a closed socket resets the connection, and the kernel drops the unsent output. With `linger_seconds`,
-    `close` discards input until the caller closes too, or the write buffer has been empty for that long.
     """
 
     def __init__(
@@ -34,7 +29,6 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         context: ssl.SSLContext,
         inner: asyncio.Protocol,
         on_failed_handshake: Callable[[ssl.SSLError], None] = lambda _: None,
-        linger_seconds: float = 0,
     ) -> None:
         super().__init__()
         self._inner = inner
@@ -42,9 +36,6 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._session = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._handshake_deadline: asyncio.TimerHandle | None = None
-        self._linger_seconds = linger_seconds
-        self._linger_check: asyncio.TimerHandle | None = None
-        self._discarded = 0
 
     # --- the socket's protocol ---------------------------------------------------------------------------------------
 
@@ -54,11 +45,6 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         self._inner.connection_made(self)
 
     def data_received(self, data: bytes) -> None:
-        if self._linger_check is not None:
-            self._discarded += len(data)
-            if self._discarded > LINGER_BYTES:
-                self._socket.close()
-            return
         parts: list[bytes] = []
         is_over = False
         try:
@@ -74,7 +60,6 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         if parts:
             self._inner.data_received(b"".join(parts))
         if is_over:
-            self._linger_seconds = 0
             self.close()
 
     def _decrypt(self, parts: list[bytes]) -> None:
@@ -98,15 +83,13 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
     def connection_lost(self, exc: Exception | None) -> None:
         if self._handshake_deadline is not None:
             self._handshake_deadline.cancel()
-        if self._linger_check is not None:
-            self._linger_check.cancel()
         inner, self._inner = self._inner, asyncio.Protocol()  # a reference cycle would keep OpenSSL's memory
         inner.connection_lost(exc)
 
     # --- the inner protocol's transport ------------------------------------------------------------------------------
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        if self.is_closing():
+        if self._socket.is_closing():
             return
         records = []
         try:
@@ -120,34 +103,23 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
 
     def close(self) -> None:
         """Unlike `abort`, tells the caller that nothing was cut off."""
-        if not self.is_closing():
+        if not self._socket.is_closing():
             with suppress(ssl.SSLError):  # the caller's own notice is not awaited
                 self._session.unwrap()
             self._socket.write(self._outgoing.read())
-            if self._linger_seconds and self._handshake_deadline is None:
-                with suppress(OSError):  # the caller has disconnected
-                    self._socket.write_eof()
-                self._socket.resume_reading()
-                self._linger()
-            else:
-                self._socket.close()
-
-    def _linger(self) -> None:
-        then = self._linger if self._socket.get_write_buffer_size() else self._socket.close
-        self._linger_check = asyncio.get_running_loop().call_later(self._linger_seconds, then)
+            self._socket.close()
 
     def abort(self) -> None:
         self._socket.abort()
 
     def is_closing(self) -> bool:
-        return self._linger_check is not None or self._socket.is_closing()
+        return self._socket.is_closing()
 
     def is_reading(self) -> bool:
         return self._socket.is_reading()
 
     def pause_reading(self) -> None:
-        if not self.is_closing():
-            self._socket.pause_reading()
+        self._socket.pause_reading()
 
     def resume_reading(self) -> None:
         self._socket.resume_reading()

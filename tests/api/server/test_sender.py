@@ -98,7 +98,7 @@ async def test_a_slow_reader_stays_connected(handle):
                 assert data
                 left -= len(data)
             [protocol] = protocols
-            protocol.end_reader_checks()
+            protocol._reader_check.cancel()
             protocol._check_reader(protocol.transport)
             assert not protocol.transport.is_closing()
 
