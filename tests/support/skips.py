@@ -28,6 +28,7 @@ EXPECTED = (
     # the versions that the distribution has
     "Docker loads OCI archives only with the containerd image store",
     "needs a recent podman",
+    "there is no newer Python beside this interpreter",
     "the fixture's function was pickled by another minor version of Python",
 )
 
