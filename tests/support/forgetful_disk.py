@@ -1,5 +1,6 @@
 """A disk that keeps only what was synced: a file's content by the file's sync, and a name by its directory's sync."""
 
+import fcntl
 import os
 import stat
 from contextlib import contextmanager
@@ -76,9 +77,16 @@ class ForgetfulDisk:
 def forgetful_disk(root, unsynced=()):
     """Replaces the system calls, so that the syncs of `orch.platform` are under test too."""
     disk = ForgetfulDisk(root, unsynced)
+    real_control = fcntl.fcntl
+
+    def control(descriptor, command, *more):
+        return disk.synced(descriptor) if command == fcntl.F_FULLFSYNC else real_control(descriptor, command, *more)
+
     with pytest.MonkeyPatch.context() as patch:
         for name in ("fsync", "fdatasync"):
-            patch.setattr(os, name, disk.synced)
+            patch.setattr(os, name, disk.synced, raising=False)  # macOS has no `fdatasync`
+        if hasattr(fcntl, "F_FULLFSYNC"):
+            patch.setattr(fcntl, "fcntl", control)
         try:
             yield disk
         finally:
