@@ -23,6 +23,7 @@ class Lane(NamedTuple):
 
 
 FINE_TUNE: Final = "cluster/test_real_size.py::test_an_interrupted_fine_tune_ends_with_the_weights_of_a_local_run"
+FIVE_HOSTS: Final = "cluster/test_rolling_upgrade.py::test_five_hosts_upgrade_roll_back_and_finalize"
 LANES: Final = {
     "core": Lane(("",)),
     "scheduling": Lane(("scheduling/",)),
@@ -48,6 +49,7 @@ LANES: Final = {
     "regions": Lane(("cluster/test_region",)),
     "ledger": Lane(("agent/ledger/",)),
     "upgrades": Lane(("cluster/test_rolling_upgrade.py", "survival/test_upgrade.py")),
+    "upgrades-own-ray": Lane((f"{FIVE_HOSTS}[own_ray",)),
     "procedures": Lane(("procedures/",)),
     "agents": Lane(("survival/test_agent.py", "survival/test_dedicated.py", "survival/test_group.py")),
     "survival": Lane(("survival/",)),
