@@ -148,12 +148,12 @@ class Server:
         self._tasks.append(asyncio.create_task(self._find_place()))
 
     async def _find_place(self) -> None:
-        """Connect to the broker and the other servers early, begin to relay polls in a large fleet, and detect that
+        """Connect to the broker and the servers early, begin to relay polls in a large fleet, and detect that
         this server was removed from the peer set while offline.
         """
         while True:
-            self._peers.meet(name for name in self.names() if name != f"server-{self.id}")
-            self._peers.meet((broker_name(self.id),))
+            # This server too: a leader sends probes to itself, and Ray's head may be lost with the previous leader.
+            self._peers.meet((*self.names(), broker_name(self.id)))
             await asyncio.sleep(PLACE_SECONDS)
             self.relay.check()
             if not self.replica.leader and (error := await removal_error(self.replica.core, self.facts_of)):

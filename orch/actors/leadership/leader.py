@@ -111,7 +111,6 @@ class Leader:
         guard = partial(replica.telemetry.containing, "liveness")
         self.hangs = Watchdog(peers, guard=guard)
         self._queue_lag = QueueLag(peers)
-        peers.meet((f"server-{replica.core.config.id}",))  # for the probes, which must work without Ray's head
         self.lost_hosts = LostHosts(
             peers, self.heartbeats, lambda: replica.store.snapshot(), now=clock.now, guard=guard
         )

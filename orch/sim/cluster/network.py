@@ -55,6 +55,8 @@ class Network:
         """Directed (source, destination) pairs of hosts between which all messages are dropped."""
         self.queued: dict[str, float] = {}
         """For how long calls wait in Ray's queue of these actors. Responses do not wait there."""
+        self.has_head = True
+        """Without Ray's head, a caller reaches only the actors that the caller has met or called before."""
         self.disturbed_at: dict[str, float] = {}
         """Until when each host last had a fault, or a lost or late message."""
         self.calls: Counter[str] = Counter()
@@ -147,12 +149,18 @@ class _View:
     def __init__(self, network: Network, host: str) -> None:
         self._network = network
         self._host = host
+        self._known: set[str] = set()
 
     async def call(self, target: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
+        self.meet((target,))
+        if target not in self._known:
+            await asyncio.sleep(timeout)
+            raise Timeout(f"the Ray head did not locate {target} within {timeout:g} s")
         return await self._network.call(self._host, target, method, payload, timeout)
 
     def meet(self, targets: Iterable[str]) -> None:
-        """All peers are always known."""
+        if self._network.has_head:
+            self._known.update(targets)
 
     async def servers(self) -> tuple[str, ...]:
         return self._network.servers()
