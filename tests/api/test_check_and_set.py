@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
 from typing import Any, Final
 from urllib.parse import quote
@@ -17,7 +18,7 @@ from orch.model.errors import PreconditionFailed
 from orch.model.volume import CSIVolume
 from tests.support.broker_cluster import make_node
 from tests.support.cluster import until
-from tests.support.secured import Secured, job_of, secured, shell_task
+from tests.support.secured import CONSTANT_GC, Secured, job_of, secured, shell_task
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
 RULES: Final = 'node { policy = "read" }'
@@ -26,7 +27,7 @@ CANARY: Final = {"Update": {"Canary": 1, "MinHealthyTime": 10**6}}
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def api(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Secured]:
-    async with secured(tmp_path_factory.mktemp("cas"), nodes=1) as started:
+    async with secured(tmp_path_factory.mktemp("cas"), nodes=1, **CONSTANT_GC) as started:
         yield started
 
 
@@ -167,7 +168,7 @@ async def test_the_check_sees_a_write_of_the_leader_that_is_not_yet_applied(api:
 
 async def test_check_and_set_on_nodes(api: Secured) -> None:
     """The node has no agent and is down, so neither a fingerprint nor a missed heartbeat changes it."""
-    node = make_node("00000000-0000-4000-8000-000000000001", status="down")
+    node = make_node("00000000-0000-4000-8000-000000000001", status="down", status_updated_at=int(time.time()))
     await api.cluster.server.replica.propose(NodeRegister(node=node))
     path = f"/v1/node/{node.id}"
     await check_and_set(api, path, "ModifyIndex", "PUT", f"{path}/eligibility", {"Eligibility": "ineligible"})

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import aiohttp
 
@@ -18,6 +18,9 @@ from orch.model.alloc import Allocation
 from orch.state.snapshot import Snapshot
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.ports import free_port
+
+CONSTANT_GC: Final = {"job_gc_interval": "200ms"}
+"""For a cluster that tests share. A record that only looks old then vanishes in every run, not in one run of many."""
 
 
 @dataclass

@@ -15,7 +15,7 @@ from orch.runtime import usage_history
 from tests.support.chromium import Browser, Page, chromium
 from tests.support.cluster import until
 from tests.support.nvml import FakeNvml
-from tests.support.secured import Secured, secured
+from tests.support.secured import CONSTANT_GC, Secured, secured
 from tests.support.ui_steps import NO_GPUS
 
 
@@ -39,7 +39,7 @@ async def api(tmp_path_factory: pytest.TempPathFactory, nvml: FakeNvml) -> Async
         patch.setattr(usage_history, "PERIOD", 0.5)
         patch.setattr(usage_history, "PAUSE_FACTOR", 10)
         patch.setattr(usage_history, "IDLE_WINDOW", 0)
-        async with secured(directory) as api:
+        async with secured(directory, **CONSTANT_GC) as api:
             api.cluster.start_node("n1", options=NO_GPUS, network_interface="lo")
             agent = api.cluster.start_node("gpu1", datacenter="gpu")
             actor = RayHolder(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 from msgspec.structs import replace
 
 from orch.model.command import CSIVolumeRegister, NodeDeregister, NodeRegister
@@ -118,9 +120,9 @@ async def test_volumes_variables_policies_and_tokens(page: Page, api: Secured) -
 
 async def test_a_down_node_and_its_csi_plugin(page: Page, api: Secured) -> None:
     plugins = {"nfs": CSIInfo(plugin_id="nfs", provider="nfs.csi.example")}
-    node = make_node("00000000-0000-4000-8000-000000000001", status="down", csi_node_plugins=plugins)
+    node = make_node("00000000-0000-4000-8000-000000000001", status="down", status_updated_at=int(time.time()))
     replica = api.cluster.server.replica
-    await replica.propose(NodeRegister(node=replace(node, name="rack7", datacenter="lost")))
+    await replica.propose(NodeRegister(node=replace(node, name="rack7", datacenter="lost", csi_node_plugins=plugins)))
     volume = CSIVolume(id="checkpoints", namespace="default", name="checkpoints", plugin_id="nfs")
     await replica.propose(CSIVolumeRegister(volumes=(volume,)))
     await sign_in(page, api.root, "")
