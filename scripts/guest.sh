@@ -94,7 +94,9 @@ run() {
     done
     printf 'cd %q && PATH=%q:$PATH exec %s\n' "$checkout" "$checkout/.venv/bin" "$(printf '%q ' "$@")" >>"$job/script"
     touch "$job/output"
-    qemu-system-x86_64 -accel "$accelerator" -cpu Nehalem -smp 2 -m 2G -nic none -display none -no-reboot \
+    # A test's timeout ends this script with SIGKILL, which runs no trap.
+    setpriv --pdeathsig KILL \
+        qemu-system-x86_64 -accel "$accelerator" -cpu Nehalem -smp 2 -m 2G -nic none -display none -no-reboot \
         -serial "file:$directory/console" -kernel "$directory/vmlinuz" -initrd "$directory/initrd.img" \
         -append "root=/dev/vda rw console=ttyS0 mitigations=off panic=-1 loglevel=3 $unneeded" \
         -drive "file=$directory/disk,format=raw,if=virtio,snapshot=on" \
