@@ -23,15 +23,20 @@ def effective(label: str, data_dir: str, warn: Callable[[str], None]) -> Layer:
     """The stored settings, with a host's files and labels on top if `label` names one. Raises: UserError."""
     host = host_named(label) if label else None
     found = take_inventory(data_dir, also=host)
-    if found.stored is None:
+    unread = {**found.found.skipped, **found.found.invalid}
+    if host is not None and host not in found.reports:
+        raise UserError(unread[host])
+    for reason in unread.values():
+        warn(reason)
+    if found.stored is None and unread:
+        warn("the cluster's settings are unknown, so the defaults are shown: no host that was read has them")
+    elif found.stored is None:
         warn(f"no server in {found.data_dir} has stored settings; `orch up` stores them")
     cluster = with_defaults(found.stored.values if found.stored else {})
     if host is None:
         if differing := [one.label for one, report in found.reports.items() if report.layer]:
             warn(f"hosts with settings of their own (see -host): {', '.join(differing)}")
         return cluster
-    if host not in found.reports:
-        raise UserError({**found.found.skipped, **found.found.invalid}[host])
     report = found.reports[host]
     for warning in report.warnings:
         warn(warning)

@@ -353,6 +353,28 @@ def test_recovery_takes_silent_hosts_for_lost(site: Site, monkeypatch: pytest.Mo
     assert (site.data / "server-a" / "log.before-recovery-1").exists()
 
 
+@pytest.mark.parametrize("error", [Timeout("host a is silent"), UserError("host a: a wrong file")])
+def test_config_show_names_the_hosts_that_it_could_not_read(site: Site, monkeypatch: pytest.MonkeyPatch, error) -> None:
+    site.found({"servers": 1, ACL: 1})
+    run = host_calls.try_on_hosts
+
+    def without_a(calls, timeout=0):
+        return [error if call[0].label == "a" else run([call])[0] for call in calls]
+
+    monkeypatch.setattr(host_calls, "try_on_hosts", without_a)
+    for label in ("", "b"):
+        warnings = []
+        effective(label, str(site.data), warnings.append)
+        assert warnings == [
+            str(error),
+            "the cluster's settings are unknown, so the defaults are shown: no host that was read has them",
+        ]
+    warnings = []
+    with pytest.raises(UserError, match=str(error)):
+        effective("a", str(site.data), warnings.append)
+    assert not warnings
+
+
 def test_up_rejects_a_master_key_that_cannot_unwrap_the_root_keys(site: Site) -> None:
     for name, text in {"old": "11" * 32, "new": "22" * 32, "both": "22" * 32 + "\n" + "11" * 32}.items():
         (site.root / name).write_text(text)
