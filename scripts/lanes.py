@@ -46,6 +46,7 @@ LANES: Final = {
     "boot": Lane(("deploy/test_boot.py",), ("guest", "tofu")),
     "windows": Lane(("windows/",), ("wine",)),
     "clusters": Lane(("cluster/",)),
+    "readme": Lane(("cluster/test_readme.py",)),
     "members": Lane(("cluster/test_member_guides.py",)),
     "regions": Lane(("cluster/test_region",)),
     "ledger": Lane(("agent/ledger/",)),
