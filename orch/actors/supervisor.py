@@ -14,8 +14,10 @@ import os
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache, partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from orch.actors.installation import exit_if_replaced, own_release
@@ -26,7 +28,7 @@ from orch.actors.rpc.bulk import BULK_GROUP
 from orch.actors.rpc.dispatch import Dispatcher
 from orch.actors.rpc.transport import LIVENESS_METHOD, RAY_NAMESPACE, Receiver, liveness_response, respond_in_envelope
 from orch.model.errors import OrchError, SystemFailure
-from orch.platform import WINDOWS
+from orch.platform import LINUX, WINDOWS
 from orch.platform.event_loop import use_standard_loops
 
 log: Final = logging.getLogger("orch.actors")
@@ -112,6 +114,13 @@ def _new_actor(role: type[Shell], *arguments: object) -> Shell:
     return object.__new__(role)
 
 
+def _name_process(name: str) -> None:
+    """The agent finds its actors by process name. Ray sets the same name, but at times fails without an error."""
+    if LINUX:
+        with suppress(OSError):  # a sandbox may deny the write, and Ray's name is then usually there
+            Path("/proc/self/comm").write_text(name)
+
+
 class Shell:
     """What runs in a Ray worker: one receiver, made by the function that `entry` names (`module:function`).
 
@@ -144,6 +153,7 @@ class Shell:
         self._sessions: defaultdict[asyncio.AbstractEventLoop, Sessions] = defaultdict(partial(Sessions, self.handle))
         """Each concurrency group has its own event loop."""
         self._start()
+        _name_process(f"ray::{type(self).__name__}")
 
     def _start(self) -> None:
         try:

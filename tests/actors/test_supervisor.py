@@ -6,7 +6,9 @@ import inspect
 import os
 import socket
 from contextlib import suppress
+from pathlib import Path
 
+import psutil
 import pytest
 
 from orch.actors import supervisor
@@ -15,6 +17,7 @@ from orch.actors.supervisor import Shell
 from orch.cluster import ClusterSettings, dev
 from orch.model.codec import unpack
 from orch.model.errors import StorageError, SystemFailure, UserError
+from orch.platform import LINUX
 from tests.support.cluster import until
 
 TRIES: list[bytes] = []
@@ -30,6 +33,25 @@ def make_at_third_try(config: bytes) -> Echo:
     if len(TRIES) < 3:
         raise StorageError("the folder is in use")
     return Echo()
+
+
+def make_echo(config: bytes) -> Echo:
+    return Echo()
+
+
+@pytest.fixture(autouse=True)
+def _keep_the_process_name():
+    name = psutil.Process().name()
+    yield
+    if LINUX:
+        Path("/proc/self/comm").write_text(name)
+
+
+@pytest.mark.skipif(not LINUX, reason="only Linux lets a process change its name")
+@pytest.mark.parametrize("role", [supervisor.OrchServer, supervisor.OrchNode, supervisor.OrchScheduler])
+async def test_an_actor_names_its_process_without_the_help_of_ray(role) -> None:
+    role(f"{__name__}:make_echo", b"")
+    assert psutil.Process().name() == f"ray::{role.__name__}"[:15]
 
 
 async def test_an_actor_that_cannot_start_retries_and_reports_the_error(monkeypatch: pytest.MonkeyPatch) -> None:
