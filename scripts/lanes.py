@@ -67,6 +67,7 @@ LANES: Final = {
     # scripts/versions.sh runs these.
     "oldest": Lane(),
     "newest": Lane(),
+    "newest-fast": Lane(),
 }
 
 

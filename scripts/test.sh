@@ -31,6 +31,7 @@ unset PYTHONDONTWRITEBYTECODE  # or every pytest worker compiles all test module
 if [ "$tier" = --lane ]; then
     case $2 in
         oldest | newest) exec scripts/versions.sh "$2" ;;
+        newest-fast) exec scripts/versions.sh newest -m "not slow and not extended" -n 2 ;;
         guarantees | sequences | walks | simulations) pytest+=(-n 2) ;;  # the clusters of the other lanes need both cores
     esac
     exec "${pytest[@]}" --lane="$2" --verbose --verbose --durations=10 --junitxml=".venv/lane-$2.xml"

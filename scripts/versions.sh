@@ -2,9 +2,10 @@
 # Test the ends of the ranges in pyproject.toml. Each end is a lane of `scripts/test.sh`.
 #
 #   scripts/versions.sh oldest   the tests that start Ray, on the oldest Python with the oldest Ray
-#   scripts/versions.sh newest   those and the fast tests, on the newest Python with the newest Ray
+#   scripts/versions.sh newest   the same tests, on the newest Python with the newest Ray
 #
-# Needs micromamba, and .venv from scripts/setup.sh. Further arguments replace the selection of tests.
+# Needs micromamba, and .venv from scripts/setup.sh. Further arguments replace the selection of tests;
+# the lane `newest-fast` selects the fast tests that way.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 end=${1:-}
@@ -33,5 +34,4 @@ unset PYTHONDONTWRITEBYTECODE
 python -m compileall -q orch
 echo "Testing $(python --version) with $ray"
 [ $# = 0 ] || exec pytest -rfEs "$@"
-[ "$end" = oldest ] || pytest -rfEs -m "not slow and not extended" -n 2
 pytest -rfEs -m "not extended" --group ray --verbose
