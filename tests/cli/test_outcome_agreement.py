@@ -99,6 +99,17 @@ def quarantine(scene: Scene) -> None:
     scene.put("/v1/node/{node}/eligibility", {"Eligibility": "eligible"})
 
 
+def purge(scene: Scene) -> None:
+    """A live agent registers again at once, and keeps its tasks if that happens before a scheduler sees the purge."""
+    registering, loop = scene.cluster.parts.nodes["n1"]._registering, scene.cluster.loop
+    asyncio.run_coroutine_threadsafe(registering.acquire(), loop).result()
+    try:
+        scene.put("/v1/node/{node}/purge")
+        wait_until(lambda: any(one.is_server_terminal for one in _allocs(scene.cluster, "lost")), "the loss")
+    finally:
+        loop.call_soon_threadsafe(registering.release)
+
+
 def supersede(scene: Scene) -> None:
     scene.put("/v1/jobs", {"Job": {"ID": "supersede", **batch(task("true"))}})
 
@@ -204,9 +215,7 @@ ROWS: Final = {
     "dependency": Row(batch(task("true"), Orch={"After": ["broken"]}), Reason.DEPENDENCY, 1, "broken"),
     "unplaced": Row(batch(task("true"), Type="sysbatch", Constraints=NOWHERE), Reason.UNPLACED, 2, "never placed"),
     "collected": Row(batch(task("true")), Reason.UNKNOWN, 1, "on record", status="unknown"),
-    "lost": Row(
-        batch(task(ONCE)), Reason.SUCCESS, 0, "", lambda s: s.put("/v1/node/{node}/purge"), "complete", Reason.LOST
-    ),
+    "lost": Row(batch(task(ONCE)), Reason.SUCCESS, 0, "", purge, "complete", Reason.LOST),
 }
 """`lost` is last, because it removes the node."""
 
