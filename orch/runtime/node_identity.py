@@ -5,6 +5,8 @@ from __future__ import annotations
 import uuid
 from pathlib import Path
 
+from orch.platform.private_files import write_private
+
 
 def node_identity(directory: Path) -> tuple[str, str]:
     """The node's id and secret, created at its first start."""
@@ -12,9 +14,6 @@ def node_identity(directory: Path) -> tuple[str, str]:
     for name in ("client-id", "secret-id"):
         path = directory / name
         if not path.exists() or not path.read_text().strip():
-            draft = directory / f"{name}.new"
-            draft.touch(0o600)
-            draft.write_text(str(uuid.uuid4()))
-            draft.rename(path)
+            write_private(path, str(uuid.uuid4()))
         values.append(path.read_text().strip())
     return values[0], values[1]

@@ -19,9 +19,10 @@ from orch.agent.disks import (
 )
 from orch.model.errors import StorageError
 from orch.raft.messages import ConfState
-from orch.storage.data_dir import Identity
+from orch.storage.data_dir import LOCK_FILE, Identity
 from orch.storage.wal import WriteAheadLog
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.forgetful_disk import forgetful_disk
 from tests.support.small_jobs import sleeper
 
 
@@ -60,6 +61,19 @@ def test_a_data_directory_is_archived_whole_and_never_while_in_use(tmp_path: Pat
     assert not directory.exists()
     prepare(str(directory), Identity(server_id=7))
     assert archive_directory(str(directory)) == str(tmp_path / "server-a.left-7-2")
+
+
+def test_each_step_of_a_servers_directory_survives_a_power_loss(tmp_path: Path) -> None:
+    directory = str(tmp_path / "server-a")
+    with forgetful_disk(tmp_path, unsynced=[LOCK_FILE]) as disk:
+        prepare(directory, Identity(server_id=1, voters=(1, 2)), True)
+        assert disk.at_risk() == []
+        finish_founding(directory)
+        assert disk.at_risk() == []
+        recover(directory, 1, ConfState(voters=(1,)))
+        assert disk.at_risk() == []
+        archive_directory(directory)
+        assert disk.at_risk() == []
 
 
 def test_archiving_waits_for_a_server_that_is_shutting_down(tmp_path: Path) -> None:

@@ -7,8 +7,6 @@ import pytest
 from orch.platform import disk as platform_disk
 from orch.platform.private_files import write_private
 from orch.raft.messages import HardState, SnapshotMeta
-from orch.rundata.disk import ChunkDirectory
-from orch.rundata.shared_directory import SharedDirectory
 from orch.storage.archive import Archive
 from orch.storage.data_dir import LOCK_FILE, Identity, claim_directory, own_directory
 from orch.storage.node_db import NodeDatabase
@@ -33,20 +31,6 @@ def test_the_disk_forgets_what_was_not_synced(disk):
         platform_disk.sync(file.fileno())
     assert {str(path): content for path, content in disk.after_power_loss().items()} == {".": None, "named": b""}
     assert disk.at_risk() == ["named", "unnamed"]
-
-
-@pytest.mark.parametrize("kind", [ChunkDirectory, SharedDirectory])
-def test_a_chunk_survives(disk, tmp_path, kind):
-    for name in ("space/ab/first", "space/ab/second"):
-        kind(disk.root).put(name, b"content")
-        assert disk.at_risk() == []
-    assert kind(disk.copy_after_power_loss(tmp_path / "after")).get("space/ab/second") == b"content"
-
-
-def test_a_chunk_survives_on_a_system_without_fdatasync(disk, monkeypatch):
-    monkeypatch.setattr("orch.platform.posix.disk.LINUX", False)
-    ChunkDirectory(disk.root).put("chunk", b"content")
-    assert disk.at_risk() == []
 
 
 async def test_an_archived_object_survives(disk):

@@ -9,6 +9,13 @@ from pathlib import Path
 import pytest
 
 
+def _is_same_file(path, status):
+    try:
+        return os.path.samestat(path.lstat(), status)
+    except FileNotFoundError:  # a server's thread syncs its own files while the test renames this file
+        return False
+
+
 class ForgetfulDisk:
     """Follows the syncs below `root`, whose present files count as durable. Files are known by their inodes."""
 
@@ -28,7 +35,7 @@ class ForgetfulDisk:
     def synced(self, descriptor):
         status = os.fstat(descriptor)
         for path in (self.root, *self.root.rglob("*")):
-            if os.path.samestat(path.lstat(), status):
+            if _is_same_file(path, status):
                 self._keep(path)
 
     def _inode(self, path):
@@ -43,8 +50,8 @@ class ForgetfulDisk:
             return
         entries = {child.name: self._inode(child) for child in path.iterdir() if child.name not in self._unsynced}
         self._durable[self._inode(path)] = entries
-        files = [name for name in entries if (path / name).is_file()]
-        self.early_names += [name for name in files if self._durable.get(entries[name]) != (path / name).read_bytes()]
+        files = {name: (path / name).read_bytes() for name in entries if (path / name).is_file()}
+        self.early_names += [name for name in files if self._durable.get(entries[name], b"") != files[name]]
 
     def _surviving(self, inode, path):
         is_directory = stat.S_ISDIR(os.fstat(self._held[inode]).st_mode)

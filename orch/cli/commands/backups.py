@@ -9,7 +9,7 @@ from pathlib import Path
 
 from orch.cli import restore_report as report
 from orch.cli.command import Call, command, switch
-from orch.cli.commands.snapshots import download, read_snapshot
+from orch.cli.commands.snapshots import download, read_snapshot, sync_name
 from orch.cli.failure import Failure
 from orch.cli.render import size
 from orch.client import api
@@ -161,7 +161,10 @@ def _locked(directory: Path, *, may_create: bool) -> Iterator[None]:
     """A save deletes the chunks that it does not need, so a save uses no foreign directory, and runs alone."""
     try:
         if may_create:
+            missing = [path for path in (directory, *directory.parents) if not path.exists()]
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            for path in missing:
+                sync_name(path)
             if not (directory / MARKER).exists() and any(directory.iterdir()):
                 raise Failure(f"Error: {directory} is neither empty nor a backup; name a new directory")
             directory.chmod(0o700)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import time
@@ -47,7 +48,7 @@ def save(call: Call) -> None:
     part = Path(f"{name}.part")
     try:
         download(call, part, call.text("stale"))
-        part.replace(name)
+        sync_name(part.replace(name))
     except OSError as error:
         raise Failure(f"Error: cannot create the snapshot file: {name}: {error.strerror}") from None
     finally:
@@ -68,6 +69,15 @@ def download(call: Call, path: Path, stale: str = "") -> None:
             file.write(data)
         file.flush()
         disk.sync(file.fileno())
+
+
+def sync_name(path: Path) -> None:
+    """Make a new name durable, unless its directory is write-only or its file system cannot. Raises: OSError."""
+    try:
+        disk.sync_directory(path.parent)
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EINVAL, errno.ENOTSUP):
+            raise
 
 
 @command("[options] <file>", takes=(1, 1), is_remote=False)
@@ -96,7 +106,9 @@ def _redact(name: str) -> None:
         backup = pack_parts(without_keys(saved.parts), index=saved.meta["Index"], term=saved.meta["Term"])
         with backup.file, _create_private(part) as file:
             shutil.copyfileobj(backup.file, file)
-        part.replace(name)
+            file.flush()
+            disk.sync(file.fileno())
+        sync_name(part.replace(name))
     except OSError as error:
         raise Failure(f"Error: cannot write the snapshot file: {name}: {error.strerror}") from None
     finally:
