@@ -1,7 +1,7 @@
 """orch uses no private name of asyncio or aiohttp: any release of either may rename such a name.
 
 The check is by name, in the modules that mention either library. A name counts as orch's own only where the same module
-assigns or defines the name.
+assigns or defines the name, and does not override a library's method with it.
 """
 
 from __future__ import annotations
@@ -11,12 +11,15 @@ import asyncio
 import re
 from functools import cache
 from pathlib import Path
+from pkgutil import resolve_name
 
 import aiohttp
 
 ROOT = Path(__file__).parents[2]
 LIBRARY = re.compile(r"\b(asyncio|aiohttp|web)\b")
 ALLOWED = {
+    # aiohttp's reference documents this method for subclasses of `BaseConnector`.
+    "orch/api/server/gateway.py": {"_create_connection"},
     # aiohttp reports a damaged body in no other way. The server also works without the attribute.
     "orch/api/server/connection_limits.py": {"_messages"},
     # `asyncio.__all__` exports this function for implementations of event loops.
@@ -32,10 +35,27 @@ def library_names() -> set[str]:
     }
 
 
+def overrides(tree: ast.Module) -> set[str]:
+    """The private methods of the libraries' classes that a module's classes define again."""
+    paths = {"asyncio": "asyncio", "aiohttp": "aiohttp"}
+    for node in ast.walk(tree):
+        if isinstance(node, ast.ImportFrom) and LIBRARY.match(node.module or ""):
+            paths |= {alias.asname or alias.name: f"{node.module}.{alias.name}" for alias in node.names}
+    found = set()
+    for node in ast.walk(tree):
+        for base in node.bases if isinstance(node, ast.ClassDef) else ():
+            first, *rest = ast.unparse(base).partition("[")[0].split(".")
+            if first in paths:
+                inherited = set(dir(resolve_name(".".join([paths[first], *rest]))))
+                found |= {getattr(member, "name", "") for member in node.body} & inherited & library_names()
+    return found
+
+
 def private_names(source: str) -> set[str]:
     """The libraries' private names that a module uses."""
     used, own, imported = set(), set(), set()
-    for node in ast.walk(ast.parse(source)):
+    tree = ast.parse(source)
+    for node in ast.walk(tree):
         match node:
             case (
                 ast.Attribute(value=ast.Name(id="self"), attr=name, ctx=ast.Store())
@@ -50,7 +70,7 @@ def private_names(source: str) -> set[str]:
                 used.add(name)
             case ast.ImportFrom(module=str(module), names=aliases) if LIBRARY.match(module):
                 imported.update(module.split("."), (alias.name for alias in aliases))
-    return (used - own) & library_names() | {name for name in imported if name.startswith("_")}
+    return (used - own) & library_names() | overrides(tree) | {name for name in imported if name.startswith("_")}
 
 
 def test_only_the_listed_private_names_are_used() -> None:
@@ -67,3 +87,9 @@ def test_the_check_finds_imports_attributes_and_strings() -> None:
     assert private_names("self._loop.stop(); getattr(protocol, '_manager')") == {"_loop", "_manager"}
     assert private_names("transport._closing = True") == {"_closing"}
     assert not private_names("self._loop = loop; self._loop.stop()")
+
+
+def test_the_check_finds_overrides() -> None:
+    assert private_names("class Loop(asyncio.BaseEventLoop):\n def _run_once(self): ...") == {"_run_once"}
+    assert private_names("from aiohttp import web\nclass A(web.Application):\n def _handle(self): ...") == {"_handle"}
+    assert not private_names("class Reader(asyncio.Protocol):\n def _run_once(self): ...")
