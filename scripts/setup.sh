@@ -160,6 +160,7 @@ iptables iptables
 git git
 ssh openssh-client
 curl curl
+jq jq
 podman podman
 crun crun
 conmon conmon

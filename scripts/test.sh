@@ -24,14 +24,16 @@ case $tier in
     *) echo "usage: scripts/test.sh [--fast | --lane NAME | --extended]" >&2; exit 2 ;;
 esac
 export PATH="$PWD/.venv/bin:$PATH"
-pytest=(pytest -rfEs -p tests.support.skips)
-[ -z "${CI:-}" ] || [ "$tier" = --fast ] || pytest+=(--strict-skips)
+skips=(-p tests.support.skips)
+[ -z "${CI:-}" ] || [ "$tier" = --fast ] || skips+=(--strict-skips)
+pytest=(pytest -rfEs "${skips[@]}")
 export CI=1  # property tests use fixed seeds
 unset PYTHONDONTWRITEBYTECODE  # or every pytest worker compiles all test modules again
 if [ "$tier" = --lane ]; then
+    reports=("${skips[@]}" --junitxml=".venv/lane-$2.xml")
     case $2 in
-        oldest | newest) exec scripts/versions.sh "$2" ;;
-        newest-fast) exec scripts/versions.sh newest -m "not slow and not extended" -n 2 ;;
+        oldest | newest) exec scripts/versions.sh "$2" "${reports[@]}" -m "not extended" --group ray --verbose ;;
+        newest-fast) exec scripts/versions.sh newest "${reports[@]}" -m "not slow and not extended" -n 2 ;;
         guarantees | sequences | walks | simulations) pytest+=(-n 2) ;;  # the clusters of the other lanes need both cores
     esac
     exec "${pytest[@]}" --lane="$2" --verbose --verbose --durations=10 --junitxml=".venv/lane-$2.xml"

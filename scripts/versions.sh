@@ -1,18 +1,17 @@
 #!/usr/bin/env bash
 # Test the ends of the ranges in pyproject.toml. Each end is a lane of `scripts/test.sh`.
 #
-#   scripts/versions.sh oldest   the tests that start Ray, on the oldest Python with the oldest Ray
-#   scripts/versions.sh newest   the same tests, on the newest Python with the newest Ray
+#   scripts/versions.sh oldest PYTEST_ARGUMENTS   on the oldest Python with the oldest Ray
+#   scripts/versions.sh newest PYTEST_ARGUMENTS   on the newest Python with the newest Ray
 #
-# Needs micromamba, and .venv from scripts/setup.sh. Further arguments replace the selection of tests;
-# the lane `newest-fast` selects the fast tests that way.
+# Needs micromamba, and .venv from scripts/setup.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 end=${1:-}
 case $end in
     oldest) resolution=lowest-direct ;;
     newest) resolution=highest ;;
-    *) echo "usage: scripts/versions.sh oldest | newest [PYTEST ARGUMENTS]" >&2; exit 2 ;;
+    *) echo "usage: scripts/versions.sh oldest | newest PYTEST_ARGUMENTS" >&2; exit 2 ;;
 esac
 shift
 command -v micromamba >/dev/null || { echo "scripts/versions.sh needs micromamba to install Python" >&2; exit 1; }
@@ -33,5 +32,4 @@ export PATH="$prefix/bin:$PATH:$PWD/.venv/programs/bin" CI=1
 unset PYTHONDONTWRITEBYTECODE
 python -m compileall -q orch
 echo "Testing $(python --version) with $ray"
-[ $# = 0 ] || exec pytest -rfEs "$@"
-pytest -rfEs -m "not extended" --group ray --verbose
+exec pytest -rfEs "$@"

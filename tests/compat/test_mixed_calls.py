@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.releases import extract_commit
+
 pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parents[2]
 RELEASE = "a73491ef"
@@ -45,11 +47,8 @@ print(score == own.Score(4), named is own.double, wrapped is own.double.__wrappe
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory):
-    archive = subprocess.run(["git", "archive", RELEASE, "orch"], cwd=ROOT, capture_output=True)
-    if archive.returncode:
-        pytest.skip("the repository lacks the commit of the release")
     directory = tmp_path_factory.mktemp("release")
-    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=directory, check=True)
+    extract_commit(RELEASE, directory, "orch")
     return directory
 
 

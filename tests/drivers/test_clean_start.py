@@ -7,7 +7,6 @@ import os
 import shutil
 import subprocess
 import sys
-import tarfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -26,6 +25,7 @@ from orch.runtime.executor import Supervisors
 from tests.support.driver_contract import TIMEOUT, Running
 from tests.support.marks import needs_isolation, needs_root
 from tests.support.node import TestNode, job
+from tests.support.releases import extract_commit
 
 ROOT: Final = Path(__file__).parents[2]
 BOTH: Final = ["raw_exec", pytest.param("exec", marks=[pytest.mark.slow, needs_isolation])]
@@ -282,12 +282,7 @@ print(msgspec.json.encode([(one.handle, str(one.logs)) for one in started]).deco
 @pytest.mark.slow
 @needs_isolation
 def test_tasks_of_release_79be533_are_adopted_and_its_supervisors_get_no_new_task(tmp_path: Path) -> None:
-    archive = ["git", "archive", f"--output={tmp_path}/old.tar", "79be533", "orch", "tests"]
-    if not shutil.which("git") or subprocess.run(archive, cwd=ROOT, capture_output=True).returncode:
-        pytest.skip("the repository's history is needed")
-    with tarfile.open(tmp_path / "old.tar") as tar:
-        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 has no filters
-        tar.extractall(tmp_path / "old")
+    extract_commit("79be533", tmp_path / "old", "orch", "tests")
     told = subprocess.check_output([sys.executable, "-c", OLD_AGENT, tmp_path], cwd=tmp_path / "old")
     supervisors = Supervisors(tmp_path / "run")
     drivers = RawExecDriver(supervisors), IsolatedDriver(supervisors, tmp_path / "bundles")

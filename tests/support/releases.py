@@ -1,6 +1,7 @@
 """The real previous release, from this repository's history."""
 
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -16,12 +17,18 @@ def previous_commit():
     return re.findall(r"^\| \d+ \| (\w+) \(release ", (ROOT / "CONTRIBUTING.md").read_text("utf-8"), re.MULTILINE)[-1]
 
 
-def build_previous_wheel(directory):
-    commit = previous_commit()
-    if subprocess.run(["git", "cat-file", "-e", commit], cwd=ROOT, capture_output=True).returncode:
+def extract_commit(commit, directory, *paths):
+    """Write the commit's files, or those below `paths`. Skips the test in a checkout without that commit."""
+    probe = ["git", "cat-file", "-e", commit]
+    if not shutil.which("git") or subprocess.run(probe, cwd=ROOT, capture_output=True).returncode:
         pytest.skip(f"this checkout lacks the history back to {commit}: use a full clone")
-    archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", commit, *paths], cwd=ROOT)
+    Path(directory).mkdir(exist_ok=True)
+    subprocess.run(["tar", "-x"], input=archive, cwd=directory, check=True)
+
+
+def build_previous_wheel(directory):
     with tempfile.TemporaryDirectory() as source:
-        subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
+        extract_commit(previous_commit(), source)
         build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", directory]
         subprocess.run(build, cwd=source, check=True, capture_output=True)

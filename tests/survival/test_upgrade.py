@@ -21,6 +21,7 @@ from orch.model.errors import OrchError
 from tests.support import certificates
 from tests.support.one_server import Cluster
 from tests.support.ray_cluster import RayCluster
+from tests.support.releases import extract_commit
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -33,14 +34,9 @@ EXIT_ON_REQUEST = "echo begun; until [ -e $NOMAD_TASK_DIR/exit ]; do sleep 0.1; 
 @pytest.fixture
 def released(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     """Ray with the release's code, which `site` puts in front of the current code."""
-    repository = Path(__file__).parents[2]
-    archive = subprocess.run(["git", "archive", RELEASE, "orch"], cwd=repository, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"this checkout lacks commit {RELEASE}")
     home = Path(tempfile.mkdtemp(prefix="u"))
     home.chmod(0o711)
-    (home / "site").mkdir()
-    subprocess.run(["tar", "-x", "-C", home / "site"], input=archive.stdout, check=True)
+    extract_commit(RELEASE, home / "site", "orch")
     monkeypatch.chdir(home)  # Ray puts a driver's working directory on the module path of its workers
     ray = RayCluster(home)
     ray.environment |= {"PYTHONPATH": str(home / "site"), "RAY_memory_monitor_refresh_ms": "250"}
