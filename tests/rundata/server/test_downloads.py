@@ -87,13 +87,17 @@ def test_a_lost_chunk_gives_an_error_or_an_incomplete_response(single, client):
 
 @pytest.mark.parametrize("how", ["leaves", "stalls"])
 def test_a_client_that_does_not_read_frees_its_turn(single, client, how, monkeypatch):
+    async def running():
+        return single.parts.server.rpc.admission.seats(WorkClass.DOWNLOAD).running.total()
+
     limit(single, WorkClass.DOWNLOAD, 1)
     with monkeypatch.context() as patch, closing(client.connect(60)) as stalled:
         patch.setattr("orch.api.server.node_proxy.WRITE_SECONDS", 0.2 if how == "stalls" else 600)
         with get(stalled, OUTPUT) as response:
             assert response.read(1) == MODEL[:1]
-            patch.undo()
             if how == "stalls":
+                wait_until(lambda: not single.do(running()), "the stalled download to be cut off")
+                patch.undo()
                 assert len(b"".join(client.read("/v1/runs/output", job="run", name="out/model"))) == len(MODEL)
     assert b"".join(client.read("/v1/runs/output", job="run", name="out/model")) == MODEL
 
