@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -35,6 +36,13 @@ from tests.support.wait import wait_until
 __all__ = ["other_supervisors", "run_directory", "supervisors"]
 
 assert not platform.LINUX
+
+NEW_SESSION = "import os, sys; os.setsid(); os.execv('/bin/sh', ['sh', '-c', sys.argv[1]])"
+
+
+def in_new_session(script: str) -> str:
+    """A command that runs the script in a session of its own. macOS has no program `setsid`."""
+    return shlex.join([sys.executable, "-I", "-c", NEW_SESSION, script])
 
 
 def members(running: Running) -> list[psutil.Process]:
@@ -76,7 +84,8 @@ class TestRawExec(OwnDriverContract):
         assert members(running) == []
 
     def test_stop_kills_the_sessions_that_the_task_started(self, start: Start) -> None:
-        running = start("""setsid sh -c '(sleep 600 &); setsid sh -c "echo up; sleep 600" & wait' & wait""")
+        inner = in_new_session("echo up; sleep 600")
+        running = start(in_new_session(f"(sleep 600 &); {inner} & wait") + " & wait")
         running.says("up")
         running.driver.stop_task(running.handle, "SIGTERM", TIMEOUT)
         result = running.driver.wait_task(running.handle, TIMEOUT)
@@ -85,7 +94,7 @@ class TestRawExec(OwnDriverContract):
         assert members(running) == []
 
     def test_stop_leaves_other_tasks_alone(self, start: Start) -> None:
-        first, second = (start("setsid sh -c 'echo up; sleep 600' & wait") for _ in range(2))
+        first, second = (start(in_new_session("echo up; sleep 600") + " & wait") for _ in range(2))
         for running in (first, second):
             running.says("up")
         before = members(second)

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
 import uuid
-from pathlib import Path
 
+import psutil
 import pytest
 
 from orch.plugin.contract import DEFAULT_RESOURCES, TIMEOUT, DriverContract, Running, Start
@@ -61,8 +60,4 @@ def _mark() -> str:
 
 def _command_lines() -> list[str]:
     """The command lines of all processes on this host, including those in containers."""
-    found = []
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            found.append((process / "cmdline").read_bytes().rstrip(b"\0").replace(b"\0", b" ").decode(errors="replace"))
-    return found
+    return [" ".join(process.info["cmdline"] or ()) for process in psutil.process_iter(["cmdline"])]
