@@ -94,7 +94,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m scripts.strength", description=__doc__)
     parser.add_argument("measure", choices=("coverage", "mutants"))
     parser.add_argument("--state", type=Path, default=ROOT / "build/strength", help="the directory for the results")
-    parser.add_argument("--tests", nargs="+", default=TESTS, metavar="PATH", help="add these to the recorded tests")
+    parser.add_argument("--tests", nargs="+", default=[], metavar="PATH", help="add these to the recorded tests")
     parser.add_argument("--count", type=int, default=100, help="the number of mutants")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--seconds", type=float, default=5, help="the recorded CPU time that each mutant gets")
@@ -105,7 +105,7 @@ def main() -> None:
     if unknown := [path for path in options.tests if not (path.split("/")[0] == "tests" and (ROOT / path).exists())]:
         parser.error(f"{unknown[0]} is no path in tests/")
     workspace = Workspace(options.state)
-    workspace.record(find_files(workspace.copy, options.tests), MEASURED)
+    workspace.record(find_files(workspace.copy, [*TESTS, *options.tests]), MEASURED)
     for test in (test for file in workspace.files.values() for test in file["failed"]):
         print(f"{test} fails without a mutant, so no mutant runs against this test")
     if options.measure == "coverage":
