@@ -27,10 +27,10 @@ def test_write_only_fields_are_hidden_even_from_management() -> None:
     assert redacted(VOLUME, MANAGEMENT).mount_options == {"FSType": "nfs", "mount_flags": ["[REDACTED]"]}
 
 
-def test_locks_need_management_and_tasks_need_read_job() -> None:
+def test_locks_need_management_and_tasks_and_payloads_need_read_job() -> None:
     variable = StoredVariable(lock=VariableLock(id="marker"))
     assert redacted(variable, MANAGEMENT) == variable and redacted(variable, ACL()).lock is None
-    job = Job(namespace="default", task_groups=(TaskGroup(name="g", tasks=(Task(name="marker"),)),))
+    job = Job(namespace="default", payload=b"marker", task_groups=(TaskGroup(name="g", tasks=(Task(name="marker"),)),))
     assert redacted(job, acl('namespace "default" { policy = "read" }')) == job
     assert "marker" not in repr(redacted(job, acl('namespace "default" { capabilities = ["list-jobs"] }')))
 

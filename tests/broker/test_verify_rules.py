@@ -114,6 +114,26 @@ def test_preemption_frees_capacity_and_evicts_only_live_victims() -> None:
     assert (result.rejected_nodes, result.node_preemptions, result.refresh_index) == ((), {"n1": (victim,)}, 0)
 
 
+def test_the_next_plan_may_use_the_rest_of_what_a_preemption_in_flight_frees() -> None:
+    cluster = Cluster(make_node("n1"))
+    cluster.place(victim := make_alloc("victim", "n1", cpu=600))
+    ahead = _verified(cluster, plan(make_alloc("a", "n1", cpu=500), node_preemptions={"n1": (victim,)}))
+    rejected = [_verified(cluster, plan(make_alloc("b", "n1", cpu=cpu)), ahead).rejected_nodes for cpu in (500, 501)]
+    assert rejected == [(), ("n1",)]
+
+
+def test_each_allocation_is_checked_with_the_volumes_of_its_own_job_version() -> None:
+    cluster = Cluster(make_node("n1"))
+    first = cluster.store.snapshot().job("default", "web")
+    assert first is not None
+    cluster.place(make_alloc("old", "n1", job_create_index=first.create_index))
+    volume = {"Name": "v", "Type": "host", "Source": "data", "AccessMode": "single-node-single-writer"}
+    group = {"Name": "g", "Volumes": {"v": volume}, "Tasks": [{"Name": "t"}]}
+    cluster.apply(JobRegister(job=make_job(TaskGroups=[group]), namespace="default"))
+    writers = [make_alloc(name, "n1", job_version=1, job_create_index=first.create_index) for name in "ab"]
+    assert _fits(cluster, writers[0]) and not _fits(cluster, *writers)
+
+
 def test_a_plan_over_the_allocation_limit_of_a_node_is_rejected_as_a_whole() -> None:
     state = Cluster(make_node("n1", node_max_allocs=1)).store.snapshot()
     assert check_node(state, plan(make_alloc("a", "n1")), "n1").fits

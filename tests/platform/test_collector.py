@@ -1,9 +1,11 @@
 """A server's garbage collections examine few objects, except for a full collection, which is rare."""
 
+import asyncio
 import gc
 import json
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -77,3 +79,13 @@ def test_the_switch_leaves_the_collector_alone(value, is_tuned, monkeypatch):
     monkeypatch.setenv("ORCH_MEMORY_TUNING", value)
     done = subprocess.run([sys.executable, "-c", TUNED], capture_output=True, text=True, check=True)
     assert (done.stdout.strip(), "must be on or off" in done.stderr) == (str(is_tuned), value == "no")
+
+
+async def test_the_switch_leaves_the_allocator_alone(monkeypatch):
+    monkeypatch.setattr(memory_tuning, "is_on", lambda: False)
+    monkeypatch.setattr(memory_tuning, "ctypes", SimpleNamespace(CDLL=lambda _: pytest.fail("glibc is called")))
+    memory_tuning.keep_buffers(1)
+    async with asyncio.timeout(30):
+        await memory_tuning.reclaim(set)
+        await memory_tuning.release_large_buffers()
+    assert memory_tuning.proxy_environment() == {"ORCH_MEMORY_TUNING": "off"}

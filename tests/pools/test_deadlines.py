@@ -8,6 +8,7 @@ import pytest
 
 from orch.pools import deadlines
 from orch.pools.deadlines import PathHangs, responds, within_deadline
+from orch.pools.threads import SharedThreads
 from tests.support.wait import wait_until
 
 
@@ -29,6 +30,28 @@ def test_a_hung_path_fails_later_calls_at_once_until_the_first_call_returns(tmp_
     assert not responds(tmp_path) and responds(tmp_path / "other")
     released.set()
     wait_until(lambda: responds(tmp_path))
+
+
+def test_a_file_system_that_responds_only_from_its_cache_counts_as_hung(tmp_path, monkeypatch):
+    released, hung = threading.Event(), str(tmp_path)
+
+    def within_short_deadline(path, work):
+        return within_deadline(path, work, seconds=deadlines.TICK if path == hung else 0)
+
+    monkeypatch.setattr(deadlines, "within_deadline", within_short_deadline)
+    monkeypatch.setattr(deadlines, "shutil", SimpleNamespace(disk_usage=lambda path: path == hung and released.wait()))
+    try:
+        assert not responds(tmp_path)
+    finally:
+        released.set()
+
+
+def test_work_that_waits_for_a_path_leaves_its_seat_to_other_work(tmp_path):
+    released = threading.Event()
+    with SharedThreads(1, "test", blocked=1) as pool:
+        waiting = pool.submit(within_deadline, tmp_path, released.wait, seconds=60)
+        pool.submit(released.set)
+        assert waiting.result() is True
 
 
 def test_the_deadline_counts_from_the_last_progress(tmp_path, monkeypatch):

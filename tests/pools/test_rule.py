@@ -128,6 +128,16 @@ def test_the_larger_owner_loses_its_newest_slot():
     assert evicted == ["a4", "a3"]
 
 
+def test_a_holder_that_takes_its_slot_again_has_one_slot_under_its_new_owner():
+    evicted = []
+    slots = Slots(Pool.STREAMS, 2, lambda key, _: evicted.append(key))
+    for key, namespace in ("1a", "2a", "2a", "2b"):
+        slots.take(key, Owner(namespace))
+    assert (len(slots), evicted) == (2, [])
+    with pytest.raises(OverShare):
+        slots.take("3", Owner("b"))
+
+
 def test_only_so_many_blocked_threads_give_up_their_seats():
     threads = SharedThreads(1, "test", blocked=1)
     all_wait, released = threading.Barrier(3, timeout=30), threading.Event()

@@ -187,12 +187,15 @@ def test_new_server_joins_as_a_learner_and_is_promoted_to_voter() -> None:
     assert group.applied[4] == [b"a", b"b", b"c"], "three of four voters are a majority"
 
 
-def test_two_servers_are_replaced_through_joint_consensus() -> None:
+@pytest.mark.parametrize("writes", [0, 1])
+def test_two_servers_are_replaced_through_joint_consensus(writes: int) -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     group.join(4)
     group.join(5)
     group.cores[1].propose_conf_change(ConfChange((add(4), add(5), remove(2), remove(3))))
+    if writes:  # the leader applies the change and the write in one batch
+        group.write(1, b"a")
     group.settle()
     assert {core.status().conf.voters for core in group.cores.values()} == {(1, 4, 5)}
     assert not group.cores[1].status().conf.voters_outgoing

@@ -37,6 +37,11 @@ def test_only_an_idle_and_sound_group_gets_a_new_deadline_for_added_slots(count,
     assert (moved.desired_total, moved.require_progress_by) == (count, deadline)
 
 
+def test_a_job_without_a_deployment_or_without_a_release_continues_nothing():
+    deployment = make_deployment()
+    assert continued(None, releases(), []) is None and continued(deployment, [], []) is deployment
+
+
 def test_a_deployment_moves_only_while_it_decides_between_releases():
     def moves(known, *allocs, **fields):
         return continued(replace(make_deployment(), **fields), known, allocs).job_version == 2

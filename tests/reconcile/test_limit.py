@@ -37,6 +37,15 @@ def test_retries_go_first_and_a_failed_allocation_stays_until_its_retry(limit, s
     assert (list(deferred.values()), "".join(stop.alloc.id[1] for stop in result.stops)) == (waiting, stopped)
 
 
+@pytest.mark.parametrize(("client_status", "starting", "waiting"), [("lost", ["new"], 0), ("", [], 1)])
+def test_a_stop_frees_the_slot_at_once_only_if_the_allocation_is_lost(client_status, starting, waiting):
+    alloc, changes = make_alloc(0), Changes()
+    changes.stop([alloc], because="stopped", client_status=client_status)
+    changes.place([Placement(name="new", group=TaskGroup(name="a"))])
+    result, deferred = limited(merged({"a": changes.freeze()}), [alloc], 1, lost=frozenset())
+    assert ([place.name for place in result.places], deferred) == (starting, {"a": waiting})
+
+
 def test_an_array_with_enough_workers_replaces_only_the_workers_that_it_has_lost():
     missing = [Placement(name=f"web.api[{at}]", group=TaskGroup()) for at in range(5)]
     missing[4] = replace(missing[4], previous=make_alloc(4, "failed"))

@@ -73,3 +73,13 @@ def test_later_layers_replace_files_and_layers_of_other_work_are_left_out():
 def test_a_damaged_archive_counts_as_lost(damage):
     with pytest.raises(DataLost):
         convert(blobs_of(OUTPUT, packed(member("a"))) | damage, OUTPUT)
+
+
+@pytest.mark.parametrize("size", [64_000, 130_000])
+def test_a_changed_byte_is_found_although_the_reader_of_the_archive_stops_before_the_end(size):
+    """With these sizes, the end marker fills a buffer of the reader, which then asks for no further part."""
+    blobs = blobs_of(OUTPUT, packed(member("a", size, mtime=12)))
+    part = bytearray(blobs[OUTPUT.part(1)])
+    part[600] ^= 1
+    with pytest.raises(DataLost):
+        convert(blobs | {OUTPUT.part(1): bytes(part)}, OUTPUT)
