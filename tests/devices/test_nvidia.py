@@ -13,9 +13,9 @@ from orch.devices.nvidia import NvidiaDevice
 from orch.devices.nvml import HARDWARE_ERRORS
 from orch.model.errors import DriverError
 from orch.model.node import DeviceAttribute, DeviceInstance
-from tests.devices.sysfs_files import write
 from tests.support.nvml import LIBRARY, FakeNvml
 from tests.support.paths import ROOT
+from tests.support.sysfs_files import write
 
 ERRORS = (*range(1, 31), 999)
 SOURCE = (ROOT / "tests/support/fake_nvml.c").read_text()

@@ -14,7 +14,7 @@ from orch.model.job import Task
 from orch.scheduling.assignment.cards import INTEGRATED, PARTITION, WHOLE, grade_of
 from orch.scheduling.assignment.devices import matches
 from orch.scheduling.assignment.shares import device_requests
-from tests.devices.sysfs_files import write
+from tests.support.sysfs_files import write
 
 
 def pci(address: str, vendor: str, device_class: str, device: str, **more: str) -> dict[str, str]:

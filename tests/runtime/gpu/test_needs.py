@@ -21,11 +21,11 @@ from orch.runtime.gpu.cdi import cdi_edits
 from orch.runtime.gpu.imex import imex_channel
 from orch.runtime.gpu.nccl import nccl_variables
 from orch.runtime.gpu.needs import described
-from tests.devices.sysfs_files import write
 from tests.support.cluster import local_cluster
 from tests.support.gpu_node import Gpus
 from tests.support.gpu_world import H100, World
 from tests.support.nvml import FakeNvml
+from tests.support.sysfs_files import write
 
 
 def paths(reservation):
