@@ -39,9 +39,26 @@ jobs:
         with:
           python-version: "3.11"
       - uses: mamba-org/setup-micromamba@v3
+      - name: Free disk space, since a runner may have only 14 GB
+        run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet
       - run: sudo env "PATH=$PATH" CI=true scripts/test.sh --lane "$LANE"
         env:
           LANE: ${{ matrix.lane }}
+
+  upgrade-pause:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: mamba-org/setup-micromamba@v3
+      - run: sudo env "PATH=$PATH" CI=true scripts/setup.sh --test
+      - run: sudo env "PATH=$PWD/.venv/bin:$PATH" python -m benchmarks.rolling_upgrade
 
   hunt:
     runs-on: ubuntu-24.04
