@@ -29,7 +29,7 @@ def update_from_client(command: AllocClientUpdate, view: Snapshot, *, into: Tabl
         existing = newest.get(report.id) or view.alloc(report.id)
         if existing is None:
             continue
-        updated = newest[report.id] = _reported(existing, report, view.index)
+        updated = newest[report.id] = _reported(existing, report, view)
         if existing.followup_eval_id:  # allocations may share a follow-up, so each must see earlier reconnects
             updated = _reconnect(existing, updated, view, into=into)
             into.allocs.put(updated)
@@ -54,8 +54,14 @@ def update_from_client(command: AllocClientUpdate, view: Snapshot, *, into: Tabl
         write_evals(command.evals, view, into=into)
 
 
-def _reported(existing: Allocation, report: Allocation, index: int) -> Allocation:
-    """The allocation with its client-reported fields updated."""
+def _reported(existing: Allocation, report: Allocation, view: Snapshot) -> Allocation:
+    """The allocation with its client-reported fields updated.
+
+    A plan that was in the log when the leader checked the report may have moved the allocation to another deployment.
+    """
+    index = view.index
+    is_outdated = report.deployment_id != existing.deployment_id and view.level >= 5
+    health = None if is_outdated else report.deployment_status
     updated = replace(
         existing,
         client_status=intern(report.client_status),  # share one string object
@@ -63,7 +69,7 @@ def _reported(existing: Allocation, report: Allocation, index: int) -> Allocatio
         task_states=packed(report.task_states),
         checks=report.checks,
         network_status=report.network_status,
-        deployment_status=_reported_health(existing.deployment_status, report.deployment_status, index),
+        deployment_status=_reported_health(existing.deployment_status, health, index),
         modify_index=index,
         modify_time=report.modify_time,
     )

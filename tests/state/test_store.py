@@ -58,6 +58,24 @@ def test_a_stale_plan_does_not_overwrite_deployment_health() -> None:
     assert written is not None and written.deployment_status is None, "another deployment asks anew"
 
 
+@pytest.mark.parametrize("healthy", [True, False])
+@pytest.mark.parametrize(("level", "is_counted"), [(4, True), (5, False)])
+def test_a_report_that_a_plan_overtakes_in_the_log_says_nothing_about_the_next_deployment(level, is_counted, healthy):
+    """The leader has checked the report before it applied the plan. Servers of level 4 count such a report."""
+    store = founded()
+    store.apply(store.index + 1, commands.ClusterMetadata(cluster_id="c", level=level))
+    alloc, following = store.snapshot().alloc("alloc0"), replace(store.snapshot().deployment("d1"), id="d2")
+    report = replace(alloc, client_status="running", deployment_status=AllocDeploymentStatus(healthy=healthy))
+    moved = (replace(alloc, deployment_id="d2"),)
+    store.apply(
+        store.index + 1, commands.ApplyPlanResults(allocs_updated=moved, deployment=following, job=make_job("a"))
+    )
+    store.apply(store.index + 1, commands.AllocClientUpdate(alloc=(report,)))
+    written, group = store.snapshot().alloc("alloc0"), store.snapshot().deployment("d2").task_groups["api"]
+    assert (written.client_status, written.deployment_status is not None) == ("running", is_counted)
+    assert group.healthy_allocs + group.unhealthy_allocs == is_counted
+
+
 def test_rejected_command_changes_nothing_and_uses_up_its_index() -> None:
     store = founded()
     _, marks, rows = store.export()
