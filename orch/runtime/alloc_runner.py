@@ -121,26 +121,29 @@ class AllocRunner:
 
     def update(self, alloc: Allocation, job: Job | None) -> None:
         """The servers changed the allocation: it has to stop, or belongs to a newer job version."""
-        group = job.group(alloc.task_group) if job is not None else None
+        must_stop = alloc.is_server_terminal or (
+            alloc.is_client_terminal and alloc.desired_transition.no_shutdown_delay
+        )
         with self.state.lock:
             # The node's own reports come back as updates. Stopping again would cause another report, forever.
             is_echo = self.alloc.is_terminal and alloc.alloc_modify_index == self.alloc.alloc_modify_index
             is_promoted = self.alloc.is_canary and not alloc.is_canary  # its services change tags
             is_newer = alloc.job_version != self.alloc.job_version or is_promoted
+            group = job.group(alloc.task_group) if job is not None and is_newer and not (is_echo or must_stop) else None
+            if job is not None and group is not None:  # at once, so that no thread sees the allocation with its old job
+                self._setup.change_job(alloc, job, group)
             self.context.alloc = alloc
         if alloc.client_status in (COMPLETE, FAILED):
             self.state.restore_ends(alloc.task_states)
         if is_echo:
             return
-        if alloc.is_server_terminal or (alloc.is_client_terminal and alloc.desired_transition.no_shutdown_delay):
+        if must_stop:
             self._hooks.health.postrun()
             self.stop(
                 no_delay=bool(alloc.desired_transition.no_shutdown_delay), is_forced=alloc.desired_status == EVICT
             )
             return
-        if is_newer and job is not None and group is not None:
-            with self.state.lock:
-                self._setup.change_job(self.alloc, job, group)
+        if job is not None and group is not None:
             self._shared.database.put_later(Write("job", job_key(alloc), job), Write("alloc", alloc.id, alloc))
             self.state.step(lambda machine, now: machine.change_group(group, now))
             self._hooks.services.refresh()

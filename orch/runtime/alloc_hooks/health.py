@@ -31,7 +31,9 @@ class HealthHook(AllocHook):
     def update(self) -> None:
         """The allocation may have joined another deployment."""
         if not self.context.cancellation.is_set():
-            self._watch.begin(self.context.alloc, self.context.job, self.context.group)
+            with self.state.lock:  # the set-up and an update in place call this from different threads
+                self._watch.begin(self.context.alloc, self.context.job, self.context.group)
+            self._watch.check()
 
     def check(self) -> None:
         """A task state or a check result has changed."""

@@ -35,7 +35,7 @@ class HealthWatch:
         self._timer = ""
 
     def begin(self, alloc: Allocation, job: Job, group: TaskGroup) -> None:
-        """Watch the allocation in its deployment, or in its migration from a draining node. Idempotent."""
+        """Watch the allocation in its deployment, or in its migration from a draining node. Call `check` next."""
         with self._lock:
             if alloc.deployment_id != self._deployment:
                 self._deployment, self._status, self._tracker = alloc.deployment_id, None, None
@@ -54,7 +54,6 @@ class HealthWatch:
                 uses_checks=policy.health_check != "task_states",
                 now=time.time_ns(),
             )
-        self.check()
 
     def status(self, alloc: Allocation) -> AllocDeploymentStatus | None:
         """The locally determined deployment status if it is for the current deployment, else the allocation's."""
