@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, cast, final
 
-from aiohttp import StreamReader, web
+from aiohttp import web
 from aiohttp.http import HttpProcessingError
 from aiohttp.http_exceptions import LineTooLong
 
@@ -21,6 +21,7 @@ from orch.actors.regions.credentials import is_loopback
 from orch.api.server.callers import TooManyRequests, Visit
 from orch.api.server.error_log import log_connection_error
 from orch.api.server.grpc_relay import PREFACE
+from orch.api.server.serial_connection import SerialConnection
 from orch.model.codec import unpack
 from orch.model.shares import (
     OverShare,
@@ -75,18 +76,16 @@ class ConnectionLimiter:
         return HTTPConnection(self, server, loop=loop, keepalive_timeout=IDLE_SECONDS, access_log=None)
 
 
-class Passing(web.RequestHandler):
+class Passing(SerialConnection):
     """A connection that accepts raw bytes, so that one buffer can be sent to many clients."""
 
-    __slots__ = ("_address", "_body", "_reader_check", "_unsent", "may_pause", "server")
+    __slots__ = ("_address", "_reader_check", "_unsent", "may_pause", "server")
 
     def __init__(self, server: web.Server, **options: Any) -> None:
         # `request_body.py` decompresses, within limits
         super().__init__(server, auto_decompress=False, read_bufsize=READ_AHEAD // 2, **options)
         self.server = server
         self._address = "a task or region"
-        self._body: StreamReader | None = None
-        """The body that is still arriving."""
         self._reader_check: asyncio.TimerHandle | None = None
         self._unsent = 0
         """The size of the write buffer at the last check; 0 if the client has made progress since."""
@@ -120,21 +119,10 @@ class Passing(web.RequestHandler):
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
-        """aiohttp queues an error in a body's framing as the next request, so the body's reader would wait forever."""
+        """The responses to two equal requests may be equally far at two checks."""
+        if data and not self.writing_paused:
+            self._unsent = 0
         super().data_received(data)
-        if (newest := self._newest_request()) is not None:
-            if not isinstance(newest, BaseException):
-                if not self.writing_paused:  # two equal responses may be equally far at two checks
-                    self._unsent = 0
-                self._body = newest
-            elif self._body is not None and not self._body.is_eof():
-                error = web.RequestPayloadError()
-                self._body.set_exception(error)
-                # A reader that this data has already woken waits again without checking for an error.
-                asyncio.get_running_loop().call_soon(self._body.set_exception, error)
-                self._body = None
-        if self._body is not None and self._body.is_eof():
-            self._body = None
 
     def handle_error(
         self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
@@ -158,21 +146,11 @@ class Passing(web.RequestHandler):
         self.transport.write(memoryview(data))
         return not self.writing_paused
 
-    def _newest_request(self) -> StreamReader | BaseException | None:
-        """The body of the last queued request, or its parse error.
-
-        aiohttp has no public view of its queue. If the queue is renamed, a damaged body fails only at its deadline.
-        """
-        if not (queue := getattr(self, "_messages", None)):
-            return None
-        newest: StreamReader | BaseException = getattr(queue[-1][0], "exc", queue[-1][1])
-        return newest
-
 
 class HTTPConnection(Passing):
     """One connection."""
 
-    __slots__ = ("_is_claimed", "_limiter", "_timeout", "has_asked", "is_refused")
+    __slots__ = ("_is_claimed", "_limiter", "_timeout", "has_asked")
 
     def __init__(self, door: ConnectionLimiter, server: web.Server, **options: Any) -> None:
         super().__init__(server, **options)
@@ -180,7 +158,6 @@ class HTTPConnection(Passing):
         self._timeout: asyncio.TimerHandle | None = None
         self._is_claimed = False
         self.has_asked = False
-        self.is_refused = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Admit the connection unless its address is at the limit."""
@@ -238,9 +215,6 @@ class HTTPConnection(Passing):
         if not self.has_asked and data.startswith(wire.PREFACE) and self._hand_to_chunk_port(data):
             return
         super().data_received(data)
-        if isinstance(error := self._newest_request(), BaseException):
-            self.refuse_rest()
-            error.__traceback__ = None  # a reference cycle would keep the data in memory
 
     def _hand_to_chunk_port(self, data: bytes) -> bool:
         transport = self.transport
@@ -258,16 +232,14 @@ class HTTPConnection(Passing):
             return False
         transport.pause_reading()
         transport.set_protocol(asyncio.Protocol())
-        self.transport = None  # so that aiohttp does not close the connection
-        self.connection_lost(None)
+        self.connection_lost(None)  # leaves the transport open
         self._limiter.take_grpc(transport, data)
         return True
 
     def refuse_rest(self) -> None:
-        """Discard further data. It must still be read, or many clients would never receive the error."""
-        if not self.is_refused:
-            self.is_refused = True
-            self._limiter.refused += 1
+        """Count the connection among the rejected."""
+        self._limiter.refused += not self.is_refused
+        super().refuse_rest()
 
     def _have_wait(self) -> None:
         """Pause reading from this client, so that all rejected clients together get a small share of the time."""
@@ -316,6 +288,7 @@ async def open_websocket(
     await response.prepare(request)
     if isinstance(request.protocol, Passing):
         request.protocol.may_pause = may_pause
+        request.protocol.switch_protocol()
 
 
 class Origin(NamedTuple):

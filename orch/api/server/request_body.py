@@ -15,6 +15,7 @@ from orch.api.encoding.json_text import read_json, read_large_json
 from orch.api.server import callers
 from orch.api.server.connection_limits import HTTPConnection
 from orch.api.server.pacing import TURN_BYTES, transfer_turn
+from orch.api.server.serial_connection import SerialConnection
 from orch.model.errors import BadRequest
 from orch.requests.weight import is_heavy
 
@@ -54,6 +55,8 @@ async def chunks(request: web.Request, size: int, deadline: asyncio.Timeout | No
     encoding = request.headers.get("Content-Encoding", "").lower()
     if encoding in ("br", "zstd"):
         raise HalfRead(f"the body of the request cannot be read: use the content-encoding gzip, not {encoding}")
+    if isinstance(request.protocol, SerialConnection):
+        request.protocol.watch_body(request)
     in_turn = 0
     try:
         is_compressed = encoding in ("gzip", "deflate")

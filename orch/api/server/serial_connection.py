@@ -1,0 +1,137 @@
+"""A connection that gives aiohttp one request at a time.
+
+aiohttp queues a parse error behind the running request, and offers no view of that queue. Each queued error keeps the
+client's bytes in a reference cycle, and a server rarely collects those. With one request at a time, every error
+reaches `handle_error` at once, and a pipelining client's further requests wait in the kernel.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+
+from aiohttp import StreamReader, web
+from aiohttp.http import HttpProcessingError
+
+from orch.api.server.framing import Framing, Phase
+
+VERDICT_TURNS: Final = 3
+"""Turns of the loop within which aiohttp passes an invalid head to `handle_error`."""
+
+
+class SerialConnection(web.RequestHandler):
+    """A handler calls `watch_body` before it reads a body, and `switch_protocol` after it has accepted an upgrade."""
+
+    __slots__ = ("_body", "_framing", "_has_paused", "_held", "_is_answered", "_is_switched", "_turns", "is_refused")
+
+    def __init__(self, server: web.Server, **options: Any) -> None:
+        super().__init__(server, **options)
+        self.is_refused = False
+        self._framing = Framing()
+        self._body: StreamReader | None = None
+        self._is_answered = False
+        self._is_switched = False
+        self._held = b""
+        """Received, and not yet given to aiohttp."""
+        self._has_paused = False
+        self._turns = 0
+        """Turns of the loop until aiohttp gets more data."""
+
+    def data_received(self, data: bytes) -> None:
+        """aiohttp passes b"" to resume its parser."""
+        if self._is_switched or not data:
+            super().data_received(data)
+        elif not self.is_refused:
+            self._held += data
+            self._feed()
+
+    def _feed(self) -> None:
+        self._resume()  # first, so that aiohttp's own pause holds
+        if self._held and not self._turns:
+            self._feed_request()
+        if self._held and self.transport is not None and self.transport.is_reading():
+            self.transport.pause_reading()
+            self._has_paused = True
+
+    def _resume(self) -> None:
+        if self._has_paused and self.transport is not None:
+            self.transport.resume_reading()
+        self._has_paused = False
+
+    def _feed_request(self) -> None:
+        if self._framing.phase is Phase.COMPLETE:
+            if not self._is_answered:
+                return
+            self._framing, self._body, self._is_answered = Framing(), None, False
+        has_head = self._framing.phase is Phase.HEAD
+        part, self._held = self._framing.take(self._held)
+        if part:
+            super().data_received(part)
+        phase = self._framing.phase
+        if phase is Phase.DAMAGED:
+            self.refuse_rest()
+            self._fail_body()
+        elif (self._held and self._is_answered) if phase is Phase.COMPLETE else has_head:
+            self._feed_later()
+
+    def _feed_later(self) -> None:
+        if not self._turns:
+            asyncio.get_running_loop().call_soon(self._count_turn)
+        self._turns = VERDICT_TURNS
+
+    def _count_turn(self) -> None:
+        self._turns -= 1
+        if self._turns:
+            asyncio.get_running_loop().call_soon(self._count_turn)
+        else:
+            self._feed()
+
+    def watch_body(self, request: web.BaseRequest) -> None:
+        """Reading the body raises `RequestPayloadError` once a chunk is invalid."""
+        self._body = request.content
+        if self._framing.phase is Phase.DAMAGED:
+            self._fail_body()
+
+    def _fail_body(self) -> None:
+        body, self._body = self._body, None
+        if body is not None:
+            error = web.RequestPayloadError()
+            body.set_exception(error)
+            # A reader that earlier chunks have already woken waits again without checking for an error.
+            asyncio.get_running_loop().call_soon(body.set_exception, error)
+
+    def switch_protocol(self) -> None:
+        """All further bytes belong to a WebSocket."""
+        held, self._held, self._is_switched = self._held, b"", True
+        self._resume()
+        if held:
+            super().data_received(held)
+
+    def refuse_rest(self) -> None:
+        """Discard further data. It must still be read, or many clients would never receive the error."""
+        self.is_refused, self._held = True, b""
+        self._resume()
+
+    async def finish_response(self, request: web.BaseRequest, resp: web.StreamResponse, start_time: Any) -> Any:
+        """Send the response, and admit the next request."""
+        result = await super().finish_response(request, resp, start_time)
+        if not request.content.is_eof():
+            self.watch_body(request)  # aiohttp now reads the rest
+        self._is_answered = bool(resp.keep_alive)
+        if self._held:
+            self._feed_later()
+        return result
+
+    def handle_error(
+        self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
+    ) -> web.StreamResponse:
+        """Data that follows invalid HTTP is discarded."""
+        if isinstance(exc, HttpProcessingError):
+            self.refuse_rest()
+            exc.__traceback__ = None  # ends the reference cycle
+        return super().handle_error(request, status, exc, message)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """aiohttp hears of the loss a turn later, so that an error in the last data still reaches `handle_error`."""
+        self.transport, self.is_refused, self._held, self._body = None, True, b"", None
+        asyncio.get_running_loop().call_soon(super().connection_lost, exc)
