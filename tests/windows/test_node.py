@@ -24,7 +24,7 @@ def run_inside(wine: Wine, name: str, directory: Path) -> None:
     assert done.returncode == 0 and "SKIPPED" not in report, report
 
 
-@pytest.mark.parametrize("name", ["test_platform.py", "test_raw_exec.py", "test_cluster.py"])
+@pytest.mark.parametrize("name", ["test_platform.py", "test_raw_exec.py", "test_cluster.py", "test_gateway.py"])
 def test_with_windows_python(wine: Wine, name: str, tmp_path: Path) -> None:
     run_inside(wine, name, tmp_path)
 

@@ -9,11 +9,10 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Callable, Mapping
-from typing import Any, Final, final
+from typing import Final, final
 
 import aiohttp
 from aiohttp import WSMsgType, web
-from aiohttp.client_proto import ResponseHandler
 from yarl import URL
 
 from orch.actors.bulk_loop import bulk_loop, run_on
@@ -35,6 +34,7 @@ from orch.actors.tasks import end_tasks
 from orch.api.server.connection_limits import ORIGIN_HEADER
 from orch.model.codec import pack
 from orch.model.errors import BadRequest
+from orch.platform.event_loop import Connected
 
 HOP_BY_HOP: Final = frozenset({
     "connection", "keep-alive", "proxy-authorization", "proxy-connection", "te", "trailer", "transfer-encoding",
@@ -49,25 +49,6 @@ def end_to_end(headers: Mapping[str, str]) -> dict[str, str]:
     """The headers that a proxy passes on. Bytes that are not UTF-8 are replaced."""
     kept = (pair for pair in headers.items() if pair[0].lower() not in HOP_BY_HOP)
     return {str(name): value.encode(errors="replace").decode() for name, value in kept}
-
-
-class _InProcess(aiohttp.BaseConnector):
-    """Connects to the API through a socket pair, which no other process can reach."""
-
-    def __init__(self, accept: Callable[[], asyncio.Protocol], api_loop: asyncio.AbstractEventLoop) -> None:
-        super().__init__(limit=0)
-        self._accept = accept
-        self._api_loop = api_loop
-
-    async def _create_connection(self, req: Any, traces: Any, timeout: Any) -> Any:
-        ours, theirs = socket.socketpair()
-        try:
-            await run_on(self._api_loop, self._api_loop.connect_accepted_socket(self._accept, theirs))
-            loop = asyncio.get_running_loop()
-            return (await loop.create_connection(lambda: ResponseHandler(loop), sock=ours))[1]
-        except BaseException:
-            ours.close()
-            raise
 
 
 @final
@@ -85,6 +66,12 @@ class Gateway:
         if self._session is not None:
             await run_on(bulk_loop(), self._session.close())
 
+    def _connect(self, _: aiohttp.AddrInfoType) -> socket.socket:
+        """A connection to the API through a socket pair, which no other process can reach."""
+        ours, theirs = socket.socketpair()
+        asyncio.run_coroutine_threadsafe(self._loop.connect_accepted_socket(self._accept, theirs), self._loop)
+        return Connected(fileno=ours.detach())
+
     async def serve(self, region: str, request: HTTPRequest, stream: Stream) -> None:
         """Send the API's response to `stream`. Raises: Broken if the API aborts the response, BadRequest."""
         await run_on(bulk_loop(), self._serve(region, request, stream))
@@ -94,13 +81,13 @@ class Gateway:
             raise BadRequest("the path of a forwarded request must start with a slash")
         if self._session is None:
             self._session = aiohttp.ClientSession(
-                connector=_InProcess(self._accept, self._loop),
+                connector=aiohttp.TCPConnector(limit=0, socket_factory=self._connect),
                 cookie_jar=aiohttp.DummyCookieJar(),
                 timeout=aiohttp.ClientTimeout(),
                 auto_decompress=False,
                 skip_auto_headers=AUTOMATIC,
             )
-        url = URL(f"http://localhost{request.target}", encoded=True)
+        url = URL(f"http://127.0.0.1{request.target}", encoded=True)  # an address needs no lookup
         headers = {name: value for name, value in request.headers.items() if name.lower() != ORIGIN_HEADER.lower()}
         headers[ORIGIN_HEADER] = pack((region, request.as_server, request.hops, request.client)).hex()
         try:
