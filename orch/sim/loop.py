@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import heapq
+import sys
 from collections import deque
 from collections.abc import Callable
 from contextvars import Context, ContextVar, copy_context
@@ -68,7 +69,7 @@ class Endless(Exception):
 
 
 @final
-class VirtualLoop(asyncio.BaseEventLoop):
+class VirtualLoop(asyncio.SelectorEventLoop):
     """An event loop in virtual time. `run_until` is the only way to run it."""
 
     def __init__(self, rng: Random) -> None:
@@ -144,21 +145,32 @@ class VirtualLoop(asyncio.BaseEventLoop):
 
     def run_until(self, end: float, *, limit: int = 2**62) -> None:
         """Run all callbacks due up to `end`. Raises: Endless if that takes more than `limit` callbacks."""
-        asyncio._set_running_loop(self)
-        limit += self.ran
-        try:
-            while True:
-                while self._soon and self.ran <= limit:
-                    self._run(self._soon.popleft())
-                if not self._later or self._later[0][0] > end:
-                    break
-                if self.ran > limit:
-                    raise Endless(self._now)
-                self._now, _, timer = heapq.heappop(self._later)
-                self._run(timer)
-            self._now = end
-        finally:
-            asyncio._set_running_loop(None)
+        failures: list[BaseException] = []
+
+        def run() -> None:
+            sys.set_asyncgen_hooks(None, None)  # with asyncio's hooks, the garbage collector would create tasks
+            try:
+                self._advance(end, self.ran + limit)
+            except BaseException as error:  # asyncio would only log the error
+                failures.append(error)
+            self.stop()
+
+        super().call_soon(run)  # asyncio's own queue has only this callback
+        self.run_forever()
+        if failures:
+            raise failures.pop()
+
+    def _advance(self, end: float, limit: int) -> None:
+        while True:
+            while self._soon and self.ran <= limit:
+                self._run(self._soon.popleft())
+            if not self._later or self._later[0][0] > end:
+                break
+            if self.ran > limit:
+                raise Endless(self._now)
+            self._now, _, timer = heapq.heappop(self._later)
+            self._run(timer)
+        self._now = end
 
     def _run(self, handle: Callback) -> None:
         if handle.function is None:

@@ -17,14 +17,6 @@ import aiohttp
 
 ROOT = Path(__file__).parents[2]
 LIBRARY = re.compile(r"\b(asyncio|aiohttp|web)\b")
-ALLOWED = {
-    # aiohttp's reference documents this method for subclasses of `BaseConnector`.
-    "orch/api/server/gateway.py": {"_create_connection"},
-    # aiohttp reports a damaged body in no other way. The server also works without the attribute.
-    "orch/api/server/connection_limits.py": {"_messages"},
-    # `asyncio.__all__` exports this function for implementations of event loops.
-    "orch/sim/loop.py": {"_set_running_loop"},
-}
 
 
 @cache
@@ -73,13 +65,13 @@ def private_names(source: str) -> set[str]:
     return (used - own) & library_names() | overrides(tree) | {name for name in imported if name.startswith("_")}
 
 
-def test_only_the_listed_private_names_are_used() -> None:
+def test_no_private_name_is_used() -> None:
     found = {}
     for path in (ROOT / "orch").rglob("*.py"):
         source = path.read_text("utf-8")
         if LIBRARY.search(source) and (names := private_names(source)):
             found[path.relative_to(ROOT).as_posix()] = names
-    assert found == ALLOWED
+    assert found == {}
 
 
 def test_the_check_finds_imports_attributes_and_strings() -> None:
