@@ -194,7 +194,7 @@ def start_counting() -> None:
 
 def parts(cluster: Cluster, mapper: Map, seeds: Iterator[int], scale: int) -> Iterator[tuple[str, int, Callable]]:
     """Each kind of work in a small and a large size. No two mixed jobs are similar enough to share any work."""
-    workload = runpy.run_path(str(Path(__file__).with_name("workload.py")))
+    workload = runpy.run_path(str(Path(__file__).parents[1] / "tests/support/workload.py"))
 
     def mixed_jobs(jobs: int, count: int) -> list[dict[str, Any]]:
         return [workload["mixed_job"](f"job-{seed}", count, seed) for seed in itertools.islice(seeds, jobs)]

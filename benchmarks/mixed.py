@@ -33,9 +33,9 @@ from benchmarks.clusters import CLIENTS, orch_up, poll, started
 from benchmarks.load import Load, Timing
 from benchmarks.nomad_peer import HOST, NomadNodes, Ports, server_command
 from benchmarks.support import add_only, argument_parser, note, report, spread
-from benchmarks.workload import Json, identical_job, mixed_job, parameterized_job, similar_job
 from orch.client.sync_client import Client
 from tests.support.ports import free_port
+from tests.support.workload import Json, identical_job, mixed_job, parameterized_job, similar_job
 
 RUN_SECONDS: Final = 900.0
 BATCH_SECONDS: Final = 3600

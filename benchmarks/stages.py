@@ -22,7 +22,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from benchmarks.support import argument_parser, report
-from benchmarks.workload import identical_job, mixed_job
 from orch.actors import fake_nodes, scheduler, server
 from orch.actors.broker import Broker
 from orch.actors.consensus import large_entries, replica
@@ -45,6 +44,7 @@ from orch.state.reservations import Reservations
 from orch.state.store import StateStore
 from orch.storage.wal import WriteAheadLog
 from orch.watch import clients
+from tests.support.workload import identical_job, mixed_job
 
 CLIENTS: Final = 16
 STAGES: Final[dict[str, tuple[tuple[Any, str], ...]]] = {

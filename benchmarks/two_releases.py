@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
+import runpy
 import statistics
 import subprocess
 import sys
@@ -23,7 +24,6 @@ from typing import Final
 from benchmarks.clusters import CLIENTS
 from benchmarks.mixed import wait_until_idle, warm_cluster
 from benchmarks.support import argument_parser, note, report
-from benchmarks.workload import mixed_job
 
 BURSTS: Final = {100: 12, 5: 80, 1: 120}
 """The jobs of a burst, by the allocations of each job."""
@@ -32,6 +32,8 @@ WORKER: Final = "--worker"
 
 async def serve_bursts(nodes: int) -> None:
     """Runs with the modules of either checkout. Prints a line when the cluster is ready, then each burst's time."""
+    # Both checkouts get the jobs of this checkout.
+    mixed_job = runpy.run_path(str(Path(__file__).parents[1] / "tests/support/workload.py"))["mixed_job"]
     async with warm_cluster("orch", nodes=nodes, schedulers=1, servers=3) as cluster:
         print("ready", flush=True)
         while line := await asyncio.to_thread(sys.stdin.readline):

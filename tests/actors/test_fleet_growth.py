@@ -10,7 +10,6 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from benchmarks.virtual_cluster import VirtualCluster, job, machine
 from orch.actors import supervisor
 from orch.actors.history import keeper
 from orch.actors.history.backend import Backend
@@ -29,6 +28,7 @@ from orch.state import job_history
 from orch.state.snapshot import Snapshot
 from orch.watch import caches, nodes
 from tests.support.call_counts import count_calls
+from tests.support.virtual_cluster import VirtualCluster, job, machine
 
 
 class CacheFleet:

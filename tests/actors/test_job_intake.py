@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from benchmarks.workload import mixed_job
 from orch.actors import job_intake
 from orch.model.errors import Timeout, UserError
 from orch.requests import jobs
 from orch.requests.jobs import RegisterJob
 from tests.support.cluster import local_cluster, until
+from tests.support.workload import mixed_job
 
 
 @pytest.fixture

@@ -2,8 +2,8 @@
 
 import pytest
 
-from benchmarks.virtual_cluster import job
 from tests.support.relayed_fleet import ask, disturbed_nodes, relayed, run
+from tests.support.virtual_cluster import job
 
 
 def running_on(cluster):

@@ -1,11 +1,11 @@
 """A plan that is in flight while its job is purged and registered again."""
 
-from benchmarks.workload import identical_job
 from orch.actors.leadership.plan_apply import PlanApplier
 from orch.agent.fake_nodes import open_fake_nodes
 from orch.agent.settings import FakeNodeSettings
 from orch.requests.jobs import DeregisterJob, RegisterJob
 from tests.support.cluster import local_cluster, until
+from tests.support.workload import identical_job
 
 
 async def test_the_new_job_gets_no_allocation_of_the_purged_job(tmp_path, monkeypatch):

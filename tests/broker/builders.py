@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from benchmarks.virtual_cluster import VirtualCluster, machine
 from orch.broker.order import QueuedJob, list_queue
 from orch.model.alloc import Allocation
 from orch.model.command import SchedulerConfigUpdate
 from orch.model.evaluation import Plan, SchedulerConfig
 from orch.scheduling.evaluate import Evaluator
 from orch.scheduling.view import ClusterView
+from tests.support.virtual_cluster import VirtualCluster, machine
 
 
 def cluster_of(nodes: int = 1, **resources: Any) -> VirtualCluster:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from benchmarks.virtual_cluster import VirtualCluster, job, machine
 from orch.model.values import HOUR
+from tests.support.virtual_cluster import VirtualCluster, job, machine
 
 YEAR = 365 * 86_400
 

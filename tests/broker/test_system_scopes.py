@@ -7,7 +7,6 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from benchmarks.virtual_cluster import VirtualCluster, job, machine
 from orch.broker.queues import LeaderQueues
 from orch.model.alloc import FAILED
 from orch.model.command import DeploymentStatusUpdateRequest
@@ -21,6 +20,7 @@ from orch.state.bundles import eval_bundle
 from orch.watch import nodes
 from tests.support.call_counts import count_calls
 from tests.support.relayed_fleet import ask, relayed, run, seconds_to_deliver
+from tests.support.virtual_cluster import VirtualCluster, job, machine
 
 ON_RACK_A = [{"LTarget": "${meta.rack}", "Operand": "=", "RTarget": "a"}]
 (GROUP,) = job("agent", cpu=200)["TaskGroups"]

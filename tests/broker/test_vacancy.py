@@ -7,14 +7,14 @@ from random import Random
 
 import pytest
 
-from benchmarks.job_queue import TEAMS, with_teams
-from benchmarks.virtual_cluster import VirtualCluster, job, machine
 from orch.broker import job_queue
 from orch.model.command import SchedulerConfigUpdate
 from orch.model.evaluation import PreemptionConfig, SchedulerConfig
 from orch.model.values import SECOND
 from orch.scheduling import placing
 from tests.broker.builders import assert_nothing_waiting_fits, cluster_of, queue_of
+from tests.support.queue_loads import TEAMS, with_teams
+from tests.support.virtual_cluster import VirtualCluster, job, machine
 
 
 def on(rack: str) -> dict[str, object]:

@@ -7,7 +7,6 @@ import pickle
 import pytest
 from msgspec.structs import replace
 
-from benchmarks.workload import mixed_job
 from orch.api.encoding.wire import full
 from orch.api.filtering.evaluate import compile_filter
 from orch.lifecycle import events
@@ -24,6 +23,7 @@ from orch.spec.prepare import prepare
 from orch.state.archive import dump, load
 from orch.state.store import StateStore
 from tests.support.batch_world import World, group
+from tests.support.workload import mixed_job
 
 READS = {
     "field": lambda task: task.resources,

@@ -8,11 +8,11 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from benchmarks.virtual_cluster import VirtualCluster, job, machine
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.ranking.fit_column import Size, score_capacity
 from orch.scheduling.ranking.score import Neighbours
 from orch.scheduling.view import ClusterView
+from tests.support.virtual_cluster import VirtualCluster, job, machine
 
 
 @pytest.mark.parametrize("seed", range(3))

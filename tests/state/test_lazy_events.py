@@ -1,10 +1,10 @@
 """A follower builds events only for a subscriber, and can replay them to a later subscriber."""
 
-from benchmarks.workload import mixed_job
 from orch.api.endpoints.event_stream import Hub, Subscription, read_topics
 from orch.model.command import JobDeregister, JobRegister, JobStability
 from orch.spec.prepare import prepare
 from orch.state.store import StateStore
+from tests.support.workload import mixed_job
 
 
 async def test_events_that_are_built_late_are_those_of_their_entry():

@@ -5,10 +5,10 @@ from __future__ import annotations
 from contextlib import closing, contextmanager
 from dataclasses import replace
 
-from benchmarks.virtual_cluster import job
 from orch.sim.cluster.memory import shared_memory
 from orch.sim.cluster.options import draw_cluster_options
 from orch.sim.cluster.world import Cluster
+from tests.support.virtual_cluster import job
 
 TTL = 60
 """Polls then last 30 s, as with 10,000 nodes."""

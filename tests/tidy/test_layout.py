@@ -41,6 +41,8 @@ IMPORTED_FOR_EFFECT = {
 
 def is_allowed(importer, imported):
     parts = imported.split(".")
+    if parts[0] == "benchmarks":  # a subject of two suites, and no source of helpers
+        return importer.split(".")[1] in ("benchmarks", "campaign")
     if parts[0] != "tests" or imported.startswith(IMPORTED_FOR_EFFECT.get(importer, ())):
         return True
     if any(part == "conftest" or part.startswith("test_") for part in parts):
@@ -67,7 +69,7 @@ def test_helpers_come_from_the_own_directory_or_from_support():
     found = []
     for path in TESTS.rglob("*.py"):
         importer, source = ".".join(path.relative_to(ROOT).with_suffix("").parts), path.read_text(encoding="utf-8")
-        if re.search(r"(from|import) (tests\b(?!\.support)|\.)", source):  # parsing all files takes seconds
+        if re.search(r"(from|import) (tests\b(?!\.support)|benchmarks\b|\.)", source):  # parsing all is slow
             found += [f"{importer} imports {name}" for name in wrong_imports(importer, source)]
     assert found == [], "move these helpers to tests/support"
 
@@ -81,6 +83,7 @@ def test_helpers_come_from_the_own_directory_or_from_support():
         ("from tests.raft import conftest", True),
         ("from . import test_log", True),
         ("from ..acl.policies import acl", True),
+        ("from benchmarks.job_queue import trace", True),
         ("def late(): import tests.acl.policies", True),
     ],
 )

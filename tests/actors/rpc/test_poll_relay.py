@@ -9,7 +9,6 @@ from random import Random
 import pytest
 from msgspec import structs
 
-from benchmarks.virtual_cluster import job
 from orch.actors.consensus import replica
 from orch.actors.leadership.cache_endpoint import CacheEndpoint
 from orch.actors.leadership.node_endpoint import NodeEndpoint
@@ -21,6 +20,7 @@ from orch.model.values import SECOND
 from orch.watch.heartbeats import HeartbeatPolicy, Heartbeats
 from tests.support.call_counts import count_calls
 from tests.support.relayed_fleet import TTL, ask, disturbed_nodes, followers, relayed, run, seconds_to_deliver
+from tests.support.virtual_cluster import job
 
 
 def held(cluster):

@@ -9,7 +9,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from benchmarks.virtual_cluster import job
 from orch.actors.host import cache_reports, polling
 from orch.actors.leadership.node_endpoint import NodeEndpoint
 from orch.actors.messages import ReportCaches
@@ -24,6 +23,7 @@ from orch.sim.loop import VirtualLoop
 from orch.watch.caches import EXPIRY
 from tests.support.call_counts import count_calls
 from tests.support.relayed_fleet import ask, disturbed_nodes, followers, relayed, run, seconds_to_deliver
+from tests.support.virtual_cluster import job
 
 
 def wake_times(barrier, additions):

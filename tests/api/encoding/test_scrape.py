@@ -10,12 +10,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from prometheus_client import Metric, generate_latest
 
-from benchmarks.virtual_cluster import VirtualCluster, job, machine
 from orch.actors.telemetry import Measure
 from orch.api.encoding import metric_jobs
 from orch.api.encoding.metric_formats import RUN, Gauges, metrics_json, prometheus_text
 from orch.broker.order import list_queue, queue_reasons
 from tests.support.secured import job_of, secured, shell_task
+from tests.support.virtual_cluster import VirtualCluster, job, machine
 
 
 def with_queue(size):

@@ -9,7 +9,6 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from benchmarks.virtual_cluster import START, VirtualCluster, job, machine
 from orch.model.errors import BadRequest
 from orch.model.forecast import AddedNodes, Forecast, WhatIf
 from orch.model.node import NodeFault
@@ -17,6 +16,7 @@ from orch.model.values import SECOND
 from orch.requests.forecast.predict import predict
 from orch.requests.quota_spec import read_quota
 from orch.state.archive import digest, dump, load
+from tests.support.virtual_cluster import START, VirtualCluster, job, machine
 
 NO_CHANGE = WhatIf()
 

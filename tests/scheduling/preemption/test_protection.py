@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from benchmarks.virtual_cluster import VirtualCluster, job, machine
 from orch.broker.order import list_queue
 from orch.model.values import HOUR, MINUTE
+from tests.support.virtual_cluster import VirtualCluster, job, machine
 
 PREEMPTING = {"PreemptionConfig": {"BatchSchedulerEnabled": True, "SystemSchedulerEnabled": True}}
 
