@@ -22,13 +22,12 @@ LIBRARY = re.compile(r"\b(asyncio|aiohttp|web)\b")
 @cache
 def library_names() -> set[str]:
     files = [path for library in (asyncio, aiohttp) for path in Path(library.__file__).parent.rglob("*.py")]
-    return {
-        name for path in files for name in re.findall(r"(?:self\.|def |class )(_[A-Za-z]\w*)", path.read_text("utf-8"))
-    }
+    defined = re.compile(r"(?:self\.|def |class |^)(_[A-Za-z]\w*)", re.MULTILINE)
+    return {name for path in files for name in defined.findall(path.read_text("utf-8"))}
 
 
 def overrides(tree: ast.Module) -> set[str]:
-    """The private methods of the libraries' classes that a module's classes define again."""
+    """The private methods and slots of the libraries' classes that a module's subclasses define or assign."""
     paths = {"asyncio": "asyncio", "aiohttp": "aiohttp"}
     for node in ast.walk(tree):
         if isinstance(node, ast.ImportFrom) and LIBRARY.match(node.module or ""):
@@ -39,7 +38,9 @@ def overrides(tree: ast.Module) -> set[str]:
             first, *rest = ast.unparse(base).partition("[")[0].split(".")
             if first in paths:
                 inherited = set(dir(resolve_name(".".join([paths[first], *rest]))))
-                found |= {getattr(member, "name", "") for member in node.body} & inherited & library_names()
+                names = {getattr(member, "name", "") for member in node.body}
+                names |= set(re.findall(r"\bself\.(\w+)", ast.unparse(node)))
+                found |= names & inherited & library_names()
     return found
 
 
@@ -62,6 +63,10 @@ def private_names(source: str) -> set[str]:
                 used.add(name)
             case ast.ImportFrom(module=str(module), names=aliases) if LIBRARY.match(module):
                 imported.update(module.split("."), (alias.name for alias in aliases))
+            case ast.Import(names=aliases):
+                imported.update(
+                    part for alias in aliases if LIBRARY.match(alias.name) for part in alias.name.split(".")
+                )
     return (used - own) & library_names() | overrides(tree) | {name for name in imported if name.startswith("_")}
 
 
@@ -78,10 +83,13 @@ def test_the_check_finds_imports_attributes_and_strings() -> None:
     assert private_names("from aiohttp.web_protocol import _ErrInfo") == {"_ErrInfo"}
     assert private_names("self._loop.stop(); getattr(protocol, '_manager')") == {"_loop", "_manager"}
     assert private_names("transport._closing = True") == {"_closing"}
+    assert private_names("import aiohttp._websocket.reader") == {"_websocket"}
+    assert private_names("asyncio.events._event_loop_policy") == {"_event_loop_policy"}
     assert not private_names("self._loop = loop; self._loop.stop()")
 
 
 def test_the_check_finds_overrides() -> None:
     assert private_names("class Loop(asyncio.BaseEventLoop):\n def _run_once(self): ...") == {"_run_once"}
     assert private_names("from aiohttp import web\nclass A(web.Application):\n def _handle(self): ...") == {"_handle"}
+    assert private_names("class A(aiohttp.web.RequestHandler):\n def end(self): self._close = True") == {"_close"}
     assert not private_names("class Reader(asyncio.Protocol):\n def _run_once(self): ...")
