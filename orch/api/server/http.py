@@ -122,6 +122,7 @@ def make_app(server: Server) -> web.Application:
                 request.protocol.claim(callers.current.get())
             return await _dispatch(server, queries, router, authorizer, request)
         except OrchError as error:
+            error.__traceback__ = None  # a frame that names the error would keep the request in a reference cycle
             return _error_response(request, error)
         except (web.HTTPException, ConnectionError):
             raise

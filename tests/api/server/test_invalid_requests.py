@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import socket
 from contextlib import closing
 from functools import partial
 
 import pytest
+import requests
 from aiohttp import web
 
 from orch.api.server.connection_limits import ConnectionLimiter, HTTPConnection, RegionConnection, TaskConnection
 from orch.api.server.request_body import BODY_SECONDS
+from orch.model.errors import Forbidden
 from tests.support.threaded_cluster import threaded_cluster
 
 CHUNKED = b"Host: localhost\r\nTransfer-Encoding: chunked\r\n"
@@ -81,3 +84,20 @@ def test_an_invalid_chunk_is_rejected_without_a_timeout(connection, valid_bytes,
     response = connection.read()
     assert response.split()[1] == b"400" and b"chunked encoding is invalid" in response
     assert "SECRET" not in caplog.text
+
+
+def test_a_denied_request_is_freed_without_the_collector(tmp_path):
+    """The error's traceback holds the request with its unread body, and a server's full collections are rare."""
+
+    def denials():
+        return sum(type(one) is Forbidden for one in gc.get_objects())
+
+    with threaded_cluster(tmp_path, nodes=0, schedulers=0, server_options={"acl_enabled": "1"}) as cluster:
+        gc.collect()
+        gc.disable()
+        try:
+            of_other_tests = denials()
+            assert requests.put(f"{cluster.address}/v1/jobs", data=bytes(1000), timeout=60).status_code == 403
+            assert denials() <= of_other_tests
+        finally:
+            gc.enable()
