@@ -136,6 +136,7 @@ class Passing(SerialConnection):
         """Log an error without the request's bytes."""
         if isinstance(error := options.get("exc_info"), BaseException):
             log_connection_error(self._address, error)
+            error.__traceback__ = None  # the error of an unread body is in a cycle with the future that raised it
         else:
             super().log_exception(*args, **options)
 

@@ -1,18 +1,21 @@
-"""Finds the end of an HTTP/1 request in a connection's bytes, and decodes a chunked body. aiohttp judges the head.
+"""Finds the end of an HTTP/1 request in a connection's bytes, and checks a chunked body. aiohttp judges the head.
 
-aiohttp does not tell a body's reader that a chunk is invalid. So aiohttp gets only chunks that this module has written,
-without extensions and trailers, which the API does not use.
+aiohttp does not tell a body's reader that a chunk is invalid. So aiohttp gets only valid chunks, without extensions and
+trailers, which the API does not use.
 """
 
 from __future__ import annotations
 
 import re
-from enum import Enum, auto
+from enum import IntEnum, auto
 from typing import Final, final
 
-MAX_LINE: Final = 128 << 10
+MAX_LINE: Final = 64 << 10
 """Above aiohttp's limits for a line of the head. Those limits do not count the spaces before a value."""
-MAX_CHUNK: Final = (1 << 64) - 1
+MAX_TRAILERS: Final = 128
+"""As aiohttp's limit for headers."""
+STEPS: Final = 300
+"""Bounds the work of one call. A chunk takes three steps."""
 INVALID: Final = b"\0"
 """No head may contain this byte."""
 LAST_CHUNK: Final = b"0\r\n\r\n"
@@ -20,7 +23,7 @@ HTTP2_BODY: Final = b"SM\r\n\r\n"
 """The preface of HTTP/2 looks like a head with this body. aiohttp rejects the preface only at its end."""
 
 
-class Phase(Enum):
+class Phase(IntEnum):
     """What the next bytes are."""
 
     HEAD = auto()
@@ -37,16 +40,18 @@ _BODY_KIND: Final = re.compile(
     rb"\n(?:content-length:[ \t]*0*(?P<length>\d{1,20})|(?P<chunked>transfer-encoding:[ \t]*+\S)|PRI )", re.IGNORECASE
 )
 _TOKEN: Final = rb"[\w!#$%&'*+.^`|~-]++"
-_QUOTED: Final = rb'"(?:[^"\\\0-\x08\n-\x1f\x7f]|\\[^\0-\x08\n-\x1f\x7f])*+"'
+_TEXT: Final = rb"[^\0-\x08\n-\x1f\x7f]"
+_SIZE: Final = rb"(?=[0-9A-Fa-f])(0*+[0-9A-Fa-f]{0,16}+)"
+_EXTENSION: Final = rb';%b(?:=(?:%b|"(?:\\%b|(?!["\\])%b)*+"))?' % (_TOKEN, _TOKEN, _TEXT, _TEXT)
 _LINES: Final = {
-    Phase.CHUNK_SIZE: re.compile(rb"([0-9A-Fa-f]++)(?:;%b(?:=(?:%b|%b))?)*+\r\n" % (_TOKEN, _TOKEN, _QUOTED)),
+    Phase.CHUNK_SIZE: re.compile(rb"%b(?:%b)*+\r\n" % (_SIZE, _EXTENSION)),
     Phase.CHUNK_END: re.compile(rb"\r\n"),
-    Phase.TRAILER: re.compile(rb"(%b:[^\0-\x08\n-\x1f\x7f]*+)?\r\n" % _TOKEN),
+    Phase.TRAILER: re.compile(rb"(%b:%b*+)?\r\n" % (_TOKEN, _TEXT)),
 }
 _LINE_STARTS: Final = {
-    Phase.CHUNK_SIZE: re.compile(rb"[0-9A-Fa-f]++(?:;|\r?\Z)"),
-    Phase.CHUNK_END: re.compile(rb"\r\Z"),
-    Phase.TRAILER: re.compile(rb""),
+    Phase.CHUNK_SIZE: re.compile(rb"%b(?:;%b*+)?\r?" % (_SIZE, _TEXT)),
+    Phase.CHUNK_END: re.compile(rb"\r"),
+    Phase.TRAILER: re.compile(rb"(?:%b(?::%b*+)?)?\r?" % (_TOKEN, _TEXT)),
 }
 """A client that declares chunks and sends plain JSON may never end a line."""
 
@@ -55,7 +60,7 @@ _LINE_STARTS: Final = {
 class Framing:
     """Follows one request (stateful)."""
 
-    __slots__ = ("_after_head", "_left", "_line", "phase")
+    __slots__ = ("_after_head", "_left", "_line", "_trailers", "phase")
 
     def __init__(self) -> None:
         self.phase = Phase.HEAD
@@ -64,9 +69,10 @@ class Framing:
         """The missing bytes of a plain body or of a chunk."""
         self._line = b""
         """The line that has not ended yet. In the head, that includes the line feed before the line."""
+        self._trailers = 0
 
     def take(self, data: bytes) -> tuple[bytes, bytes]:
-        """The bytes for aiohttp's parser, and the bytes that follow the request."""
+        """The bytes for aiohttp's parser, and the rest: chunks for a later call, or what follows the request."""
         head = body = b""
         if self.phase is Phase.HEAD:
             head, data = self._head(data)
@@ -99,31 +105,34 @@ class Framing:
 
     def _chunks(self, data: bytes) -> tuple[bytes, bytes]:
         data, self._line = self._line + data, b""
-        content, at = bytearray(), 0
-        while at < len(data) and self.phase in _LINES:
+        pieces: list[bytes] = []
+        at = 0
+        while at < len(data) and self.phase in _LINES and len(pieces) < STEPS:
             if self._left:
-                piece = memoryview(data)[at : at + self._left]
-                content += piece
+                pieces.append(piece := data[at : at + self._left])
                 at += len(piece)
                 self._left -= len(piece)
             elif end := data.find(b"\n", at, at + MAX_LINE) + 1:
-                self.phase, at = self._after_line(data[at:end]), end
+                self.phase, piece = self._after_line(data[at:end])
+                pieces.append(piece)
+                at = end
             else:
                 self._line, at = data[at:], len(data)
-                if len(self._line) >= MAX_LINE or not _LINE_STARTS[self.phase].match(self._line):
+                if len(self._line) >= MAX_LINE or not _LINE_STARTS[self.phase].fullmatch(self._line):
                     self.phase = Phase.DAMAGED
-        chunk = b"".join((b"%x\r\n" % len(content), content, b"\r\n")) if content else b""
-        return (chunk + LAST_CHUNK, data[at:]) if self.phase is Phase.COMPLETE else (chunk, b"")
+        return b"".join(pieces), data[at:]
 
-    def _after_line(self, line: bytes) -> Phase:
+    def _after_line(self, line: bytes) -> tuple[Phase, bytes]:
+        """The next phase, and what aiohttp gets in place of the line."""
         match = _LINES[self.phase].fullmatch(line)
         if match is None:
-            return Phase.DAMAGED
+            return Phase.DAMAGED, b""
         if self.phase is Phase.CHUNK_END:
-            return Phase.CHUNK_SIZE
-        if self.phase is Phase.TRAILER:
-            return Phase.TRAILER if match[1] else Phase.COMPLETE
-        self._left = int(match[1], 16)
-        if self._left > MAX_CHUNK:
-            return Phase.DAMAGED
-        return Phase.CHUNK_END if self._left else Phase.TRAILER
+            return Phase.CHUNK_SIZE, line
+        if self.phase is Phase.CHUNK_SIZE:
+            self._left = int(match[1], 16)
+            return (Phase.CHUNK_END, b"%x\r\n" % self._left) if self._left else (Phase.TRAILER, b"")
+        if not match[1]:
+            return Phase.COMPLETE, LAST_CHUNK
+        self._trailers += 1
+        return Phase.TRAILER if self._trailers <= MAX_TRAILERS else Phase.DAMAGED, b""

@@ -68,7 +68,8 @@ async def chunks(request: web.Request, size: int, deadline: asyncio.Timeout | No
                 await _turn_outside(deadline)
     except zlib.error:
         raise HalfRead(f"the body of the request cannot be read: Can not decode content-encoding: {encoding}") from None
-    except (web.RequestPayloadError, HttpProcessingError):
+    except (web.RequestPayloadError, HttpProcessingError) as error:
+        error.__traceback__ = None  # ends a reference cycle through the future that the reader awaited
         reason = "it is damaged"
         if "Transfer-Encoding" in request.headers:
             reason = "its chunked encoding is invalid. Each chunk must start with its size in hexadecimal"

@@ -2,7 +2,7 @@
 
 aiohttp queues a parse error behind the running request, and offers no view of that queue. Each queued error keeps the
 client's bytes in a reference cycle, and a server rarely collects those. With one request at a time, every error
-reaches `handle_error` at once, and a pipelining client's further requests wait in the kernel.
+reaches `handle_error` at once.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ from aiohttp.http import HttpProcessingError
 
 from orch.api.server.framing import Framing, Phase
 
+MAX_HELD: Final = 64 << 10
+"""Reading pauses at this size. Only a connection that is read notices that its client has left."""
 VERDICT_TURNS: Final = 3
 """Turns of the loop within which aiohttp passes an invalid head to `handle_error`."""
 
@@ -49,7 +51,15 @@ class SerialConnection(web.RequestHandler):
         self._resume()  # first, so that aiohttp's own pause holds
         if self._held and not self._turns:
             self._feed_request()
-        if self._held and self.transport is not None and self.transport.is_reading():
+        self._pause_if_full()
+
+    def resume_reading(self, *args: Any, **options: Any) -> None:
+        """aiohttp calls this method as a handler reads its body."""
+        super().resume_reading(*args, **options)
+        self._pause_if_full()
+
+    def _pause_if_full(self) -> None:
+        if len(self._held) >= MAX_HELD and self.transport is not None and self.transport.is_reading():
             self.transport.pause_reading()
             self._has_paused = True
 
@@ -71,7 +81,7 @@ class SerialConnection(web.RequestHandler):
         if phase is Phase.DAMAGED:
             self.refuse_rest()
             self._fail_body()
-        elif (self._held and self._is_answered) if phase is Phase.COMPLETE else has_head:
+        elif self._held or (has_head and phase is not Phase.COMPLETE):  # a complete request waits for its response
             self._feed_later()
 
     def _feed_later(self) -> None:
@@ -95,7 +105,7 @@ class SerialConnection(web.RequestHandler):
     def _fail_body(self) -> None:
         body, self._body = self._body, None
         if body is not None:
-            error = web.RequestPayloadError()
+            error: Any = web.RequestPayloadError  # an instance's traceback would form a cycle with the body
             body.set_exception(error)
             # A reader that earlier chunks have already woken waits again without checking for an error.
             asyncio.get_running_loop().call_soon(body.set_exception, error)
@@ -128,7 +138,7 @@ class SerialConnection(web.RequestHandler):
         """Data that follows invalid HTTP is discarded."""
         if isinstance(exc, HttpProcessingError):
             self.refuse_rest()
-            exc.__traceback__ = None  # ends the reference cycle
+            exc.__traceback__ = exc.__context__ = exc.__cause__ = None  # ends the reference cycles
         return super().handle_error(request, status, exc, message)
 
     def connection_lost(self, exc: BaseException | None) -> None:

@@ -14,8 +14,9 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from orch.api.server.connection_limits import ConnectionLimiter, HTTPConnection, Passing, open_websocket
-from orch.api.server.framing import MAX_LINE
+from orch.api.server.framing import MAX_LINE, MAX_TRAILERS, STEPS, Framing
 from orch.api.server.grpc_relay import PREFACE
+from orch.api.server.request_body import HalfRead, chunks
 from orch.api.server.serial_connection import SerialConnection
 from tests.support.cluster import until
 
@@ -140,13 +141,41 @@ def test_a_damaged_request_has_the_result_that_plain_aiohttp_gives(data, cuts):
     assert seen == expected or (seen == [REJECTED] and b"chunked" in data.lower())
 
 
-@pytest.mark.parametrize(
-    "body",
-    [b'{"Job": {}}', b"\r\n", b"1\n", b"1 \r\n", b"1\r\nab", b"1\r\na\n", b"0\r\nno colon\r\n", b"1;" * MAX_LINE],
-    ids=lambda body: repr(body[:20]),
-)
+INVALID_CHUNKS = [
+    *(b'{"Job": {}}', b"\r\n", b"1\n", b"1 \r\n", b"f" * 17, b"1;\0", b'1;a="\r\n', b"1;" + b"a" * MAX_LINE),
+    *(b"1\r\nab", b"1\r\na\n", b"0\r\nno colon\r\n", b"0\r\n{", b"0\r\n" + b"a:\r\n" * (MAX_TRAILERS + 1)),
+]
+
+
+@pytest.mark.parametrize("body", INVALID_CHUNKS, ids=lambda body: repr(body[:20]))
 async def test_an_invalid_chunk_is_rejected_without_further_data(body):
     assert await seen_by(SerialConnection, [CHUNKED, *split(body, range(0, len(body), 1 << 14))]) == [REJECTED]
+
+
+async def test_a_reader_that_the_end_of_a_chunk_has_woken_hears_of_the_next_chunks_error():
+    async def handle(request):
+        request.protocol.watch_body(request)
+        with pytest.raises(web.RequestPayloadError):
+            await request.read()
+        return web.Response(status=400)
+
+    async with connected(SerialConnection, handle) as (client, _):
+        for piece in (CHUNKED + b"1\r\na", b"\r\nzz"):
+            client.sendall(piece)
+            await turns()
+        assert client.recv(1000).startswith(b"HTTP/1.1 400")
+
+
+async def test_tiny_chunks_are_checked_in_turns_and_arrive_whole():
+    body = b"1\r\na\r\n" * 2 * STEPS + b"0\r\n\r\n"
+    assert len(Framing().take(CHUNKED + body)[1]) > len(body) / 2
+    assert await seen_by(SerialConnection, [CHUNKED + body]) == [("PUT", "/", b"a" * 2 * STEPS)]
+
+
+def test_a_chunk_stays_one_chunk():
+    """aiohttp's pure Python parser can stall when it pauses at the end of a chunk."""
+    framing, pieces = Framing(), [CHUNKED + b"3\r\na", b"b", b"c\r\n0\r\n\r\n"]
+    assert [framing.take(piece) for piece in pieces] == [(piece, b"") for piece in pieces]
 
 
 async def test_endless_spaces_in_a_head_are_rejected():
@@ -154,7 +183,7 @@ async def test_endless_spaces_in_a_head_are_rejected():
 
 
 async def test_a_valid_request_is_answered_although_invalid_data_follows_in_the_same_packet():
-    assert await seen_by(SerialConnection, [GET + b"\0"]) == [("GET", "/", b""), REJECTED]
+    assert await seen_by(SerialConnection, [GET + b"\0\r\n\r\n"]) == [("GET", "/", b""), REJECTED]
 
 
 async def test_a_damaged_body_that_nobody_reads_ends_the_connection_after_the_response():
@@ -186,9 +215,10 @@ async def flood(client, data):
     [
         (GET, b"GET / HTTP/1.1\r\nHost: x\r\n" + b"A: %b\r\n" % (b"a" * 8000) * 10 + b"\r\n"),
         (CHUNKED, b"1000\r\n%b\r\n" % bytes(0x1000)),
+        (CHUNKED, b"40\r\n%b\r\n" % bytes(0x40) * 500),
         (PUT + b"Content-Length: 999999999\r\n\r\n", bytes(1 << 16)),
     ],
-    ids=["requests", "chunks", "body"],
+    ids=["requests", "chunks", "small chunks", "body"],
 )
 async def test_data_that_no_handler_reads_stays_with_the_client(start, data):
     async with connected(Passing, never) as (client, _):
@@ -197,7 +227,24 @@ async def test_data_that_no_handler_reads_stays_with_the_client(start, data):
         assert await flood(client, data) < 1 << 20
 
 
-async def test_a_client_that_leaves_cancels_its_handler():
+@pytest.mark.parametrize(
+    ("start", "data"),
+    [(b"", PUT + b"Content-Length: 2\r\n\r\n{}"), (CHUNKED, b"1\r\na\r\n")],
+    ids=["requests", "chunks"],
+)
+async def test_a_handler_that_reads_its_body_admits_no_data_beyond_the_limit(start, data):
+    async def handle(request):
+        await request.read()
+        return web.Response()
+
+    async with connected(Passing, handle) as (client, _):
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 17)
+        client.sendall(start)
+        assert await flood(client, data * (30_000 // len(data))) < 1 << 20
+
+
+@pytest.mark.parametrize("following", [b"", b"\r\n", GET])
+async def test_a_client_that_leaves_cancels_its_handler(following):
     handlers = []
 
     async def handle(request):
@@ -205,10 +252,29 @@ async def test_a_client_that_leaves_cancels_its_handler():
         await never(request)
 
     async with connected(SerialConnection, handle) as (client, _):
-        client.sendall(GET)
+        client.sendall(GET + following)
         await until(lambda: handlers)
         client.close()
         await until(handlers[0].cancelled)
+
+
+async def test_pipelined_requests_do_not_reset_the_connection_after_its_last_response():
+    """A socket that closes with unread data resets the connection, and the client may lose the response."""
+    may_respond = asyncio.Event()
+
+    async def handle(request):
+        await may_respond.wait()
+        response = web.Response()
+        response.force_close()
+        return response
+
+    async with connected(SerialConnection, handle) as (client, _):
+        for _ in range(3):
+            client.sendall(GET)
+            await turns()
+        may_respond.set()
+        await turns()
+        assert client.recv(1000).startswith(b"HTTP/1.1 200") and client.recv(1) == b""
 
 
 async def test_a_message_that_precedes_the_handshakes_response_is_delivered():
@@ -231,9 +297,13 @@ async def test_a_message_that_precedes_the_handshakes_response_is_delivered():
 
 @pytest.fixture
 def uncollected_errors():
+    def errors():
+        return {one for one in gc.get_objects() if isinstance(one, HttpProcessingError | web.RequestPayloadError)}
+
     gc.collect()
     gc.disable()
-    yield lambda: [one for one in gc.get_objects() if isinstance(one, HttpProcessingError)]
+    of_other_tests = errors()
+    yield lambda: errors() - of_other_tests
     gc.enable()
 
 
@@ -263,6 +333,31 @@ async def test_invalid_data_leaves_no_error_in_a_reference_cycle(start, is_slow,
                 await turns(1)
     assert not uncollected_errors()
     assert limiter.refused == 0
+
+
+@pytest.mark.parametrize(
+    "pieces",
+    [
+        [CHUNKED + b"1\r\na\r\nzz"],
+        [CHUNKED, b"zz"],
+        [CHUNKED.replace(b"/", b"/unread", 1), b"zz"],
+        [b"GET http://[x/ HTTP/1.1\r\nHost: x\r\n\r\n"],
+        [b"PUT /unread HTTP/1.0\r\nContent-Length: 1\r\n\r\n", b"a\0\r\n\r\n"],
+    ],
+)
+async def test_a_damaged_body_leaves_no_error_in_a_reference_cycle(pieces, uncollected_errors):
+    async def handle(request):
+        if request.path != "/unread":
+            with suppress(HalfRead):
+                async for _ in chunks(request, 100):
+                    pass
+        return web.Response()
+
+    async with connected(Passing, handle) as (client, _):
+        for piece in pieces:
+            client.sendall(piece)
+            await turns()
+    assert not uncollected_errors()
 
 
 async def test_an_error_in_the_data_that_ends_the_connection_is_freed(uncollected_errors):
