@@ -14,6 +14,7 @@ from orch.model.sizes import MIB
 from orch.rundata.core.chunks import digest_of
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.fs import volume_growth
+from orch.runtime.fs.disk_space import Disk
 from tests.pools.site import SLEEP, Site, events, python, until
 from tests.pools.workloads import container, fill, keep_writing, leave, with_cache, write
 
@@ -127,6 +128,31 @@ def test_a_request_counts_only_as_far_as_the_disk_can_honour_it(site: Site, scri
     assert is_spared(site, training)
     until(lambda: shutil.disk_usage(site.disk).free > 50 * MIB)
     site.b.run()
+
+
+@pytest.mark.parametrize("scan", ["periodic", "of a low disk"])
+def test_a_write_that_ends_during_a_scan_counts(site: Site, scan: str) -> None:
+    writer = site.a.start(write("local/data", 0), disk_mb=90)
+    leave(site, site.disk, 60)
+    watch = site.node._disk_watch
+    measure = watch._measure
+
+    def grow(megabytes: int) -> None:
+        with (writer.folders.task("t") / "local/data").open("ab") as file:
+            os.posix_fallocate(file.fileno(), 0, megabytes * MIB)
+
+    def measure_after_the_write(*arguments: Any) -> Any:
+        site.patch.setattr(watch, "_measure", measure)
+        grow(55)
+        return measure(*arguments)
+
+    site.patch.setattr(watch, "_measure", measure_after_the_write)
+    if scan == "periodic":
+        watch.look()
+    else:
+        space = watch._space(Disk(site.node.data_dir, Pool.DISK))
+        grow((space.free - space.margin * 3 // 4) // MIB)  # low, but not so low that requests are cut
+    assert "could honour only" in site.a.outcome(writer).message
 
 
 def test_a_disk_that_another_program_fills_cuts_no_request(site: Site) -> None:

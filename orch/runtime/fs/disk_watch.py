@@ -107,8 +107,9 @@ class DiskWatch:
         too_large = set()
         for directory in self._directories():
             now = time.time_ns()
-            spaces = {disk: self._space(disk) for disk in self._disks() if disk.directory == directory}
             use = self._measure(directory, runners, MAX_FILES)
+            # After the scan, or a write during the scan would later look like another program's write.
+            spaces = {disk: self._space(disk) for disk in self._disks() if disk.directory == directory}
             for runner in runners:
                 if 0 < _requested_mb(runner) < (used := use[runner.alloc.id].bytes // MIB):
                     too_large.add(runner.alloc.id)
@@ -214,6 +215,8 @@ class DiskWatch:
                 shares = self._over_together(disk, use, requests)
         if not shares:
             log.warning("%s is low on %s, and no allocation over its request is the cause", disk.directory, disk.pool)
+            if space.free - self._space(disk).free > space.margin // STEPS:
+                self._samples[disk] = before  # the sample may have growth whose loss of space only the next check sees
             return
         victim = furthest_over({runner: use[runner] for runner in shares}, shares)
         filled = [volume for volume in volumes if volume.volume and victim in volume.writers]
