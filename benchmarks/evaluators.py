@@ -46,6 +46,7 @@ GROWTH = 9
 """Four times the input may take this many times as long. Linear work takes 4, and quadratic work 16."""
 BEYOND_BUDGET = 10 * SIZE
 NOTICEABLE, LONGEST = 0.03, 3.0
+REJECTIONS = (OrchError, ValueError, gotemplate.TemplateError)
 Case = Callable[[int], object]
 
 
@@ -94,7 +95,7 @@ def mesh_job(services: int, checks: int) -> None:
             for at in range(services)
         ],
     }  # fmt: skip
-    prepare(document, ServerSettings(has_mesh=True))
+    prepare(document, ServerSettings())
 
 
 def constraint(operand: str, unit: str, size: int) -> None:
@@ -165,7 +166,7 @@ def seconds(case: Case, size: int) -> float:
     """The CPU time of one run, or `LONGEST`. Rejecting the input is a valid result."""
     began = time.process_time()
     signal.setitimer(signal.ITIMER_VIRTUAL, LONGEST)
-    with suppress(KeyboardInterrupt, OrchError, ValueError, gotemplate.TemplateError):
+    with suppress(KeyboardInterrupt, *REJECTIONS):
         case(size)
     signal.setitimer(signal.ITIMER_VIRTUAL, 0)
     return time.process_time() - began

@@ -56,7 +56,7 @@ STAGES: Final[dict[str, tuple[tuple[Any, str], ...]]] = {
         (server, "pack"),
         (server, "unpack"),
     ),
-    "server: encode and decode log entries": ((replica, "encode_command"), (large_entries, "decode_command")),
+    "server: encode and decode log entries": ((replica, "encode_command"), (large_entries, "decode_checked")),
     "server: raft and log": (
         *((RaftCore, name) for name in ("ready", "advance", "propose")),
         (WriteAheadLog, "append"),

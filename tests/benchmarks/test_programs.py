@@ -11,6 +11,7 @@ pytestmark = pytest.mark.extended
 
 SMALL_RUNS = (
     "path --jobs 5 --nodes 10",
+    "stages --nodes 100 --jobs 3 --count 5 --rounds 1",
     "scale --nodes 50 --jobs 3 --count 3 --single 3",
     "schedulers --nodes 300 --schedulers 2 --scale 0.05 --only mixed-1",
     "mixed --nodes 100 --runs 1 --scale 0.005 --only dispatch-1,similar-1",
