@@ -137,7 +137,7 @@ class DiskWatch:
         for disk in self._disks():
             space = self._space(disk)
             before = self._samples.setdefault(disk, _Sample(time.time_ns(), space.free, {}))
-            is_filling = before.free - space.free > space.margin // STEPS
+            is_filling = _has_lost_a_step(before, space)
             if space.free > before.free:
                 self._samples[disk] = before._replace(free=space.free)
             if space.free >= NEARLY_LOW * space.margin:
@@ -215,8 +215,9 @@ class DiskWatch:
                 shares = self._over_together(disk, use, requests)
         if not shares:
             log.warning("%s is low on %s, and no allocation over its request is the cause", disk.directory, disk.pool)
-            if space.free - self._space(disk).free > space.margin // STEPS:
-                self._samples[disk] = before  # the sample may have growth whose loss of space only the next check sees
+            # The scan may have seen a write that `sample.free` lacks. The next check must count both as new.
+            if _has_lost_a_step(sample, self._space(disk)):
+                self._samples[disk] = before
             return
         victim = furthest_over({runner: use[runner] for runner in shares}, shares)
         filled = [volume for volume in volumes if volume.volume and victim in volume.writers]
@@ -301,6 +302,10 @@ class DiskWatch:
 
 def _requested_mb(runner: AllocRunner) -> int:
     return (runner.context.group.ephemeral_disk or EphemeralDisk()).size_mb
+
+
+def _has_lost_a_step(since: _Sample, space: Space) -> bool:
+    return since.free - space.free > space.margin // STEPS
 
 
 def _growth(disk: Disk, before: _Sample, after: _Sample) -> int:
