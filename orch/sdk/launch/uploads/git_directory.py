@@ -4,6 +4,9 @@ The repository has commits, tags, the trees of the commit and its parents, the c
 and deleted files, and the content that the commit has replaced. A git command that needs any other object fails. Some
 commands, such as `git grep`, would skip a missing object. So the repository is a partial clone: git then tries to fetch
 that object, and stops when the fetch fails.
+
+No version of an excluded file is sent. So that `git show` still works, the parents' trees are replaced with trees in
+which the excluded files are already as in the commit, and a warning names those files.
 """
 
 from __future__ import annotations
@@ -42,6 +45,9 @@ _CACHE: Final = "repositories"
 _PACKS: Final = "objects/pack/"
 _PROMISOR: Final = '[extensions]\npartialclone = "--filter=orch has not uploaded this object for the run"\n'
 """Git passes this name to `git fetch`, which rejects the filter. A real name would join the list of `git remote`."""
+_LEFT_OUT: Final = "Not uploaded (excluded content): `git show` in the run leaves out"
+_DIFF_FAILS: Final = "Not uploaded (excluded content): `git diff` in the run fails unless its paths leave out"
+"""Hiding these files from `git diff` would also hide them from `git status`, which must stay true."""
 _SUBMODULE: Final = "160000"
 _LINK: Final = "120000"
 _TREE: Final = "040000"
@@ -182,10 +188,14 @@ class _Repository:
         if git_text(self._root, "replace", "--list"):
             self._warnings.append("Not uploaded (objects of `git replace`): git in the run shows the original history")
         trees = dict(self._trees())
-        committed, *earlier = [self._entries(tree) for tree in trees.values()]
+        committed = self._entries(next(iter(trees.values())))
+        trees |= self._parents_without_excluded_changes(trees, committed)
+        earlier = [self._entries(tree) for tree in list(trees.values())[1:]]
         staged = list(self._staged())
         blobs = self._blobs(committed, staged, earlier)
         self._write_index(index, staged, blobs)
+        changed = [entry for entry in (*committed, *staged) if entry.name in state.changed]
+        self._warn(_DIFF_FAILS, self._excluded(changed))
         removed = _removed(committed, staged) + [entry for parent in earlier for entry in _removed(parent, committed)]
         if any(entry.id not in blobs for entry in removed):  # the search for renamed files would read that content
             self._write("config", "[diff]\nrenames = false\n")
@@ -214,6 +224,42 @@ class _Repository:
         for top, tree in zip(lines[::2], lines[1::2], strict=True):
             if not top.endswith(" missing"):  # as in a partial clone
                 yield top, self._git("mktree").strip() if tree.endswith(" missing") else tree
+
+    def _parents_without_excluded_changes(self, trees: Mapping[str, str], committed: list[_Entry]) -> dict[str, str]:
+        """A new tree for each parent that differs from the commit in an excluded file, by the parent's top tree."""
+        excluded_now = self._excluded(committed)
+        is_first_commit = not self._git("rev-parse", f"{self._state.commit}^@")
+        if is_first_commit and excluded_now:  # there is no parent to replace
+            self._write("config", "[log]\nshowRoot = false\n")
+            self._warn(f"{_LEFT_OUT} all changes of the first commit, which has", excluded_now)
+        new_trees = {}
+        left_out: set[_Entry] = set()
+        for top, tree in list(trees.items())[1:]:
+            excluded_before = self._excluded(self._entries(tree))
+            if excluded_before != excluded_now:
+                new_trees[top] = self._edited_tree(tree, remove=excluded_before, add=excluded_now)
+                left_out |= excluded_before ^ excluded_now
+        self._warn(f"{_LEFT_OUT} the last commit's changes to", left_out)
+        return new_trees
+
+    def _excluded(self, entries: Iterable[_Entry]) -> set[_Entry]:
+        """The files whose content may not be sent."""
+        files = (entry for entry in entries if entry.mode not in (_TREE, _SUBMODULE))
+        return {entry for entry in files if not self._may_send(entry.name)}
+
+    def _edited_tree(self, tree: str, *, remove: Iterable[_Entry], add: Iterable[_Entry]) -> str:
+        rows = [f"0 {entry.id}\t{entry.name}\0" for entry in remove]  # mode 0 removes an entry
+        rows += [f"{entry.mode} {entry.id}\t{entry.name}\0" for entry in add]
+        with tempfile.TemporaryDirectory(prefix="orch-") as directory:
+            index = f"{directory}/index"
+            self._git("read-tree", tree, GIT_INDEX_FILE=index)
+            self._git("update-index", "-z", "--index-info", given="".join(rows), GIT_INDEX_FILE=index)
+            return self._git("write-tree", "--missing-ok", GIT_INDEX_FILE=index).strip()
+
+    def _warn(self, text: str, files: Iterable[_Entry]) -> None:
+        names = sorted({self._prefix + entry.name for entry in files})
+        if names:
+            self._warnings.append(f"{text}: {listed(names)}")
 
     def _entries(self, tree: str) -> list[_Entry]:
         rows = _rows(self._git("ls-tree", "-r", "-t", "-z", tree))

@@ -111,7 +111,8 @@ SITUATIONS = {
     "shallow": "echo 1 >a0; git commit -am a; git clone --depth 1 file://$PWD ../other",
     "split_index": "git config core.splitIndex true; git config core.untrackedCache true; git status; echo 1 >a0",
     "sparse": "git sparse-checkout set --sparse-index a",
-    "links": "ln -s a.py b; ln -s b c; ln -s /outside d; git add -A; git commit -m links",
+    "links": "ln -s a.py b; ln -s b c; ln -s /outside d; git add -A; git commit -m links; "
+    "git commit --allow-empty -m later",
     "line_ends": "git config core.autocrlf true; printf 'a\\r\\n' >a0; git commit -am crlf",
     "filter": "git config filter.f.clean rev; echo 'a0 filter=f' >.gitattributes; echo ab >a0; git add -A; "
     "git commit -m f; touch -t 202001010000 a0",
@@ -323,3 +324,41 @@ def test_the_last_commit_gets_the_room_that_the_changes_leave(repository, tmp_pa
     shell(repository, "rm a.py")
     run = as_in_a_run(repository, tmp_path / "run")
     assert (b"old content" in response(run, "diff"), response(run, "show")) == (True, None)
+
+
+LAST_COMMITS = {
+    "edit": "echo private 2 >key",
+    "deletion": "rm key",
+    "addition": "mkdir keys; echo private 2 >keys/new",
+    "file to directory": "rm key; mkdir key; echo private 2 >key/new",
+}
+
+
+@pytest.mark.parametrize("change", LAST_COMMITS)
+@pytest.mark.parametrize("top", [".", "a"])
+def test_the_last_commit_is_shown_without_its_excluded_paths(repository, tmp_path, caplog, top, change):
+    local = repository / top
+    commit(local, "first", {"key": "private 1", "model.py": "first model"})
+    shell(local, LAST_COMMITS[change])
+    commit(local, "second", {"model.py": "second model"})
+    run = as_in_a_run(local, tmp_path / "run", ["key", "keys"])
+    for query in ("show --relative", "log -1 --stat --relative", "diff HEAD~1 --relative"):
+        assert response(run, query) == response(local, f"{query} -- model.py") is not None, query
+    assert_same(local, run, ("status -s", "ls-tree -r HEAD", "log --format=%H%T%P"))
+    assert b"private" not in stored(run)
+    assert "`git show` in the run leaves out the last commit's changes to: key" in caplog.text
+
+
+def test_a_first_commit_with_an_excluded_path_is_shown_without_its_changes(repository, tmp_path, caplog):
+    run = as_in_a_run(repository, tmp_path / "run", ["a.py"])
+    assert response(run, "show") == response(repository, "show -s") is not None
+    assert "`git show` in the run leaves out all changes of the first commit, which has: a.py" in caplog.text
+
+
+def test_a_deleted_excluded_file_is_named_because_its_diff_fails(repository, tmp_path, caplog):
+    commit(repository, "second", {"a0": "2"})
+    shell(repository, "rm a.py; echo 3 >a0")
+    run = as_in_a_run(repository, tmp_path / "run", ["a.py"])
+    assert "`git diff` in the run fails unless its paths leave out: a.py" in caplog.text
+    assert response(run, "diff") is None
+    assert_same(repository, run, ("status -s", "diff -- :!a.py"))
