@@ -19,6 +19,7 @@ from orch.cluster.sim.order import OrderChecker
 from orch.cluster.sim.quotas import check_quotas
 from orch.cluster.sim.starvation import has_reservation
 from orch.core.state.snapshot import Snapshot
+from orch.core.watchers.deployments import has_new_health
 from orch.model.allocs.alloc import COMPLETE, FAILED, RUN, UNKNOWN, Allocation
 from orch.model.command import Event
 from orch.model.jobs.job import BATCH, SERVICE, Job, TaskGroup
@@ -299,6 +300,10 @@ def unsettled(state: Snapshot, *, now: int) -> str:
         job = state.job(deployment.namespace, deployment.job_id)
         if deployment.is_active and deployment.status != PAUSED and has_placed and not _lacks_members(job, state):
             return f"the deployment of {deployment.job_id} is still active"  # else it is blocked on capacity
+        allocs = state.allocs_by_deployment(deployment.id)
+        if deployment.status == PAUSED and has_new_health(state, deployment, allocs):
+            # The watcher batches health reports, and the evaluation that follows can complete a paused deployment.
+            return f"no evaluation has seen the health of the paused deployment of {deployment.job_id}"
     return next(filter(None, (_unsettled_job(job, state, now) for job in state.jobs())), "")
 
 
