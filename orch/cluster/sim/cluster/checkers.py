@@ -20,6 +20,7 @@ from orch.cluster.sim.quotas import check_quotas
 from orch.cluster.sim.starvation import has_reservation
 from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.deployments import has_new_health
+from orch.core.watchers.rollout import lacks_health
 from orch.model.allocs.alloc import COMPLETE, FAILED, RUN, UNKNOWN, Allocation
 from orch.model.command import Event
 from orch.model.jobs.job import BATCH, SERVICE, Job, TaskGroup
@@ -301,9 +302,11 @@ def unsettled(state: Snapshot, *, now: int) -> str:
         if deployment.is_active and deployment.status != PAUSED and has_placed and not _lacks_members(job, state):
             return f"the deployment of {deployment.job_id} is still active"  # else it is blocked on capacity
         allocs = state.allocs_by_deployment(deployment.id)
-        if deployment.status == PAUSED and has_new_health(state, deployment, allocs):
-            # The watcher batches health reports, and the evaluation that follows can complete a paused deployment.
-            return f"no evaluation has seen the health of the paused deployment of {deployment.job_id}"
+        if deployment.status == PAUSED:  # a health report, and the evaluation that follows, can still complete it
+            if any(map(lacks_health, allocs)):
+                return f"an allocation of the paused deployment of {deployment.job_id} has not reported its health"
+            if has_new_health(state, deployment, allocs):
+                return f"no evaluation has seen the health of the paused deployment of {deployment.job_id}"
     return next(filter(None, (_unsettled_job(job, state, now) for job in state.jobs())), "")
 
 
