@@ -7,9 +7,13 @@ from pathlib import Path
 import pytest
 
 import orch
-from orch.model.spec.python.run_settings import ArraySettings, FunctionSettings, TaskSettings, described
+from orch.cli.commands.shell import TIME_LIMIT
+from orch.cli.runs.run_flags import flags_of
+from orch.model.spec.python.run_settings import ArraySettings, FunctionSettings, RunSettings, TaskSettings, described
 from orch.model.spec.schema import SCHEMA
+from orch.sdk.launch.settings import arrays
 from orch.sdk.launch.settings.run_options import RunOptions
+from orch.sdk.launch.settings.serve_options import ServeOptions
 from scripts.docs import python_reference
 from tests.support.projects import cli
 
@@ -29,6 +33,61 @@ def test_every_setting_of_a_task_is_declared():
     assert TaskSettings.__annotations__.keys() == accepted - set_by_the_run, (
         "update orch/model/spec/python/run_settings.py"
     )
+
+
+REJECTED_BY = {
+    "outputs": "endpoint",
+    "publish": "shell endpoint",
+    "checkpoint": "endpoint",
+    "resume": "endpoint array",
+    "generation": "endpoint",
+    "retries": "shell",
+    "time_limit": "endpoint",
+    "nodes": "endpoint array",
+    "ray": "endpoint array",
+    "ports": "endpoint array",
+    "regions": "endpoint",
+    "gang_within": "endpoint array",
+    "restore_own_files": "shell endpoint array",
+    "stall_timeout": "shell endpoint",
+    "min_run_duration": "endpoint",
+    "fail_on_exit_codes": "shell endpoint",
+    "requeue_on_exit_codes": "shell endpoint array",
+    "requeue_at_time_limit": "shell endpoint array",
+    "yield_to_endpoints": "shell endpoint",
+}
+
+
+@pytest.mark.parametrize("name", described(RunSettings))
+def test_a_setting_is_taken_by_its_kinds_of_run(name):
+    about = described(RunSettings)[name]
+    kinds = REJECTED_BY.get(name, "").split()
+    assert list(about.not_for) == kinds
+    assert bool(about.array_advice) == ("array" in kinds)
+    for kind in ("script", "shell", "endpoint"):
+        assert (name in flags_of(RunSettings, kind)) == (bool(about.flag) and kind not in kinds)
+    if "endpoint" in kinds:
+        with pytest.raises(TypeError, match=f'an endpoint has no setting "{name}"'):
+            ServeOptions({"name": "chat", name: None})
+    if "array" in kinds:
+        value = {"nodes": 2, "ports": [80], "resume": "earlier"}.get(name, True)
+        with pytest.raises(TypeError) as caught:
+            arrays.prepare({"array": "0-1", name: value})
+        assert str(caught.value) == f"{name} cannot be combined with an array: {about.array_advice}"
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "text"),
+    [
+        ("script", "time_limit", "Stop the script or worker"),
+        ("shell", "time_limit", f"End the shell after this duration. Default: {TIME_LIMIT},"),
+        ("endpoint", "retries", "restart a replica's program"),
+        ("endpoint", "pip", "before the run starts. Repeatable."),
+    ],
+)
+def test_a_flag_has_the_help_for_its_kind_of_run(kind, name, text):
+    flag, _ = flags_of(RunSettings, kind)[name]
+    assert text in flag.help
 
 
 def test_the_reference_has_each_setting_once_and_the_methods_of_a_function():

@@ -13,7 +13,7 @@ from orch.cli.failure import Failure
 from orch.cli.runs.run_flags import RDMA, flags_of, settings_of
 from orch.model import responses
 from orch.model.errors import OrchError
-from orch.model.spec.python.serve_settings import ONLY_FOR_RUNS, ServeSettings
+from orch.model.spec.python.serve_settings import ServeSettings
 from orch.sdk.client import api
 
 if TYPE_CHECKING:
@@ -21,17 +21,12 @@ if TYPE_CHECKING:
     from orch.sdk.endpoints import EndpointHandle
 
 INTERRUPTED: Final = 130
-_SETTINGS: Final = {name: flag for name, flag in flags_of(ServeSettings).items() if name not in ONLY_FOR_RUNS}
-_HELP: Final = {
-    "name": "Name of the endpoint, which is its job's ID and a part of its URL. Required.",
-    "network": "bridge, the default, for a closed network of each replica's own, or host.",
-    "retries": "Number of times to restart a replica's program in place, before a new replica takes over.",
-}
+_SETTINGS: Final = flags_of(ServeSettings, "endpoint")
 
 
 @command(
     "-name <name> [options] <script.py> [<args>] | -- <command> [<args>]",
-    *(flag._replace(help=_HELP.get(name, flag.help)) for name, (flag, _) in _SETTINGS.items()),
+    *(flag for flag, _ in _SETTINGS.values()),
     RDMA,
     switch("detach", "Print the URL without waiting until the release is ready."),
     takes=(1, 10_000),

@@ -14,7 +14,7 @@ from orch.cli.commands.alloc.port_forward import forward_run
 from orch.cli.commands.script_run import STOPPED, name_left_files
 from orch.cli.display.render import go_duration
 from orch.cli.failure import Failure
-from orch.cli.runs.run_flags import RUN_FLAGS, settings_of
+from orch.cli.runs.run_flags import common_flags, settings_of
 from orch.cli.websocket import WebSocket
 from orch.model.allocs.termination import TIMED_OUT, Reason
 from orch.model.errors import OrchError
@@ -47,27 +47,9 @@ RELEASE: Final = 'rm -f "$NOMAD_SECRETS_DIR/shell.open"'
 KILLED: Final = 137
 STORE_SECONDS: Final = 600.0
 """How long the node may take to store the outputs."""
-_EXIT_RULES: Final = ("fail-on-exit-code", "requeue-on-exit-code")
-"""The shell's exit code is not the task's, so these would have no effect."""
-_NOT_FOR_SHELLS: Final = (
-    "retries",
-    "time-limit",
-    "requeue-at-time-limit",
-    "yield-to-endpoints",
-    "stall-timeout",
-    "publish",
-    "restore-own-files",
-    *_EXIT_RULES,
-)
-_LIMIT = next(flag for flag in RUN_FLAGS if flag.name == "time-limit")
 
 
-@command(
-    "[options]",
-    *(flag for flag in RUN_FLAGS if flag.name not in _NOT_FOR_SHELLS),
-    _LIMIT._replace(help=f"End the shell after this duration. Default: {TIME_LIMIT}, or the namespace's, if shorter."),
-    takes=(0, 0),
-)
+@command("[options]", *common_flags("shell"), takes=(0, 0))
 def shell(call: Call) -> int:
     """Open a shell on the cluster, with the resources and the environment of `run`.
 

@@ -12,7 +12,15 @@ from orch.cli.flags import Flag
 from orch.cli.lookup import locate_job
 from orch.model.lang.durations import parse_duration
 from orch.model.spec.python.day_durations import without_days
-from orch.model.spec.python.run_settings import About, ArraySettings, ProgramSettings, Syntax, described
+from orch.model.spec.python.run_settings import (
+    About,
+    ArraySettings,
+    ProgramSettings,
+    RunKind,
+    RunSettings,
+    Syntax,
+    described,
+)
 
 _DEFAULTS: Final[Mapping[Syntax, object]] = {"text": "", "number": "", "integer": 0, "switch": False}
 """A flag of any other syntax is repeatable."""
@@ -23,16 +31,22 @@ _MORE_FORMS: Final = {
 """What a flag accepts beyond its keyword in Python."""
 
 
-def _flag(about: About) -> Flag:
+def _flag(about: About, kind: RunKind) -> Flag:
     name, _, placeholder = about.flag.partition(" ")
-    help = about.help if about.syntax in _DEFAULTS else f"{about.help} Repeatable."
+    help = about.help_for.get(kind, about.help)
+    if about.syntax not in _DEFAULTS:
+        help += " Repeatable."
     help += _MORE_FORMS.get(name, "")
     return Flag(name, help, _DEFAULTS.get(about.syntax, ()), placeholder)
 
 
-def flags_of(settings: type) -> dict[str, tuple[Flag, Syntax]]:
-    """The flags of the declared settings, by the settings' names."""
-    return {name: (_flag(about), about.syntax) for name, about in described(settings).items() if about.flag}
+def flags_of(settings: type, kind: RunKind = "script") -> dict[str, tuple[Flag, Syntax]]:
+    """The flags of the declared settings that this kind of run takes, by the settings' names."""
+    flags = {}
+    for name, about in described(settings).items():
+        if about.flag and kind not in about.not_for:
+            flags[name] = (_flag(about, kind), about.syntax)
+    return flags
 
 
 _SETTINGS: Final = flags_of(ProgramSettings)
@@ -42,11 +56,15 @@ ENV_FILE: Final = Flag(
 )
 ARRAY_FLAGS: Final = tuple(_SETTINGS[name][0] for name in ArraySettings.__annotations__)
 PROGRAM_FLAGS: Final = (_SETTINGS["root"][0],)
-RUN_FLAGS: Final = (
-    *(flag for flag, _ in _SETTINGS.values() if flag not in (*ARRAY_FLAGS, *PROGRAM_FLAGS)),
-    RDMA,
-    ENV_FILE,
-)
+
+
+def common_flags(kind: RunKind) -> tuple[Flag, ...]:
+    """The flags of `RunSettings` for this kind of run, and the flags that stand for no setting of their own."""
+    declared = [flag for flag, _ in flags_of(RunSettings, kind).values()]
+    return (*declared, RDMA, ENV_FILE)
+
+
+RUN_FLAGS: Final = common_flags("script")
 
 
 def settings_of(call: Call, flags: Mapping[str, tuple[Flag, Syntax]] = _SETTINGS) -> ProgramSettings:

@@ -67,18 +67,9 @@ class Job:
     A task outside a group becomes a group of its own.
     type: `service` runs until stopped, `batch` until done; `system` and `sysbatch` are the same on every node.
     cron: run at these times only, such as `"0 3 * * *"` or `"@daily"`; time_zone is `UTC` unless given.
-    gang: place, restart and preempt all allocations together; gang_within: a node attribute that all must share.
-    nodes: a gang of the job's one group, with one member on each of this many nodes.
     after: jobs that must succeed first, as IDs or as the handles that `submit` returns.
-    max_parallel: limit on running allocations, or on running dispatched jobs.
-    regions: regions that may run the job, in order of preference.
-    min_run_duration: no preemption for this long, such as `"20m"`, if the namespace's policy allows it.
-    stall_timeout: save the stacks and fail the attempt when all ranks have been quiet for this long.
-    fail_on_exit_codes: no further attempt after these; requeue_on_exit_codes: queue again without using an attempt.
-    requeue_at_time_limit: queue again when a group's `max_run_duration` is over, without using an attempt.
-    restore_own_files: each rank of a gang restores only the files that this rank has written.
-    yield_to_endpoints: let any endpoint that lacks room preempt the job, which is then queued again.
-    notify: webhooks of the namespace, as `"team"` for every event or as `"team:failed,preempted"`.
+
+    The other named keywords are the fields of the job's `orch` block, which the job file reference describes.
     """
 
     def __init__(

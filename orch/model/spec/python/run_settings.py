@@ -1,13 +1,16 @@
-"""The settings of a run, each with its type, its meaning and its flag.
+"""The settings of a run, each with its type, its meaning, its flag and the kinds of run that take it.
 
 These declarations are the keywords of `orch.function`, `orch.run_script` and `orch.run_command`, the flags of
-`orch run` and `orch shell`, and the tables of the Python reference. The CLI reads the annotations when it starts, so
-they are not postponed, and types that are slow to import are quoted.
+`orch run`, `orch shell` and `orch serve`, and the tables of the Python reference. A setting's class says which kinds of
+run know the setting, and `About.not_for` names the kinds that reject it all the same.
+
+The CLI reads the annotations when it starts, so they are not postponed, and types that are slow to import are quoted.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple, TypedDict
 
 if TYPE_CHECKING:
@@ -20,21 +23,36 @@ Block = Mapping[str, Any]
 Blocks = Block | Sequence[Block]
 Syntax = Literal["text", "integer", "number", "switch", "texts", "pairs", "exit codes"]
 """How a flag's value is read. The last three are repeatable."""
+RunKind = Literal["script", "array", "shell", "endpoint"]
+"""What a program is started as. `script` is a single run of a script or a command."""
+_ONE_NODE = "each item runs on one node; start a run for each gang"
 
 
 class About(NamedTuple):
-    """What a setting means. `flag` is its flag's name and placeholder, such as `"memory size"`, if it has a flag."""
+    """The declaration of a setting: what it means, its flag, and which kinds of run take it."""
 
     help: str
     flag: str = ""
+    """The flag's name and placeholder, such as `"memory size"`; empty for a setting without a flag."""
     syntax: Syntax = "text"
+    not_for: tuple[RunKind, ...] = ()
+    """The kinds of run on which the setting would have no effect, or a wrong effect."""
+    array_advice: str = ""
+    """Ends the error of an array that rejects the setting: the reason, or what to do instead."""
+    help_for: Mapping[RunKind, str] = MappingProxyType({})
+    """The help for a kind of run in which the setting has another meaning or default."""
 
 
 class OwnSettings(TypedDict, total=False):
     """Code, data and environment."""
 
     name: Annotated[
-        str | None, About("Name of the run, which starts its job's ID. Default: the program's.", "name name")
+        str | None,
+        About(
+            "Name of the run, which starts its job's ID. Default: the program's.",
+            "name name",
+            help_for={"endpoint": "Name of the endpoint, which is its job's ID and a part of its URL. Required."},
+        ),
     ]
     pip: Annotated[
         Sequence[str],
@@ -66,7 +84,9 @@ class OwnSettings(TypedDict, total=False):
     volumes: Annotated[
         Sequence[str], About("Host volume or CSI volume to mount; add :ro for read-only.", "volume name:/path", "texts")
     ]
-    outputs: Annotated[Paths, About("File or directory to download when the run ends.", "output path", "texts")]
+    outputs: Annotated[
+        Paths, About("File or directory to download when the run ends.", "output path", "texts", not_for=("endpoint",))
+    ]
     inputs: Annotated[
         Sequence[str],
         About("Named data to read in a directory, such as corpus:data or model@3:weights.", "input name:dir", "texts"),
@@ -78,46 +98,99 @@ class OwnSettings(TypedDict, total=False):
             "without a checkpoint gets no uploaded or earlier files there.",
             "publish name:dir",
             "texts",
+            not_for=("shell", "endpoint"),
         ),
     ]
     checkpoint: Annotated[
         str | Path | None,
-        About("Directory that the next attempt finds. Default: $ORCH_CHECKPOINT_DIR.", "checkpoint directory"),
+        About(
+            "Directory that the next attempt finds. Default: $ORCH_CHECKPOINT_DIR.",
+            "checkpoint directory",
+            not_for=("endpoint",),
+        ),
     ]
     resume: Annotated[
-        "str | JobHandle | None", About("Earlier run whose checkpoint this run starts from.", "resume job")
+        "str | JobHandle | None",
+        About(
+            "Earlier run whose checkpoint this run starts from.",
+            "resume job",
+            not_for=("endpoint", "array"),
+            array_advice="`orch job retry` or retry_failed() continues an array",
+        ),
     ]
     generation: Annotated[
         str | None,
-        About("With resume: the generation to start from, as `orch job generations` lists it.", "generation id"),
+        About(
+            "With resume: the generation to start from, as `orch job generations` lists it.",
+            "generation id",
+            not_for=("endpoint",),
+        ),
     ]
     retries: Annotated[
         int,
-        About("Number of times to restart a script, a call or an item that fails.", "retries n", "integer"),
+        About(
+            "Number of times to restart a script, a call or an item that fails.",
+            "retries n",
+            "integer",
+            not_for=("shell",),
+            help_for={
+                "endpoint": "Number of times to restart a replica's program in place, before a new replica takes over."
+            },
+        ),
     ]
     time_limit: Annotated[
         Duration | None,
-        About("Stop the script or worker after this duration, such as 2h or 3d.", "time-limit duration"),
+        About(
+            "Stop the script or worker after this duration, such as 2h or 3d.",
+            "time-limit duration",
+            not_for=("endpoint",),
+            help_for={"shell": "End the shell after this duration. Default: 4h, or the namespace's, if shorter."},
+        ),
     ]
     disk: Annotated[
         int | str | None,
         About("The run's share of a node's disk when it runs low, such as 50GiB. Default: 300MiB.", "disk size"),
     ]
     nodes: Annotated[
-        int | None, About("Run as a gang on this many nodes. Resources are for each node.", "nodes n", "integer")
+        int | None,
+        About(
+            "Run as a gang on this many nodes. Resources are for each node.",
+            "nodes n",
+            "integer",
+            not_for=("endpoint", "array"),
+            array_advice=_ONE_NODE,
+        ),
     ]
     gpu_model: Annotated[str | None, About("Words of the GPUs' model or vendor, such as H100.", "gpu-model model")]
     tpus: Annotated[int | None, About("TPU chips.", "tpus n", "integer")]
     fpgas: Annotated[int | None, About("FPGAs.", "fpgas n", "integer")]
     ray: Annotated[
-        bool, About("Start a private Ray cluster on the job's nodes, which ray.init() joins.", "ray", "switch")
+        bool,
+        About(
+            "Start a private Ray cluster on the job's nodes, which ray.init() joins.",
+            "ray",
+            "switch",
+            not_for=("endpoint", "array"),
+            array_advice="the items would share a Ray cluster; start a run for each program",
+        ),
     ]
     ports: Annotated[
         Sequence[int | str],
-        About("Port to forward to this machine: a number, or a label for $NOMAD_PORT_label.", "port port", "texts"),
+        About(
+            "Port to forward to this machine: a number, or a label for $NOMAD_PORT_label.",
+            "port port",
+            "texts",
+            not_for=("endpoint", "array"),
+            array_advice="a port leads to one program; start that program as a run of its own",
+        ),
     ]
     network: Annotated[
-        str, About("host, or bridge for a network of the run's own, in which any port is free.", "network mode")
+        str,
+        About(
+            "host, or bridge for a network of the run's own, in which any port is free.",
+            "network mode",
+            help_for={"endpoint": "bridge, the default, for a closed network of each replica's own, or host."},
+        ),
     ]
     cluster: Annotated[
         "Cluster | None", About("Cluster to run on. Default: that of `orch.connect` or the environment.")
@@ -131,7 +204,9 @@ class JobSettings(TypedDict, total=False):
     priority: Annotated[int | None, About("Priority of the run's job, from 1 to 100.", "priority n", "integer")]
     node_pool: Annotated[str | None, About("Node pool to run in.", "node-pool name")]
     datacenters: Annotated[Sequence[str], About("Datacenters to run in. Default: all.")]
-    regions: Annotated[Sequence[str] | None, About("Regions that may run the job, in order of preference.")]
+    regions: Annotated[
+        Sequence[str] | None, About("Regions that may run the job, in order of preference.", not_for=("endpoint",))
+    ]
     after: Annotated[
         "JobHandle | Sequence[str | JobHandle] | None", About("Job that must succeed first.", "after job", "texts")
     ]
@@ -141,37 +216,75 @@ class JobSettings(TypedDict, total=False):
     meta: Annotated[Mapping[str, str | float], About("Metadata of the run's job.", "meta key=value", "pairs")]
     gang_within: Annotated[
         str | None,
-        About("Node attribute that all nodes of a gang must share, such as meta.rack.", "gang-within attribute"),
+        About(
+            "Node attribute that all nodes of a gang must share, such as meta.rack.",
+            "gang-within attribute",
+            not_for=("endpoint", "array"),
+            array_advice=_ONE_NODE,
+        ),
     ]
     restore_own_files: Annotated[
         bool | None,
-        About("Give each node of a gang only the checkpoint files that its rank wrote.", "restore-own-files", "switch"),
+        About(
+            "Give each node of a gang only the checkpoint files that its rank wrote.",
+            "restore-own-files",
+            "switch",
+            not_for=("shell", "endpoint", "array"),
+            array_advice=_ONE_NODE,
+        ),
     ]
     stall_timeout: Annotated[
         Duration | None,
         About(
             "Save the stacks and use a retry when all ranks have been quiet for this long, such as 10m.",
             "stall-timeout duration",
+            not_for=("shell", "endpoint"),
         ),
     ]
     min_run_duration: Annotated[
-        Duration | None, About("Time for which the run is not preempted, such as 20m.", "min-run-duration duration")
+        Duration | None,
+        About(
+            "Time for which the run is not preempted, such as 20m.", "min-run-duration duration", not_for=("endpoint",)
+        ),
     ]
+    # A shell takes no rule for exit codes, because the shell's exit code is not that of its task.
     fail_on_exit_codes: Annotated[
         Sequence[int] | None,
-        About("Exit code that fails the run without a retry.", "fail-on-exit-code code", "exit codes"),
+        About(
+            "Exit code that fails the run without a retry.",
+            "fail-on-exit-code code",
+            "exit codes",
+            not_for=("shell", "endpoint"),
+        ),
     ]
     requeue_on_exit_codes: Annotated[
         Sequence[int] | None,
-        About("Exit code that queues the run again without using a retry.", "requeue-on-exit-code code", "exit codes"),
+        About(
+            "Exit code that queues the run again without using a retry.",
+            "requeue-on-exit-code code",
+            "exit codes",
+            not_for=("shell", "endpoint", "array"),
+            array_advice="use retries to run a failed item again",
+        ),
     ]
     requeue_at_time_limit: Annotated[
         bool | None,
-        About("Queue the run again at its time limit, without using a retry.", "requeue-at-time-limit", "switch"),
+        About(
+            "Queue the run again at its time limit, without using a retry.",
+            "requeue-at-time-limit",
+            "switch",
+            not_for=("shell", "endpoint", "array"),
+            array_advice="use timeout with retries to continue a long item from its checkpoint",
+        ),
     ]
     yield_to_endpoints: Annotated[
         bool | None,
-        About("Let an endpoint that lacks room preempt the run, which resumes later.", "yield-to-endpoints", "switch"),
+        About(
+            "Let an endpoint that lacks room preempt the run, which resumes later.",
+            "yield-to-endpoints",
+            "switch",
+            not_for=("shell", "endpoint"),
+        ),
     ]
 
 
@@ -297,3 +410,8 @@ def described(settings: type) -> dict[str, About]:
     """The settings of a class above that have a description, by name."""
     hints = settings.__annotations__.items()
     return {name: hint.__metadata__[0] for name, hint in hints if hasattr(hint, "__metadata__")}
+
+
+def rejected_by(kind: RunKind) -> dict[str, About]:
+    """The settings of `RunSettings` that this kind of run does not take, by name."""
+    return {name: about for name, about in described(RunSettings).items() if kind in about.not_for}

@@ -1,16 +1,9 @@
 """The keywords of `orch.serve` and the flags of `orch serve`, declared as `run_settings.py` declares those of runs."""
 
 from collections.abc import Sequence
-from typing import Annotated, Final, TypedDict
+from typing import Annotated, TypedDict
 
 from orch.model.spec.python.run_settings import About, Duration, RunSettings
-
-ONLY_FOR_RUNS: Final = (
-    "outputs", "publish", "checkpoint", "resume", "generation", "time_limit", "nodes", "ray", "ports", "regions",
-    "gang_within", "restore_own_files", "stall_timeout", "min_run_duration", "fail_on_exit_codes",
-    "requeue_on_exit_codes", "requeue_at_time_limit", "yield_to_endpoints",
-)  # fmt: skip
-"""The settings of a run that an endpoint rejects."""
 
 
 class EndpointSettings(TypedDict, total=False):

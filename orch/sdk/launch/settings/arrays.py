@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple, cast
 
 from orch.model.errors import BadRequest
 from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ITEM_OUTPUTS_KEY
-from orch.model.spec.python.run_settings import ArraySettings, ProgramSettings, RunSettings
+from orch.model.spec.python.run_settings import ArraySettings, ProgramSettings, RunSettings, rejected_by
 from orch.model.values import DEFAULT_PARALLEL
 from orch.sdk.launch.settings import array_items
 from orch.sdk.launch.settings.array_habits import habit_warnings
@@ -28,17 +28,6 @@ log: Final = logging.getLogger("orch.sdk")
 
 WORKER_RESTARTS: Final = {"attempts": 3, "mode": "fail", "delay": "1s", "interval": "8760h"}
 """For a worker that was killed between items. `retries` counts for each item."""
-_ONE_NODE: Final = "each item runs on one node; start a run for each gang"
-_UNFIT: Final = {
-    "nodes": _ONE_NODE,
-    "gang_within": _ONE_NODE,
-    "restore_own_files": _ONE_NODE,
-    "ray": "the items would share a Ray cluster; start a run for each program",
-    "resume": "`orch job retry` or retry_failed() continues an array",
-    "ports": "a port leads to one program; start that program as a run of its own",
-    "requeue_on_exit_codes": "use retries to run a failed item again",
-    "requeue_at_time_limit": "use timeout with retries to continue a long item from its checkpoint",
-}
 
 
 class Prepared(NamedTuple):
@@ -107,9 +96,9 @@ def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
 def _check_fit(settings: ProgramSettings) -> None:
     if settings.get("array") is not None and settings.get("each") is not None:
         raise TypeError("array and each both name the items: pass one of them")
-    for name, reason in _UNFIT.items():
+    for name, about in rejected_by("array").items():
         if settings.get(name):
-            raise TypeError(f"{name} cannot be combined with an array: {reason}")
+            raise TypeError(f"{name} cannot be combined with an array: {about.array_advice}")
     block = settings.get("orch") or {}
     if block.get("checkpoint") or block.get("outputs"):
         raise TypeError("the orch block of an array has no checkpoint and no outputs: write checkpoint= and outputs=")

@@ -7,8 +7,8 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Any, Final, cast, final
 
-from orch.model.spec.python.run_settings import RunSettings
-from orch.model.spec.python.serve_settings import ONLY_FOR_RUNS, EndpointSettings, ServeSettings
+from orch.model.spec.python.run_settings import RunSettings, rejected_by
+from orch.model.spec.python.serve_settings import EndpointSettings, ServeSettings
 from orch.sdk.launch.settings.run_options import CODE, RunOptions
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
@@ -31,8 +31,9 @@ class ServeOptions(RunOptions):
 
     def __init__(self, settings: ServeSettings) -> None:
         """Raises: TypeError."""
-        if wrong := next((name for name in ONLY_FOR_RUNS if name in settings), None):
-            raise TypeError(f'an endpoint has no setting "{wrong}", which is only for runs')
+        for rejected in rejected_by("endpoint"):
+            if rejected in settings:
+                raise TypeError(f'an endpoint has no setting "{rejected}", which is only for runs')
         if not (isinstance(name := settings.get("name"), str) and _NAME.fullmatch(name)):
             raise TypeError(
                 "an endpoint needs a name for its URL, such as chat, of up to 64 letters, digits, dashes and "
