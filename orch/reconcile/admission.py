@@ -21,7 +21,6 @@ from orch.model.scheduling.deployment import FAILED, PAUSED
 from orch.reconcile.facts import health_of, indexes_of
 from orch.reconcile.history import GroupHistory
 from orch.reconcile.rollout import is_held, is_rolling
-from orch.reconcile.updates import tasks_updated
 
 
 class Admission(GroupHistory):
@@ -44,6 +43,8 @@ class Admission(GroupHistory):
         """How many slots repair fills. An unpromoted or failed version adds no slot by its higher count."""
         if (self.is_canarying or self.is_unplaced) and self.earlier_count:
             return self.earlier_count
+        if self.is_canarying and self.follows_sleep:  # until a request has the endpoint scaled
+            return 0
         if self.deployment is None or self.status != FAILED or self.stable is None or not self.stable.stable:
             return self.group.count
         added = [alloc for alloc in self.holders.values() if alloc.create_index >= self.deployment.create_index]
@@ -97,14 +98,14 @@ class Admission(GroupHistory):
         if self.status == FAILED:
             return False
         if holder is not None and self.is_current(holder):
-            return True
+            return not self._has_lost_trial(holder)
         running = (alloc for alloc in self.holders.values() if not alloc.is_terminal)
-        return self.status != PAUSED and not (self._is_stalled(running) and self._restarts_stable)
+        is_held_back = self._is_stalled(running) and self.restarts_stable  # a stall holds back no update in place
+        return self.status != PAUSED and not is_held_back
 
-    @property
-    def _restarts_stable(self) -> bool:
-        """Whether the release changes the stable version's tasks. A stall holds back no update in place."""
-        return self.stable is not None and tasks_updated(self.job, self.stable, self.group.name)
+    def _has_lost_trial(self, holder: Allocation) -> bool:
+        """Whether an endpoint's release was paused before it was healthy in the slot, for which requests may wait."""
+        return self.job.endpoint is not None and self.status == PAUSED and not health_of(holder)
 
     def _is_stalled(self, allocs: Iterable[Allocation]) -> bool:
         """Whether the release was unhealthy more often than healthy, and has not recovered in `allocs` since.

@@ -17,6 +17,7 @@ from orch.model.record import Record
 from orch.model.scheduling.deployment import FAILED, PAUSED, Deployment, GroupDeployment
 from orch.reconcile.facts import health_of, index_of, is_older
 from orch.reconcile.rollout import is_rolling
+from orch.reconcile.updates import tasks_updated
 from orch.reconcile.view import VersionKey
 
 
@@ -52,6 +53,23 @@ class GroupHistory(Record):
         """The group's progress in the deployment."""
         groups = self.deployment.task_groups if self.deployment is not None else {}
         return groups.get(self.group.name) or GroupDeployment()
+
+    @property
+    def restarts_stable(self) -> bool:
+        """Whether the release changes the stable version's tasks."""
+        return self.stable is not None and tasks_updated(self.job, self.stable, self.group.name)
+
+    @property
+    def follows_sleep(self) -> bool:
+        """Whether the release replaces a sleeping endpoint's stable version, and can prove itself as a canary.
+
+        The slots then stay free for the stable version. Without a running allocation to protect, the release must not
+        come to need a user's promotion, or room for several canaries.
+        """
+        update = self.group.update
+        if self.job.endpoint is None or update is None or update.canary != 1 or not update.auto_promote:
+            return False
+        return count_of(self.stable, self.group.name) == 0 and self.restarts_stable
 
     def is_current(self, alloc: Allocation) -> bool:
         """Whether the allocation runs the current release, at any count."""

@@ -91,7 +91,9 @@ def needs_canaries(history: GroupHistory, progress: Progress, canaries: AllocSet
     update = history.group.update
     if update is None or len(canaries) >= update.canary or progress.state.promoted:
         return False
-    return progress.is_canarying or (bool(destructive) and not history.job.stable)
+    if progress.is_canarying or (history.follows_sleep and not progress.is_known):
+        return True
+    return bool(destructive) and not history.job.stable
 
 
 def place_canaries(

@@ -31,7 +31,6 @@ from orch.sdk.runs import script_words, submit_run
 log: Final = logging.getLogger("orch.sdk")
 
 REMINDER_SECONDS: Final = 15.0
-PLACEMENT_SECONDS: Final = 10.0
 NO_ROOM: Final = (
     "no further replica fits, so an old replica first finishes its requests and stops; new requests may wait"
 )
@@ -68,7 +67,7 @@ def submit_release(settings: ServeSettings, program: str, args: Sequence[str]) -
     run = options.prepare(Path(program).stem, plan, {}, needed, shown_as="", connect=lambda: client)
     run.job.checked()
     if existing is not None and not existing["Stop"]:
-        _keep_serving(client, existing, run.document)
+        _warn_of_pause(client, existing, run.document)
     return EndpointHandle(submit_run(run)), options.release
 
 
@@ -83,25 +82,16 @@ def _existing(client: Client, namespace: str, name: str) -> responses.Job | None
     return job
 
 
-def _keep_serving(client: Client, existing: responses.Job, document: Any) -> None:
-    """Before a release: wake a sleeping endpoint, or warn of the pause if the release has no room beside the old one.
-
-    The release then proves itself as a canary, so that no request waits for a release that is bad or does not fit.
-    """
+def _warn_of_pause(client: Client, existing: responses.Job, document: Any) -> None:
+    """Before a release: say how long requests can wait, if the release has no room beside the running replicas."""
     name, namespace, group = existing["ID"], existing["Namespace"], (existing["TaskGroups"] or [])[0]
-    with suppress(OrchError):  # the registration reports its own errors, and a stable release may no longer be allowed
-        if not group["Count"]:
-            body = {"Count": 1, "Target": {"Group": group["Name"]}, "Message": "serves during the next release"}
-            evaluation = api.put_job_scale(name, body, namespace=namespace).send(client)["EvalID"]
-            deadline = time.monotonic() + PLACEMENT_SECONDS
-            while api.get_evaluation(evaluation, namespace=namespace).send(client)["Status"] == "pending":
-                if time.monotonic() > deadline:
-                    break
-                time.sleep(PLACEMENT_SECONDS / 200)
+    if not group["Count"]:
+        return
+    with suppress(OrchError):  # the registration reports its own errors
         plan = api.put_job_plan(name, {"Job": document}, namespace=namespace).send(client)
         annotations: Any = plan["Annotations"] or {}
         updates = (annotations.get("DesiredTGUpdates") or {}).values()
-        if plan["FailedTGAllocs"] and any(one["Canary"] for one in updates):
+        if plan["FailedTGAllocs"] and any(update["Canary"] for update in updates):
             log.warning(pause_warning(document))
 
 
@@ -126,7 +116,7 @@ def follow_release(endpoint: EndpointHandle, release: str, tell: Callable[[str],
     while True:
         progress, index, deployments = patiently(read)
         own = [one for one in deployments if one["CreateIndex"] > job.submitted_index]
-        replicas = [one for one in progress.allocs if one["CreateIndex"] > job.submitted_index]
+        replicas = _release_replicas(job, progress)
         groups = [group for one in own for group in (one["TaskGroups"] or {}).values()]
         if not has_warned and any(group["Promoted"] and not group["PlacedCanaries"] for group in groups):
             log.warning(NO_ROOM)
@@ -143,9 +133,18 @@ def follow_release(endpoint: EndpointHandle, release: str, tell: Callable[[str],
             )
             raise OrchError(f"the release of endpoint {job.id!r} did not become ready: {reason}")
         if time.monotonic() - told_at > (REMINDER_SECONDS if told else REMINDER_SECONDS / 5):
-            before, told, told_at = told, _waiting_for(job, progress, replicas), time.monotonic()
+            pauses = (one["StatusDescription"] for one in own if one["Status"] == "paused")
+            before, told, told_at = told, next(pauses, "") or _waiting_for(job, progress, replicas), time.monotonic()
             if told != before:
                 (log.warning if progress.is_waiting else tell)(told)
+
+
+def _release_replicas(job: JobHandle, progress: Progress) -> list[responses.AllocationListStub]:
+    """The allocations that the release has started. Replicas of the stable release may start meanwhile."""
+    submitted = job._submitted(progress.job)
+    first_version = submitted["Version"] if submitted else 0
+    later = [alloc for alloc in progress.allocs if alloc["CreateIndex"] > job.submitted_index]
+    return [alloc for alloc in later if alloc["JobVersion"] >= first_version]
 
 
 def _health(alloc: responses.AllocationListStub) -> bool | None:

@@ -1,21 +1,23 @@
-"""The tokens of endpoints, and the replicas that yield to other endpoints."""
+"""The tokens of endpoints, and the replicas that yield to other endpoints or to the stable release."""
 
 from __future__ import annotations
 
 import re
 from typing import Final
 
-from orch.core.operations.base import Decision, JobOperation, operation, write
+from orch.core.operations.base import Decision, JobOperation, Operation, Subject, operation, write
 from orch.core.operations.context import Context
 from orch.core.operations.jobs import owner_of
 from orch.core.operations.scaling import ScaleJob
 from orch.core.state.snapshot import Snapshot
+from orch.core.watchers.rollout import push
 from orch.model.allocs.alloc import DesiredTransition
-from orch.model.command import AllocUpdateDesiredTransition
+from orch.model.command import AllocUpdateDesiredTransition, DeploymentStatusUpdateRequest
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.jobs.job import Job
 from orch.model.lang.quoting import quoted
 from orch.model.responses.write_responses import JobRegisterResponse, WriteResponse
+from orch.model.scheduling.deployment import PAUSED, RUNNING, TRIAL_INTERRUPTED, DeploymentStatusUpdate
 from orch.model.serving.endpoints import EndpointToken, EndpointTokenCreate, EndpointTokenDelete
 
 MAX_TOKENS: Final = 10_000
@@ -83,3 +85,30 @@ class YieldReplicas(ScaleJob):
         scaling = super().decide(snapshot, context)
         marks = AllocUpdateDesiredTransition(allocs=dict.fromkeys(self.alloc_ids, DesiredTransition(migrate=True)))
         return Decision((marks, *scaling.commands), scaling.respond)
+
+
+@operation("endpoint.interrupt")
+class InterruptTrial(Operation[WriteResponse]):
+    """Pause a release's deployment and stop its loading replicas, so that repair brings the stable release back."""
+
+    deployment_id: str
+    alloc_ids: tuple[str, ...] = ()
+
+    def subject(self) -> Subject:
+        return Subject(self.deployment_id)
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        deployment = snapshot.deployment(self.deployment_id)
+        if deployment is None or deployment.status != RUNNING:
+            return write()
+        if any(group.healthy_allocs for group in deployment.task_groups.values()):  # the trial has just succeeded
+            return write()
+        pause = DeploymentStatusUpdate(
+            deployment_id=deployment.id, status=PAUSED, status_description=TRIAL_INTERRUPTED, updated_at=context.now
+        )
+        stops = dict.fromkeys(self.alloc_ids, DesiredTransition(migrate=True, no_shutdown_delay=True))
+        evaluation = push(snapshot, deployment, now=context.now, ids=context.ids)
+        return write(
+            DeploymentStatusUpdateRequest(deployment_update=pause),
+            AllocUpdateDesiredTransition(allocs=stops, evals=(evaluation,)),
+        )

@@ -13,10 +13,11 @@ from typing import Any, Final, NamedTuple, final
 from msgspec.structs import replace
 
 from orch.core.operations.base import Operation
-from orch.core.operations.deployments import PromoteDeployment
-from orch.core.operations.endpoints import YieldReplicas
+from orch.core.operations.deployments import PauseDeployment, PromoteDeployment
+from orch.core.operations.endpoints import InterruptTrial, YieldReplicas
 from orch.core.operations.evals import StopAlloc
 from orch.core.operations.scaling import ScaleJob
+from orch.core.serving import trials
 from orch.core.serving.autoscale import Autoscaler, Replicas, replicas_of
 from orch.core.serving.releases import drain_timeout, roomless_canary, slow_drains
 from orch.core.serving.yielding import QUIET, live_replicas, spare_replicas, turn_length
@@ -67,6 +68,11 @@ class _History:
     requested_at: int = 0
     searched_at: int | None = None
     draining_since: dict[str, int] = field(default_factory=dict)
+    loading_time: int = 0
+    """How long the last replica took to become healthy."""
+    trial_since: dict[str, int] = field(default_factory=dict)
+    """By replica of a trial: since when that replica has been all that the endpoint has."""
+    interrupted_since: int | None = None
 
 
 def _note_turns(live: Sequence[Allocation], now: int, *, into: _History) -> None:
@@ -74,7 +80,8 @@ def _note_turns(live: Sequence[Allocation], now: int, *, into: _History) -> None
     into.loading_since = {alloc.id: into.loading_since.get(alloc.id, now) for alloc in live}
     for alloc in filter(is_healthy, live):
         if (since := into.loading_since[alloc.id]) is not None:
-            into.turn_end = max(into.turn_end, now + turn_length(now - since))
+            into.loading_time = now - since
+            into.turn_end = max(into.turn_end, now + turn_length(into.loading_time))
             into.loading_since[alloc.id] = None
 
 
@@ -151,8 +158,36 @@ class Control:
             return ScaleJob(**_scaling(job, count, f"the endpoint's requests need {more} replicas"))
         if alloc_id := self._overdue_drain(state, job, replicas, now):
             return StopAlloc(alloc_id=alloc_id, no_shutdown_delay=True)
+        if write := self._follow_trial(state, job, replicas, now):
+            return write
         deployment = roomless_canary(state, job)
         return PromoteDeployment(deployment_id=deployment.id, all=True) if deployment else None
+
+    def _follow_trial(self, state: Snapshot, job: Job, replicas: Replicas, now: int) -> Operation[Any] | None:
+        """The write that lets the stable release serve the waiting requests, or that gives the release a new trial."""
+        history = self._history(path_of(job))
+        is_starved = not replicas.healthy and self._has_waiting(path_of(job), now)
+        if is_starved and trials.must_wake_stable(state, job):
+            return ScaleJob(**_scaling(job, replicas.wanted, "the stable release serves until the new one is ready"))
+        deployment = state.latest_deployment(job.namespace, job.id) if replicas.is_unproven else None
+        if deployment is None or not trials.is_interrupted(deployment):
+            history.interrupted_since = None
+        if deployment is None:
+            return None
+        assert job.endpoint is not None, "the caller has found an endpoint"
+        interruptions = trials.interruptions_of(state, deployment)
+        length = trials.trial_length(history.loading_time, job.endpoint.start_timeout, interruptions)
+        if trials.is_interrupted(deployment):
+            history.interrupted_since = history.interrupted_since or now
+            is_idle = now - history.requested_at >= min(QUIET, job.endpoint.idle_timeout)
+            is_due = now - history.interrupted_since >= min(length, job.endpoint.start_timeout)
+            return PauseDeployment(deployment_id=deployment.id, pause=False) if is_idle or is_due else None
+        blocking = trials.blocking_replicas(state, job, deployment)
+        history.trial_since = {alloc.id: history.trial_since.get(alloc.id, now) for alloc in blocking}
+        is_last_trial = length >= job.endpoint.start_timeout
+        if not blocking or not is_starved or is_last_trial or now - min(history.trial_since.values()) < length:
+            return None
+        return InterruptTrial(deployment_id=deployment.id, alloc_ids=tuple(history.trial_since))
 
     def _stands_back(self, path: str, replicas: Replicas, now: int) -> bool:
         """While room changes hands, neither its giver nor an endpoint without a waiting request asks for that room."""

@@ -24,9 +24,12 @@ def roomless_canary(state: Snapshot, job: Job) -> Deployment | None:
         return None
     if state.stopping(*key) or any(one.waiting and one.waiting.reason == INFEASIBLE for one in blocked):
         return None
-    groups = deployment.task_groups.values()
-    is_stuck = all(wants_canaries(group) and group.auto_promote and not group.placed_canaries for group in groups)
-    return deployment if is_stuck else None
+    if not all(wants_canaries(group) and group.auto_promote for group in deployment.task_groups.values()):
+        return None
+    allocs = state.allocs_by_job(*key, any_create_index=False)
+    has_old_replica = any(not alloc.is_terminal and not alloc.is_canary for alloc in allocs)
+    has_canary = any(alloc.deployment_id == deployment.id and not alloc.is_server_terminal for alloc in allocs)
+    return deployment if has_old_replica and not has_canary else None
 
 
 def slow_drains(state: Snapshot, job: Job) -> list[Allocation]:

@@ -43,6 +43,10 @@ class JobRelease(Record):
         """Whether the newest version runs the group."""
         return not self.newest.stop and count_of(self.newest, group) > 0
 
+    def can_wake(self, group: str) -> bool:
+        """Whether the newest version is an endpoint that runs the group when a request comes."""
+        return self.newest.endpoint is not None and not self.newest.stop and self.newest.group(group) is not None
+
     def is_scaled(self, group: str) -> bool:
         """Whether the group's count was set after the release was submitted, even if to the same number."""
         history = [version for version in self.versions if version.version not in self.pruned]
@@ -81,13 +85,18 @@ def group_releases(releases: Sequence[JobRelease], name: str) -> Sequence[JobRel
 def repair_candidates(releases: Sequence[JobRelease], name: str) -> tuple[JobRelease, ...]:
     """The earlier releases that may fill a group's slots: none if the current release is stable.
 
-    Repair never goes back beyond a release that ended with the group stopped, absent or empty. A pruned version does
-    not show how its release ended.
+    Repair never goes back beyond a release that ended with the group stopped, absent or empty, except from an
+    endpoint to a sleeping endpoint. A pruned version does not show how its release ended.
     """
     if releases[0].is_stable:
         return ()
-    known = (one for one in releases[1:] if one.has_slots(name) or one.newest.version not in one.pruned)
-    return tuple(takewhile(lambda release: release.has_slots(name), known))
+    is_endpoint = releases[0].newest.endpoint is not None
+
+    def may_fill(release: JobRelease) -> bool:
+        return release.has_slots(name) or (is_endpoint and release.can_wake(name))
+
+    known = (release for release in releases[1:] if may_fill(release) or release.newest.version not in release.pruned)
+    return tuple(takewhile(may_fill, known))
 
 
 def count_of(job: Job | None, name: str) -> int:

@@ -19,6 +19,10 @@ UNBLOCKING: Final = "unblocking"
 
 IS_RUNNING: Final = "Deployment is running"
 """The description of a running deployment that waits for nothing."""
+TRIAL_INTERRUPTED: Final = (
+    "Deployment is paused, because requests waited for a release that was not ready. The stable release serves, "
+    "and the release will get a longer trial"
+)
 MISSED_DEADLINE: Final = "Failed due to progress deadline"
 FAILED_CAPACITY: Final = f"{MISSED_DEADLINE} - resumes when there is capacity"
 WAITS: Final = f"{IS_RUNNING} but waits for "

@@ -23,6 +23,7 @@ from orch.core.serving.control import Control
 from orch.core.serving.reasons import lack_of_room, sickness, wait_reason
 from orch.core.serving.releases import served_releases
 from orch.core.serving.traffic import STEP, Totals, Traffic
+from orch.core.serving.trials import is_interrupted
 from orch.core.serving.yielding import choose_victims
 from orch.model.errors import JobModified, OrchError, SystemFailure, UserError
 from orch.model.jobs.job import Job
@@ -207,6 +208,9 @@ class EndpointWatch:
             )
         if problem := sickness(job, replicas):
             yield problem
+        deployment = self._replica.store.snapshot().latest_deployment(job.namespace, job.id)
+        if deployment is not None and is_interrupted(deployment):
+            yield deployment.status_description
         if has_waiting and (problem := lack_of_room(self._replica.store.snapshot(), job)):
             yield problem
         if path in self._rejections:

@@ -94,8 +94,12 @@ def promote(command: DeploymentPromote, view: Snapshot, *, into: Tables) -> None
 def _is_endpoint_without_canaries(found: Deployment, view: Snapshot) -> bool:
     """Where no canary fits, a promotion lets an endpoint's release replace the old replicas one by one."""
     job = view.job(found.namespace, found.job_id)
-    has_canaries = any(group.placed_canaries for group in found.task_groups.values())
-    return job is not None and job.endpoint is not None and not has_canaries
+    if job is None or job.endpoint is None:
+        return False
+    canaries = [view.alloc(alloc_id) for group in found.task_groups.values() for alloc_id in group.placed_canaries]
+    if view.level < 6:
+        return not canaries
+    return all(canary is None or canary.is_server_terminal for canary in canaries)
 
 
 def _healthy_canaries(found: Deployment, chosen: dict[str, GroupDeployment], view: Snapshot) -> list[Allocation]:

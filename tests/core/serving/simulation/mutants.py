@@ -1,7 +1,7 @@
 """Faults that release 0.5.0 had, and mistakes that yielding invites. The simulation must find each."""
 
 from orch.cluster.sim.planted import Mutant, always
-from orch.core.serving import control, reasons
+from orch.core.serving import control, reasons, trials
 from orch.core.serving.autoscale import _Demand
 from orch.core.serving.control import Control
 from orch.core.serving.dispatch import Dispatcher
@@ -18,7 +18,8 @@ MUTANTS = (
     Mutant("a sick replica counts as capacity", _Demand, "lasting_sick", always(0)),
     Mutant("a request outlasts its caller", World, "leave", always(None)),
     Mutant("the old release's drain timeout applies", control, "slow_drains", always([])),
-    Mutant("a release does not wake the stable release", World, "wake", always(None)),
+    Mutant("a request does not wake the stable release", trials, "must_wake_stable", always(False)),
+    Mutant("a bad release keeps the last GPU", trials, "blocking_replicas", always([])),
     Mutant("no replica yields", Control, "next_search", always(None)),
     Mutant("the backlog counts as load", Dispatcher, "_follow_backlog", always(None)),
     Mutant("the status omits the lack of room", reasons, "lack_of_room", always("")),

@@ -12,13 +12,13 @@ from tests.core.serving.simulation.world import Spec, World
 SECONDS = 600
 REACTION = 20
 """The seconds in which the cores must notice a condition, and act."""
+FAULTS = ("frozen", "failing", "crash", "release", "bad release", "revert", "pause")
 
 
 class CheckedWorld(World):
     def __init__(self, *arguments, **options):
         self._since, self._holding = {}, set()
         self._cold_counts, self._called_at = {}, {}
-        self.released_without_room = set()
         super().__init__(*arguments, **options)
 
     def limit(self, promise, text, seconds):
@@ -88,8 +88,8 @@ class CheckedWorld(World):
             and all(one.is_ready for one in programs)
         ):
             self.limit(3, f"{name} has {count} replicas without a caller", spec.idle_timeout + REACTION)
-        if is_starved and free and programs and all(one.loaded_at == math.inf for one in programs):
-            self._check_bad_release(name)
+        if is_starved and programs and all(one.loaded_at == math.inf for one in programs):
+            self._check_bad_release(spec, programs[0], has_free_gpu=free > 0)
         draining = [one for one in self.programs.values() if one.name == name and one.stopping_since is not None]
         if is_starved and not programs and draining:
             seconds = job.task_groups[0].shutdown_delay // 10**9 + REACTION
@@ -100,12 +100,19 @@ class CheckedWorld(World):
         if waiting:
             self._check_reason(job, is_blocked=is_starved and not programs and not draining and not free)
 
-    def _check_bad_release(self, name):
-        """After a release has taken the last GPU, requests do wait for its verdict."""
-        deployment = self.state.latest_deployment("default", name)
-        is_forced = any(group.promoted for group in deployment.task_groups.values())
-        if not is_forced and name not in self.released_without_room:
-            self.limit(4, f"{name} waits for a bad release beside a free GPU", REACTION + 60)
+    def _check_bad_release(self, spec, program, *, has_free_gpu):
+        """A canary may keep only the last GPU, and a release that has a slot any GPU, for the length of its trial."""
+        versions = self.state.job_versions("default", spec.name)
+        if not any(version.stable for version in versions):
+            return
+        alloc = self.state.alloc(program.id)
+        allocs = self.state.allocs_by_job("default", spec.name)
+        awaits_reschedule = any(other.client_status == FAILED and not other.next_allocation for other in allocs)
+        if has_free_gpu and alloc.is_canary and not awaits_reschedule:
+            self.limit(4, f"{spec.name} waits for a bad canary beside a free GPU", REACTION)
+        earlier_trials = len(self.state.allocs_by_deployment(alloc.deployment_id)) - 1
+        trial = max(30, 2 * (spec.load_seconds + REACTION)) * 4**earlier_trials
+        self.limit(4, f"{spec.name} waits for the bad replica {program.id[:8]}", trial + REACTION)
 
     def _check_room(self, name):
         if not self.state.blocked_evals_by_job("default", name):
@@ -160,7 +167,7 @@ def simulate(seed, trace=None):
     rng = Random(seed)
     specs = [draw_spec(rng, name) for name in "abc"[: rng.randint(1, 3)]]
     world = CheckedWorld(rng.choice([[1], [1], [2], [1, 1], [2, 2]]), specs, seed=seed, trace=trace)
-    faults = rng.sample(["frozen", "failing", "crash", "release", "bad release", "pause"], rng.randint(0, 4))
+    faults = rng.sample(FAULTS, rng.randint(0, 4))
     for spec in specs:
         world.serve(spec)
     quiet_until = dict.fromkeys(world.specs, 0)
@@ -185,11 +192,13 @@ def inject(world, rng, fault, spec):
     programs = [one for one in world.programs.values() if one.name == spec.name]
     world.say(f"{fault}: {spec.name}")
     if fault.endswith("release"):
-        if world.gpus - len(world.programs) < 2 - len(programs) or world.is_releasing(spec.name):
-            world.released_without_room.add(spec.name)
         spec.release, spec.is_bad = spec.release + 1, fault == "bad release"
         spec.drain_timeout = rng.choice([5, 3600])
         world.serve(spec)
+    elif fault == "revert":
+        earlier = world.state.job_versions("default", spec.name)[1:]
+        if earlier:
+            world.revert(spec.name, rng.choice(earlier).version)
     elif programs and fault == "crash":
         world.exit(world.state.alloc(rng.choice(programs).id), FAILED)
     elif programs:

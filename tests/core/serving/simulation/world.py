@@ -61,7 +61,10 @@ class Spec:
         document = job(self.name, gpus=1, Orch={"Endpoint": endpoint})
         (group,) = document["TaskGroups"]
         group.update(Networks=[{"Mode": "host"}], ShutdownDelay=self.drain_timeout * SECOND)
-        group["Tasks"][0]["Env"] = {"RELEASE": str(self.release), "BAD": "1" * self.is_bad}
+        group["Tasks"][0]["Env"] = {
+            "RELEASE": str(self.release),
+            "LOAD": str(math.inf if self.is_bad else self.load_seconds),
+        }
         return document
 
 
@@ -111,15 +114,14 @@ class World(LoneLeader):
     # --- users -------------------------------------------------------------------------------------------------------
 
     def serve(self, spec):
-        """As `orch serve`, which first wakes a sleeping endpoint."""
+        """As `orch serve` and `job run`."""
         self.say(f"serve {spec}")
-        if self.job(spec.name) is not None and not self.job(spec.name).task_groups[0].count:
-            self.wake(spec.name)
         self.ask("job.register", Job=spec.job(), JobID=spec.name, Namespace="default")
         self.settle()
 
-    def wake(self, name):
-        self.ask("job.scale", JobID=name, Namespace="default", Group="g", Count=1)
+    def revert(self, name, version):
+        self.say(f"revert {name} to version {version}")
+        self.ask("job.revert", JobID=name, Namespace="default", JobVersion=version)
         self.settle()
 
     def call(self, name, *, work=1, patience=math.inf):
@@ -227,11 +229,8 @@ class World(LoneLeader):
             elif awaited(self.state, alloc) is None and alloc.previous_allocation not in self.programs:
                 self._start(alloc)
 
-    def is_bad(self, alloc):
-        return bool(self.state.job_of(alloc).task_groups[0].tasks[0].env["BAD"])
-
     def _load_seconds(self, alloc):
-        return math.inf if self.is_bad(alloc) else self.specs[alloc.job_id].load_seconds
+        return float(self.state.job_of(alloc).task_groups[0].tasks[0].env["LOAD"])
 
     def _start(self, alloc):
         has_check, seconds = bool(self.specs[alloc.job_id].check), self._load_seconds(alloc)

@@ -1,0 +1,89 @@
+"""Decides when an endpoint's stable release serves in place of a new release that is not ready.
+
+A *trial* is the time in which a new release has a replica, but no healthy one. Requests do not notice a trial while
+stable replicas run beside it. Otherwise two rules bring the stable release back:
+
+- A sleeping endpoint tries its release as a canary (`reconcile/history.py`), and a request wakes the stable release.
+- If the trial holds the only room, and a request waits, the trial is *interrupted* once it has lasted `trial_length`.
+  The deployment pauses, the replica stops, and the stable release serves. A bad release cannot be told from a slow
+  release, so the deployment resumes later, with a longer trial. Only `start_timeout` fails a release.
+
+For example, the stable release loads in 5 s, a new release needs 100 s, and there is one GPU. Under steady requests,
+the first trial ends after 30 s, the stable release serves for 120 s, and the second trial, of up to 120 s, succeeds.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from orch.core.serving.yielding import live_replicas
+from orch.core.state.snapshot import Snapshot
+from orch.core.watchers.rollout import is_healthy, lacks_health
+from orch.model.allocs.alloc import Allocation
+from orch.model.errors import UserError
+from orch.model.jobs.job import Job
+from orch.model.jobs.releases import releases_of
+from orch.model.scheduling.deployment import PAUSED, RUNNING, TRIAL_INTERRUPTED, Deployment
+from orch.model.spec.intake.policy import admitted
+from orch.model.values import SECOND
+from orch.reconcile.history import GroupHistory, history_of
+
+SHORTEST_TRIAL: Final = 30 * SECOND
+"""Half of the minute after which many HTTP clients give up, which leaves the other half for the stable release."""
+GROWTH: Final = 4
+"""Each trial is this many times as long as the last, so all interrupted trials waste at most a third of the next."""
+FROM_LEVEL: Final = 6
+"""A leader of an earlier level would never resume the deployment."""
+
+
+def trial_length(stable_loading_time: int, start_timeout: int, interruptions: int) -> int:
+    """How long a trial may keep requests waiting. A release that loads like the stable release is never interrupted."""
+    shortest = min(SHORTEST_TRIAL, start_timeout // 2)  # a waiting request must outlast the first trial
+    first = max(shortest, 2 * stable_loading_time)
+    factor: int = GROWTH**interruptions
+    return first * factor
+
+
+def interruptions_of(state: Snapshot, deployment: Deployment) -> int:
+    """How many replicas of the deployment were stopped before they became healthy."""
+    allocs = state.allocs_by_deployment(deployment.id)
+    return sum(alloc.is_server_terminal and not is_healthy(alloc) for alloc in allocs)
+
+
+def is_interrupted(deployment: Deployment) -> bool:
+    """Whether the pause is an interruption. A pause by a user lasts until a user ends it."""
+    return deployment.status == PAUSED and deployment.status_description == TRIAL_INTERRUPTED
+
+
+def must_wake_stable(state: Snapshot, job: Job) -> bool:
+    """Whether the stable release has no slot, because the endpoint slept when its new release was submitted."""
+    history = _history_with_stable(state, job)
+    return history is not None and history.earlier_count == 0
+
+
+def blocking_replicas(state: Snapshot, job: Job, deployment: Deployment) -> list[Allocation]:
+    """The replicas of a trial, if their stop would let the stable release serve."""
+    if state.level < FROM_LEVEL or deployment.status != RUNNING or state.stopping(job.namespace, job.id):
+        return []
+    if any(group.healthy_allocs for group in deployment.task_groups.values()):
+        return []
+    live = live_replicas(state, job)
+    if not all(alloc.deployment_id == deployment.id and lacks_health(alloc) for alloc in live):
+        return []
+    if any(alloc.is_canary for alloc in live) and not state.blocked_evals_by_job(job.namespace, job.id):
+        return []  # a canary holds no slot, so it is in the way only if the stable release lacks room
+    return live if _history_with_stable(state, job) else []
+
+
+def _history_with_stable(state: Snapshot, job: Job) -> GroupHistory | None:
+    """The group's history, if a stable release with other tasks exists, and its namespace still allows that release."""
+    key = job.namespace, job.id
+    releases = releases_of(job, state.job_versions(*key))
+    history = history_of(job, job.task_groups[0], None, (), {}, releases)
+    if history.stable is None or not history.restarts_stable:
+        return None
+    try:
+        admitted(history.stable, state.namespace(job.namespace))
+    except UserError:
+        return None
+    return history
