@@ -165,9 +165,11 @@ def _stable_version(earlier: Sequence[JobRelease], name: str, slots: Collection[
         group = release.newest.group(name)
         if release.is_stable or (group is not None and not is_rolling(group.update)):
             return release.newest
+    # An allocation whose successor has another index has given up its slot, and garbage collection may delete it.
+    in_use = [alloc for alloc in slots if not (alloc.is_terminal and alloc.next_allocation)]
+    healthy = [alloc for alloc in in_use if health_of(alloc) is not False]
     # Newer releases took their slots from the oldest release, in rollouts that did not finish.
-    healthy = [alloc for alloc in slots if health_of(alloc) is not False]
-    return _first_in_use(reversed(earlier), healthy) or _first_in_use(reversed(earlier), slots)
+    return _first_in_use(reversed(earlier), healthy) or _first_in_use(reversed(earlier), in_use)
 
 
 def _replaced_version(earlier: Sequence[JobRelease], group: TaskGroup, slots: Collection[Allocation]) -> Job | None:

@@ -123,11 +123,20 @@ def replacement_of(
         name=alloc.name,
         group=admission.group,
         previous=alloc,
-        is_canary=alloc.is_canary and is_admitted,
+        is_canary=is_admitted and is_own_canary(alloc, admission),
         is_reschedule=is_reschedule,
         is_lost=is_lost,
         is_downgrade=not is_admitted,
     )
+
+
+def is_own_canary(alloc: Allocation, admission: Admission) -> bool:
+    """Whether the allocation is a canary of the current release, so that its replacement is a canary too.
+
+    An earlier release's canary remains if the plan that stopped it was partly rejected. No promotion would ever reach
+    a canary in its place.
+    """
+    return alloc.is_canary and admission.is_current(alloc)
 
 
 def repair_of(bad_copy: Allocation, admission: Admission) -> Placement:

@@ -80,9 +80,13 @@ def _evaluate_sysbatch(world: World) -> None:
 
 
 def _awaits_system_retry(world: World) -> bool:
-    """Whether the first evaluation after a system allocation's crash is still delayed. Follow-ups do not count."""
-    delayed = (evaluation for evaluation in world.state.evals() if evaluation.wait_until > world.now)
-    return world.scope.kind == "system" and any(not evaluation.previous_eval for evaluation in delayed)
+    """Whether the first evaluation after a system allocation's crash is still delayed.
+
+    A follow-up counts only for a crash of this moment, which shares an evaluation that is due soon.
+    """
+    delayed = [evaluation for evaluation in world.state.evals() if evaluation.wait_until > world.now]
+    has_crashed = any(alloc.client_status == FAILED and alloc.modify_time == world.now for alloc in world.allocs())
+    return world.scope.kind == "system" and any(has_crashed or not evaluation.previous_eval for evaluation in delayed)
 
 
 def _restore_nodes(world: World) -> bool:

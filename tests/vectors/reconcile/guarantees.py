@@ -91,6 +91,11 @@ def lost_canary_is_forgotten(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(placements, "needs_canaries", lambda *given: bool(given[-1]) and needs_canaries(*given))
 
 
+def old_canary_gets_a_canary(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 1: an earlier release's canary is replaced by a canary, which no promotion turns into a slot."""
+    patch.setattr(repair, "is_own_canary", lambda alloc, admission: alloc.is_canary)
+
+
 def disconnect_is_tried_once(patch: pytest.MonkeyPatch) -> None:
     """Guarantees 1 and 4: exactly its follow-up evaluation replaces an unknown allocation, whatever `replace` says."""
 
@@ -171,6 +176,7 @@ RULES = (
     lost_allocation_holds_its_group,
     every_allocation_fills_a_slot,
     lost_canary_is_forgotten,
+    old_canary_gets_a_canary,
     disconnect_is_tried_once,
     held_version_gains_slots,
     good_copies_go_first,
