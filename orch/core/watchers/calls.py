@@ -1,4 +1,19 @@
-"""Which worker of a function run makes which call. The state is the sum of the run's call log."""
+"""Decides which worker of a function run or an array makes which call, and which outcome of a call counts.
+
+A call is *open* until it has an outcome. A worker *claims* open calls, and a call has one claim at a time. Each change
+is an entry of the run's call log, so a new leader gets the same state by applying the log.
+
+- The first outcome of a call is final, whichever worker reports it. A retry of the job is a new *round*, which opens
+  the failed calls again.
+- A worker gets, in this order: its own claims that it has not started, the calls that workers have given up, the calls
+  of workers that are gone, new calls, and the calls of workers that have failed.
+- Only a live worker gets calls.
+
+Example: four workers each want 100 calls. While 10,000 calls are open, each worker gets 100. At 400 open calls a worker
+gets 51, about half of an equal share, so that all workers finish together. No batch shrinks below 25 calls.
+
+`sdk/launch/task/claims.py` is the worker's side, and `server/run_data/calls.py` stores the log.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +24,14 @@ from typing import Final, Literal, final
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.exit_rules import failed_by_host, was_interrupted
 from orch.model.runs.arrays import gives_way
-from orch.model.runs.calls import MAX_BATCH, Exchange, Grant, LogEntry
+from orch.model.runs.calls import MAX_BATCH, Exchange, Grant, LogEntry, Outcome
 
 Standing = Literal["live", "stopping", "gone", "failed"]
+"""What a worker's state means for its claims. A `stopping` worker keeps its claims, but gets no new calls.
+
+The claims of a worker that is `gone` or `failed` go to other workers. Only a `failed` worker's calls are suspected of
+having ended that worker.
+"""
 StandingOf = Callable[[str], Standing]
 MAX_SHRINK: Final = 4
 """A worker wants half a second of work. Below a quarter of that, the exchanges cost more than an even finish saves."""
@@ -22,10 +42,11 @@ _FAILED: Final = 2
 
 def standing(alloc: Allocation | None) -> Standing:
     """What a worker's allocation means for its claims."""
-    if alloc is None or alloc.is_client_terminal:
-        if alloc is None or was_interrupted(alloc) or failed_by_host(alloc):
-            return "gone"
-        return "failed" if alloc.client_status == "failed" else "gone"
+    if alloc is None:
+        return "gone"
+    if alloc.is_client_terminal:
+        is_blameless = was_interrupted(alloc) or failed_by_host(alloc)
+        return "failed" if alloc.client_status == "failed" and not is_blameless else "gone"
     if alloc.client_status == "unknown":  # its node is disconnected, and a replacement should not wait for it
         return "gone"
     return "stopping" if alloc.is_server_terminal or gives_way(alloc) else "live"
@@ -33,7 +54,10 @@ def standing(alloc: Allocation | None) -> Standing:
 
 @final
 class CallQueue:
-    """Stateful. `decide` changes nothing; `apply` takes an entry once it is durable."""
+    """The claims and the outcomes of one run's calls.
+
+    `decide` changes nothing, and returns a log entry. `apply` takes that entry once the entry is durable.
+    """
 
     def __init__(self, total: int) -> None:
         self.total = total
@@ -43,12 +67,14 @@ class CallQueue:
         self._states = bytearray(total)
         """A byte for each call, so that a retry finds the few open calls among millions without a loop."""
         self._claims: dict[str, tuple[int, ...]] = {}
+        """By worker, for the workers that have claims."""
         self._returned: set[int] = set()
+        """The open calls that a worker has given up."""
         self._next = 0
         """Each lower call is finished, claimed or returned."""
 
     def begin(self, round_number: int) -> None:
-        """A later round opens the calls that failed or did not finish."""
+        """Start this round, if it is a later round, by opening the calls that failed or did not finish."""
         if round_number > self.round:
             self.round = round_number
             self.failed = 0
@@ -62,13 +88,15 @@ class CallQueue:
         return 0 <= call < self.total and self._states[call] == _OPEN
 
     def _open_from(self, start: int) -> Iterator[int]:
-        while (call := self._states.find(_OPEN, start)) >= 0:
+        call = self._states.find(_OPEN, start)
+        while call >= 0:
             yield call
-            start = call + 1
+            call = self._states.find(_OPEN, call + 1)
 
     def claimed(self, standing_of: StandingOf) -> int:
         """How many calls the running workers hold."""
-        return sum(len(calls) for one, calls in self._claims.items() if standing_of(one) in ("live", "stopping"))
+        running = [worker for worker in self._claims if standing_of(worker) in ("live", "stopping")]
+        return sum(len(self._claims[worker]) for worker in running)
 
     @property
     def claimants(self) -> Collection[str]:
@@ -76,51 +104,80 @@ class CallQueue:
         return self._claims.keys()
 
     def decide(self, request: Exchange, workers: int, standing_of: StandingOf) -> LogEntry | None:
-        """The entry for an exchange; None if it changes nothing. The first outcome of a call is the only one."""
-        outcomes = {one.call: one for one in reversed(request.outcomes) if one.attempt or self.is_open(one.call)}
-        before, holding = self._claims.get(request.worker, ()), set(request.holding)
-        kept = tuple(call for call in before if call in holding and call not in outcomes)
-        # Batches shrink towards the end of a run, so that all workers finish together.
-        share = (self.total - self.succeeded - self.failed) // (2 * max(workers, 1)) + 1
-        share = max(share, request.want // MAX_SHRINK)
-        count = max(min(request.want, share, MAX_BATCH), 0) if standing_of(request.worker) == "live" else 0
-        offered = chain((call for call in before if call not in holding), self._available(standing_of))
-        claims = (*kept, *islice((call for call in offered if call not in outcomes), count))
-        if not outcomes and claims == before:
+        """The log entry for an exchange by one of the run's `workers`; None if the exchange changes nothing."""
+        outcomes: dict[int, Outcome] = {}
+        for outcome in request.outcomes:
+            # The outcome of a gang's attempt is provisional, so it is always recorded, and it never closes the call.
+            if outcome.attempt or self.is_open(outcome.call):
+                outcomes.setdefault(outcome.call, outcome)
+        earlier_claims = self._claims.get(request.worker, ())
+        holding = set(request.holding)
+        kept = [call for call in earlier_claims if call in holding and call not in outcomes]
+        given_up = [call for call in earlier_claims if call not in holding]
+        offered = (call for call in chain(given_up, self._available(standing_of)) if call not in outcomes)
+        is_live = standing_of(request.worker) == "live"
+        count = self._batch_size(request.want, workers) if is_live else 0
+        claims = (*kept, *islice(offered, count))
+        if not outcomes and claims == earlier_claims:
             return None
-        accepted = tuple(reversed(outcomes.values()))
-        return LogEntry(round=self.round, worker=request.worker, holding=claims, outcomes=accepted)
+        return LogEntry(round=self.round, worker=request.worker, holding=claims, outcomes=tuple(outcomes.values()))
+
+    def _batch_size(self, want: int, workers: int) -> int:
+        """How many new claims a worker gets. Batches shrink towards the end, so that all workers finish together."""
+        open_calls = self.total - self.succeeded - self.failed
+        half_share = open_calls // (2 * max(workers, 1)) + 1
+        limit = max(half_share, want // MAX_SHRINK)
+        return max(min(want, limit, MAX_BATCH), 0)
 
     def _available(self, standing_of: StandingOf) -> Iterator[int]:
-        """The calls of a failed worker come last, because one of them may make the next worker fail too."""
+        """The calls that a worker may claim, in the order in which they are handed out."""
         yield from sorted(self._returned)
-        yield from (call for one, calls in self._claims.items() if standing_of(one) == "gone" for call in calls)
+        yield from self._claims_of("gone", standing_of)
         yield from self._open_from(self._next)
-        yield from (call for one, calls in self._claims.items() if standing_of(one) == "failed" for call in calls)
+        yield from self._claims_of("failed", standing_of)  # last, because such a call may end the next worker too
+
+    def _claims_of(self, wanted: Standing, standing_of: StandingOf) -> Iterator[int]:
+        for worker, calls in self._claims.items():
+            if standing_of(worker) == wanted:
+                yield from calls
 
     def apply(self, entry: LogEntry) -> None:
         """Take the next entry of the log."""
         self.begin(entry.round)
-        finished = {one.call: one.is_error for one in entry.outcomes if not one.attempt}
-        for call in filter(self.is_open, finished):
-            self._states[call] = _FAILED if finished[call] else _SUCCEEDED
-            self.failed += finished[call]
-            self.succeeded += not finished[call]
-        taken = {*finished, *entry.holding}
+        is_error = {outcome.call: outcome.is_error for outcome in entry.outcomes if not outcome.attempt}
+        for call in filter(self.is_open, is_error):
+            if is_error[call]:
+                self._states[call] = _FAILED
+                self.failed += 1
+            else:
+                self._states[call] = _SUCCEEDED
+                self.succeeded += 1
+        taken = {*is_error, *entry.holding}
         self._returned.update(self._claims.pop(entry.worker, ()))
         self._returned -= taken
-        for worker in [one for one, calls in self._claims.items() if not taken.isdisjoint(calls)]:
-            self._claims[worker] = tuple(call for call in self._claims[worker] if call not in taken)
-        self._claims = {one: calls for one, calls in {**self._claims, entry.worker: entry.holding}.items() if calls}
-        start = max(self._next, max(entry.holding, default=-1) + 1)
-        self._next = next(self._open_from(start), self.total)
+        self._withdraw_claims(taken)
+        if entry.holding:
+            self._claims[entry.worker] = entry.holding
+        first_unclaimed = max(self._next, max(entry.holding, default=-1) + 1)
+        self._next = next(self._open_from(first_unclaimed), self.total)
+
+    def _withdraw_claims(self, taken: set[int]) -> None:
+        """End the claims on calls that have finished, or that another worker has taken over."""
+        losers = [worker for worker, calls in self._claims.items() if not taken.isdisjoint(calls)]
+        for worker in losers:
+            remaining = tuple(call for call in self._claims[worker] if call not in taken)
+            if remaining:
+                self._claims[worker] = remaining
+            else:
+                del self._claims[worker]
 
     def grant(self, worker: str, standing_of: StandingOf) -> Grant:
-        """The response to a worker. A worker that counts as gone waits until it is stopped or has reconnected.
+        """The response to a worker: its claims, and whether a worker without claims should wait instead of exiting.
 
-        Another worker may have ended since `decide`; the next exchange hands out that worker's calls.
+        A worker waits while calls may still come back: another worker has claims beyond its running call, or has ended
+        since `decide`. A worker that counts as gone waits until it is stopped or has reconnected.
         """
-        should_wait = standing_of(worker) != "live" or any(
-            len(calls) > 1 or standing_of(one) != "live" for one, calls in self._claims.items() if one != worker
-        )
+        others = ((other, calls) for other, calls in self._claims.items() if other != worker)
+        may_come_back = (len(calls) > 1 or standing_of(other) != "live" for other, calls in others)
+        should_wait = standing_of(worker) != "live" or any(may_come_back)
         return Grant(calls=self._claims.get(worker, ()), should_wait=should_wait, has_errors=bool(self.failed))

@@ -1,6 +1,11 @@
-"""The node's side of `sdk/launch/task/item_space.py`: items' run data, and the item that a worker's exit interrupts.
+"""Serves the run data of items to the worker of an array or a map, which cannot reach the store itself.
+
+The hook learns of an item in two ways. The worker sends *requests*, for example to restore a checkpoint. And the
+worker's *mark*, a file, names the running item, so that a short item costs the node nothing. From the mark the hook
+knows whose checkpoint to store at each poll, and whose files to store when the worker exits during an item.
 
 Requests and responses are framed as those of `results.py`, and are JSON. The worker is not trusted.
+`sdk/launch/task/item_space.py` is the worker's side, and `core/run_data/items.py` has the decisions.
 """
 
 from __future__ import annotations
@@ -22,7 +27,8 @@ from msgspec.structs import replace
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.wire import receive_exactly
 from orch.core.lifecycle.restart import ExitResult
-from orch.core.run_data import tree
+from orch.core.run_data import items, tree
+from orch.core.run_data.items import Item
 from orch.core.run_data.lineage import Ending
 from orch.core.run_data.manifest import Kind
 from orch.model.errors import BadRequest, DataLost, OrchError
@@ -30,7 +36,7 @@ from orch.model.runs.arrays import has_items
 from orch.node.processes.freezer import Freezer
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.tasks import declarations, storer
-from orch.node.run_data.tasks.item_data import Item, ItemData
+from orch.node.run_data.tasks.item_data import ItemData
 from orch.node.run_data.tasks.item_saves import ItemSaves, ItemStart
 from orch.node.run_data.tasks.polls import StorePolls
 from orch.node.run_data.tasks.snapshot import FileChanged
@@ -43,13 +49,17 @@ from orch.node.task_hooks.run_data import ending_of, gives_up_storing
 T = TypeVar("T")
 
 MAX_REQUEST_BYTES: Final = 8 << 20
+"""Bounds the agent's memory. The largest request has 2,000 paths."""
 MARK_FILE: Final = b"local/items/running"
+# The first byte of the mark. Only the node writes `KILLED`.
 IDLE: Final = b"-"
 RUNNING: Final = b"R"
 KILLED: Final = b"K"
 
 
 class _Request(msgspec.Struct, frozen=True):
+    """What a worker asks of the node. The fields after `paths` are for the actions on a checkpoint."""
+
     action: Literal[
         "describe", "restore_upload", "restore_checkpoint", "retry_checkpoint", "store_checkpoint", "store_outputs"
     ]
@@ -62,12 +72,14 @@ class _Request(msgspec.Struct, frozen=True):
 
 
 class _ItemPaths(msgspec.Struct, frozen=True):
+    """The second line of the mark."""
+
     checkpoint: str
     outputs: tuple[str, ...]
 
 
 def _decoded(data: bytes | bytearray, kind: type[T]) -> T:
-    """Raises: BadRequest."""
+    """The worker's JSON as this type. Raises: BadRequest."""
     try:
         return msgspec.convert(json.loads(data), kind)  # paths may have lone surrogates
     except (ValueError, RecursionError, msgspec.ValidationError) as error:
@@ -75,9 +87,9 @@ def _decoded(data: bytes | bytearray, kind: type[T]) -> T:
 
 
 def checked_path(text: str) -> bytes:
-    """Raises: BadRequest."""
+    """A path that the worker has named, as bytes. Raises: BadRequest."""
     with suppress(UnicodeError):
-        if text.startswith("local/") and "\0" not in text and {"", ".", ".."}.isdisjoint(text.split("/")):
+        if items.is_below_local(text):
             return os.fsencode(text)
     raise BadRequest(f"{text!r:.200} is no path below local/")
 
@@ -91,11 +103,13 @@ class ItemsHook(WorkerSocketHook):
     def __init__(self, context: TaskContext) -> None:
         super().__init__(context)
         self._lock = threading.Lock()
+        """Requests, polls and the exit come from three threads, and only one of them may store a checkpoint."""
         self._is_watching = False
+        """Whether this agent has started or adopted the task, and so learns of the exit at once."""
         self._polls: StorePolls | None = None
         self._saves: ItemSaves | None = None
         self._finished: Item | None = None
-        """The worker's mark still names this item for a moment."""
+        """The item whose final checkpoint was stored last. The worker's mark still names that item for a moment."""
         self._uploaded: dict[bytes, tuple[int, int]] = {}
         """The size and the modification time of each uploaded file."""
 
@@ -109,19 +123,19 @@ class ItemsHook(WorkerSocketHook):
         return has_items(self.context.alloc.job)
 
     def prestart(self) -> None:
-        """Also offer the script that declares a save."""
+        """Listen, and write the script with which an item declares a save."""
         self.restore()
         if self.is_needed:
             declarations.Declarations(self.context.files).prepare()
 
     def restore(self) -> None:
-        """Listen, and name that script."""
+        """Listen, and put the path of the script that declares a save into the task's environment."""
         super().prestart()
         if self.is_needed:
             self.context.hook_env[declarations.VARIABLE] = declarations.SCRIPT_PATH
 
     def respond(self, connection: socket.socket, size: int, remote: Remote) -> str:
-        """An error that a repetition would meet again is a BadRequest."""
+        """Execute a request. An error that a repetition would meet again is a BadRequest, so the worker gives up."""
         if size > MAX_REQUEST_BYTES:
             raise BadRequest(f"the worker's request has more than {MAX_REQUEST_BYTES} bytes")
         request = _decoded(bytes(receive_exactly(connection, size)), _Request)
@@ -152,43 +166,48 @@ class ItemsHook(WorkerSocketHook):
     def _describe(self, data: ItemData) -> dict[str, object]:
         """The uploaded files, and the shared memory that only this task uses."""
         context = self.context
-        is_private = context.has_own_root and {"ipc_mode", "volumes", "mount", "mounts"}.isdisjoint(context.task.config)
-        mounts = (Path("/", mount.task_path) for grant in context.grants.copy().values() for mount in grant.mounts)
-        ipc_namespace = ""
-        with suppress(OSError):
-            ipc_namespace = str(Path("/proc/self/ns/ipc").readlink()) if is_private else ""
-        files = (entry for entry in data.upload()[0].entries if entry.kind is Kind.FILE)
-        self._uploaded = {entry.path: (entry.size, entry.mtime_ns) for entry in files}
+        is_private = items.has_private_ipc(context.task.config, has_own_root=context.has_own_root)
+        grants = context.grants.copy().values()  # another thread may add a grant
+        mount_paths = [mount.task_path for grant in grants for mount in grant.mounts]
+        node_ipc_namespace = ""  # the worker removes segments only if its own namespace is another
+        if is_private:
+            with suppress(OSError):
+                node_ipc_namespace = str(Path("/proc/self/ns/ipc").readlink())
+        upload, _ = data.upload()
+        self._uploaded = items.stamps_of(entry for entry in upload.entries if entry.kind is Kind.FILE)
         return {
             "uploaded": {os.fsdecode(path): stamp for path, stamp in self._uploaded.items()},
-            "owns_shared_memory": is_private and {"/dev", "/dev/shm"}.isdisjoint(map(os.path.normpath, mounts)),
-            "ipc_namespace": ipc_namespace,
+            "owns_shared_memory": is_private and not items.covers_shared_memory(mount_paths),
+            "ipc_namespace": node_ipc_namespace,
         }
 
     def _restore_checkpoint(self, item: Item, data: ItemData) -> None:
         with self._lock:
             lineage = data.restore_checkpoint(item, self._notices.tell)
-            self._watch_saves(item, ItemStart(dict(walk(self.context.directory, [item.checkpoint])), lineage))
+            restored = dict(walk(self.context.directory, [item.checkpoint]))
+            self._watch_saves(item, ItemStart(restored, lineage))
 
     def _retry_checkpoint(self, item: Item, ending: Ending, data: ItemData) -> None:
-        """A short item's retry stores nothing, unless a save was cut off and the item must therefore start over."""
+        """Prepare the checkpoint for the next attempt on this worker, which may have to start from an earlier save."""
         exited_at = time.monotonic()
         with self._lock:
             saves = self._saves_of(item)
             lineage = saves.note_exit(ending, (), exited_at, was_stopped=False)
-            if lineage.base or (lineage.exit is not None and lineage.exit.objection):
+            if items.must_store_before_retry(lineage):
                 lineage = data.store_checkpoint(item, lineage)
             saves.note_retry(lineage)
         if lineage.should_go_back:
             self._restore_checkpoint(item, data)
 
     def _store_checkpoint(self, item: Item, request: _Request, data: ItemData) -> None:
+        """Store the final checkpoint of a finished item."""
         exited_at = time.monotonic()
         with self._lock:
             saves = self._saves_of(item)
             self._finished = item
             if saves.has_stored or not request.is_optional:
-                data.store_checkpoint(item, saves.note_exit(request.ending, (), exited_at, was_stopped=False))
+                lineage = saves.note_exit(request.ending, (), exited_at, was_stopped=False)
+                data.store_checkpoint(item, lineage)
 
     def poststart(self, control: TaskControl, *, is_restored: bool) -> Watch | None:
         """Store the running item's checkpoint from now on, so that the loss of the node costs little."""
@@ -199,10 +218,14 @@ class ItemsHook(WorkerSocketHook):
 
     def stopping(self, kill_seconds: float) -> None:
         """Note the files whose writing the signal may interrupt."""
-        if self._polls is not None and (item := self._running()[0]):
+        if self._polls is None:
+            return
+        item, _ = self._running()
+        if item is not None:
             self._polls.note_stop([item.checkpoint], kill_seconds)
 
     def _poll(self, is_over: threading.Event, may_have_ended: Callable[[], bool]) -> float:
+        """Store a new save of the running item. Returns the seconds until the next poll."""
         item, _ = self._running()
         if item is None or item == self._finished:
             declarations.Declarations(self.context.files).reject("this call has no checkpoint")
@@ -228,20 +251,21 @@ class ItemsHook(WorkerSocketHook):
         return None, []
 
     def _saves_of(self, item: Item) -> ItemSaves:
-        """An item without a restored checkpoint has started with the uploaded files."""
+        """The watcher of the item's checkpoint, which is created when the node first notices the item."""
         if self._saves is not None and self._saves.item == item:
             return self._saves
         listing: tree.Listing = {}
         with suppress(OSError):  # the polls report files that cannot be listed
             listing = dict(walk(self.context.directory, [item.checkpoint]))
-        kept = {path for path, status in listing.items() if self._uploaded.get(path) == (status.size, status.mtime_ns)}
-        kept |= {item.checkpoint, *tree.ancestors(kept)}
-        return self._watch_saves(item, ItemStart({path: listing[path] for path in listing.keys() & kept}))
+        initial = items.initial_listing(listing, self._uploaded, item.checkpoint)
+        return self._watch_saves(item, ItemStart(initial))
 
     def _watch_saves(self, item: Item, start: ItemStart) -> ItemSaves:
-        self._saves = ItemSaves(
-            self.context, self._notices, item, start, lambda: self._running()[0] == item, self._freezer
-        )
+        def is_running() -> bool:
+            running_item, _ = self._running()
+            return running_item == item
+
+        self._saves = ItemSaves(self.context, self._notices, item, start, is_running, self._freezer)
         return self._saves
 
     @property
@@ -252,7 +276,7 @@ class ItemsHook(WorkerSocketHook):
     def exited(self, result: ExitResult, *, was_stopped: bool) -> ExitResult:
         """Store what the running item has saved. A kill counts against that item, and not against the worker."""
         exited_at = time.monotonic()
-        is_killed = not was_stopped and bool(result.signal or result.exit_code > 128)
+        is_killed = items.is_kill(result.signal, result.exit_code, was_stopped=was_stopped)
         item, outputs = self._running()
         with self._lock:
             if item is not None:
@@ -271,10 +295,11 @@ class ItemsHook(WorkerSocketHook):
     def _store_interrupted(
         self, item: Item, outputs: list[bytes], ending: Ending, exited_at: float, *, was_stopped: bool
     ) -> None:
+        """Store the files of the item during which the worker has exited. The allocation's end waits for that."""
         context = self.context
         notices = self._notices
         waiting_text = f"The task has exited, and waits until the files of item {item.number} can be stored"
-        if self._polls and ending == "killed":
+        if self._polls and ending == "killed":  # the kill may lie well before the report of the exit
             exited_at = min(exited_at, self._polls.last_seen_alive())
         try:
             open_at_end = self._polls.open_at_end(ending, exited_at) if self._polls else ()

@@ -1,10 +1,14 @@
 """Under any order of exchanges and losses, a call has one claim at a time and one outcome, and the log replays."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orch.core.watchers.calls import CallQueue
-from orch.model.runs.calls import Exchange, Outcome
+from orch.core.watchers.calls import CallQueue, standing
+from orch.model.allocs.alloc import Allocation, DesiredTransition, TaskEvent, TaskState
+from orch.model.allocs.exit_rules import HOST_FAULT, OUT_OF_TIME, REBOOTED
+from orch.model.allocs.termination import Reason
+from orch.model.runs.calls import MAX_BATCH, Exchange, Outcome
 
 WORKERS = "abc"
 STEPS = st.tuples(
@@ -92,3 +96,70 @@ def test_an_idle_worker_stays_while_another_may_give_up_claims():
     assert run.exchange("b", want=1).should_wait
     run.standings["a"] = "gone"  # while the entry of the exchange was written
     assert run.queue.grant("b", run.standing).should_wait
+
+
+def failed_with(event):
+    state = TaskState(failed=True, events=(TaskEvent(type=event),))
+    return Allocation(client_status="failed", task_states={"main": state})
+
+
+@pytest.mark.parametrize(
+    ("alloc", "expected"),
+    [
+        (Allocation(client_status="running", desired_status="run"), "live"),
+        (Allocation(client_status="running", desired_status="stop"), "stopping"),
+        (Allocation(desired_transition=DesiredTransition(reason=Reason.PREEMPTED.value)), "stopping"),
+        (None, "gone"),
+        *((Allocation(client_status=status), "gone") for status in ("unknown", "lost", "complete")),
+        *((failed_with(event), "gone") for event in (REBOOTED, OUT_OF_TIME, HOST_FAULT)),
+        (failed_with("Terminated"), "failed"),
+    ],
+)
+def test_a_workers_standing(alloc, expected):
+    assert standing(alloc) == expected
+
+
+@pytest.mark.parametrize(
+    ("total", "want", "state", "size"),
+    [
+        (10_000, 100, "live", 100),
+        (400, 100, "live", 51),
+        (30, 100, "live", 25),
+        (100_000, 10_000, "live", MAX_BATCH),
+        (10, -1, "live", 0),
+        *((10, 1, state, 0) for state in ("stopping", "gone", "failed")),
+    ],
+)
+def test_the_size_of_a_batch_for_one_of_four_workers(total, want, state, size):
+    entry = CallQueue(total).decide(Exchange(worker="a", want=want), 4, lambda _: state)
+    assert (len(entry.holding) if entry else 0) == size
+
+
+def test_a_worker_gets_its_own_claims_first_and_then_those_that_were_given_up():
+    run = Run(100)
+    assert [run.exchange(worker, want=2).calls for worker in "abc"] == [(0, 1), (2, 3), (4, 5)]
+    run.exchange("b", holding=[2])
+    run.standings = {"a": "gone", "b": "stopping"}
+    assert run.queue.claimed(run.standing) == 3
+    assert run.exchange("c", [4], want=5).calls == (5, 3, 0, 1, 6)
+    assert set(run.queue.claimants) == {"b", "c"}
+
+
+def test_the_first_outcome_counts_and_a_later_round_opens_only_failed_calls():
+    run = Run(3)
+    run.exchange("a", [0])
+    assert not run.exchange("b", [0, 3, -1], is_error=True).has_errors and len(run.log) == 1
+    assert run.exchange("a", [1], is_error=True).has_errors
+    twice = Exchange(worker="a", outcomes=(Outcome(call=2, head=b"first"), Outcome(call=2)))
+    assert [outcome.head for outcome in run.queue.decide(twice, 1, run.standing).outcomes] == [b"first"]
+    run.queue.begin(0)
+    assert (run.queue.succeeded, run.queue.failed) == (1, 1)
+    run.queue.begin(1)
+    assert (run.queue.succeeded, run.queue.failed, run.exchange("a", want=12).calls) == (1, 0, (1, 2))
+
+
+def test_the_outcome_of_a_gangs_attempt_is_recorded_and_leaves_the_call_open():
+    queue = CallQueue(1)
+    entry = queue.decide(Exchange(worker="a", outcomes=(Outcome(is_error=True, attempt=1),)), 1, lambda _: "live")
+    queue.apply(entry)
+    assert (len(entry.outcomes), queue.is_open(0), queue.failed) == (1, True, 0)

@@ -1,11 +1,15 @@
-"""The run data of the items that one worker runs: uploaded files that an item changed, outputs and checkpoints."""
+"""Moves the files of items between a worker's directory and the store: uploads, outputs and checkpoints.
+
+Each item has a slot of generations for its checkpoint, from which no task starts. `core/run_data/items.py` shows the
+paths in such a generation.
+"""
 
 from __future__ import annotations
 
 import os
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import NamedTuple, final
+from typing import final
 
 from msgspec.structs import replace
 
@@ -16,33 +20,25 @@ from orch.core.run_data import lineage as lineages
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data import tree
 from orch.core.run_data.chunks import digest_of
+from orch.core.run_data.items import Item, item_generation, moved, stamps_of, unchanged_paths
 from orch.core.run_data.lineage import Lineage, Moment
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.model.errors import BadRequest, DataLost
 from orch.model.run_data.generations import by_preference, id_of, notes_on_choice, parts_of, torn_first_save
 from orch.model.run_data.stored import Part
 from orch.model.runs.calls import ITEM_WORK, VALUES_PREFIX, item_slot
-from orch.model.runs.item_records import CHECKPOINTS, INTERRUPTED
+from orch.model.runs.item_records import CHECKPOINTS
 from orch.node.run_data.host.cache import CachedSource
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.host.writer import Writer
 from orch.node.run_data.tasks.declared import local_directories
 from orch.node.run_data.tasks.restore import ownership_of
 from orch.node.run_data.tasks.snapshot import Snapshot
-from orch.node.run_data.tasks.undeclared import CODE
 from orch.node.state.context import TaskContext
 
 
-class Item(NamedTuple):
-    """`position` counts in the call log, and `number` is the index that the user sees."""
-
-    position: int
-    number: int
-    checkpoint: bytes
-
-
 def item_part(context: TaskContext, item: Item) -> Part:
-    """The item's part, without a number."""
+    """The part that identifies the item's generations, without a generation's number."""
     return Part(
         slot=item_slot(item.position),
         attempt=context.alloc.alloc.create_index,
@@ -51,62 +47,77 @@ def item_part(context: TaskContext, item: Item) -> Part:
     )
 
 
-def item_generation(files: Manifest, item: Item, outputs: Collection[bytes]) -> Manifest:
-    """The worker's files under the paths that an item's generation has."""
-    entries = _moved(files.entries, item.checkpoint, CHECKPOINTS % item.number)
-    written = (entry for entry in files.entries if entry.path in outputs)
-    entries += _moved(written, CODE, INTERRUPTED + b"/%d" % item.number)
-    return replace(files, entries=tuple(entries), checkpoint=tree.parent_of(CHECKPOINTS))
-
-
 @final
 class ItemData:
-    """Paths start at the task directory. Methods raise OrchError and OSError."""
+    """Restores and stores the files of one worker's items.
+
+    Paths start at the task directory. Methods raise OrchError and OSError.
+    """
 
     def __init__(self, context: TaskContext, remote: Remote) -> None:
         self._context = context
         self._remote = remote
 
     def upload(self) -> tuple[Manifest, Source]:
+        """The manifest of the run's upload, and the source of its chunks, which tries the node's cache first."""
         context = self._context
         data = self._remote.describe()
         if data.input is None:
             raise DataLost("the servers have no upload for this job: submit the run again")
         cache = context.shared.uploads
-        source = CachedSource(self._remote, cache, cache.directory(context.alloc.alloc.namespace, data.namespace_index))
+        cache_directory = cache.directory(context.alloc.alloc.namespace, data.namespace_index)
+        source = CachedSource(self._remote, cache, cache_directory)
         return read_manifest(source, data.input), source
 
     def restore_upload(self, paths: Collection[bytes]) -> None:
+        """Write these uploaded files again, after an item has changed or deleted them."""
         upload, source = self.upload()
         self._write(source, [entry for entry in upload.entries if entry.path in paths])
 
     def restore_checkpoint(self, item: Item, tell: Callable[[str], None]) -> Lineage:
+        """Fill the checkpoint directory from the item's best generation. `tell` shows the user a note on the choice.
+
+        If the item's only save was cut off, the item starts over from the uploaded files.
+        """
         slot = item_slot(item.position)
-        own = [generation for generation in self._remote.describe().generations if parts_of(generation)[0].slot == slot]
-        if note := torn_first_save(own):
-            uploaded = {entry.path: entry for entry in self.upload()[0].below([item.checkpoint])}
-            uploaded.setdefault(item.checkpoint, Entry(item.checkpoint, Kind.DIRECTORY, 0o755, time.time_ns()))
-            self._replace_tree(item.checkpoint, list(uploaded.values()))
-            tell(f"Item {item.number}: {note}")
+        stored = self._remote.describe().generations
+        generations = [generation for generation in stored if parts_of(generation)[0].slot == slot]
+        reason_to_start_over = torn_first_save(generations)
+        if reason_to_start_over:
+            self._restore_uploaded_checkpoint(item)
+            tell(f"Item {item.number}: {reason_to_start_over}")
             return Lineage()
-        for generation in by_preference(own)[:1]:
-            manifest = tree.relinked(read_generation(self._remote, generation), local_directories(self._context)[0])
-            if entries := _moved(manifest.entries, CHECKPOINTS % item.number, item.checkpoint):
-                self._replace_tree(item.checkpoint, entries)
-            for note in notes_on_choice(own, generation):
-                tell(f"Item {item.number}: {note}")
-            files = replace(manifest, entries=tuple(entries), checkpoint=item.checkpoint)
-            return lineages.restored(generation, files, is_own=True)
-        return Lineage()
+        candidates = by_preference(generations)
+        if not candidates:
+            return Lineage()
+        chosen = candidates[0]
+        manifest = tree.relinked(read_generation(self._remote, chosen), local_directories(self._context)[0])
+        entries = moved(manifest.entries, CHECKPOINTS % item.number, item.checkpoint)
+        if entries:
+            self._replace_tree(item.checkpoint, entries)
+        for note in notes_on_choice(generations, chosen):
+            tell(f"Item {item.number}: {note}")
+        files = replace(manifest, entries=tuple(entries), checkpoint=item.checkpoint)
+        return lineages.restored(chosen, files, is_own=True)
+
+    def _restore_uploaded_checkpoint(self, item: Item) -> None:
+        upload, _ = self.upload()
+        entries = {entry.path: entry for entry in upload.below([item.checkpoint])}
+        entries.setdefault(item.checkpoint, Entry(item.checkpoint, Kind.DIRECTORY, 0o755, time.time_ns()))
+        self._replace_tree(item.checkpoint, list(entries.values()))
 
     def _replace_tree(self, directory: bytes, entries: Sequence[Entry]) -> None:
-        """The stored directories stay in place: removing a directory would detach a volume that the task has there."""
+        """Make the directory hold these entries and nothing else.
+
+        The stored directories stay in place: removing a directory would detach a volume that the task has there.
+        """
         kept = {entry.path for entry in entries if entry.kind is Kind.DIRECTORY}
         for path in sorted(self._list([directory]).keys() - kept, reverse=True):
             self._context.files.remove(os.fsdecode(path))
         self._write(self._remote, entries)
 
     def _write(self, source: Source, entries: Sequence[Entry]) -> None:
+        """Write the entries as the task's user. A directory gets its mode last, since that mode may forbid writes."""
         ownership = ownership_of(self._context)
         assert ownership.owner is not None
         directories = {entry.path: entry for entry in entries if entry.kind is Kind.DIRECTORY}
@@ -125,28 +136,33 @@ class ItemData:
             raise BadRequest(f"{tree.shown(directory)} was deleted")
         with Sender(self._remote) as sender:
             packed = self._pack(sender, listing)
-            manifest = self._manifest(replace(entry, path=entry.path[len(directory) + 1 :]) for entry in packed)
+            relative = [replace(entry, path=entry.path.removeprefix(directory + b"/")) for entry in packed]
+            manifest = self._manifest(relative)
+            # The name follows from the content, so a repeated request stores nothing twice.
             name = VALUES_PREFIX + digest_of(manifests.encode(manifest)).hex()[:32]
             record = sender.finish(manifest, "blob", name)
         self._remote.commit(record, alloc_id=self._context.alloc.alloc.id)
         return name
 
     def store_checkpoint(self, item: Item, lineage: Lineage) -> Lineage:
-        """Returns the state afterwards."""
+        """Store the checkpoint as the item's next generation. Returns the lineage after that commit."""
         return self._commit_generation(item, self._list([item.checkpoint]), {}, lineage)
 
     def store_interrupted(self, item: Item, outputs: Sequence[bytes], lineage: Lineage) -> None:
         """Store the checkpoint and the outputs of an item whose worker has exited, if the item has written any."""
         saved = self._list([item.checkpoint])
         written = self._list(outputs)
-        for entry in self.upload()[0].below(outputs) if written else ():
-            if (status := written.get(entry.path)) and (status.size, status.mtime_ns) == (entry.size, entry.mtime_ns):
-                del written[entry.path]
+        if written:
+            upload, _ = self.upload()
+            for path in unchanged_paths(written, stamps_of(upload.below(outputs))):
+                del written[path]
         if any(status.kind is not Kind.DIRECTORY for status in (saved | written).values()):
             self._commit_generation(item, saved, written, lineage)
 
     def _commit_generation(self, item: Item, saved: tree.Listing, written: tree.Listing, lineage: Lineage) -> Lineage:
-        part = replace(item_part(self._context, item), number=time.time_ns() // 1000, is_final=True)
+        """Store the checkpoint's files `saved` and the outputs `written`, after the item has exited."""
+        microseconds = time.time_ns() // 1000  # orders the item's generations without a stored counter
+        part = replace(item_part(self._context, item), number=microseconds, is_final=True)
         with Sender(self._remote) as sender:
             files = self._manifest(self._pack(sender, {**saved, **written}))
             files = replace(files, checkpoint=item.checkpoint, declares=lineage.declares, awaited=lineage.awaited)
@@ -160,6 +176,7 @@ class ItemData:
         return dict(walk(self._context.directory, paths))
 
     def _pack(self, sender: Sender, listing: Mapping[bytes, tree.Status]) -> list[Entry]:
+        """Send the content of the listed files, and return the entries of the whole listing."""
         packer = Packer(sender)
         with Snapshot(self._context.directory, listing, lambda _: False) as snapshot:
             for path in sorted(listing):
@@ -170,12 +187,7 @@ class ItemData:
         return list(tree.generation_entries(listing, contents, tree.Baseline()))
 
     def _manifest(self, entries: Iterable[Entry]) -> Manifest:
+        """A manifest with an absolute link names the task's directories, so that a restore can redirect the link."""
         entries = tuple(entries)
         has_links = any(entry.target.startswith(b"/") for entry in entries)
         return Manifest(entries=entries, local_directories=local_directories(self._context) if has_links else ())
-
-
-def _moved(entries: Iterable[Entry], source: bytes, target: bytes) -> list[Entry]:
-    """The entries of the tree `source`, as those of the tree `target`."""
-    below = manifests.entries_below(entries, [source])
-    return [replace(entry, path=target + entry.path.removeprefix(source)) for entry in below]

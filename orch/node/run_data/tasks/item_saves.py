@@ -9,10 +9,11 @@ from typing import NamedTuple, final
 
 from orch.core.run_data import lineage as lineages
 from orch.core.run_data import tree
+from orch.core.run_data.items import Item, item_generation
 from orch.core.run_data.lineage import Ending, Lineage
 from orch.core.run_data.manifest import Manifest
 from orch.node.processes.freezer import Freezer
-from orch.node.run_data.tasks.item_data import Item, item_generation, item_part
+from orch.node.run_data.tasks.item_data import item_part
 from orch.node.run_data.tasks.snapshot import FileChanged
 from orch.node.run_data.tasks.storer import Storer
 from orch.node.run_data.tasks.transfers import Notices
@@ -29,7 +30,10 @@ class ItemStart(NamedTuple):
 
 @final
 class ItemSaves:
-    """One thread at a time calls the methods."""
+    """Watches the checkpoint of one item, and stores each save while the item runs.
+
+    `is_running` says whether the worker still runs this item. Only one thread at a time may call the methods.
+    """
 
     def __init__(
         self,
@@ -42,6 +46,7 @@ class ItemSaves:
     ) -> None:
         self.item = item
         self.has_stored = False
+        """Whether a save from the time when the item ran has reached its commit."""
         self._notices = notices
         self._is_running = is_running
         subject = Subject(
@@ -54,10 +59,11 @@ class ItemSaves:
         self._storer = Storer(context, notices, subject, find_freezer)
 
     def poll(self, is_over: threading.Event, may_have_ended: Callable[[], bool]) -> float:
-        """See `Storer.poll`."""
+        """Store the checkpoint if it has a new save. Returns the seconds until the next poll, as `Storer.poll`."""
         return self._storer.poll(is_over, may_have_ended)
 
     def _as_stored(self, manifest: Manifest) -> Manifest:
+        """The manifest of a save under the item's own paths. Raises: FileChanged, which abandons the save."""
         if not self._is_running():  # the files may be those of the next item
             raise FileChanged(self.item.checkpoint)
         self.has_stored = True
@@ -71,8 +77,9 @@ class ItemSaves:
     def note_exit(
         self, ending: Ending, open_at_end: Collection[bytes], exited_at: float, *, was_stopped: bool
     ) -> Lineage:
-        """The user learns if the item has ended during a save. Raises: OSError."""
-        if evidence := self._storer.note_exit(ending, open_at_end, exited_at, was_stopped=was_stopped):
+        """Record how the item has ended, and tell the user if that was during a save. Raises: OSError."""
+        evidence = self._storer.note_exit(ending, open_at_end, exited_at, was_stopped=was_stopped)
+        if evidence:
             self._notices.tell(
                 f"Item {self.item.number} ended during a save ({evidence}): the next attempt prefers an earlier save"
             )

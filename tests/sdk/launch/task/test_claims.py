@@ -1,0 +1,148 @@
+"""When a worker exchanges with the leader, and what it says, on a clock that the test sets."""
+
+import errno
+import json
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from orch.model.runs.calls import MAX_BATCH
+from orch.sdk.launch.task import claims, outcomes
+from orch.sdk.launch.task.claims import Claims, batch_size
+
+
+@pytest.mark.parametrize(
+    ("made", "seconds", "size"),
+    [(0, 0, 1), (1, 0.001, 8), (8, 0.008, 64), (64, 0.064, 500), (10, 1, 5), (1, 60, 1), (4000, 0.001, MAX_BATCH)],
+)
+def test_a_batch_is_half_a_second_of_work_and_grows_at_most_eightfold(made, seconds, size):
+    assert batch_size(made, seconds) == size
+
+
+class Leader:
+    """Responds with the given grants in turn; None is a request that fails."""
+
+    def __init__(self, monkeypatch, *grants):
+        self.now = 0.0
+        self.heard = []
+        self.grants = list(grants)
+        monkeypatch.setenv("NOMAD_ALLOC_ID", "worker")
+        monkeypatch.setattr(claims, "time", SimpleNamespace(monotonic=lambda: self.now, sleep=self.heard.append))
+        monkeypatch.setattr(claims, "request", self.respond)
+        monkeypatch.setattr(claims, "try_request", self.respond)
+        self.claims = Claims(outcomes.Outcomes)
+
+    def respond(self, method, path, body, seconds=None):
+        exchange = json.loads(body)
+        reported = [outcome["Call"] for outcome in exchange.get("Outcomes", ())]
+        self.heard.append("asks" if exchange.get("OnlyAsks") else (reported, exchange["Holding"], exchange["Want"]))
+        grant = self.grants.pop(0) if self.grants else {}
+        return None if grant is None else json.dumps(grant)
+
+    def finish(self, call):
+        self.claims.outcomes.add(call, b"", is_error=False)
+
+    def make_calls(self, seconds=0.0, **arguments):
+        made = []
+        for call in self.claims.calls([], **arguments):
+            made.append(call)
+            self.now += seconds
+            self.finish(call)
+        return made
+
+
+FIRST = ([], [], 1)
+
+
+@pytest.mark.parametrize(
+    ("grants", "seconds", "made", "heard"),
+    [
+        pytest.param([{"Calls": [0, 1]}], 0, [0, 1], [FIRST, ([0, 1], [], 16)], id="one report for a batch"),
+        pytest.param([{"Calls": [0, 1, 2]}], 0.6, [0, 1], [FIRST, ([0, 1], [], 1)], id="a slow batch is given up"),
+        pytest.param([{"ShouldWait": True}], 0, [], [FIRST, 0.1, FIRST], id="calls may come back"),
+    ],
+)
+def test_the_exchanges_between_calls(monkeypatch, grants, seconds, made, heard):
+    leader = Leader(monkeypatch, *grants)
+    assert (leader.make_calls(seconds), leader.heard) == (made, heard)
+
+
+def test_a_full_report_is_sent_before_the_next_call(monkeypatch):
+    monkeypatch.setattr(outcomes, "REPORT_BYTES", 1)
+    assert Leader(monkeypatch, {"Calls": [0, 1]}).make_calls() == [0]
+
+
+@pytest.mark.parametrize(("kept", "made"), [([7], [7]), ([], [])])
+def test_a_restarted_worker_continues_its_call_if_it_still_has_the_claim(monkeypatch, kept, made):
+    leader = Leader(monkeypatch, {"Calls": kept})
+    assert (leader.make_calls(interrupted=[7]), leader.heard[0]) == (made, ([], [7], 0))
+
+
+@pytest.mark.parametrize(
+    ("grant", "finished", "seconds", "is_stopping", "heard"),
+    [
+        ({"Calls": [0, 1]}, 0, 0.9, False, []),
+        ({"Calls": [0, 1]}, 0, 1.1, False, [([], [0], 0)]),
+        ({"Calls": [0, 1]}, 1, 1.1, False, [([0], [1], 0)]),
+        ({"Calls": [0, 1]}, 1, 0, True, [([0], [1], 0)]),
+        ({"Calls": [0], "Level": 5}, 0, 2.9, False, []),
+        ({"Calls": [0], "Level": 5}, 0, 3.1, False, ["asks"]),
+        ({"Calls": [0], "Level": 5}, 0, 3.1, True, []),
+        ({"Calls": [0]}, 0, 3.1, False, []),
+    ],
+)
+def test_what_a_tick_sends_once(monkeypatch, grant, finished, seconds, is_stopping, heard):
+    leader = Leader(monkeypatch, grant)
+    calls = leader.claims.calls([])
+    for _ in range(finished):
+        leader.finish(next(calls))
+    next(calls)
+    leader.now += seconds
+    for _ in range(2):
+        leader.claims.tick(is_stopping=is_stopping)
+    assert leader.heard[1:] == heard
+
+
+def test_a_report_that_fails_keeps_the_outcomes_and_drops_the_claims(monkeypatch):
+    leader = Leader(monkeypatch, {"Calls": [0, 1, 2]}, None)
+    calls = leader.claims.calls([])
+    leader.finish(next(calls))
+    running = next(calls)
+    leader.claims.tick(is_stopping=True)
+    leader.finish(running)
+    assert list(calls) == []
+    assert leader.heard[-1][0] == [0, 1]
+
+
+@pytest.mark.parametrize(("response", "is_cancelled"), [({"Finished": [0]}, True), ({}, False), (None, False)])
+def test_a_cancellation_holds_for_one_call(monkeypatch, response, is_cancelled):
+    leader = Leader(monkeypatch, {"Calls": [0], "Level": 5}, response, {"Calls": [1]})
+    calls = leader.claims.calls([])
+    next(calls)
+    leader.now += 4
+    leader.claims.tick(is_stopping=False)
+    assert leader.claims.is_cancelled == is_cancelled
+    assert (next(calls), leader.claims.is_cancelled) == (1, False)
+
+
+def test_no_call_starts_after_a_stop(monkeypatch):
+    stops = []
+    calls = Leader(monkeypatch, {"Calls": [0, 1]}).claims.calls(stops)
+    next(calls)
+    stops.append(15)
+    assert list(calls) == []
+
+
+@pytest.mark.parametrize(("code", "exits"), [(errno.EROFS, True), (errno.EIO, True), (errno.ENOSPC, False)])
+def test_only_a_broken_disk_ends_the_worker(monkeypatch, code, exits):
+    def mkdir(path):
+        raise OSError(code, os.strerror(code))
+
+    monkeypatch.setattr(claims, "os", SimpleNamespace(environ={"NOMAD_ALLOC_DIR": "/"}, getpid=os.getpid, mkdir=mkdir))
+    try:
+        claims.exit_on_faulty_disk()
+    except SystemExit:
+        assert exits
+    else:
+        assert not exits
