@@ -246,10 +246,11 @@ class JobHandle(CallResults[R]):
 
     def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[Progress]:
         """The job's progress at each change, or at once without `blocks`. Raises: Timeout, with the job's state."""
-        index, has_warned, is_confirming = 0, False, False
+        index, rollout_index, has_warned, is_confirming = 0, 0, False, False
 
         def read() -> tuple[Progress, int]:
-            progress, next_index = self._progress(index, min(begun + timeout - time.monotonic(), POLL_SECONDS))
+            seconds = min(begun + timeout - time.monotonic(), POLL_SECONDS)
+            progress, next_index = self._progress(index, seconds, rollout_index)
             self._check_not_replaced(progress.job, goal)
             return progress, next_index
 
@@ -270,11 +271,19 @@ class JobHandle(CallResults[R]):
                 has_warned = True
             is_confirming = bool(progress.dead_end(goal)) and not is_confirming
             index = 0 if is_confirming or not blocks else index
+            rollout_index = progress.rollout_index if index and goal == "healthy" else 0
 
-    def _progress(self, index: int = 0, seconds: float = 0) -> tuple[Progress, int]:
-        """Read the job, once its allocations have changed since `index` or the time has passed."""
-        request = api.get_job_allocations(self.id, namespace=self.namespace or None)
-        allocs, meta = request.exchange(self.client, index=index, wait=f"{max(int(seconds * 1000), 1)}ms")
+    def _progress(self, index: int = 0, seconds: float = 0, rollout_index: int = 0) -> tuple[Progress, int]:
+        """Read the job, once its allocations have changed since `index` or the time has passed.
+
+        With a `rollout_index`, waits for a change of the deployment instead, whose success changes no allocation.
+        """
+        namespace, wait = self.namespace or None, f"{max(int(seconds * 1000), 1)}ms"
+        if rollout_index:
+            api.get_job_deployment(self.id, namespace=namespace).exchange(self.client, index=rollout_index, wait=wait)
+            index = 0
+        request = api.get_job_allocations(self.id, namespace=namespace)
+        allocs, meta = request.exchange(self.client, index=index, wait=wait)
         job = self._get()
         deployment = self._read(api.get_job_deployment) if job["Type"] in ("service", "system") else None
         outcome = self._outcome() if job["Status"] == "dead" else None

@@ -161,6 +161,12 @@ class Progress:
         is_own = found and (found["JobVersion"], found["JobCreateIndex"]) == (job["Version"], job["CreateIndex"])
         return found if is_own and any(self._counts.values()) else None  # at a count of 0, a deployment only waits
 
+    @property
+    def rollout_index(self) -> int:
+        """The index after which the present version's running deployment changes next; 0 if none is running."""
+        deployment = self._own_deployment
+        return deployment["ModifyIndex"] if deployment and deployment["Status"] == "running" else 0
+
     def has_reached(self, goal: str) -> bool:
         """Whether every allocation that the job asks for is at the goal."""
         if self.outcome is not None and self.outcome["Reason"] and (goal == "complete" or not self.job["Stop"]):

@@ -108,13 +108,14 @@ def pause_warning(document: Any) -> str:
 def follow_release(endpoint: EndpointHandle, release: str, tell: Callable[[str], None]) -> None:
     """Return once the release takes the requests. Raises: OrchError if the release fails or is replaced."""
     job, index, told, told_at = endpoint.job, 0, "", time.monotonic()
-    has_warned = False
+    has_warned, rollout_index = False, 0
 
     def read() -> tuple[Progress, int, list[responses.Deployment]]:
-        return *job._progress(index, POLL_SECONDS), job._read(api.get_job_deployments)
+        return *job._progress(index, POLL_SECONDS, rollout_index), job._read(api.get_job_deployments)
 
     while True:
         progress, index, deployments = patiently(read)
+        rollout_index = progress.rollout_index
         own = [one for one in deployments if one["CreateIndex"] > job.submitted_index]
         replicas = _release_replicas(job, progress)
         groups = [group for one in own for group in (one["TaskGroups"] or {}).values()]

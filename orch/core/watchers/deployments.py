@@ -2,7 +2,7 @@
 
 Every decision follows from the state (`rollout.py`); the watcher only keeps the time of each deployment's next check. A
 change of a deployment or its allocations triggers a check at once. Failures and promotions are written immediately. The
-evaluation for the next step of a rolling update waits for `PUSH_DELAY`, since more health reports are likely to follow.
+evaluation for the next step of a rolling update waits for the outstanding health reports, for at most `PUSH_DELAY`.
 
 A command that is not in the state after `RETRY_DELAY` was lost, and is decided again.
 """
@@ -37,7 +37,7 @@ from orch.model.util.timer_heap import TimerHeap
 from orch.model.values import MILLISECOND, SECOND
 
 PUSH_DELAY: Final = 1250 * MILLISECOND
-"""How long a deployment's health reports are batched before its job is re-evaluated (R-765)."""
+"""The longest time that a deployment's health reports are batched before its job is re-evaluated (R-765)."""
 PUSH_STEP: Final = 50 * MILLISECOND
 PUSHES_AT_ONCE: Final = 256
 RETRY_DELAY: Final = 10 * SECOND
@@ -187,7 +187,10 @@ class DeploymentWatcher:
         if not replaceable and not has_new_health(snapshot, deployment, allocs):
             self._pushes.pop(deployment.id, None)
             return
-        if now < self._pushes.setdefault(deployment.id, _in_step(now + PUSH_DELAY)):
+        due = self._pushes.setdefault(deployment.id, _in_step(now + PUSH_DELAY))
+        # Failures always wait, so that a release that crashes at once is not replaced in a tight loop.
+        expects_more = bool(replaceable) or any(map(rollout.lacks_health, allocs))
+        if expects_more and now < due:
             return
         del self._pushes[deployment.id]
         evaluation = rollout.push(snapshot, deployment, now=now, ids=self._ids)

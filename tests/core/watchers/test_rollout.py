@@ -7,7 +7,7 @@ import pytest
 from orch.core.watchers import deployments
 from orch.core.watchers.deployments import DeploymentWatcher
 from orch.core.watchers.rollout import deadlines, fail, may_promote
-from orch.model.allocs.alloc import COMPLETE, RUNNING, Allocation, AllocDeploymentStatus
+from orch.model.allocs.alloc import COMPLETE, FAILED, RUNNING, Allocation, AllocDeploymentStatus
 from orch.model.command import JobRegister, JobStability, JobVersionTagUpdate
 from orch.model.jobs.job import JobVersionTag
 from orch.model.scheduling.deployment import PAUSED, SUCCESSFUL, Deployment, GroupDeployment
@@ -109,3 +109,30 @@ def test_new_leader_checks_many_deployments_in_batches(monkeypatch: pytest.Monke
         assert watcher.tick(cluster.store.snapshot(), now=1) == ()
         wakes.append(watcher.next_wake())
     assert wakes == [1, 1, None]
+
+
+WELL = AllocDeploymentStatus(healthy=True, modify_index=1000)
+
+
+@pytest.mark.parametrize(
+    ("second", "delay"),
+    [
+        pytest.param({"deployment_status": WELL}, 0, id="all have reported"),
+        pytest.param({"client_status": COMPLETE}, 0, id="a terminal allocation reports nothing"),
+        pytest.param({}, deployments.PUSH_DELAY, id="a report is outstanding"),
+        pytest.param({"client_status": FAILED}, deployments.PUSH_DELAY, id="a failure"),
+    ],
+)
+def test_the_next_step_waits_only_for_outstanding_reports_and_after_failures(second: dict, delay: int) -> None:
+    cluster = Cluster(make_node("n1"))
+    group = GroupDeployment(desired_total=3, progress_deadline=10 * deployments.PUSH_DELAY)
+    deployment = Deployment(id="d", namespace="default", job_id="web", task_groups={"g": group}, status="running")
+    cluster.place(make_alloc("a", "n1", deployment_id="d", deployment_status=WELL), deployment)
+    cluster.place(make_alloc("b", "n1", deployment_id="d", **second))
+    snapshot, watcher = cluster.store.snapshot(), DeploymentWatcher(ids=cluster.next_id)
+    watcher.restore(snapshot, now=0)
+    if delay:
+        assert watcher.tick(snapshot, now=0) == ()
+        assert watcher.next_wake() == delay
+    (command,) = watcher.tick(snapshot, now=delay)
+    assert [evaluation.deployment_id for evaluation in command.evals] == ["d"]
