@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from . import environment, layers, poetry_sources
 from .environment_cache import cached, digest
-from .installer import InstallFailed, install, warn
+from .installer import InstallFailed, compile_bytecode, install, warn
 from .layers import Base
 from .pins import SURROUNDINGS, Pins, PoetryProject
 from .plan import Plan
@@ -94,7 +94,8 @@ def _with_requirements(
                 # As with pip, a version that the extra index lacks comes from the default index.
                 arguments = ["--index-strategy", "unsafe-first-match", *arguments]
             with layers.showing([] if sources.has_pylock else parents, target, sources.hashed):
-                install(what, [uv, "pip", "install", "--python", python, "--compile-bytecode", *arguments], target)
+                install(what, [uv, "pip", "install", "--python", python, *arguments], target)
+            compile_bytecode(target)
         elif what:
             if sources.hashed:
                 arguments = ["--ignore-installed", *arguments]
@@ -135,6 +136,7 @@ def _with_poetry(base: Base, project: PoetryProject, local: Path) -> tuple[Path,
             poetry_sources.install_packages(
                 project, packages, _uv(local), target, constraint_arguments(resolution, target)
             )
+            compile_bytecode(target)
         layers.provide_pip(target, [])
 
     sources = Sources(root, map(poetry_sources.requirement, packages), os.environ)
@@ -175,7 +177,7 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path, directory: str
             lock.write_text(resolution, "utf-8")
         # To check the lock, uv may build workspace members that were not uploaded.
         locked = ["--frozen" if resolution or "place" in pins else "--locked"] * lock.exists()
-        command = [uv, "sync", *common, *locked, "--no-install-local", "--compile-bytecode"]
+        command = [uv, "sync", *common, *locked, "--no-install-local"]
         try:
             install("the project's dependencies", command, target)
         except InstallFailed as failure:
@@ -185,6 +187,7 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path, directory: str
                 f"{failure}. Without a uv.lock, uv first resolves all extras and groups. To install only the project "
                 f"and its dependencies, as pip does, replace -project with `{pip_flags(name, directory)}`"
             ) from None
+        compile_bytecode(target)
         listed = subprocess.check_output([uv, "export", *common, "--frozen", "--no-annotate"], text=True)
         own = [line for line in listed.replace("\\\n", "").splitlines() if line.startswith(("-e ", ".", "/"))]
         (target / LOCAL_PACKAGES).write_text("\n".join(own))

@@ -21,7 +21,7 @@ def install_packages(
     sources = project["sources"]
     constraints = target / "constraints.txt"
     constraints.write_text("\n".join(map(_hashed, project["constraints"])), "utf-8")
-    command = [uv, "pip", "install", "--python", str(target / "bin/python"), "--compile-bytecode", *options]
+    command = [uv, "pip", "install", "--python", str(target / "bin/python"), *options]
     if project["constraints"]:
         command += ["-c", constraints.as_uri()]  # uv splits this option's value at spaces
     searched = [name for name in sources if sources[name]["priority"] in _PRIMARY]

@@ -171,10 +171,24 @@ def test_installers_fit_in_the_memory_of_a_run_on_a_large_host(monkeypatch):
 def test_a_long_installation_reports_its_progress(tmp_path, monkeypatch):
     """The installer exits once it has been reported on."""
     target = tmp_path / "cache/environment"
-    write(target, {"lib/a.py": "", "lib/b.py": "", "lib/__pycache__/a.pyc": ""})
+    write(target, {"lib/a.py": "", "lib/b.py": "", "lib/__pycache__/a.pyc": "", "lib/tests/c.py": ""})
     log = tmp_path / "log"
     program = f"import time\nwhile 'still' not in open({str(log)!r}).read(): time.sleep(0.01)"
     monkeypatch.setattr(installer, "PROGRESS_SECONDS", 0.01)
     with log.open("w") as file, contextlib.redirect_stderr(file):
         installer.install("torch", [sys.executable, "-c", program], target)
     assert log.read_text().splitlines()[1].endswith(" s: compiled 1 of 2 Python files")
+
+
+def test_bytecode_is_compiled_for_all_but_the_tests_of_packages(tmp_path, monkeypatch, capfd):
+    target, upload = tmp_path / "tests/environment", tmp_path / "upload"
+    files = {"module.py": "", "contests/rules.py": "", "tests/test_it.py": "", "broken.py": "print 1"}
+    write(target / "lib/site-packages/package", files)
+    write(upload, {"compileall.py": ""})
+    (target / "bin").mkdir()
+    (target / "bin/python").symlink_to(sys.executable)
+    monkeypatch.chdir(upload)
+    monkeypatch.setenv("PYTHONPATH", str(upload))
+    installer.compile_bytecode(target)
+    assert sorted(path.name.partition(".")[0] for path in target.rglob("*.pyc")) == ["module", "rules"]
+    assert capfd.readouterr().err == ""
