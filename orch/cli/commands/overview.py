@@ -127,7 +127,7 @@ def _fetch(call: Call) -> tuple[_Overview, list[NodeLoad]]:
         activity = _activity(call)
         nodes = call.send(api.get_nodes(resources=True))
     gauges = {name.removeprefix("nomad."): int(value) for name, value in _gauges(call).items()}
-    loads = node_loads(nodes, ())
+    loads = node_loads(nodes)
     seen: _Overview = {
         "Address": call.client.address,
         "Servers": call.optional(api.get_status_peers()) or [],
@@ -345,6 +345,14 @@ def _gpu_rows(
     for node in nodes:
         used = stats[node.id]
         groups = [one for one in (used and used["DeviceStats"]) or () if one["Type"] in ACCELERATORS]
-        allocs = call.optional(api.get_node_allocations(node.id)) or ()
-        rows += [(node.name, *row) for row in device_rows(groups, allocs)]
+        rows += [(node.name, *row) for row in device_rows(groups, _gpu_jobs(call, node.id))]
     return rows
+
+
+def _gpu_jobs(call: Call, node_id: str) -> dict[str, str]:
+    """The IDs of the jobs that hold the node's GPUs and that the token may read, by allocation ID."""
+    try:
+        cards = call.client.get(f"/v1/ui/node/{node_id}").data["Cards"]
+    except OrchError:
+        return {}
+    return {holder["AllocID"]: holder["JobID"] for card in cards for holder in card["Holders"] if "JobID" in holder}

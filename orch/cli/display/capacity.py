@@ -32,15 +32,9 @@ class NodeLoad(NamedTuple):
     capacity: Amounts
 
 
-def node_loads(
-    nodes: Iterable[responses.NodeListStub], allocs: Iterable[responses.AllocationListStub]
-) -> list[NodeLoad]:
-    """The ready nodes, fullest first. Both lists must have been requested with `resources=true`."""
-    by_node: dict[str, list[responses.AllocationListStub]] = {}
-    for alloc in allocs:
-        if alloc["ClientStatus"] in ("pending", "running"):
-            by_node.setdefault(alloc["NodeID"], []).append(alloc)
-    loads = [_load(node, by_node.get(node["ID"], [])) for node in nodes if node["Status"] == "ready"]
+def node_loads(nodes: Iterable[responses.NodeListStub]) -> list[NodeLoad]:
+    """The ready nodes with what Ray holds, fullest first. The list must have been requested with `resources=true`."""
+    loads = [_load(node) for node in nodes if node["Status"] == "ready"]
     return sorted(loads, key=_fullest_first)
 
 
@@ -49,7 +43,7 @@ def _fullest_first(load: NodeLoad) -> tuple[float, str]:
 
 
 def with_hidden_allocations(call: Call, loads: list[NodeLoad]) -> list[NodeLoad]:
-    """The loads with the servers' sums for each node that has more allocations than the loads count."""
+    """The loads with the servers' sums of each node's allocations, which include those that the token may not read."""
     try:
         columns = call.client.get("/v1/ui/capacity").data["Columns"]
     except OrchError:
@@ -90,25 +84,18 @@ def hidden_amounts(call: Call, node_id: str) -> list[list[int]]:
         return []
 
 
-def _load(node: responses.NodeListStub, allocs: list[responses.AllocationListStub]) -> NodeLoad:
+def _load(node: responses.NodeListStub) -> NodeLoad:
     has, reserved = node["NodeResources"], node["ReservedResources"]
     ray = reserved.get("Ray") or {}
     groups = (group for group in has.get("Devices") or () if group["Type"] in ACCELERATORS)
     gpus = {one["ID"] for group in groups for one in group["Instances"] or ()}
-    allocated = filter(None, (alloc.get("AllocatedResources") for alloc in allocs))
-    tasks = [task for one in allocated for task in (one["Tasks"] or {}).values()]
-    taken = {name for task in tasks for device in task.get("Devices") or () for name in device["DeviceIDs"] or ()}
-    held = Amounts(
-        ray.get("CPU", 0) + sum(task["Cpu"]["CpuShares"] for task in tasks),
-        ray.get("MemoryMB", 0) + sum(task["Memory"]["MemoryMB"] for task in tasks),
-        len(gpus & {*taken, *(ray.get("DeviceIDs") or ())}),
-    )
+    held = Amounts(ray.get("CPU", 0), ray.get("MemoryMB", 0), len(gpus.intersection(ray.get("DeviceIDs") or ())))
     capacity = Amounts(
         has["Cpu"]["CpuShares"] - reserved["Cpu"]["CpuShares"],
         has["Memory"]["MemoryMB"] - reserved["Memory"]["MemoryMB"],
         len(gpus),
     )
-    return NodeLoad(node["ID"], node["Name"], len(allocs), held, capacity)
+    return NodeLoad(node["ID"], node["Name"], 0, held, capacity)
 
 
 def cpu_and_memory(usage: responses.ResourceUsage) -> tuple[float, int]:

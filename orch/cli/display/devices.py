@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from orch.cli.display.render import short
@@ -11,11 +11,8 @@ from orch.model import responses
 HEAD: Final = ("Device", "Model", "Holder", "Utilization", "Memory", "Temperature", "Health")
 
 
-def device_rows(
-    groups: Iterable[responses.DeviceGroupStats] | None, allocs: Sequence[responses.Allocation]
-) -> list[tuple[str, ...]]:
-    """One row under `HEAD` for each device. `allocs` are the allocations whose jobs the user may see."""
-    jobs = {alloc["ID"]: alloc["JobID"] for alloc in allocs}
+def device_rows(groups: Iterable[responses.DeviceGroupStats] | None, jobs: Mapping[str, str]) -> list[tuple[str, ...]]:
+    """One row under `HEAD` for each device. `jobs` has the job IDs that the user may see, by allocation ID."""
     return [
         (
             name,

@@ -39,6 +39,7 @@ from orch.model.tenants.security import (
     StoredVariable,
 )
 from orch.model.tenants.usage import DailyUsage, NamespaceUsage
+from orch.model.values import HOUR
 from orch.model.volumes.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
 
 
@@ -410,6 +411,20 @@ class Snapshot:
 
     def kept_histories(self, namespace: str) -> tuple[JobHistory, ...]:
         return self._tables.kept_histories.find(namespace)
+
+    def lost_histories(self) -> tuple[JobHistory, ...]:
+        """The histories that record a loss."""
+        return self._tables.lost_histories.find(True)
+
+    def unarchived_histories(self) -> tuple[JobHistory, ...]:
+        """The histories with a piece that awaits the archive."""
+        return self._tables.unarchived_histories.find(True)
+
+    def results_until(self, time: int) -> Iterator[JobHistory]:
+        """The histories with a result, on the servers or in the archive, whose last update is not after `time`."""
+        index = self._tables.results_by_hour
+        rows = (row for end in index.values() if end - HOUR <= time for row in index.find(end))
+        return (row for row in rows if row.updated_at <= time)
 
     def output_bytes(self, namespace: str) -> int:
         return self._tables.output_bytes.total(namespace)

@@ -110,9 +110,9 @@ def expiring(state: Snapshot, policy: HistoryPolicy, now: int) -> list[JobHistor
     """The jobs whose results end within the time of notice, oldest first."""
     then = now + policy.notice
     retention = policy.archive_retention if policy.archive_url else policy.output_retention
-    rows = {key: row for key, row in histories(state).items() if not row.is_purged}
-    if not any(row.updated_at + retention <= then and _is_last_copy(row, True) for row in rows.values()):
+    if next(state.results_until(then - retention), None) is None:
         return []
+    rows = {key: row for key, row in histories(state).items() if not row.is_purged}
     collected = {key for key in rows if not is_in_state(state, key)}
     kept = {key for key, row in rows.items() if row.is_kept}
     items = (item for key in rows.keys() - kept for item in _items(rows[key], policy, is_collected=key in collected))

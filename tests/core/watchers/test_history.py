@@ -1,9 +1,13 @@
 """Which history the limits evict."""
 
 import pytest
+from msgspec.structs import replace
 
+from orch.core.state.store import StateStore
 from orch.core.watchers.history import LOW_SPACE
 from orch.model.command import HistoryUpdate
+from orch.model.jobs.job_history import HISTORY, HistoryLoss
+from orch.model.values import HOUR
 from tests.support.evictions import MIB, decide, job
 
 
@@ -33,3 +37,16 @@ def test_the_number_of_jobs_deletes_nothing_from_the_archive(piece):
     rows = [job("a", number, **{piece: True}) for number in (1, 2)]
     evicted = (rows[0].key,) if piece == "is_archived" else ()
     assert decide(rows, max_jobs=1, archive_url="/archive") == HistoryUpdate(evicted=evicted)
+
+
+def test_losses_uploads_and_old_results_are_found_without_a_visit_to_every_job():
+    plain, waiting = job("default", 1), job("default", 2, awaits_archive=True)
+    lost = replace(job("default", 3), loss=HistoryLoss(time=1, reason=LOW_SPACE))
+    stored, archived = job("default", HOUR, outputs=MIB), job("default", HOUR + 1, is_archived=True)
+    purged = replace(job("default", 4, outputs=MIB), is_purged=True)
+    rows = [plain, waiting, lost, stored, archived, purged]
+    state = StateStore.restore(100, {HISTORY: 100}, {HISTORY: rows}).snapshot()
+    assert state.unarchived_histories() == (waiting,)
+    assert state.lost_histories() == (lost,)
+    found = [list(state.results_until(time)) for time in (HOUR - 1, HOUR, HOUR + 1)]
+    assert found == [[], [stored], [stored, archived]]

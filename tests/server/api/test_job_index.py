@@ -8,8 +8,11 @@ from collections import Counter
 import pytest
 
 from orch.core.state.rows.steps import finish
+from orch.core.state.snapshot import Snapshot
+from orch.server.api.http.pagination import Page
 from orch.server.api.http.query import Query
-from orch.server.api.summaries import job_index, job_lists, paging
+from orch.server.api.routes.evals import list_evals
+from orch.server.api.summaries import alloc_lists, job_index, job_lists, paging
 from orch.server.api.summaries.activity import activity
 from orch.server.api.summaries.jobs import job_health
 from tests.support.batch_world import World, group
@@ -17,6 +20,22 @@ from tests.support.batch_world import World, group
 
 def page(world, **values):
     return finish(job_lists.job_page(world.store.snapshot(), Query(values=values), world.now))
+
+
+def alloc_page(world, **values):
+    return finish(alloc_lists.alloc_page(world.store.snapshot(), Query(values=values), world.now))
+
+
+def newest_evals(world, **values):
+    """The items of the first page, and the token of the next page."""
+    query = Query(values={"reverse": "true", "per_page": "2", **values})
+    body = list_evals(world.store.snapshot(), query).body()
+    listed, items = body if isinstance(body, Page) else finish(body), []
+    try:
+        while True:
+            items += next(listed.batches)
+    except StopIteration as end:
+        return items, end.value
 
 
 def check(world):
@@ -32,11 +51,15 @@ def check(world):
     assert counted["Allocations"] == Counter(alloc.client_status for alloc in state.allocs())
     for values in ({}, {"page": "2"}, {"page": "9"}, {"status": "failed"}, {"sort": "submitted"}):
         assert page(world, **values) == page(world, search="job", **values), values  # a search visits every job
+        if "sort" not in values:
+            assert alloc_page(world, **values) == alloc_page(world, search="job", **values), values
+    for values in ({}, {"status": "complete"}, {"status": "pending"}):
+        assert newest_evals(world, **values) == newest_evals(world, next_token=f"{2**63}.", **values), values
 
 
 @pytest.mark.parametrize("seed", range(2))
 def test_the_index_follows_submissions_failures_stops_and_purges(seed, monkeypatch):
-    for module in (paging, job_lists):
+    for module in (paging, job_lists, alloc_lists):
         monkeypatch.setattr(module, "PAGE_SIZE", 2)
     chance, world = random.Random(seed), World(2)
     for step in range(40):
@@ -67,3 +90,26 @@ def test_finished_jobs_are_classified_once_and_sort_below_live_work(monkeypatch)
     monkeypatch.setattr(job_index, "job_health", lambda *args: visited.append(args[1].id) or job_health(*args))
     page(world)
     assert visited == ["running"]
+
+
+def test_a_page_of_allocations_or_evaluations_reads_only_the_newest_finished_jobs(monkeypatch):
+    for module in (paging, alloc_lists):
+        monkeypatch.setattr(module, "PAGE_SIZE", 2)
+    world = World(1)
+    for number in range(6):
+        world.submit(f"job-{number}")
+        world.wait(15)
+    assert alloc_page(world)["Statuses"] == {"complete": 6}
+    read = set()
+
+    def record_reads(name):
+        plain = getattr(Snapshot, name)
+        monkeypatch.setattr(Snapshot, name, lambda state, *key: read.add(key[1]) or plain(state, *key))
+
+    for name in ("allocs", "evals"):
+        monkeypatch.delattr(Snapshot, name)
+        record_reads(f"{name}_by_job")
+    assert [row["JobID"] for row in alloc_page(world)["Items"]] == ["job-5", "job-4"]
+    assert read == {"job-5", "job-4"}
+    assert len(newest_evals(world)[0]) == 2
+    assert read == {"job-5", "job-4", "job-3"}

@@ -215,7 +215,7 @@ def _resources(call: Call, alloc: responses.Allocation, task: str, usage: respon
         call.say(" " * next(line.index("Addresses") for line in text.splitlines() if "Addresses" in line) + address)
     if (asked["Memory"].get("MemoryMaxMB") or 0) > asked["Memory"]["MemoryMB"]:
         call.say(f"(Memory max: {size(asked['Memory']['MemoryMaxMB'] * MIB)})")
-    if devices := device_rows(used.get("DeviceStats") if used else None, [alloc]):
+    if devices := device_rows(used.get("DeviceStats") if used else None, {alloc["ID"]: alloc["JobID"]}):
         call.say(f"\nDevice Stats:\n{table((HEAD, *devices))}")
     elif names := [name for device in asked.get("Devices") or () for name in device["DeviceIDs"] or ()]:
         call.say(f"\nDevices: {', '.join(names)}")

@@ -237,7 +237,7 @@ def _resources(
         call.say(table((("CPU", "Memory", "Devices"), held)))
     if not stats:
         return
-    if devices := device_rows(stats.get("DeviceStats"), allocs):
+    if devices := device_rows(stats.get("DeviceStats"), {alloc["ID"]: alloc["JobID"] for alloc in allocs}):
         call.title("Device Resource Utilization")
         call.say(table((HEAD, *devices)))
     if not hidden:

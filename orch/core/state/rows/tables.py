@@ -51,6 +51,7 @@ from orch.model.tenants.security import (
     StoredVariable,
 )
 from orch.model.tenants.usage import DailyUsage, NamespaceUsage
+from orch.model.values import HOUR
 from orch.model.volumes.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
 
 K = TypeVar("K", bound=Hashable)
@@ -302,6 +303,9 @@ class Tables:
         self.job_history: Table[HistoryKey, JobHistory] = Table(HISTORY, attrgetter("key"), journal)
         self.history_by_job = self.job_history.by(of_job)
         self.kept_histories = self.job_history.by(lambda row: row.namespace if row.is_kept else None)
+        self.lost_histories = self.job_history.by(lambda row: row.loss is not None)
+        self.unarchived_histories = self.job_history.by(attrgetter("awaits_archive"))
+        self.results_by_hour = self.job_history.by(_end_of_result_hour)
         self.output_bytes = ValueSum(self.job_history, attrgetter("namespace"), attrgetter("output_bytes"))
         self.job_history.notify(self.output_bytes)
         self.endpoint_tokens: Table[tuple[str, str, str], EndpointToken] = Table(
@@ -424,10 +428,10 @@ class Tables:
         self.slot_queue = self.job_holds.by(lambda r: None if r.waiting_for else r.parent)
 
     def _follow_jobs(self) -> None:
-        """These tables decide a finished job's outcome and health."""
+        """These tables decide a finished job's outcome and health, and its place in the lists."""
         self.job_changes = JobChanges()
         self.jobs.notify(self.job_changes.follower(self.jobs, attrgetter("namespace", "id")))
-        for table in (self.allocs, self.job_summary, self.job_holds, self.deployment, self.job_history):
+        for table in (self.allocs, self.evals, self.job_summary, self.job_holds, self.deployment, self.job_history):
             table.notify(self.job_changes.follower(table, attrgetter("namespace", "job_id")))
 
     def begin(self, index: int) -> list[int]:
@@ -470,6 +474,12 @@ def scaling_target(policy: ScalingPolicy) -> tuple[str, ...]:
 
 def _in_namespace(namespace: str, names: Sequence[str]) -> Sequence[tuple[str, str]]:
     return [(namespace, name) for name in names] if names else ()
+
+
+def _end_of_result_hour(row: JobHistory) -> int | None:
+    """The end of the hour of the last update, for a job whose result is on the servers or in the archive."""
+    has_result = not row.is_purged and (row.has_result or row.is_archived)
+    return (row.updated_at // HOUR + 1) * HOUR if has_result else None
 
 
 def _dependency_keys(row: JobHistory | named_data.Publication) -> Sequence[JobKey]:

@@ -366,7 +366,7 @@ def pieces_to_upload(state: Snapshot, row: JobHistory) -> list[HistoryPiece]:
 
 def recent_losses(state: Snapshot, now: int) -> list[tuple[JobHistory, HistoryLoss]]:
     """The jobs that have lost history within `LOSS_SHOWN`, newest first."""
-    found = ((row, row.loss) for row in histories(state).values() if row.loss and row.loss.time > now - LOSS_SHOWN)
+    found = ((row, row.loss) for row in state.lost_histories() if row.loss and row.loss.time > now - LOSS_SHOWN)
     return sorted(found, key=lambda one: -one[1].time)
 
 

@@ -11,7 +11,7 @@ from orch.common.protocols.status import GroupHealth
 from orch.common.telemetry import Measure
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.tenants.quotas import held_under, quota_status, usage_now
-from orch.core.state.workloads.job_history import histories, pieces_to_upload, recent_losses
+from orch.core.state.workloads.job_history import pieces_to_upload, recent_losses
 from orch.model.jobs.job import DEAD
 from orch.server.api.metrics.formats import Series
 from orch.server.api.metrics.jobs import Shown, blocked_measures, queue_measures, status_measures, summary_measures
@@ -60,7 +60,7 @@ def cluster_measures(state: Snapshot, now: int, shown: Shown = None) -> Iterator
     yield from queue_measures(state, now)
     yield from blocked_measures(state, shown)
     yield from _quotas(state)
-    waiting = sum(bool(pieces_to_upload(state, row)) for row in histories(state).values() if row.awaits_archive)
+    waiting = sum(bool(pieces_to_upload(state, row)) for row in state.unarchived_histories())
     yield Measure("nomad.orch.archive.pending_jobs", waiting, {})
     yield Measure("nomad.orch.history.lost_jobs", len(recent_losses(state, now)), {})
     for namespace in list(state.namespaces()):

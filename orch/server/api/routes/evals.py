@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Iterable
 from functools import partial
 from typing import Any
@@ -14,7 +15,7 @@ from orch.core.scheduling.evaluate import TRIES
 from orch.core.scheduling.explanation.explain import SHOWN_CANDIDATES
 from orch.core.scheduling.explanation.report import PlacementReport, report_placement
 from orch.core.state.rows.prefixes import find_by_prefix
-from orch.core.state.rows.steps import Steps
+from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.bundles import eval_bundle
 from orch.model import responses
@@ -29,11 +30,12 @@ from orch.server.api.encoding.wire import full, full_unless_large
 from orch.server.api.filtering.evaluate import Filter, compile_filter
 from orch.server.api.http.dry_views import catch_up, dry_view, read_queue
 from orch.server.api.http.lists import in_time_slices
-from orch.server.api.http.pagination import BY_AGE, every, page
+from orch.server.api.http.pagination import BY_AGE, Page, every, page
 from orch.server.api.http.permissions import MANAGEMENT, READ_JOB, of_eval
 from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import PAGED, Found, ask, call, read
 from orch.server.api.routes.allocs import check_id
+from orch.server.api.summaries.job_index import EVALS, job_indexes, jobs_with_newest
 from orch.server.server import Server
 
 
@@ -43,8 +45,23 @@ def list_evals(state: Snapshot, query: Query) -> Found:
     job_id, status = query.text("job"), query.text("status")
     if query.text("filter") and (job_id or status):
         raise BadRequest("use either filter or the parameters job and status, not both")
+    is_narrowed = any(map(query.text, ("job", "prefix", "filter", "next_token")))
+    if query.text("reverse") == "true" and not is_narrowed and query.per_page > 0:
+        return Found(lambda: _newest_page(state, query), state.table_index("evals"))
     found = (one for one in _evals(state, query) if job_id in ("", one.job_id) and status in ("", one.status))
     return Found(lambda: page(found, query, BY_AGE, full_unless_large), state.table_index("evals"))
+
+
+def _newest_page(state: Snapshot, query: Query) -> Steps[Page]:
+    """The first page in reverse order, as the web UI asks for it, without a visit to every finished job."""
+    status = query.text("status")
+    indexes = yield from job_indexes(state, query.namespaces, time.time_ns())
+    needed = query.per_page + 1  # the evaluation after the page becomes the token of the next page
+    candidates: list[Evaluation] = []
+    for jobs in batches(jobs_with_newest(indexes, EVALS, status, needed)):
+        candidates += [evaluation for job in jobs for evaluation in state.evals_by_job(*job)]
+        yield
+    return page(candidates, query, BY_AGE, full_unless_large, among=lambda one: status in ("", one.status))
 
 
 def _evals(state: Snapshot, query: Query) -> Iterable[Evaluation]:

@@ -152,7 +152,7 @@ async def history_health(server: Server, query: Query) -> Any:
     """
     failure, state, acl = await archive_failure(server.history), server.state(), query.principal.acl
     readable = {one.name for one in state.namespaces() if acl.allows(one.name, "list-jobs")}
-    rows = histories(state).values() if server.history.archive else ()
+    rows = state.unarchived_histories() if server.history.archive else ()
     losses = [one for one in recent_losses(state, server.clock.now()) if one[0].namespace in readable]
     ending = [row for row in expiring(state, server.history.policy, server.clock.now()) if row.namespace in readable]
     return {

@@ -30,7 +30,7 @@ from orch.server.api.http.query import Query
 from orch.server.api.http.routes import Found, call, read
 from orch.server.api.http.worker_process import ParseRequest, run_in_worker
 from orch.server.api.routes.job_checks import LARGE_FILE
-from orch.server.api.summaries import allocs, job_lists, jobs, nodes
+from orch.server.api.summaries import alloc_lists, allocs, job_lists, jobs, nodes
 from orch.server.api.summaries.activity import activity
 from orch.server.api.summaries.gpus import gpu_holders
 from orch.server.server import Server
@@ -132,7 +132,7 @@ def job_source(state: Snapshot, query: Query) -> Found:
 @read("/v1/ui/allocations", needs=READ_JOB)
 def alloc_list(state: Snapshot, query: Query) -> Found:
     """A page of allocations with their health."""
-    return Found(lambda: allocs.alloc_page(state, query, time.time_ns()), state.index)
+    return Found(lambda: alloc_lists.alloc_page(state, query, time.time_ns()), state.index)
 
 
 @read("/v1/ui/allocation/{alloc_id}", needs=OPEN)

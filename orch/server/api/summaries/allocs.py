@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from itertools import pairwise
-from operator import itemgetter
 from typing import Final
 
 from orch.core.lifecycle.events import store_problem
-from orch.core.state.rows.steps import Steps, batches
-from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import (
     COMPLETE,
     FAILED,
@@ -22,8 +19,6 @@ from orch.model.allocs.alloc import (
 )
 from orch.model.allocs.termination import Reason, reason_of, termination_of
 from orch.model.values import MINUTE
-from orch.server.api.http.query import Query
-from orch.server.api.summaries.paging import ListPage, natural, page_of
 
 CRASH_LOOP: Final = "crash loop"
 UNHEALTHY: Final = "unhealthy"
@@ -130,34 +125,3 @@ def alloc_row(alloc: Allocation, now: int) -> dict[str, object]:
         "Canary": alloc.is_canary,
         "ModifyTime": alloc.modify_time,
     }
-
-
-def alloc_page(state: Snapshot, query: Query, now: int) -> Steps[ListPage]:
-    """A page of the allocations of a `job`, of a `node`, or of the namespace. The default order is newest first."""
-    namespace, search = query.namespaces, query.text("search").lower()
-    if query.text("job"):
-        found = state.allocs_by_job(query.namespace, query.text("job"), any_create_index=False)
-    else:
-        found = state.allocs_by_node(query.text("node")) if query.text("node") else tuple(state.allocs())
-    rows: list[tuple[str, Allocation]] = []
-    for batch in batches(found):
-        rows += [
-            (health(one, now), one)
-            for one in batch
-            if namespace in (None, one.namespace)
-            and (not search or search in f"{one.name} {one.id} {one.node_name}".lower())
-        ]
-        yield
-    return page_of(
-        rows,
-        query,
-        status=itemgetter(0),
-        orders={
-            "created": lambda row: -row[1].create_index,
-            "name": lambda row: natural(row[1].name),
-            "status": itemgetter(0),
-            "node": lambda row: natural(row[1].node_name),
-            "modified": lambda row: -row[1].modify_time,
-        },
-        show=lambda row: alloc_row(row[1], now),
-    )

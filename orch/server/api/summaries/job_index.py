@@ -11,7 +11,7 @@ import time
 from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Mapping
-from heapq import merge
+from heapq import merge, nlargest
 from typing import Final, NamedTuple, final
 from weakref import WeakKeyDictionary
 
@@ -24,6 +24,7 @@ from orch.model.allocs.termination import Reason, reason_of
 from orch.model.jobs.job import DEAD, Job
 from orch.model.values import MINUTE
 from orch.server.api.runs.labels import is_run
+from orch.server.api.summaries.allocs import health
 from orch.server.api.summaries.jobs import JobHealth, job_health
 from orch.server.server import Server
 
@@ -46,6 +47,8 @@ FAILURES: Final = "failures"
 """Orders of the recent allocations of settled jobs, by time."""
 COLLECTED: Final = "collected"
 """The order of the garbage-collected batch jobs that history has, by create index."""
+ALLOCS: Final = "allocs"
+EVALS: Final = "evals"
 
 
 class Finished(NamedTuple):
@@ -61,6 +64,16 @@ class RunsOf(NamedTuple):
     user: str
 
 
+class Holding(NamedTuple):
+    """Names the order of the settled jobs that have records of one status, by the create index of their newest.
+
+    `table` is `ALLOCS`, whose status is an allocation's health, or `EVALS`.
+    """
+
+    table: str
+    status: str
+
+
 class _Entry(NamedTuple):
     """What one job adds to the index."""
 
@@ -68,6 +81,7 @@ class _Entry(NamedTuple):
     status: str = ""
     healths: tuple[tuple[str, int], ...] = ()
     client_statuses: tuple[tuple[str, int], ...] = ()
+    listed_healths: tuple[tuple[str, int], ...] = ()
 
 
 def user_of(job: Job) -> str:
@@ -77,19 +91,29 @@ def user_of(job: Job) -> str:
 
 @final
 class JobIndex:
-    """The jobs of one namespace. `healths` and `client_statuses` count the allocations of the settled jobs."""
+    """The jobs of one namespace.
+
+    Three counters have the allocations of the settled jobs: `healths` those that count towards their job's health,
+    `client_statuses` and `listed_healths` all of them.
+    """
 
     def __init__(self, namespace: str) -> None:
         self.namespace = namespace
         self.open: dict[str, None] = {}
         self.healths = Counter[str]()
         self.client_statuses = Counter[str]()
+        self.listed_healths = Counter[str]()
         self._orders: dict[Hashable, list[Position]] = {}
         self._entries: dict[str, _Entry] = {}
 
     def finished(self) -> Mapping[Finished, int]:
         """The number of settled jobs of each kind."""
         return {name: len(order) for name, order in self._orders.items() if isinstance(name, Finished)}
+
+    def holding(self, table: str, status: str) -> list[Holding]:
+        """The orders of a table's records with this status; without a status, all orders of the table."""
+        names = (name for name in self._orders if isinstance(name, Holding))
+        return [name for name in names if name.table == table and status in ("", name.status)]
 
     def settled_status(self, job_id: str) -> str:
         """The status of a settled job's `JobHealth`; empty for any other job."""
@@ -127,18 +151,29 @@ class JobIndex:
         allocs = state.allocs_by_job(self.namespace, job_id)
         if not all(alloc.is_client_terminal for alloc in allocs):
             return True, _Entry(tuple(positions))
+        newest: dict[Holding, int] = {}
+        listed = Counter[str]()
         for batch in batches(allocs):
             positions += _recent_positions(batch, now)
+            for alloc in batch:
+                name = Holding(ALLOCS, health(alloc, now))
+                newest[name] = max(newest.get(name, 0), alloc.create_index)
+                listed[name.status] += 1
             yield
+        for evaluation in state.evals_by_job(self.namespace, job_id):
+            name = Holding(EVALS, evaluation.status)
+            newest[name] = max(newest.get(name, 0), evaluation.create_index)
+        positions += [(name, (create_index, job_id)) for name, create_index in newest.items()]
         status, healths = "", Counter[str]()
         if job is not None:
-            health = yield from job_health(state, job, now)
-            status, healths = health.status, health.tally.counts
+            of_job = yield from job_health(state, job, now)
+            status, healths = of_job.status, of_job.tally.counts
             positions.append((Finished(status, bool(job.parent_id)), (job.submit_time, job_id)))
         elif (row := collected_job(state, self.namespace, job_id)) and row.outcome and row.record:
             positions += [(COLLECTED, (row.job_index, job_id))] * row.record.is_readable
         client_statuses = Counter(alloc.client_status for alloc in allocs)
-        return False, _Entry(tuple(positions), status, tuple(healths.items()), tuple(client_statuses.items()))
+        counts = (tuple(counter.items()) for counter in (healths, client_statuses, listed))
+        return False, _Entry(tuple(positions), status, *counts)
 
     def _put(self, job_id: str, entry: _Entry, *, is_open: bool) -> None:
         earlier = self._entries.pop(job_id, _Entry())
@@ -154,6 +189,8 @@ class JobIndex:
                 self.healths[status] += sign * count
             for status, count in counted.client_statuses:
                 self.client_statuses[status] += sign * count
+            for status, count in counted.listed_healths:
+                self.listed_healths[status] += sign * count
         if any(entry):
             self._entries[job_id] = entry
         if is_open:
@@ -211,6 +248,22 @@ def newest_of(orders: Iterable[tuple[JobIndex, Hashable]], limit: int | None) ->
     """The namespaces and IDs at the end of several orders together, newest first."""
     ends = [[(at, index.namespace, id) for at, id in index.newest(name, limit)] for index, name in orders]
     return [(namespace, id) for _, namespace, id in merge(*ends, reverse=True)][:limit]
+
+
+def jobs_with_newest(indexes: Iterable[JobIndex], table: str, status: str, limit: int) -> list[tuple[str, str]]:
+    """The namespaces and IDs of jobs that include the newest `limit` records of a table, with `status` if it is given.
+
+    These are all open jobs and few settled jobs. Records with the same create index are included together.
+    """
+    jobs, orders = [], []
+    for index in indexes:
+        jobs += [(index.namespace, job_id) for job_id in index.open]
+        orders += [(index, name) for name in index.holding(table, status)]
+    ends = (create_index for index, name in orders for create_index, _ in index.newest(name, limit))
+    oldest = min(nlargest(limit, ends), default=0)
+    for index, name in orders:
+        jobs += [(index.namespace, job_id) for _, job_id in index.newest(name, index.count(name, after=oldest - 1))]
+    return list(dict.fromkeys(jobs))
 
 
 async def keep_indexes(server: Server) -> None:

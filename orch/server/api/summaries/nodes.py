@@ -70,7 +70,7 @@ def _status(node: Node) -> str:
 
 def occupants(state: Snapshot, node: Node) -> list[Allocation]:
     """The allocations of all namespaces that hold resources on the node."""
-    return [alloc for alloc in Snapshot.allocs_by_node(state, node.id) if not alloc.is_client_terminal]
+    return Snapshot.present_allocs(state, node.id)
 
 
 def accelerators(node: Node) -> list[DeviceGroup]:
