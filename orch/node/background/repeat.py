@@ -5,9 +5,13 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from concurrent.futures import Executor
-from typing import Protocol
+from typing import Final, Protocol
 
+from orch.model.values import SECOND
 from orch.node.background.timers import Timers
+
+IDLE_PERIOD: Final = SECOND
+"""For the checks that guard a node against its tasks. The first task after a rest goes unchecked for this long."""
 
 
 class Background(Protocol):
@@ -19,11 +23,23 @@ class Background(Protocol):
     def workers(self) -> Executor: ...
 
 
-def repeat(shared: Background, name: str, period: int, work: Callable[[], None], *, at_once: bool = False) -> None:
-    """Run `work` after `period` ns or `at_once`, and again `period` ns after each run, even a failed run."""
+def repeat(
+    shared: Background,
+    name: str,
+    period: int,
+    work: Callable[[], None],
+    *,
+    at_once: bool = False,
+    is_idle: Callable[[], bool] = lambda: False,
+) -> None:
+    """Run `work` after `period` ns or `at_once`, and again `period` ns after each run, even a failed run.
+
+    While the node `is_idle`, the period is at least `IDLE_PERIOD`.
+    """
 
     def plan() -> None:
-        shared.timers.set(name, time.time_ns() + period, begin)
+        pause = max(period, IDLE_PERIOD) if is_idle() else period
+        shared.timers.set(name, time.time_ns() + pause, begin)
 
     def begin() -> None:
         shared.workers.submit(execute)

@@ -75,9 +75,13 @@ class HostWatch:
         if cgroups.version() == "v2":
             repeat(shared, "host/cgroups", CGROUP_PERIOD, lambda: cgroup_parents.update(devices.runners()))
         if STOP_UNDER_PRESSURE.of(shared.config.options):
-            repeat(shared, "host/pids", PID_PERIOD, PidWatch(devices.runners).check)
+            repeat(shared, "host/pids", PID_PERIOD, PidWatch(devices.runners).check, is_idle=self._is_idle)
             if LINUX and RAW_EXEC_LIMITS.of(shared.config.options):
-                repeat(shared, "host/memory", MEMORY_PERIOD, MemoryWatch(shared.node, devices.runners).check)
+                memory = MemoryWatch(shared.node, devices.runners)
+                repeat(shared, "host/memory", MEMORY_PERIOD, memory.check, is_idle=self._is_idle)
+
+    def _is_idle(self) -> bool:
+        return all(runner.is_finished for runner in self._devices.runners())
 
     def _poll(self) -> None:
         known = _known(self._shared.node())

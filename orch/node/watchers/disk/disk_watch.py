@@ -99,7 +99,10 @@ class DiskWatch:
         self._evicted: dict[AllocRunner, Disk] = {}
         self._cleared: set[AllocRunner] = set()
         repeat(shared, TIMER, PERIOD, self.look)
-        repeat(shared, "host/disk-pressure", CHECK_PERIOD, self.check)
+        repeat(shared, "host/disk-pressure", CHECK_PERIOD, self.check, is_idle=self._is_idle)
+
+    def _is_idle(self) -> bool:
+        return not self._evicted and all(runner.is_finished for runner in self._runners())
 
     def look(self) -> None:
         """Measure every allocation. An allocation is warned once, until its usage falls below the limit again."""
