@@ -45,12 +45,14 @@ def dev(settings: ClusterSettings | None = None, *, data_dir: str = "") -> Itera
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         ray_dir = home / "ray"
         ray_dir.mkdir(0o700)
-        with private_ray(ray_dir, {HOST_VARIABLE: ""}) as variables:
+        with private_ray(ray_dir, {HOST_VARIABLE: ""}) as own:
             try:
                 for number, handler in handlers.items():  # Ray installs handlers that exit at once
                     signal.signal(number, handler)
-                with environment(variables), in_this_process():
+                with environment(own.variables), in_this_process():
                     running = up(settings, changes=Changes(flags=address), checks_ray=False)
+                if own.forks is not None:
+                    own.forks.stop_forking()
                 yield running
             finally:
                 down(stop_tasks=not data_dir)

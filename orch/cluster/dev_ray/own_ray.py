@@ -9,10 +9,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from orch.actors.hosts.ray_settings import REQUIRED
 from orch.actors.supervisor import USER_HOME
+from orch.cluster.dev_ray.forked_workers import ForkServer, fork_server
 from orch.cluster.dev_ray.ray_daemons import LogForwarder, fewer_daemons, without_ctrl_break
 from orch.common.rpc.ray_internals import reload_authentication, stay_on_loopback
 from orch.common.rpc.transport import RAY_NAMESPACE
@@ -37,6 +38,8 @@ QUICK_START: Final[Mapping[str, str]] = {
     "RAY_raylet_client_num_connect_attempts": "3000",
     "RAY_agent_register_timeout_ms": "300000",  # the raylet exits if its on-demand agent takes longer to start
     "RAY_worker_register_timeout_seconds": "300",  # a worker that takes longer is killed, and the next starts over
+    "RAY_local_fs_monitor_interval_ms": "1000",  # Ray's 100 ms are for nodes that spill objects at a disk's full speed
+    "RAY_raylet_check_gc_period_milliseconds": "1000",  # Ray collects garbage at most every 10 s anyway
 }
 """Settings of the private Ray. The timeouts are long enough for an overloaded machine."""
 
@@ -80,33 +83,40 @@ def environment(variables: Mapping[str, str]) -> Iterator[None]:
         os.environ.update(before)
 
 
+class PrivateRay(NamedTuple):
+    """A running private Ray. `variables` are the environment variables that its processes have and this one lacks."""
+
+    variables: Mapping[str, str]
+    forks: ForkServer | None
+
+
 @contextmanager
-def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[Mapping[str, str]]:
-    """A Ray that only this process uses, which is shut down at the end. Raises: SystemFailure.
-
-    Yields the environment variables that Ray's processes have and this process lacks, `variables` included.
-    """
-    import ray
-
-    stay_on_loopback()
-    reload_authentication()
-    logs, variables = LogForwarder(), {**variables, **private_home(directory), **QUICK_START}
-    ports = ExitStack()
-    try:
+def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[PrivateRay]:
+    """A Ray with these further environment variables, which only this process uses. Raises: SystemFailure."""
+    variables = {**variables, **private_home(directory), **QUICK_START}
+    with ExitStack() as stack:
         with environment(variables):
-            _start(directory, logs, ports)
-        yield variables
-    finally:
-        logs.stop()
-        with ports, without_ctrl_break():
-            ray.shutdown()
+            forks = stack.enter_context(fork_server(directory))  # first, so that both processes import Ray at once
+        import ray
+
+        stay_on_loopback()
+        reload_authentication()
+        logs = LogForwarder()
+        try:
+            with environment(variables):
+                _start(directory, logs, stack, forks)
+            yield PrivateRay(variables, forks)
+        finally:
+            logs.stop()
+            with without_ctrl_break():
+                ray.shutdown()
 
 
-def _start(directory: Path, logs: LogForwarder, ports: ExitStack) -> None:
+def _start(directory: Path, logs: LogForwarder, ports: ExitStack, forks: ForkServer | None) -> None:
     import ray
 
     try:
-        with fewer_daemons(logs, ports):
+        with fewer_daemons(logs, ports, forks):
             ray.init(
                 address="local",
                 namespace=RAY_NAMESPACE,

@@ -21,21 +21,25 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, final
 
 import psutil
 
+from orch.cluster.dev_ray.forked_workers import ForkServer
 from orch.common.platform import LINUX
-from orch.common.rpc.ray_internals import Private, find, require
+from orch.common.rpc.ray_internals import Private, find, require, with_worker_stub
 from orch.model.errors import SystemFailure
+from orch.sdk.launch.task.kernel import DirectoryWatcher
 
 log: Final = logging.getLogger("orch.cluster")
 
 POLL_SECONDS: Final = 0.1
-"""How often the log files are read; Ray's own interval."""
+"""How often the log files are read while they change; Ray's own interval."""
+QUIET_SECONDS: Final = 1.0
+"""How often the log files are read although inotify reports no change, since it does not watch subdirectories."""
 STOP_SECONDS: Final = 5.0
 AGENT_FLAG: Final = "--dashboard_agent_command="
 _AWAIT_PARENT: Final = "import _winapi as w, os; w.WaitForSingleObject(w.OpenProcess(0x100000, 0, os.getppid()), -1)"
@@ -59,6 +63,7 @@ class LogForwarder:
     def __init__(self) -> None:
         self._stopped = threading.Event()
         self._thread: threading.Thread | None = None
+        self._directory = ""
 
     def start(self, node: Any) -> bool:
         """Start forwarding the logs of a Ray node. Returns whether this version of Ray allows that."""
@@ -72,17 +77,21 @@ class LogForwarder:
             steps = monitor.update_log_filenames, monitor.open_closed_files, monitor.check_log_files_and_publish_updates
         except (SystemFailure, AttributeError, TypeError):
             return False
+        self._directory = node.get_logs_dir_path()
         self._thread = threading.Thread(target=self._run, args=steps, name="ray-logs", daemon=True)
         self._thread.start()
         return True
 
     def _run(self, find_files: Any, open_files: Any, publish: Any) -> None:
         try:
-            while not self._stopped.is_set():
-                find_files()
-                open_files()
-                if not publish():
-                    self._stopped.wait(POLL_SECONDS)
+            with closing(DirectoryWatcher()) as changes:
+                changes.watch(self._directory)
+                while not self._stopped.is_set():
+                    changes.take()
+                    find_files()
+                    open_files()
+                    if not publish() and not self._stopped.wait(POLL_SECONDS):
+                        changes.wait(QUIET_SECONDS)
         except Exception:  # Ray's errors have no common base class
             log.warning("Ray drivers no longer receive the output of their workers", exc_info=True)
 
@@ -90,11 +99,13 @@ class LogForwarder:
         """Stop the thread. Call before Ray shuts down."""
         self._stopped.set()
         if self._thread is not None:
+            with suppress(OSError):
+                os.utime(self._directory)  # a change ends the thread's wait
             self._thread.join(STOP_SECONDS)
 
 
 @contextmanager
-def fewer_daemons(logs: LogForwarder, ports: ExitStack) -> Iterator[None]:
+def fewer_daemons(logs: LogForwarder, ports: ExitStack, forks: ForkServer | None = None) -> Iterator[None]:
     """A Ray head that starts within this context omits the daemons above. Close `ports` after Ray's shutdown."""
     node_class = find(Private.NODE)
 
@@ -109,7 +120,7 @@ def fewer_daemons(logs: LogForwarder, ports: ExitStack) -> Iterator[None]:
         _wrapped(node_class, "start_api_server", skip),
         _wrapped(node_class, "start_monitor", skip),
         _wrapped(node_class, "start_log_monitor", start_log_monitor),
-        _wrapped(node_class, "start_raylet", partial(_start_raylet, ports)),
+        _wrapped(node_class, "start_raylet", partial(_start_raylet, ports, forks)),
     ):
         yield
 
@@ -122,8 +133,10 @@ def without_ctrl_break() -> AbstractContextManager[None]:
     return _wrapped(popen, "terminate", lambda _, process: subprocess.Popen.terminate(process))
 
 
-def _start_raylet(ports: ExitStack, original: Any, node: Any, *arguments: Any, **options: Any) -> None:
-    """Start the raylet with placeholders for its agents."""
+def _start_raylet(
+    ports: ExitStack, forks: ForkServer | None, original: Any, node: Any, *arguments: Any, **options: Any
+) -> None:
+    """Start the raylet with placeholders for its agents, and with workers from the fork server."""
 
     def start_process(start: Any, command: list[str], *more: Any, **named: Any) -> Any:
         if any(word.startswith(AGENT_FLAG) for word in command) and _report_no_agent_ports(node):
@@ -132,6 +145,8 @@ def _start_raylet(ports: ExitStack, original: Any, node: Any, *arguments: Any, *
                 named["env_updates"] = {**(named.get("env_updates") or {}), PIPE_TO_AGENTS: "1"}
             if LINUX:
                 command = [_env_agent_on_demand(word, node, ports) for word in command]
+        if forks is not None:
+            command = [with_worker_stub(word, forks.stub_arguments) for word in command]
         return start(command, *more, **named)
 
     with _wrapped(find(Private.SERVICES), "start_ray_process", start_process):

@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import os
 import pkgutil
+import subprocess
+import sys
 import threading
 from collections.abc import Mapping, Sequence
 from enum import Enum
 from functools import cache
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from orch.model.errors import SystemFailure
@@ -18,6 +21,8 @@ from orch.model.errors import SystemFailure
 NODE_ID_LABEL: Final = "ray.io/node-id"
 KEY_NAMESPACE: Final = b"orch-group-ids"
 GCS_SECONDS: Final = 60.0
+WORKER_MODULE: Final = "ray._private.workers.default_worker"
+WORKER_COMMAND_FLAG: Final = "--python_worker_command="
 
 
 class Private(Enum):
@@ -277,6 +282,23 @@ def stay_on_loopback() -> None:
     """
     require(Private.IS_MULTI_HOST)
     require(Private.CONSTANTS).ENABLE_RAY_CLUSTER = False
+
+
+def with_worker_stub(word: str, stub_arguments: Sequence[str]) -> str:
+    """If `word` is the raylet's flag for its workers' command, run that command through a stub.
+
+    The command starts with the script that sets up a runtime environment. For a worker without a runtime environment,
+    the raylet drops the first argument if that argument contains the script's name. So the script becomes the option
+    `-Xsetup`, by whose absence the stub knows a plain worker. Falls back to the unchanged word.
+    """
+    import ray
+
+    setup = str(Path(ray.__file__).parent / "_private/workers/setup_worker.py")
+    usual = f"{WORKER_COMMAND_FLAG}{subprocess.list2cmdline([sys.executable, setup])} "
+    if not word.startswith(usual):
+        return word
+    stub = subprocess.list2cmdline([sys.executable, f"-Xsetup={setup}", *stub_arguments])
+    return f"{WORKER_COMMAND_FLAG}{stub} {word.removeprefix(usual)}"
 
 
 def original_mask(resource: str) -> list[str]:

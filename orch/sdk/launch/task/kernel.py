@@ -78,6 +78,16 @@ class DirectoryWatcher:
             if watch >= 0:
                 self._paths[watch] = file.rpartition("/")[0]
 
+    def wait(self, seconds: float) -> None:
+        """Return when there is an event to take or the time has passed; without inotify, at once."""
+        if self._descriptor >= 0:
+            select.select([self._descriptor], [], [], seconds)
+
+    def close(self) -> None:
+        if self._descriptor >= 0:
+            os.close(self._descriptor)
+            self._descriptor = -1
+
     def take(self) -> set[str] | None:
         """The directories with events since the last call; None if any directory may have changed."""
         if self._descriptor < 0:

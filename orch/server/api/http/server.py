@@ -80,10 +80,15 @@ FRESHNESS: Final = web.AppKey("freshness", Freshness)
 CALLERS: Final = web.AppKey("callers", Callers)
 
 
-def make_app(server: Server) -> web.Application:
-    """The application that serves all routes of one server."""
+def import_routes() -> None:
+    """Register the handlers of all routes."""
     for module in ROUTE_MODULES:
         import_module(f"orch.server.api.routes.{module}")
+
+
+def make_app(server: Server) -> web.Application:
+    """The application that serves all routes of one server."""
+    import_routes()
     hub_of(server)
     queries = BlockingQueries(server)
     authorizer = authorizer_of(server)
