@@ -23,7 +23,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -80,6 +80,9 @@ class Cluster:
         fleet = FakeNodeSettings(actor="fleet", servers=("server-1",), size=nodes, run_for=86_400 * 10**9)
         self.nodes = open_fake_nodes(fleet, peers)
         local.add("scheduler-1", open_scheduler(SchedulerSettings(name="scheduler-1", servers=("server-1",)), peers))
+        with suppress(ModuleNotFoundError):  # a release without the index of jobs
+            upkeep = importlib.import_module("orch.server.api.summaries.job_index").keep_indexes
+            self._upkeep = self.loop.create_task(upkeep(self.server))
 
     def run_for(self, seconds: float) -> None:
         self.loop.run_until(self.loop.time() + seconds)

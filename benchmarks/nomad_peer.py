@@ -1,4 +1,4 @@
-"""A `nomad` binary as the peer of a benchmark: the configuration of durable servers, and fake nodes for those servers.
+"""A `nomad` binary as the peer of a benchmark: the configuration of its agents, and fake nodes for its servers.
 
 The nodes have the resources and attributes of orch's fake nodes. They register and send heartbeats over Nomad's RPC
 port, but neither fetch their allocations nor report on them, so Nomad has less work than orch.
@@ -25,6 +25,8 @@ HOST: Final = "127.0.0.1"
 CONNECTIONS: Final = 50
 RPC_PROTOCOL: Final = b"\x01"
 """The first byte of a connection selects plain RPC, without multiplexing or TLS."""
+LOCAL_FINGERPRINTS: Final = ("arch", "cgroup", "cpu", "host", "memory", "network", "nomad", "signal", "storage")
+REMOTE_FINGERPRINTS: Final = ("env_aws", "env_gce", "env_azure", "env_digitalocean", "env_hetzner", "consul", "vault")
 
 
 class Ports(NamedTuple):
@@ -56,6 +58,27 @@ def server_command(binary: str, directory: Path, ports: Ports, group: list[Ports
     path = directory / f"{ports.http}.json"
     path.write_text(json.dumps(config))
     return [binary, "agent", "-config", str(path)]
+
+
+def dev_command(binary: str, directory: Path, ports: Ports, closed_port: int) -> list[str]:
+    """Write the configuration of a development agent that contacts nothing, and return the command that starts it.
+
+    The agent has only the driver raw_exec, and looks for neither a cloud nor Consul or Vault.
+    """
+    no_consul = dict.fromkeys(("auto_advertise", "server_auto_join", "client_auto_join"), False)
+    options = {"fingerprint.allowlist": ",".join(LOCAL_FINGERPRINTS), "driver.allowlist": "raw_exec"}
+    config = {
+        "bind_addr": HOST,
+        "advertise": dict.fromkeys(("http", "rpc", "serf"), HOST),
+        "ports": ports._asdict(),
+        "disable_update_check": True,
+        "log_level": "error",
+        "consul": {"address": f"{HOST}:{closed_port}", **no_consul},
+        "client": {"options": {**options, "fingerprint.denylist": ",".join(REMOTE_FINGERPRINTS)}},
+    }
+    path = directory / "dev.json"
+    path.write_text(json.dumps(config))
+    return [binary, "agent", "-dev", "-config", str(path)]
 
 
 @final

@@ -16,7 +16,7 @@ COLOURS: Final = ("#0b62a4", "#c2570c", "#2f7d32")
 LEGEND_WIDTH: Final = 90
 BAR_PITCH: Final = 28
 TITLE_WIDTH: Final = 270
-LABEL_WIDTH: Final = 200
+LABEL_WIDTH: Final = 260
 
 
 class Curve(NamedTuple):
