@@ -67,11 +67,15 @@ class Host:
         return self.resource.removeprefix(HOST_RESOURCE).removeprefix("node:").replace(":", "-")
 
 
-def hosts() -> tuple[Host, ...]:
-    """The hosts of the Ray cluster that are alive, in a stable order."""
+def _node_records() -> list[Mapping[str, Any]]:
     import ray
 
-    return hosts_among(ray.nodes())  # type: ignore[no-untyped-call]  # Ray does not type it
+    return list(ray.nodes())  # type: ignore[no-untyped-call]  # Ray does not type it
+
+
+def hosts() -> tuple[Host, ...]:
+    """The hosts of the Ray cluster that are alive, in a stable order."""
+    return hosts_among(_node_records())
 
 
 def hosts_among(nodes: Iterable[Mapping[str, Any]]) -> tuple[Host, ...]:
@@ -87,6 +91,17 @@ def hosts_among(nodes: Iterable[Mapping[str, Any]]) -> tuple[Host, ...]:
             labels = tuple(sorted(node.get("Labels", {}).items()))
             found.append(Host((own or by_address)[0], node["NodeManagerAddress"], node["NodeID"], labels))
     return tuple(sorted(found, key=lambda host: host.resource))
+
+
+def host_with_hostname(hostname: str) -> Host | None:
+    """The only live host whose machine has this name, which is also its node's default name."""
+    return only_host_among(_node_records(), hostname)
+
+
+def only_host_among(nodes: Iterable[Mapping[str, Any]], hostname: str) -> Host | None:
+    """Several raylets may run on one machine, and machines may share a name. Such a name chooses no host."""
+    namesakes = hosts_among(node for node in nodes if node["NodeManagerHostname"] == hostname)
+    return namesakes[0] if len(namesakes) == 1 else None
 
 
 class Waiting:

@@ -21,6 +21,7 @@ T = TypeVar("T")
 Named = TypeVar("Named", bound="responses.Namespace | responses.NodePool | responses.QuotaSpec")
 
 ID_LENGTH = 36
+SHORT_ID = "Type two or more characters of the ID."
 HEX = frozenset("0123456789abcdefABCDEF-")
 
 
@@ -143,7 +144,7 @@ def _in_other_regions(call: Call, job_id: str) -> Located | None:
 def even(id: str) -> str:
     """An ID prefix truncated to whole bytes, as the list routes require."""
     if len(id) == 1:
-        raise Failure("Type two or more characters of the ID.")
+        raise Failure(SHORT_ID)
     digits = id.replace("-", "")[: ID_LENGTH - 4]
     digits = digits[: len(digits) // 2 * 2]
     cuts = (0, 8, 12, 16, 20, 32)
@@ -192,13 +193,16 @@ def _by_name(call: Call, name: str) -> responses.Allocation:
 
 def find_node(call: Call, prefix: str, what: str = "Error: cannot get the node", noun: str = "prefix or id") -> str:
     """The ID of the only node with this ID prefix or name. `what` prefixes API errors."""
-    begin = even(prefix)
     takes_names = call.program != "nomad"
+    is_one_letter = takes_names and len(prefix) == 1  # too short for an ID prefix, but not for a name
+    begin = prefix if is_one_letter else even(prefix)
     with call.trying(what):
-        is_id = HEX.issuperset(prefix) or not takes_names
+        is_id = not takes_names or (HEX.issuperset(prefix) and not is_one_letter)
         nodes = call.read(api.get_nodes(prefix=begin)) if is_id else []
         if not nodes and takes_names:
             nodes = [node for node in call.read(api.get_nodes()) if node["Name"] == prefix]
+    if is_one_letter and not nodes:
+        raise Failure(SHORT_ID)
     missing = f'the ID or name "{prefix}": see `{call.program} node status`' if takes_names else f'the {noun} "{begin}"'
     return only(nodes, f"No node has {missing}", "nodes", lambda: node_list(nodes, verbose=True))["ID"]
 

@@ -303,9 +303,10 @@ def with_port(settings: ClusterSettings, host: Host, hosts: tuple[Host, ...]) ->
 
 
 def host_named(label: str) -> Host:
-    """Find a Ray host by name or address. Raises: NotFound that lists the known hosts."""
+    """Find a Ray host by name, address or hostname. Raises: NotFound that lists the known hosts."""
     hosts = supervisor.hosts()
     found = next((host for host in hosts if label in (host.label, host.address, host.resource)), None)
+    found = found or supervisor.host_with_hostname(label)
     if found is None:
         names = ", ".join(host.label for host in hosts)
         raise NotFound(f"Ray has no host {label!r}; it has {names}. Join it first with `ray start`")
