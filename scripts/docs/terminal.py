@@ -26,8 +26,9 @@ from typing import Final
 
 DOCS: Final = Path(__file__).parents[2] / "docs"
 COMMANDS: Final = (
-    "orch run -output model.txt train.py",
-    "orch run -array 1-3 -- printenv ORCH_ARRAY_INDEX",
+    "orch run python train.py",
+    "orch outputs",
+    "orch run -array 1-3 printenv ORCH_ARRAY_INDEX",
     "orch ls",
 )
 COLUMNS: Final = 110

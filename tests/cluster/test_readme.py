@@ -10,6 +10,7 @@ import re
 import shlex
 import subprocess
 from collections.abc import Iterator
+from importlib.metadata import version
 from typing import Any
 
 import pytest
@@ -61,6 +62,36 @@ def write_project(hosts: Hosts) -> None:
     """The first page's script stands in for the reader's own."""
     hosts.run("a", "mkdir project")
     hosts.write("a", "project/train.py", example("quickstart.md", "# train.py"))
+
+
+def opening_commands() -> list[str]:
+    opening = (ROOT / "README.md").read_text().partition("\n## ")[0]
+    (block,) = re.findall(r"```\w+\n(.*?)```", opening, re.DOTALL)
+    return [line.partition("#")[0].strip() for line in block.splitlines()]
+
+
+def test_ci_runs_the_test_command_of_the_readme() -> None:
+    _demo, test = opening_commands()
+    assert test in (ROOT / ".ci/run").read_text().splitlines()
+
+
+@pytest.mark.extended
+def test_the_demo_of_the_readme_trains_through_a_drain_and_serves_the_model() -> None:
+    demo, _test = opening_commands()
+    with fresh_hosts("a") as hosts:
+        printed = hosts.run("a", f"cd {ROOT}; {demo}")
+    assert "resuming after step" in printed
+    assert '{"x": 2.0, "y": ' in printed
+
+
+def test_the_readme_builds_a_wheel_that_installs() -> None:
+    (build,) = re.findall(r"`(pip wheel .*?)`", (ROOT / "README.md").read_text())
+    install = code_blocks("On a Ray cluster")[0].splitlines()[0].removeprefix("all$ ")
+    with fresh_hosts("a") as hosts:
+        hosts.run("a", "rm orch-*.whl")  # the wheel that a fresh host comes with
+        hosts.run("a", f"cd {ROOT}; PIP_NO_BUILD_ISOLATION=0 PIP_WHEEL_DIR=$HOME {build}")
+        hosts.run("a", install)
+        assert version("orch") in hosts.run("a", "orch version")
 
 
 def test_the_readme_runs_a_script_on_one_machine() -> None:
