@@ -65,6 +65,8 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
 
 
 def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
+    if "/" not in page.file.src_uri:  # a guide: the longer reference pages would otherwise lead the results
+        page.meta["search"] = {"boost": 2}
     return with_site_links(markdown, page.file.src_uri)
 
 
