@@ -6,6 +6,9 @@ its pace.
 
 An allocation's runner contains reference cycles and lives long, so only a full collection frees the runner. With the
 actors' thresholds, Python would start that collection only after many thousands of allocations.
+
+A server also hides large jobs from the collector, and a scheduler hides its view of the cluster. After a node has
+fetched run data, glibc keeps up to 16 MiB of free memory in each thread's arena, which later fetches reuse.
 """
 
 from __future__ import annotations
@@ -43,6 +46,7 @@ TRIM_GROWTH: Final = 16 << 20
 GARBAGE_SHARE: Final = 0.25
 """Python's allocator rarely returns memory, so the process keeps the size of its peak, garbage included."""
 LARGE_BUFFER: Final = 512 << 10
+"""A server returns freed buffers from this size on to the kernel, except during a transfer, which that would slow."""
 LARGEST_KEPT: Final = 16 << 20
 TRANSFER_FAULTS: Final = 40_000
 """Page faults in a second, as from about 50 MiB of run data."""
