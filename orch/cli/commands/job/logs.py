@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import threading
 import time
 from collections import Counter
@@ -85,9 +86,17 @@ def print_logs(call: Call, *, task: str, is_plain: bool = False, is_tail: bool =
         elif is_plain and _is_single(call, job, task):
             streams.omit_prefixes()
     streams.run(follows=call.on("f"))
+    if streams.problem and _only_launches_jobs(job):
+        launches = shlex.quote(f"{job_id}/*")
+        raise Failure(f'Job "{job_id}" only launches other jobs: `orch logs {launches}` prints the newest job\'s logs')
     if streams.problem:
         may_start = is_plain and job["Status"] == "pending" and not call.on("f")
         raise Failure(streams.problem + f". `{call.program} logs -f {job_id}` waits for the job" * may_start)
+
+
+def _only_launches_jobs(job: responses.Job) -> bool:
+    """A dispatched job keeps its parent's `parameterized` block."""
+    return bool(job["Periodic"] or job["ParameterizedJob"]) and not job["ParentID"]
 
 
 def _is_single(call: Call, job: responses.Job, task: str) -> bool:
