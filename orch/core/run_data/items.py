@@ -74,7 +74,7 @@ def must_store_before_retry(lineage: Lineage) -> bool:
     The retry of a short item stores nothing. The files are stored if the retry may have to replace them: the item has
     an earlier generation to go back to, or a save was cut off and the item must start over.
     """
-    was_cut_off = lineage.exit is not None and bool(lineage.exit.objection)
+    was_cut_off = lineage.exit is not None and bool(lineage.exit.reason_not_to_restore)
     return bool(lineage.base) or was_cut_off
 
 

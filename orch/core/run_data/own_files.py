@@ -1,50 +1,71 @@
-"""What one rank restores in a gang with `restore_own_files`.
+"""Chooses the files that one rank restores in a gang with `restore_own_files`.
 
 The rank's next part lists only what the rank has restored or written. So every file of the generation must go to some
-rank, and an entry's `creator` says to which: the rank that wrote the file, or with 0, every rank.
+rank, or the next generation would lose that file. An entry's `creator` says to which rank: 1 more than the rank that
+wrote the file, or `_SHARED` for every rank that has the file.
+
+Example: two ranks write `shard-0` and `shard-1`, and after a restart each rank gets its own shard. A run with three
+ranks then resumes. Each of the three gets both shards, as shared files, so that the program can shard them again.
+Once rank 2 overwrites `shard-0`, that file is its own, and the other ranks no longer get the file.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 
+_SHARED: Final = 0
+"""The `creator` of a file that belongs to no single rank."""
+
 
 def own_part(merged: Manifest, parts: Sequence[Manifest], rank: int, ranks: int) -> Manifest:
-    """The `merged` tree of the parts, as one of `ranks` ranks gets the tree.
-
-    After a change of the number of ranks, every rank gets every file, and does so until a rank writes the file again.
-    """
+    """What one of `ranks` ranks restores of a generation, which has these `parts` and their `merged` tree."""
     if len(parts) != ranks:
-        return replace(merged, entries=tuple(replace(entry, creator=0) for entry in merged.entries))
-    return replace(merged, entries=tuple(_own_entries(merged, parts, rank + 1)))
+        entries = tuple(replace(entry, creator=_SHARED) for entry in merged.entries)
+    else:
+        entries = tuple(_own_entries(merged, parts, own=rank + 1))
+    return replace(merged, entries=entries)
 
 
 def _own_entries(merged: Manifest, parts: Sequence[Manifest], own: int) -> Iterator[Entry]:
-    newest = {entry.path: entry for entry in merged.entries}
-    deleted = {entry.path for part in parts for entry in part.removed if entry.creator == own}
-    claimed = {
-        entry.path
-        for creator, part in enumerate(parts, 1)
-        for entry in part.entries
-        if entry.is_restored and entry.creator == creator
-    }
+    """Decide for each entry of the rank's part what the rank gets back. `own` is the rank as a `creator`."""
+    winners = {entry.path: entry for entry in merged.entries}
+    deleted_own_paths = {entry.path for part in parts for entry in part.removed if entry.creator == own}
+    kept_by_creator = _paths_kept_by_creator(parts)
     for entry in parts[own - 1].entries:
-        winner = newest.get(entry.path)
+        winner = winners.get(entry.path)
+
         if not entry.is_restored:
-            is_borrowed = entry.creator not in (0, own) and winner is not None and winner.digest == entry.digest
-            yield replace(entry, creator=0 if is_borrowed else own)
+            # The rank has written the file. If that changed another rank's file, and won, both ranks need the result.
+            is_of_other_rank = entry.creator not in (_SHARED, own)
+            has_won = winner is not None and winner.digest == entry.digest
+            yield replace(entry, creator=_SHARED if is_of_other_rank and has_won else own)
+
         elif entry.creator == own:
+            # The rank's own file, which the rank has not touched in the last attempt.
             if winner is not None and not winner.is_restored and winner.creator == own:
-                yield replace(winner, creator=0)  # another rank has changed its copy of this rank's file
-            elif entry.path not in deleted:
+                yield replace(winner, creator=_SHARED)  # another rank has changed its copy of this file
+            elif entry.path not in deleted_own_paths:
                 yield entry
-        elif winner is None:
-            continue
-        elif entry.kind is Kind.DIRECTORY:
-            yield winner
-        elif winner.is_restored and entry.path not in claimed:
-            yield replace(winner, creator=0)
+
+        elif winner is not None:
+            # An untouched copy of a shared file, or of another rank's file. The copy is dropped if a rank has written
+            # the file, or if the creator still has the file, because that rank then restores the file.
+            if entry.kind is Kind.DIRECTORY:
+                yield winner
+            elif winner.is_restored and entry.path not in kept_by_creator:
+                yield replace(winner, creator=_SHARED)
+
+
+def _paths_kept_by_creator(parts: Sequence[Manifest]) -> set[bytes]:
+    """The paths that the rank which once wrote them still has unchanged."""
+    paths = set()
+    for creator, part in enumerate(parts, 1):
+        for entry in part.entries:
+            if entry.is_restored and entry.creator == creator:
+                paths.add(entry.path)
+    return paths

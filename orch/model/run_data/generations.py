@@ -1,6 +1,17 @@
-"""What a generation's parts say together: its origin, which generation an attempt starts from, and which stay.
+"""Chooses the generation that an attempt starts from, and the generations that stay in the store.
 
-A sequence of generations is of one slot, and newest first. docs/reference/generations.md has the rules.
+A generation has one `Part` for each rank, in which the node has recorded how far the files can be trusted
+(`core/run_data/lineage.py`). From the parts, a generation is:
+
+- *good* if no rank had failed, and nothing is suspect;
+- *suspect* if files changed before a failure, and the program has not saved since;
+- *unsafe to restore* if a save was cut off or not declared, or if the ranks' files may be of different steps.
+
+Example, oldest first: A was taken while the program ran, and B after a failure, so B is suspect. The next attempt gets
+B, as it would on the user's own machine. That attempt fails without a new save, which is recorded as C. Now the order
+of preference is A, C, B. A stays at any limit, as the last good generation.
+
+A sequence of generations is of one slot, and newest first. docs/reference/generations.md has the rules for users.
 """
 
 from __future__ import annotations
@@ -31,7 +42,9 @@ class Room(IntEnum):
     """How many generations a namespace's limit leaves room for."""
 
     LEAST = 0
+    """The run's next generation needs the room."""
     SOME = 1
+    """The namespace or the store needs the room."""
     PLENTY = 2
 
 
@@ -52,14 +65,16 @@ class StoredGeneration(Record):
 
 
 def parts_of(generation: Generation) -> list[Part]:
+    """The part of each rank."""
     return [record.part or Part() for record in generation]
 
 
 def by_slot(newest_first: Iterable[Generation]) -> list[list[Generation]]:
-    """The generations of each slot."""
+    """Split a job's generations into one list for each slot."""
     slots: dict[str, list[Generation]] = {}
     for generation in newest_first:
-        slots.setdefault(parts_of(generation)[0].slot, []).append(generation)
+        slot = parts_of(generation)[0].slot
+        slots.setdefault(slot, []).append(generation)
     return list(slots.values())
 
 
@@ -73,7 +88,7 @@ def generation_id(generation: Generation) -> str:
 
 
 def find_generation(generations: Iterable[Generation], wanted: str, job_id: str) -> Generation:
-    """Raises: NotFound."""
+    """The generation with the ID `wanted`. Raises: NotFound."""
     for generation in generations:
         if generation and generation_id(generation) == wanted:
             return generation
@@ -98,76 +113,105 @@ def resume_records(generation: Generation) -> Generation:
 
 
 def time_of(generation: Generation) -> int:
+    """When the last rank committed, in ns."""
     return max(record.time for record in generation)
 
 
 def origin_of(generation: Generation) -> Origin:
-    """One failed rank makes a failure. A rank that had exited earlier does not change the origin of a round."""
+    """When the generation's files were taken, for all ranks together."""
     origins = {part.origin or _earlier_origin(part) for part in parts_of(generation)}
-    ordered: tuple[Origin, ...] = ("failure", "running", "declared")
-    return next((origin for origin in ordered if origin in origins), "exit")
+    # One failed rank makes a failure. `exit` comes last, because a round repeats the part of a rank that has exited.
+    precedence: tuple[Origin, ...] = ("failure", "running", "declared")
+    for origin in precedence:
+        if origin in origins:
+            return origin
+    return "exit"
 
 
 def _earlier_origin(part: Part) -> Origin:
-    """Release 0.4.0 recorded a failure only if it had cut off a save."""
-    return "failure" if part.is_torn else "exit" if part.is_final else "running"
+    """The origin of a part of release 0.4.0, which recorded a failure only if it had cut off a save."""
+    if part.is_torn:
+        return "failure"
+    return "exit" if part.is_final else "running"
 
 
 def suspicion_of(generation: Generation) -> str:
-    """Why the checkpoint may not be whole; empty without a reason. One rank's new save ends an inherited suspicion."""
+    """Why the checkpoint may not be whole; empty without a reason."""
     parts = parts_of(generation)
     for part in parts:
         if part.is_torn or (part.suspicion and part.origin == "failure"):
             return part.suspicion or "the task ended during a save"
-    return parts[0].suspicion if all(part.suspicion for part in parts) else ""
+    # Any other suspicion is inherited from the restored files. Some ranks never save, so one rank's new save ends it.
+    if all(part.suspicion for part in parts):
+        return parts[0].suspicion
+    return ""
 
 
 def warning_of(generation: Generation) -> str:
-    """Why users should suspect the files; empty without a reason."""
-    missing = next((part.uncaptured for part in parts_of(generation) if part.uncaptured), "")
-    return "; ".join(filter(None, (suspicion_of(generation), missing)))
+    """Why users should suspect the files, including files that the node could not capture; empty without a reason."""
+    uncaptured = [part.uncaptured for part in parts_of(generation) if part.uncaptured]
+    reasons = [suspicion_of(generation), *uncaptured[:1]]
+    return "; ".join(filter(None, reasons))
 
 
 def repeated_id(generation: Generation, generations: Iterable[Generation]) -> str:
-    """The generation whose files this exit left unchanged, if that still exists; otherwise empty."""
-    first, *others = {part.repeats for part in parts_of(generation)}
-    return first if first and not others and first in map(generation_id, generations) else ""
+    """The ID of the generation whose files this exit left unchanged, if that still exists; otherwise empty."""
+    repeated, *differing = {part.repeats for part in parts_of(generation)}
+    if not repeated or differing:  # some rank has new files
+        return ""
+    return repeated if repeated in map(generation_id, generations) else ""
 
 
 def distinct(generations: Sequence[Generation]) -> list[Generation]:
-    """Without the records of exits that changed nothing."""
+    """The generations without the records of exits that changed nothing."""
     return [generation for generation in generations if not repeated_id(generation, generations)]
 
 
-def is_last_resort(generation: Generation) -> bool:
-    return not is_restorable(generation) or any(map(_is_out_of_step, parts_of(generation)))
+def is_unsafe_to_restore(generation: Generation) -> bool:
+    """Whether an attempt should start from the generation only if there is no other."""
+    return not is_restorable(generation) or any(map(_ranks_may_differ, parts_of(generation)))
 
 
-def _is_out_of_step(part: Part) -> bool:
-    """The ranks of a failed gang have stopped at different steps, unless they have all saved on the stop signal."""
+def _has_failed_again(generation: Generation) -> bool:
+    """Whether the generation records a start from suspect files that failed without a new save."""
+    return any(part.has_failed_again for part in parts_of(generation))
+
+
+def _ranks_may_differ(part: Part) -> bool:
+    """Whether a gang has failed with its ranks at different steps, for all that this rank can tell.
+
+    Only a save on the stop signal brings the ranks to the same step.
+    """
     return part.ranks > 1 and part.origin == "failure" and not part.has_answered_stop
 
 
 def is_good(generation: Generation) -> bool:
+    """Whether nothing speaks against the generation's checkpoint."""
     return origin_of(generation) != "failure" and not suspicion_of(generation)
 
 
 def by_preference(generations: Sequence[Generation], inherited: Generation = ()) -> list[Generation]:
     """The order in which an attempt tries the generations. `inherited` is what the run resumed from."""
-    first: list[Generation] = []
-    later: list[Generation] = []
-    last: list[Generation] = []
-    goes_back = False
+    preferred: list[Generation] = []
+    failed_to_load: list[Generation] = []
+    unsafe: list[Generation] = []
+    has_later_start_failed = False
     for committed in generations:
-        goes_back = goes_back or any(part.has_failed_again for part in parts_of(committed))
+        if _has_failed_again(committed):
+            has_later_start_failed = True
         generation = with_same_files(committed, generations)
-        if generation in (*first, *later, *last):
+        if generation in (*preferred, *failed_to_load, *unsafe):
             continue
-        if is_last_resort(generation):
-            last.append(generation)
+        if is_unsafe_to_restore(generation):
+            unsafe.append(generation)
+        elif has_later_start_failed and suspicion_of(generation):
+            failed_to_load.append(generation)
         else:
-            (later if goes_back and suspicion_of(generation) else first).append(generation)
-    return [*first, *([inherited] if inherited else ()), *later, *last]
+            # Suspect files get one chance: most failures have nothing to do with the save.
+            preferred.append(generation)
+    if inherited:
+        preferred.append(inherited)
+    return [*preferred, *failed_to_load, *unsafe]
 
 
 def torn_first_save(generations: Sequence[Generation], inherited: Generation = ()) -> str:
@@ -178,7 +222,7 @@ def torn_first_save(generations: Sequence[Generation], inherited: Generation = (
     choices = by_preference(generations, inherited)
     if not choices or inherited:
         return ""
-    if not all(any(part.is_torn and part.suspicion for part in parts_of(choice)) for choice in choices):
+    if not all(map(_is_known_to_be_torn, choices)):
         return ""
     return (
         f"The newest files are not restored, because {suspicion_of(choices[0])}. No earlier save is stored, so the "
@@ -186,19 +230,34 @@ def torn_first_save(generations: Sequence[Generation], inherited: Generation = (
     )
 
 
+def _is_known_to_be_torn(generation: Generation) -> bool:
+    # Below `FROM_LEVEL`, a part has no suspicion, and `is_torn` also marks the whole files of a failed gang.
+    return any(part.is_torn and part.suspicion for part in parts_of(generation))
+
+
 def notes_on_choice(generations: Sequence[Generation], chosen: Generation) -> list[str]:
     """What users must know if an attempt starts from this generation."""
     if not chosen:
         return []
-    warning = warning_of(chosen) or reason_to_avoid(chosen, ())
-    warnings = [f"Warning: the restored checkpoint is suspect, because {warning}"] if warning else []
-    return passed_over(generations, chosen) + warnings
+    notes = passed_over(generations, chosen)
+    warning = _doubt_about(chosen)
+    if warning:
+        notes.append(f"Warning: the restored checkpoint is suspect, because {warning}")
+    return notes
+
+
+def _doubt_about(generation: Generation) -> str:
+    """What speaks against the generation's own files, whatever has happened since; empty without a reason."""
+    return warning_of(generation) or reason_to_avoid(generation, ())
 
 
 def passed_over(generations: Sequence[Generation], chosen: Generation) -> list[str]:
     """Says why the chosen generation is not the newest; empty if there is nothing to say."""
     newest = next(iter(distinct(generations)), chosen)
-    if newest == chosen or not (reason := reason_to_avoid(newest, generations)):
+    if newest == chosen:
+        return []
+    reason = reason_to_avoid(newest, generations)
+    if not reason:
         return []
     return [
         f"The newest files are not restored, because {reason}. The task starts from generation "
@@ -210,29 +269,36 @@ def reason_to_avoid(generation: Generation, generations: Sequence[Generation]) -
     """Why `by_preference` passes over the generation; empty without a reason."""
     if not is_restorable(generation):
         return suspicion_of(generation)
-    if is_last_resort(generation):
+    if is_unsafe_to_restore(generation):
         return "a rank did not exit cleanly, so the ranks' files may be of different steps"
-    has_failed_again = any(part.has_failed_again for other in generations for part in parts_of(other))
-    if has_failed_again and suspicion_of(generation):
-        return f"{suspicion_of(generation)}, and the next start failed without a new save"
+    suspicion = suspicion_of(generation)
+    if suspicion and any(map(_has_failed_again, generations)):
+        return f"{suspicion}, and the next start failed without a new save"
     return ""
 
 
 def listed(
     generations: Sequence[Generation], inherited: Generation, size_of: Callable[[Generation], int]
 ) -> Iterator[StoredGeneration]:
-    """A generation that a clean exit left unchanged shows as that exit's."""
+    """The rows of `orch job generations`. `inherited` is what the run resumed from."""
     default = by_preference(generations, inherited)[:1]
-    at_exit = {repeated_id(other, generations) for other in generations if origin_of(other) == "exit"}
-    for generation in [*distinct(generations), *([inherited] if inherited else ())]:
+    clean_exits = [generation for generation in generations if origin_of(generation) == "exit"]
+    unchanged_at_exit = {repeated_id(generation, generations) for generation in clean_exits}
+    shown = distinct(generations)
+    if inherited:
+        shown.append(inherited)
+    for generation in shown:
         origin = origin_of(generation)
+        # An exit that changed nothing has no row, so the generation with its files shows as that exit's.
+        if origin == "running" and generation_id(generation) in unchanged_at_exit:
+            origin = "exit"
         yield StoredGeneration(
             id=generation_id(generation),
             time=time_of(generation),
-            origin="exit" if origin == "running" and generation_id(generation) in at_exit else origin,
+            origin=origin,
             size=size_of(generation),
             alloc_id=generation[0].alloc_id,
-            suspicion=warning_of(generation) or reason_to_avoid(generation, ()),
+            suspicion=_doubt_about(generation),
             is_default=generation in default,
         )
 
@@ -244,42 +310,66 @@ def with_same_files(generation: Generation, generations: Sequence[Generation]) -
 
 
 def kept(generations: Sequence[Generation], room: Room) -> list[Generation]:
-    """The generations that stay. The newest, the preferred and the last good generation stay at any limit."""
-    works: dict[str, list[Generation]] = {}
+    """The generations that stay when there is this much room. More room only adds generations."""
+    if not generations:
+        return []
+    # Each version of the task that does other work has generations of its own.
+    by_work: dict[str, list[Generation]] = {}
     for generation in generations:
-        works.setdefault(parts_of(generation)[0].work, []).append(generation)
-    present, *earlier = works.values() or [[]]
-    chosen = _needed(present)
-    good = list(filter(is_good, distinct(present)))
+        work = parts_of(generation)[0].work
+        by_work.setdefault(work, []).append(generation)
+    present_work, *earlier_works = by_work.values()
+
+    staying = _needed(present_work)
     if room >= Room.SOME:
-        chosen += good[:2]
-        chosen += [generation for generation in good if origin_of(generation) == "declared"][:1]
-        chosen += [generation for generation in good if not warning_of(generation)][:1]
-        chosen += _last_of_starts(good, present)[:1]
-        chosen += [] if good else _with_new_saves(present)[:2]
+        staying += _fallbacks(present_work)
     if room >= Room.PLENTY:
-        failures = [generation for generation in distinct(present) if origin_of(generation) == "failure"]
-        chosen += failures[:1]
-        for last_good in _last_of_starts(good, present)[:KEPT_STARTS]:
-            chosen += [last_good, *(failure for failure in failures if _start_of(failure) == _start_of(last_good))]
-        chosen += _by_age(good)
-        chosen += [generation for other in earlier[:KEPT_WORKS] for generation in _needed(other)]
-    names = set(map(generation_id, chosen))
-    return [generation for generation in generations if generation_id(generation) in names]
+        staying += _past(present_work)
+        for earlier_work in earlier_works[:KEPT_WORKS]:
+            staying += _needed(earlier_work)
+    staying_ids = set(map(generation_id, staying))
+    return [generation for generation in generations if generation_id(generation) in staying_ids]
+
+
+def _good(generations: Sequence[Generation]) -> list[Generation]:
+    return [generation for generation in distinct(generations) if is_good(generation)]
 
 
 def _needed(generations: Sequence[Generation]) -> list[Generation]:
-    if not generations:
-        return []
-    return [
-        generations[0],
-        with_same_files(generations[0], generations),
-        by_preference(generations)[0],
-        *list(filter(is_good, distinct(generations)))[:1],
-    ]
+    """What stays at any limit: the newest generation with its files, the default, and the last good generation."""
+    newest = generations[0]
+    default = by_preference(generations)[0]
+    return [newest, with_same_files(newest, generations), default, *_good(generations)[:1]]
+
+
+def _fallbacks(generations: Sequence[Generation]) -> list[Generation]:
+    """What a user can go back to if the last good generation only looks good."""
+    good = _good(generations)
+    if not good:
+        # A gang may fail twice before its first common generation. Its second start has loaded the first failure.
+        with_new_save = [generation for generation in distinct(generations) if not _has_failed_again(generation)]
+        return with_new_save[:2]
+    declared = [generation for generation in good if origin_of(generation) == "declared"]
+    with_all_files = [generation for generation in good if not warning_of(generation)]
+    before_present_start = _last_of_starts(good, generations)
+    return [*good[:2], *declared[:1], *with_all_files[:1], *before_present_start[:1]]
+
+
+def _past(generations: Sequence[Generation]) -> list[Generation]:
+    """What stays only while there is plenty of room: the last failure, earlier starts, and a few by their age."""
+    good = _good(generations)
+    failures = [generation for generation in distinct(generations) if origin_of(generation) == "failure"]
+    staying = failures[:1]
+    for last_good in _last_of_starts(good, generations)[:KEPT_STARTS]:
+        staying.append(last_good)
+        # A gang's generation can look good and have shards of different steps. The ranks' last files may then be the
+        # only whole save, and the attempts that cannot load that generation must not displace those files.
+        staying += [failure for failure in failures if _start_of(failure) == _start_of(last_good)]
+    return staying + _by_age(good)
 
 
 def _start_of(generation: Generation) -> tuple[int, int]:
+    """Identifies the start of the task that made the generation."""
     part = parts_of(generation)[0]
     return part.attempt, part.restarts
 
@@ -293,23 +383,26 @@ def _last_of_starts(good: Sequence[Generation], generations: Sequence[Generation
     return list(last.values())
 
 
-def _with_new_saves(generations: Sequence[Generation]) -> list[Generation]:
-    """Without the failures that only repeat a failure. A start has loaded each of these but the first."""
-    return [one for one in distinct(generations) if not any(part.has_failed_again for part in parts_of(one))]
-
-
-def _by_age(good: Sequence[Generation]) -> Iterator[Generation]:
-    for age in KEPT_AGES if good else ():
-        yield [generation for generation in good if time_of(good[0]) - time_of(generation) <= age][-1]
+def _by_age(good: Sequence[Generation]) -> list[Generation]:
+    """For each of `KEPT_AGES`, the oldest generation that is at most so much older than the newest."""
+    if not good:
+        return []
+    newest_time = time_of(good[0])
+    oldest = []
+    for age in KEPT_AGES:
+        within_age = [generation for generation in good if newest_time - time_of(generation) <= age]
+        oldest.append(within_age[-1])
+    return oldest
 
 
 def at_level(part: Part, level: int) -> Part:
-    """The part as the cluster can store it. An older server avoids only a torn generation."""
+    """The part as a cluster at this feature level can store it."""
     if level >= FROM_LEVEL:
         return part
     return replace(
         part,
-        is_torn=part.is_torn or _is_out_of_step(part),
+        # An older server avoids only a torn generation.
+        is_torn=part.is_torn or _ranks_may_differ(part),
         origin="",
         restarts=0,
         suspicion="",

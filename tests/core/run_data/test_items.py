@@ -42,7 +42,7 @@ def test_only_a_signal_from_outside_is_a_kill(signal, exit_code, was_stopped, is
         (Lineage(), False),
         (Lineage(exit=Moment()), False),
         (Lineage(exit=Moment(), base="earlier"), True),
-        (Lineage(exit=Moment(objection="a save was cut off")), True),
+        (Lineage(exit=Moment(reason_not_to_restore="a save was cut off")), True),
     ],
 )
 def test_a_retry_stores_only_files_that_it_may_replace(lineage, is_stored):

@@ -94,7 +94,7 @@ def test_a_save_answers_a_stop_if_it_began_after_the_signal(written, answers):
         ({"base_origin": "declared"}, Moment(origin="declared"), True),
         ({"is_base_torn": True}, Moment(), True),
         ({"is_base_torn": True}, Moment(origin="exit"), False),
-        ({"is_base_torn": True}, Moment(origin="exit", objection="cut off"), True),
+        ({"is_base_torn": True}, Moment(origin="exit", reason_not_to_restore="cut off"), True),
     ],
 )
 def test_unchanged_files_make_a_generation_only_if_they_gain_trust(base, moment, repeats):

@@ -13,7 +13,7 @@ def scan(pacer, now, *, quiet_for=0.0, is_wanted=True):
     activity = Activity(Paths(), Baseline())
     activity.changed_at = now - quiet_for
     pacer.update(activity, now, is_wanted=is_wanted)
-    return pacer.obstacle
+    return pacer.reason_to_wait
 
 
 @pytest.mark.parametrize(("how", "seconds"), [({}, TIMING.interval), ({"is_declared": True}, TIMING.overdue)])

@@ -31,9 +31,11 @@ def test_another_run_inherits_the_suspicion_but_not_the_declarations(is_own, dec
 @pytest.mark.parametrize(
     ("ranks", "digest", "is_new"), [(1, b"b", False), (2, b"b", True), (1, b"a", True), (1, b"c", True)]
 )
-def test_an_objection_does_not_taint_the_unchanged_files_of_a_single_task(ranks, digest, is_new):
+def test_a_cut_off_does_not_taint_the_unchanged_files_of_a_single_task(ranks, digest, is_new):
     before = Lineage(base="1", digest=b"b")
-    part = lineage.described(Part(ranks=ranks), before, Moment(objection="cut off", has_answered_stop=True), digest)
+    part = lineage.described(
+        Part(ranks=ranks), before, Moment(reason_not_to_restore="cut off", has_answered_stop=True), digest
+    )
     assert (part.is_torn, part.suspicion, part.has_answered_stop) == (is_new, "cut off" * is_new, ranks > 1)
     assert lineage.after_commit(before, part, "2", digest).base == ("2" if is_new else "1")
     assert lineage.described(Part(ranks=ranks), Lineage(), Moment(), digest) == Part(ranks=ranks, origin="running")

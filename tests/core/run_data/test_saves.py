@@ -31,7 +31,7 @@ class Program:
         self.now += after
         self.activity.observe(Observation(dict(self.files), self.probes, int(self.now * 1e9)), self.now)
         self.pacer.update(self.activity, self.now, is_wanted=True)
-        return self.pacer.obstacle
+        return self.pacer.reason_to_wait
 
 
 @pytest.mark.parametrize(

@@ -96,11 +96,11 @@ class Capture:
         try:
             with self._pauses.paused() as is_paused:
                 self.scan()
-                if (self.pacer.obstacle and not is_declared) or not all_have_listed():
+                if (self.pacer.reason_to_wait and not is_declared) or not all_have_listed():
                     return None
                 listed = self.seen.listing
                 is_steady = is_paused or self.scan()
-                if self.pacer.obstacle and not is_declared:
+                if self.pacer.reason_to_wait and not is_declared:
                     return None
                 files = self._uploader.declared_files(self.seen.listing)
                 snapshot = resources.enter_context(Snapshot(self._root, files, self._may_grow))

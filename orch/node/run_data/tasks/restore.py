@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final, final
@@ -17,14 +17,13 @@ from orch.common.run_data.packing import digest_of_file
 from orch.common.run_data.transfer import Source, read_manifest, read_ranks
 from orch.core.lifecycle import events
 from orch.core.run_data import lineage as lineages
-from orch.core.run_data import tree
+from orch.core.run_data import restore_plan, tree
 from orch.core.run_data.manifest import PACKED_BYTES, Entry, Kind, Manifest, contested, merge
 from orch.core.run_data.own_files import own_part
 from orch.core.run_data.protocol import JobData
-from orch.core.run_data.saves import has_save_name
 from orch.model.errors import BadRequest, DataLost, NotFound
 from orch.model.jobs.mapped_user import mapped_user
-from orch.model.run_data.generations import by_preference, generation_id, notes_on_choice, parts_of, torn_first_save
+from orch.model.run_data.generations import notes_on_choice
 from orch.model.run_data.names import INPUT_KEY, release_of
 from orch.model.run_data.stored import Generation
 from orch.model.util.sizes import MIB
@@ -51,7 +50,10 @@ class _GenerationLost(DataLost):
 
 @final
 class Restore:
-    """One task's restore. Repeating a restore continues it."""
+    """Writes one task's upload and generation into its directory. Repeating a restore continues it.
+
+    `restore_plan` chooses the generation. Methods raise OrchError, OSError, and what cancels the transfer.
+    """
 
     def __init__(self, context: TaskContext, notices: Notices, transfer: Transfer) -> None:
         self._context = context
@@ -63,7 +65,7 @@ class Restore:
         """The baseline of a task that goes back."""
 
     def run(self) -> None:
-        """Methods raise OrchError, OSError, and what cancels the transfer."""
+        """Before the first start: write the upload, and the best generation on top."""
         self._with_lookups(self._restore)
 
     def go_back(self) -> None:
@@ -109,29 +111,29 @@ class Restore:
     def _restore(self, data: JobData) -> None:
         own = self._own_generations(data)
         inherited = data.resume if self._paths.roots else ()
-        candidates = by_preference(own, inherited)
-        if not self._context.task.artifacts and (note := torn_first_save(own, inherited)):  # artifacts come only once
+        on_node = None if self._earlier is None else load_lineage(self._context)
+        plan = restore_plan.plan_restore(own, inherited, on_node, has_artifacts=bool(self._context.task.artifacts))
+        if plan.starts_over:
             self._write(self._upload(data, self._cached), (), is_resume=False, starts_over=True)
-            self._notices.tell(note)
+        self._tell(plan.note)
+        if plan.starts_over or not plan.candidates:
             return
-        if self._earlier is not None:
-            lineage = load_lineage(self._context)
-            if not own or (lineage.is_exit_stored and generation_id(candidates[0]) == lineage.base):
-                return
-            if not lineage.is_exit_stored:
-                self._notices.tell(f"The last declared save replaces the node's files, because {lineages.UNDECLARED}")
         upload = self._upload(data, self._cached)
-        for generation in candidates or [()]:
+        for generation in plan.candidates:
             try:
                 self._write(upload, generation, is_resume=bool(generation) and generation is inherited)
             except _GenerationLost as error:
-                if generation is candidates[-1]:
+                if generation is plan.candidates[-1]:
                     raise
                 self._notices.tell(f"The newest checkpoint is lost, so the task uses the checkpoint before it: {error}")
             else:
                 for note in notes_on_choice(own, generation):
                     self._notices.tell(note)
                 return
+
+    def _tell(self, note: str) -> None:
+        if note:
+            self._notices.tell(note)
 
     def _upload(self, data: JobData, source: Source) -> Manifest:
         if INPUT_KEY not in self._context.alloc.job.meta:
@@ -152,16 +154,10 @@ class Restore:
         if not self._paths.roots:
             return []
         slot = part_of(self._context).slot
-        works = works_of(self._context)
-        in_slot = [generation for generation in data.generations if parts_of(generation)[0].slot == slot]
-        own = [tuple(record for record in ranks if record.part and record.part.work in works) for ranks in in_slot]
-        if in_slot and not any(own) and self._earlier is None:
-            self._notices.tell(
-                f"The task starts without the checkpoint and outputs of version {parts_of(in_slot[0])[0].job_version}, "
-                "which has another config, env, meta, input, template or artifact. "
-                "Reverting to that version restores them"
-            )
-        return list(filter(None, own))
+        own, note = restore_plan.own_generations(data.generations, slot, works_of(self._context))
+        if self._earlier is None:  # a restart would only repeat the note
+            self._tell(note)
+        return own
 
     def _write(self, upload: Manifest, generation: Generation, *, is_resume: bool, starts_over: bool = False) -> None:
         context = self._context
@@ -197,8 +193,9 @@ class Restore:
             listing = dict(walk(context.directory, self._paths.roots))
             save_baseline(context, replace(self._earlier, listing=listing, restored=restored))
         if is_resume:
-            self._name_added_uploads(entries[path] for path in entries.keys() - restored.keys() - had.keys())
-            self._name_other_uploads(had, entries)
+            added = [entries[path] for path in entries.keys() - restored.keys() - had.keys()]
+            self._tell(restore_plan.warning_of_added_uploads(added, self._paths))
+            self._tell(restore_plan.warning_of_changed_uploads(had.values(), entries, self._paths))
         if len(parts) > 1 and (paths := contested(ranks)):
             self._notices.tell(
                 f"Warning: several nodes have written different versions of {tree.listed(paths)}, and only one version "
@@ -230,28 +227,6 @@ class Restore:
         for path in stale:
             if tree.parent_of(path) not in stale:
                 self._context.files.remove(os.fsdecode(path))
-
-    def _name_added_uploads(self, uploads: Iterable[Entry]) -> None:
-        """The program could take such a file, as from the download of another run, for its newest save."""
-        files = (entry.path for entry in uploads if entry.kind is not Kind.DIRECTORY)
-        declared = (path for path in files if tree.is_within(path, self._paths.roots))
-        added = sorted(path for path in declared if self._paths.in_checkpoint(path) or has_save_name(path))
-        if added:
-            root = next(root for root in self._paths.roots if tree.is_within(added[0], [root]))
-            self._notices.tell(
-                f"Warning: the resumed checkpoint is mixed with uploaded files that the earlier run did not have: "
-                f"{tree.listed(added)}. `-exclude {tree.shown(root)}` omits them"
-            )
-
-    def _name_other_uploads(self, had: Mapping[bytes, Entry], entries: Mapping[bytes, Entry]) -> None:
-        """The earlier run `had` these files from its upload, and what that run wrote may fit only those files."""
-        files = (entry for entry in had.values() if entry.kind is Kind.FILE)
-        saved = (entry for entry in files if self._paths.in_checkpoint(entry.path) or has_save_name(entry.path))
-        if differing := sorted(one.path for one in saved if entries.get(one.path, Entry(b"")).digest != one.digest):
-            self._notices.tell(
-                "Warning: the resumed checkpoint had uploaded files that this run's upload lacks, or has with other "
-                f"content: {tree.listed(differing)}. `orch job outputs -checkpoint JOB` downloads the earlier files"
-            )
 
     def _write_entries(
         self,

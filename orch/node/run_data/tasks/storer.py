@@ -113,7 +113,7 @@ class Storer:
         capture.scan()
         self._note_changes()
         is_wanted = capture.is_wanted or (self._pacer.is_due(time.monotonic()) and capture.has_changes)
-        self._is_ready = not self._pacer.obstacle and (not is_wanted or capture.plan(may_wait=True))
+        self._is_ready = not self._pacer.reason_to_wait and (not is_wanted or capture.plan(may_wait=True))
 
     def _rest(self, *, is_declared: bool = False) -> None:
         self._pacer.rest(time.monotonic(), is_declared=is_declared)
@@ -128,7 +128,7 @@ class Storer:
             reason = f"rank {self._order.awaited_rank} is not ready"
         elif self._activity.changed_path:
             reason = f"{tree.shown(self._activity.changed_path)} keeps changing"
-        text = f"Storing the checkpoint and outputs is overdue: {self._pacer.obstacle or reason}"
+        text = f"Storing the checkpoint and outputs is overdue: {self._pacer.reason_to_wait or reason}"
         self._notices.problem("overdue", text)
 
     def _report(self, stage: Stage) -> CutOrder:
@@ -174,7 +174,8 @@ class Storer:
                 return
             self._note_changes()
             lineage = self.lineage
-            moment = replace(taken.moment, objection=lineages.objection(lineage, self._save_under_way()))
+            reason = lineages.reason_not_to_restore(lineage, self._save_under_way())
+            moment = replace(taken.moment, reason_not_to_restore=reason)
             if is_declared:
                 lineage = lineages.after_declaration(lineage)
                 moment = replace(taken.moment, origin="declared")
