@@ -17,7 +17,7 @@ from orch.model.run_data.stored import DataRecord, Owner
 
 
 def describe_inputs(state: Snapshot, job: Job) -> list[InputInfo]:
-    """The inputs of the job's newest version."""
+    """The inputs of the job's newest version, as `orch job status` shows them."""
     earlier = list(map(parse_source, named_data.resumed_inputs(state, job)))
     described = []
     for given, written in zip(all_inputs(job), named_data.references_of(state, job), strict=True):
@@ -29,6 +29,7 @@ def describe_inputs(state: Snapshot, job: Job) -> list[InputInfo]:
 
 
 def _origin(state: Snapshot, job: Job, source: Source, written: Source | None) -> tuple[str, int]:
+    """Where an input comes from, in words, and when its files were stored. `written` is the submitter's reference."""
     if not source.is_pinned:
         return _pending(state, job, source), 0
     if not isinstance(source, DataRef):
@@ -46,13 +47,15 @@ def _origin(state: Snapshot, job: Job, source: Source, written: Source | None) -
         origin = f"put by {version.owner}" if version.owner else "put"
     if isinstance(written, DataRef) and written.tag:
         return f"tagged {written.tag}, {origin}", version.time
-    could_follow = written is not None and not written.is_pinned and dependencies_of(job)
-    if could_follow and input_pins.find_ancestor(state, job, version.job_id) is None:
+    # A user who writes a bare name and `after` probably expects the dependency's version.
+    may_expect_dependency = written is not None and not written.is_pinned and dependencies_of(job)
+    if may_expect_dependency and input_pins.find_ancestor(state, job, version.job_id) is None:
         return f"not from a job in after, but {origin}", version.time
     return origin, version.time
 
 
 def _pending(state: Snapshot, job: Job, source: Source) -> str:
+    """When an input that is not pinned yet will be pinned, in words."""
     if job.is_template:
         return "pinned for each child at its launch"
     try:
@@ -63,15 +66,19 @@ def _pending(state: Snapshot, job: Job, source: Source) -> str:
 
 
 def _change(given: Input, earlier: Sequence[Source], present: Collection[Source]) -> str:
-    """A run may read several versions of a name, so only an earlier version that the job lacks is a change."""
-    same = [source for source in earlier if is_same_data(source, given.source)]
-    first = next((source for source in same if source not in present), None)
-    if first is None or given.source == same[0]:
+    """The warning if a resumed checkpoint was made with another version of this input; otherwise empty.
+
+    `earlier` are the sources of the resumed runs, latest run first, and `present` are the job's own sources.
+    """
+    earlier_versions = [source for source in earlier if is_same_data(source, given.source)]
+    # A run may read several versions of a name, so only an earlier version that the job lacks is a change.
+    lacking = [source for source in earlier_versions if source not in present]
+    if not lacking or given.source == earlier_versions[0]:
         return ""
     now = given.source if given.source.is_pinned else "a later version"
     return (
-        f"the resumed checkpoint was made with {first}, but this run reads {now}. "
-        f"To keep the first, use -input {given._replace(source=first)}"
+        f"the resumed checkpoint was made with {lacking[0]}, but this run reads {now}. "
+        f"To keep the first, use -input {given._replace(source=lacking[0])}"
     )
 
 
@@ -79,22 +86,29 @@ def _change(given: Input, earlier: Sequence[Source], present: Collection[Source]
 
 
 def deletion_notes(state: Snapshot, name: DataName, versions: Sequence[DataVersion]) -> Iterator[str]:
-    """The tags and the reverts that end with these versions."""
+    """Tell which tags, and which reverts of the namespace's services, end with the deletion of these versions."""
     numbers = {version.number for version in versions}
-    if tags := [f'"{tag}" ({name.name}@{number})' for tag, number in name.tags if number in numbers]:
-        yield f"Removed the tag{'s' * (len(tags) > 1)} {', '.join(tags)}"
-    pins = {DataRef(name.name, number) for number in numbers}
-    for key in state.rows(READING_JOBS):
-        job = state.job(*key) if key[0] == name.namespace else None
+    tags = [f'"{tag}" ({name.name}@{number})' for tag, number in name.tags if number in numbers]
+    if tags:
+        noun = "tags" if len(tags) > 1 else "tag"
+        yield f"Removed the {noun} {', '.join(tags)}"
+
+    deleted = {DataRef(name.name, number) for number in numbers}
+    for namespace, job_id in state.rows(READING_JOBS):
+        if namespace != name.namespace:
+            continue
+        job = state.job(namespace, job_id)
         if job is None or job.type not in (SERVICE, SYSTEM):
             continue
-        if lost := [str(one.version) for one in state.job_versions(*key) if not pins.isdisjoint(sources_of(one))]:
+        job_versions = state.job_versions(namespace, job_id)
+        broken = [str(earlier.version) for earlier in job_versions if not deleted.isdisjoint(sources_of(earlier))]
+        if broken:
             kind = "Job" if job.endpoint is None else "Endpoint"
-            yield f"{kind} {job.id} can no longer be reverted to its version {short_list(lost)}"
+            yield f"{kind} {job.id} can no longer be reverted to its version {short_list(broken)}"
 
 
 def holder_notes(deleted: Sequence[DataRecord], records: Iterable[DataRecord]) -> Iterator[str]:
-    """Who keeps chunks of the `deleted` records. This reads all `records`, and so belongs on a thread."""
+    """Tell who keeps chunks of the `deleted` records. This reads all `records`, and so belongs on a thread."""
     owners = {record.owner for record in deleted}
     digests = {digest for record in deleted for digest in record.row_digests}
     masks = masks_in(b"".join(record.spans or b"" for record in deleted))
@@ -106,7 +120,9 @@ def holder_notes(deleted: Sequence[DataRecord], records: Iterable[DataRecord]) -
     others = (record for record in records if record.space == deleted[0].space and record.owner not in owners)
     holders: set[Owner] = {record.owner for record in others if shares(record)}
     ids = sorted({job_id for _, job_id, _ in holders if not job_id.startswith(UPLOAD_PREFIX)})
-    if versions := [job_id.removeprefix(OWNER_PREFIX) for job_id in ids if job_id.startswith(OWNER_PREFIX)]:
+    versions = [job_id.removeprefix(OWNER_PREFIX) for job_id in ids if job_id.startswith(OWNER_PREFIX)]
+    jobs = [job_id for job_id in ids if not job_id.startswith(OWNER_PREFIX)]
+    if versions:
         yield f"Bytes stay stored for other versions: {short_list(versions)}"
-    if jobs := [job_id for job_id in ids if not job_id.startswith(OWNER_PREFIX)]:
+    if jobs:
         yield f"Bytes stay stored for these jobs, until `orch job stop -purge JOB`: {short_list(jobs)}"

@@ -2,6 +2,10 @@
 
 A submission is pinned before it is compared with the stored job, so a newer version of the data makes a new version of
 the job. What a dependency has yet to produce is pinned in the log entry in which that dependency succeeds.
+
+Example: `train` publishes `model`, and `report` reads `model` after `evaluate`, which runs after `train`. At its
+submission, `report` keeps the bare name, and waits for its *producer* `train`. When `train` publishes `model@2`, the
+input becomes `model@2`. It stays so even if a user puts `model@3` before `report` starts.
 """
 
 from __future__ import annotations
@@ -31,26 +35,30 @@ from orch.model.run_data.stored import DataRecord, Generation, Owner
 from orch.model.runs.arrays import is_array
 
 OUTPUT_PREFIX: Final = "output."
-"""Of the records in which a job keeps the outputs of other jobs, so that these jobs may be collected."""
+"""Starts the names of the records in which a job keeps other jobs' outputs, so that those jobs may be collected."""
 
 
 class Pinned(NamedTuple):
-    """`producers` are the jobs that must succeed before the remaining inputs can be pinned."""
+    """The result of pinning a job."""
 
     job: Job
+    """The job, with every input that can be pinned now."""
     producers: tuple[str, ...] = ()
+    """The jobs that must succeed before the remaining inputs can be pinned."""
 
 
 class Ancestor(NamedTuple):
-    """A direct or indirect dependency. `is_awaited`: the dependant cannot start before this job has succeeded."""
+    """A direct or indirect dependency of a job."""
 
     job_id: str
     job: Job | None
+    """None if the dependency was purged or garbage-collected."""
     is_awaited: bool
+    """Whether the dependant cannot start before this job has succeeded."""
 
 
 def pin_inputs(state: Snapshot, job: Job) -> Pinned:
-    """A template is only checked, because each child pins its own inputs. Raises: UserError."""
+    """Pin each input of the job that can be pinned now. Raises: UserError if an input does not exist."""
     pins: dict[Source, Source] = {}
     producers = []
     for source in sources_of(job):
@@ -63,18 +71,29 @@ def pin_inputs(state: Snapshot, job: Job) -> Pinned:
         elif pin != source:
             pins[source] = pin
     if job.is_template:
-        return Pinned(job)
-    return Pinned(with_sources(job, pins) if pins else job, tuple(dict.fromkeys(producers)))
+        return Pinned(job)  # only checked, because each child pins its own inputs
+    if pins:  # otherwise, callers get the same object, and know that nothing has changed
+        job = with_sources(job, pins)
+    return Pinned(job, tuple(dict.fromkeys(producers)))
 
 
 def pin_source(state: Snapshot, job: Job, source: Source) -> Source | str:
-    """The exact version, or the ID of the job to wait for. Raises: BadRequest, NotFound."""
-    return _pin_name(state, job, source) if isinstance(source, DataRef) else _pin_output(state, job, source)
+    """The exact version that the job reads for a source, or the ID of the job to wait for.
+
+    Raises: BadRequest, NotFound.
+    """
+    if isinstance(source, DataRef):
+        return _pin_name(state, job, source)
+    return _pin_output(state, job, source)
 
 
 def find_ancestor(state: Snapshot, job: Job, job_id: str) -> Ancestor | None:
     """The direct or indirect dependency with this ID."""
-    return next((one for level in _ancestors(state, job) for one in level if one.job_id == job_id), None)
+    for level in _ancestors(state, job):
+        for ancestor in level:
+            if ancestor.job_id == job_id:
+                return ancestor
+    return None
 
 
 def next_pin(state: Snapshot, template: Job, ref: DataRef) -> int:
@@ -100,30 +119,38 @@ def with_sources(job: Job, pins: Mapping[Source, Source]) -> Job:
 
 
 def _ancestors(state: Snapshot, job: Job) -> Iterator[list[Ancestor]]:
-    """The job's dependencies, then theirs, and so on."""
-    edges = dict.fromkeys(dependencies_of(job), True)
+    """The job's dependencies, then theirs, and so on. Each job appears once, in the nearest level."""
+    # For each ID of the next level: whether a chain of unfinished waits leads from the job to that dependency.
+    is_waited_for = dict.fromkeys(dependencies_of(job), True)
     seen = {job.id}
-    while edges:
-        seen.update(edges)
+    while is_waited_for:
+        seen.update(is_waited_for)
         level = []
-        for job_id, holds_back in edges.items():
-            other = state.job(job.namespace, job_id)
-            level.append(Ancestor(job_id, other, holds_back and other is not None and not _succeeded(state, other)))
+        for job_id, holds_back in is_waited_for.items():
+            dependency = state.job(job.namespace, job_id)
+            is_pending = dependency is not None and not _succeeded(state, dependency)
+            level.append(Ancestor(job_id, dependency, is_awaited=holds_back and is_pending))
         yield level
-        edges = {}
+
+        is_waited_for = {}
         for ancestor in level:
+            # An ancestor that has been released does not wait for its own dependency, even if that runs again.
             hold = state.job_hold(job.namespace, ancestor.job_id)
-            for job_id in (job_id for job_id in _dependencies(state, job.namespace, ancestor) if job_id not in seen):
-                holds_back = ancestor.is_awaited and hold is not None and job_id in hold.waiting_for
-                edges[job_id] = edges.get(job_id, False) or holds_back
+            waiting_for = hold.waiting_for if ancestor.is_awaited and hold is not None else ()
+            for job_id in _dependencies(state, job.namespace, ancestor):
+                if job_id not in seen:
+                    is_waited_for[job_id] = is_waited_for.get(job_id, False) or job_id in waiting_for
 
 
 def _dependencies(state: Snapshot, namespace: str, ancestor: Ancestor) -> Sequence[str]:
+    """The IDs of an ancestor's own dependencies, also after that ancestor has left the state."""
     if ancestor.job is not None:
         return dependencies_of(ancestor.job)
-    former = named_data.publication(state, namespace, ancestor.job_id)
-    row = former if former is not None and former.is_former else collected_job(state, namespace, ancestor.job_id)
-    return () if row is None else row.after
+    publication = named_data.publication(state, namespace, ancestor.job_id)
+    if publication is not None and publication.is_former:
+        return publication.after
+    history = collected_job(state, namespace, ancestor.job_id)
+    return () if history is None else history.after
 
 
 def _succeeded(state: Snapshot, job: Job) -> bool:
@@ -131,34 +158,59 @@ def _succeeded(state: Snapshot, job: Job) -> bool:
 
 
 def _pin_name(state: Snapshot, job: Job, ref: DataRef) -> DataRef | str:
-    """The exact version, or the ID of the job to wait for."""
-    is_open = not (ref.number or ref.tag) and ref.namespace in ("", job.namespace)
-    for level in _ancestors(state, job) if is_open else ():
-        found = {one.job_id: number for one in level if (number := _published(state, job.namespace, one, ref.name))}
-        awaited = [one.job_id for one in level if one.is_awaited and _publishes(one.job, ref.name)]
-        if len(publishers := sorted({*found, *awaited})) > 1:
-            raise BadRequest(f"the dependencies {short_list(publishers)} all publish this name: give each its own name")
-        if awaited:
-            return awaited[0]
-        if found:
-            ref = ref._replace(number=found[publishers[0]])
-            break
+    """The exact version of named data, or the ID of the job to wait for."""
+    # A number or a tag is the user's own choice, and dependencies publish only in the job's namespace.
+    is_bare_name = not (ref.number or ref.tag) and ref.namespace in ("", job.namespace)
+    if is_bare_name:
+        published = _from_nearest_publisher(state, job, ref.name)
+        if isinstance(published, str):
+            return published
+        ref = ref._replace(number=published)
     version = named_data.find_version(state, job.namespace, ref)
     return named_data.reference_to(version, job.namespace, version.number)
 
 
+def _from_nearest_publisher(state: Snapshot, job: Job, name: str) -> int | str:
+    """The number that the nearest dependency has published, or that dependency's ID if it has yet to publish.
+
+    Returns 0 if no dependency publishes the name. Raises: BadRequest if several are equally near.
+    """
+    for level in _ancestors(state, job):
+        results: dict[str, int | str] = {}
+        for ancestor in level:
+            # A dependency that runs again replaces what it has published before.
+            if ancestor.is_awaited and _publishes(ancestor.job, name):
+                results[ancestor.job_id] = ancestor.job_id
+                continue
+            number = _published(state, job.namespace, ancestor, name)
+            if number:
+                results[ancestor.job_id] = number
+        if len(results) > 1:
+            publishers = short_list(sorted(results))
+            raise BadRequest(f"the dependencies {publishers} all publish this name: give each its own name")
+        if results:
+            (result,) = results.values()
+            return result
+    return 0
+
+
 def _publishes(job: Job | None, name: str) -> bool:
-    return job is not None and any(one.name == name for task in tasks_of(job) for one in published_by(task))
+    if job is None:
+        return False
+    return any(publish.name == name for task in tasks_of(job) for publish in published_by(task))
 
 
 def _published(state: Snapshot, namespace: str, ancestor: Ancestor, name: str) -> int:
-    """The number of the version that the job has published last; 0 if there is none."""
-    row = named_data.publication(state, namespace, ancestor.job_id)
-    if row is not None and row.is_former and ancestor.is_awaited:  # the success of the new job ends that publication
+    """The number of the version that the ancestor has published last; 0 if there is none."""
+    publication = named_data.publication(state, namespace, ancestor.job_id)
+    if publication is not None:
+        # The row of a purged namesake ends with the success of the new job, which the dependant waits for.
+        is_about_to_end = publication.is_former and ancestor.is_awaited
+        return 0 if is_about_to_end else dict(publication.versions).get(name, 0)
+    if ancestor.job is not None:
         return 0
-    if row is not None or ancestor.job is not None:
-        return 0 if row is None else dict(row.versions).get(name, 0)
-    versions = state.versions_published_by(namespace, ancestor.job_id)  # of a job that was purged below level 6
+    # A job that was purged below level 6 has left no row, but its versions name the job.
+    versions = state.versions_published_by(namespace, ancestor.job_id)
     return max((version.number for version in versions if version.name == name), default=0)
 
 
@@ -171,32 +223,40 @@ def kept_prefix(namespace: str, ref: OutputRef) -> str:
 
 
 def kept_output(state: Snapshot, reader: Owner, ref: OutputRef) -> list[DataRecord]:
-    """By rank; empty if the reader does not have the output."""
+    """The reader's own records of a pinned output, by rank; empty if the reader does not have the output."""
     prefix = kept_prefix(reader[0], ref)
     records = (record for record in state.data_records(reader) if record.name.startswith(prefix))
     return sorted(records, key=lambda record: record.name)
 
 
 def _pin_output(state: Snapshot, job: Job, ref: OutputRef) -> OutputRef | str:
-    if ref.is_pinned and kept_output(state, stored.owner_of(state, (job.namespace, job.id)), ref):
-        return ref
-    if (producer := state.job(job.namespace, ref.job_id)) is not None:
+    """The exact commit of a job's output, or the ID of the job to wait for."""
+    reader = stored.owner_of(state, (job.namespace, job.id))
+    if ref.is_pinned and kept_output(state, reader, ref):
+        return ref  # the producer may be gone by now
+    producer = state.job(job.namespace, ref.job_id)
+    if producer is not None:
         _check_declared(producer, ref.output)
-    if not ref.is_pinned and (ancestor := find_ancestor(state, job, ref.job_id)) is not None and ancestor.is_awaited:
-        return ref.job_id
-    index = max(record.index for record in final_generation(state, job.namespace, ref.job_id))
-    if ref.commit_index not in (0, index):
+    if not ref.is_pinned:
+        ancestor = find_ancestor(state, job, ref.job_id)
+        if ancestor is not None and ancestor.is_awaited:
+            return ref.job_id
+    last_commit = max(record.index for record in final_generation(state, job.namespace, ref.job_id))
+    if ref.is_pinned and ref.commit_index != last_commit:
         raise NotFound(f'job "{ref.job_id}" has replaced these outputs: remove @{ref.commit_index} for its newest')
-    return ref._replace(commit_index=index)
+    return ref._replace(commit_index=last_commit)
 
 
 def _check_declared(producer: Job, output: str) -> None:
+    """Reject an output that the producer will never store, before the reader waits for it. Raises: UserError."""
     if is_array(producer):
         raise BadRequest(f'job "{producer.id}" is an array, whose outputs other jobs read only if it publishes them')
     paths = [path for task in tasks_of(producer) if task.orch for path in task.orch.outputs]
-    paths += [one.path for task in tasks_of(producer) for one in published_by(task)]
+    paths += [publish.path for task in tasks_of(producer) for publish in published_by(task)]
+    # Users name an output from the working directory: `local/` in a job file, and `local/code/` in a run.
     declared = [path.removeprefix("local/").removeprefix("code/").rstrip("/") for path in paths]
-    if not any(f"{output}/".startswith(f"{name}/") for name in declared):
+    is_within_declared = any(f"{output}/".startswith(f"{name}/") for name in declared)
+    if not is_within_declared:
         known = f"its outputs are {short_list(declared)}" if declared else "it has no outputs"
         raise NotFound(f'job "{producer.id}" has no output "{output}": {known}')
 
@@ -204,14 +264,16 @@ def _check_declared(producer: Job, output: str) -> None:
 def final_generation(state: Snapshot, namespace: str, job_id: str) -> Generation:
     """The last files of a job that has succeeded. Raises: BadRequest, NotFound."""
     job = state.job(namespace, job_id)
-    row = collected_job(state, namespace, job_id)
+    history = collected_job(state, namespace, job_id)
     if job is not None and job.status != DEAD:
         raise BadRequest(f'job "{job_id}" has not finished: wait for the job with `-after {job_id}`')
-    if job is None and row is None:
+    if job is None and history is None:
         raise NotFound(f'namespace "{namespace}" has no job "{job_id}", and neither has its history')
-    if (job is not None and not _succeeded(state, job)) or (row is not None and row.outcome != COMPLETE):
+    has_failed = job is not None and not _succeeded(state, job)
+    has_failed_in_history = history is not None and history.outcome != COMPLETE
+    if has_failed or has_failed_in_history:
         raise BadRequest(f'job "{job_id}" has not succeeded, so its outputs are not final')
-    owner = stored.owner_of(state, (namespace, job_id)) if row is None else row.key
+    owner = stored.owner_of(state, (namespace, job_id)) if history is None else history.key
     generations = stored.newest_generations(state, owner)
     if len(generations) > 1:
         raise BadRequest(f'several tasks of job "{job_id}" have stored files: let that job publish its output')

@@ -1,4 +1,7 @@
-"""Queries about named data: what a reference means, and who uses a version."""
+"""Answers questions about named data: what a reference means, who may read a name, and which jobs use a version.
+
+A `reader` is always the name of the namespace that asks.
+"""
 
 from __future__ import annotations
 
@@ -23,15 +26,17 @@ from orch.model.run_data.stored import DataRecord
 
 
 def names(state: Snapshot) -> Mapping[tuple[str, str], DataName]:
-    """By namespace and name, with the names whose versions were all deleted."""
+    """All names by namespace and name, including the names whose versions were all deleted."""
     return state.rows(NAMES)
 
 
 def versions(state: Snapshot) -> Mapping[tuple[str, str, int], DataVersion]:
+    """All versions by namespace, name and number."""
     return state.rows(VERSIONS)
 
 
 def publication(state: Snapshot, namespace: str, job_id: str) -> Publication | None:
+    """What the job's latest successful run has published."""
     found: Publication | None = state.rows(PUBLICATIONS).get((namespace, job_id))
     return found
 
@@ -57,7 +62,7 @@ def lineage_of(state: Snapshot, job: Job) -> tuple[str, ...]:
 
 
 def versions_of(state: Snapshot, name: DataName) -> list[DataVersion]:
-    """Oldest first."""
+    """The existing versions of a name, oldest first."""
     return [versions(state)[name.namespace, name.name, number] for number in name.numbers]
 
 
@@ -73,7 +78,10 @@ def readers_of(state: Snapshot, name: DataName) -> list[str]:
 
 
 def _is_shared(state: Snapshot, name: DataName, reader: str) -> bool:
-    return bool(name.readers) and state.namespace(reader) is not None and stored.space_of(state, reader) in name.readers
+    if not name.readers or state.namespace(reader) is None:
+        return False
+    # A space has the namespace's create index, so a later namesake of a reader inherits nothing.
+    return stored.space_of(state, reader) in name.readers
 
 
 def is_readable(state: Snapshot, name: DataName, reader: str) -> bool:
@@ -82,12 +90,12 @@ def is_readable(state: Snapshot, name: DataName, reader: str) -> bool:
 
 
 def reference_to(name: DataName | DataVersion, reader: str, number: int = 0) -> DataRef:
-    """As a job of the namespace `reader` writes the reference."""
+    """The reference to a name, or to its version `number`, as a job of the namespace `reader` writes it."""
     return DataRef(name.name, number, namespace="" if name.namespace == reader else name.namespace)
 
 
 def find_name(state: Snapshot, reader: str, ref: DataRef) -> DataName:
-    """A name that is not shared looks like a name that does not exist. Raises: NotFound."""
+    """Look up a name. A name that is not shared looks like a name that does not exist. Raises: NotFound."""
     name = names(state).get((ref.namespace or reader, ref.name))
     if name is not None and is_readable(state, name, reader):
         return name
@@ -100,14 +108,15 @@ def find_name(state: Snapshot, reader: str, ref: DataRef) -> DataName:
 
 
 def find_version(state: Snapshot, reader: str, ref: DataRef) -> DataVersion:
-    """Raises: NotFound."""
+    """Look up the version with the reference's number or tag, or else the newest version. Raises: NotFound."""
     name = find_name(state, reader, ref)
     tags = dict(name.tags)
     if ref.tag and ref.tag not in tags:
         known = f"its tags are {short_list(list(tags))}" if tags else "it has no tags"
         raise NotFound(f'"{ref.full_name}" has no tag "{ref.tag}": {known}, and the bare name is the newest version')
     number = ref.number or tags.get(ref.tag) or name.numbers[-1]
-    if (version := versions(state).get((name.namespace, name.name, number))) is None:
+    version = versions(state).get((name.namespace, name.name, number))
+    if version is None:
         fate = "was deleted" if number <= name.last_number else "does not exist"
         raise NotFound(f"{ref} {fate}: the newest version is {ref.full_name}@{name.numbers[-1]}")
     return version
@@ -116,41 +125,63 @@ def find_version(state: Snapshot, reader: str, ref: DataRef) -> DataVersion:
 def users_of(
     state: Snapshot, name: DataName, next_pin: Callable[[Snapshot, Job, DataRef], int]
 ) -> dict[int, list[Job]]:
-    """By the number of a version, the jobs that read the version, or will. See `input_pins.next_pin`."""
+    """The jobs that read each version of a name, or will, by the version's number. These jobs prevent a deletion.
+
+    `next_pin` is `input_pins.next_pin`, whose module imports this module.
+    """
     users: dict[int, list[Job]] = {}
     for key in state.rows(READING_JOBS):
-        if (job := state.job(*key)) is None or _is_finished(job) or not is_readable(state, name, job.namespace):
+        job = state.job(*key)
+        # After a revocation, another team's jobs no longer count: they could otherwise hold the owner's data for good.
+        if job is None or _is_finished(job) or not is_readable(state, name, job.namespace):
             continue
-        refs = (source for version in _active_versions(state, job) for source in sources_of(version))
-        own = (ref for ref in refs if isinstance(ref, DataRef) and ref.name == name.name)
         numbers = set()
-        for ref in (ref for ref in own if (ref.namespace or job.namespace) == name.namespace):
-            if ref.number or job.is_template:  # each child of a template pins the name again
-                numbers.add(ref.number or next_pin(state, job, ref))
+        for ref in _references_to(state, name, job):
+            if ref.number:
+                numbers.add(ref.number)
+            elif job.is_template:  # each child of a template pins the name again
+                numbers.add(next_pin(state, job, ref))
         for number in sorted(numbers):
             users.setdefault(number, []).append(job)
     return users
 
 
+def _references_to(state: Snapshot, name: DataName, job: Job) -> Iterator[DataRef]:
+    """The inputs of the job's active versions that mean this name."""
+    for job_version in _active_versions(state, job):
+        for source in sources_of(job_version):
+            if not isinstance(source, DataRef):
+                continue
+            namespace = source.namespace or job.namespace
+            if (namespace, source.name) == (name.namespace, name.name):
+                yield source
+
+
 def _is_finished(job: Job) -> bool:
-    """A service with count 0 is dead too, but needs its inputs when it is scaled up."""
-    return job.status == DEAD and (job.stop or job.type != SERVICE or any(group.count for group in job.task_groups))
+    """Whether the job will start no further allocation."""
+    # A service with count 0 is dead too, but needs its inputs when it is scaled up.
+    is_scaled_to_zero = job.type == SERVICE and not job.stop and not any(group.count for group in job.task_groups)
+    return job.status == DEAD and not is_scaled_to_zero
 
 
 def _active_versions(state: Snapshot, job: Job) -> Iterator[Job]:
-    """The newest version, those that still run, and the version to which a failed deployment would revert."""
+    """The versions of a job that need their inputs: the newest, those that still run, and the target of a revert."""
     if not job.stop:
         yield job
     key = job.namespace, job.id
-    earlier = [version for version in (*state.job_versions(*key), *state.kept_versions(*key)) if sources_of(version)]
-    if earlier:
-        running = {alloc.job_version for alloc in state.allocs_by_job(*key, False) if not alloc.is_terminal}
-        if job.type in (SERVICE, SYSTEM) and not job.stop:
-            running.update([version.version for version in state.job_versions(*key) if version.stable][:1])
-        yield from (version for version in earlier if version.version in running)
+    known_versions = (*state.job_versions(*key), *state.kept_versions(*key))
+    with_inputs = [version for version in known_versions if sources_of(version)]
+    if not with_inputs:
+        return
+    needed = {alloc.job_version for alloc in state.allocs_by_job(*key, False) if not alloc.is_terminal}
+    if job.type in (SERVICE, SYSTEM) and not job.stop:
+        # A failed deployment reverts to the newest stable version, which must then be able to start.
+        stable = [version.version for version in state.job_versions(*key) if version.stable]
+        needed.update(stable[:1])
+    yield from (version for version in with_inputs if version.version in needed)
 
 
 def user_names(users: list[Job], reader: str) -> list[str]:
-    """The jobs of other namespaces are named only by their namespace."""
+    """How a message to the namespace `reader` names these jobs. Another team's job IDs stay private."""
     labels = (job.id if job.namespace == reader else f"a job of namespace {job.namespace}" for job in users)
     return sorted(set(labels))

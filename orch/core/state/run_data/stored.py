@@ -1,4 +1,4 @@
-"""Queries about run data."""
+"""Answers questions about stored run data: its rows, each namespace's usage, and a job's generations."""
 
 from __future__ import annotations
 
@@ -40,6 +40,7 @@ _REMAINS: Final[Mapping[str, Any]] = {
     "repeats": "",
     "suspicion": "not every node has stored its last files",
 }
+"""What the parts of `remains` say about themselves."""
 
 
 def records(state: Snapshot) -> Mapping[RecordKey, DataRecord]:
@@ -67,7 +68,8 @@ def spaces(state: Snapshot) -> set[str]:
 
 
 def uses_bucket(state: Snapshot) -> bool:
-    return any(one.is_in_bucket for rows in (segments(state), chunks(state)) for one in rows.values())
+    """Whether any chunk is in the object store."""
+    return any(row.is_in_bucket for rows in (segments(state), chunks(state)) for row in rows.values())
 
 
 def clock(state: Snapshot) -> int:
@@ -81,8 +83,10 @@ def usage(state: Snapshot, *, with_history: bool = True) -> Counter[str]:
 
 
 def unfinished_usage(state: Snapshot) -> Counter[str]:
-    """The bytes of each namespace's unfinished uploads."""
-    return +Counter({one.name: state.unfinished_bytes(space_of(state, one.name)) for one in state.namespaces()})
+    """The bytes of each namespace's unfinished uploads, for the namespaces that have any."""
+    names = (namespace.name for namespace in state.namespaces())
+    sizes = Counter({name: state.unfinished_bytes(space_of(state, name)) for name in names})
+    return +sizes  # drops the zeros
 
 
 def space_of(state: Snapshot, name: str) -> str:
@@ -94,7 +98,7 @@ def space_of(state: Snapshot, name: str) -> str:
 
 
 def owner_of(state: Snapshot, job: JobKey) -> Owner:
-    """The present bearer of a job's name."""
+    """The owner of the records that are committed for this job ID now. The index is 0 until the job is registered."""
     registered = state.job(*job)
     return *job, 0 if registered is None else registered.create_index
 
@@ -109,13 +113,21 @@ def partial_generations(job_records: Iterable[DataRecord], kind: str = "generati
     """The generations among a job's records, with the ranks that have committed so far; the last commit is first."""
     groups: dict[tuple[str, int, int], dict[int, DataRecord]] = {}
     for record in job_records:
-        if record.kind == kind and (part := record.part) is not None:
+        part = record.part
+        if record.kind == kind and part is not None:
             groups.setdefault((part.slot, part.attempt, part.number), {})[part.rank] = record
-    keys = sorted(groups, key=lambda key: (max(record.index for record in groups[key].values()), key), reverse=True)
-    return [tuple(groups[key][rank] for rank in sorted(groups[key])) for key in keys]
+
+    last_commits = {key: max(record.index for record in by_rank.values()) for key, by_rank in groups.items()}
+    newest_first = sorted(groups, key=lambda key: (last_commits[key], key), reverse=True)
+    return [_in_rank_order(groups[key]) for key in newest_first]
+
+
+def _in_rank_order(by_rank: Mapping[int, DataRecord]) -> Generation:
+    return tuple(by_rank[rank] for rank in sorted(by_rank))
 
 
 def is_complete(generation: Generation) -> bool:
+    """Whether all ranks have committed their parts."""
     return all(record.part is not None and record.part.ranks == len(generation) for record in generation)
 
 
@@ -130,7 +142,9 @@ def generations(state: Snapshot, owner: Owner, kind: str = "generation") -> list
 
 def newest_generations(state: Snapshot, owner: Owner) -> list[Generation]:
     """The newest complete generation of each of a job's slots."""
-    return list({slot_of(generation): generation for generation in reversed(generations(state, owner))}.values())
+    oldest_first = reversed(generations(state, owner))
+    newest_by_slot = {slot_of(generation): generation for generation in oldest_first}
+    return list(newest_by_slot.values())
 
 
 def preferred_generations(state: Snapshot, owner: Owner) -> list[Generation]:
@@ -139,11 +153,15 @@ def preferred_generations(state: Snapshot, owner: Owner) -> list[Generation]:
 
 
 def needed_generations(state: Snapshot, owner: Owner) -> list[Generation]:
-    """The generations that make way for nothing."""
-    slots = by_slot(generations(state, owner))
-    if state.level >= FROM_LEVEL:
-        return [generation for in_slot in slots for generation in kept(in_slot, Room.LEAST)]
-    return [one for in_slot in slots for one in (in_slot[0], *list(filter(is_restorable, in_slot))[:1])]
+    """The generations of a job that stay at any limit."""
+    needed = []
+    for in_slot in by_slot(generations(state, owner)):
+        if state.level >= FROM_LEVEL:
+            needed += kept(in_slot, Room.LEAST)
+        else:  # every server must compute the same result, so the rule of the older release holds
+            restorable = list(filter(is_restorable, in_slot))
+            needed += [in_slot[0], *restorable[:1]]
+    return needed
 
 
 def spare_records(job_records: Iterable[DataRecord]) -> list[RecordKey]:
@@ -171,12 +189,13 @@ def remains(state: Snapshot, owner: Owner) -> list[Generation]:
         last = generation[0].part
         if last is None or last.number != FINAL_NUMBER or is_complete(generation):
             continue
+        # A rank's record of its exit replaces its part of the last complete generation.
         by_rank = {
             record.part.rank: replace(record, part=replace(record.part, number=FINAL_NUMBER, **_REMAINS))
             for record in (*newest.get(last.slot, ()), *generation)
             if record.part is not None and record.part.attempt == last.attempt
         }
-        result.append(tuple(by_rank[rank] for rank in sorted(by_rank)))
+        result.append(_in_rank_order(by_rank))
     return result
 
 
@@ -201,13 +220,18 @@ def size_of(state: Snapshot, job_records: Iterable[DataRecord]) -> int:
 
 
 def size_in(rows: Mapping[ChunkKey, Chunk], folded: Mapping[int, Segment], job_records: Iterable[DataRecord]) -> int:
-    """As `size_of`, for a thread: a snapshot is valid only until the next write, but its tables stay readable."""
+    """Compute `size_of` on a thread: a snapshot is valid only until the next write, but its tables stay readable."""
     keys: set[ChunkKey] = set()
     masks: dict[int, int] = {}
     size = 0
     for record in job_records:
         keys.update((record.space, digest) for digest in record.row_digests)
-        masks.update((at, mask | masks.get(at, 0)) for at, mask in masks_in(record.spans).items())
+        for segment_id, mask in masks_in(record.spans).items():
+            masks[segment_id] = masks.get(segment_id, 0) | mask
         size += len(record.content.inline)
-    size += sum(row.size for key in keys if (row := rows.get(key)))
-    return size + sum(segment.size_of(mask) for at, mask in masks.items() if (segment := folded.get(at)))
+    size += sum(row.size for row in map(rows.get, keys) if row is not None)
+    for segment_id, mask in masks.items():
+        segment = folded.get(segment_id)
+        if segment is not None:
+            size += segment.size_of(mask)
+    return size
