@@ -1,11 +1,18 @@
 """Decides which requests of one class a server starts, and which it rejects. Has no clock and no I/O.
 
-Namespaces share the seats by the rule of `model/tenants/shares.py`, and the callers of a namespace take turns. A
-request is rejected when it has waited for the class's deadline, or at once if the queue is full. A caller whose request
-has lately missed the deadline is *shed*: its requests do not join a long queue, since waiting costs CPU time too.
+A *seat* is the permission to run. Namespaces share the seats by the rule of `model/tenants/shares.py`, and the callers
+of a namespace take turns. A request is rejected when it has waited for the class's deadline, or at once if the queue is
+full. Three rules refine that:
 
-A client that waits for each of its responses only slows itself down, so the time for which it waits behind its own
-requests does not count towards the deadline.
+- A *patient* client waits for each of its responses, and so only slows itself down. The time for which it waits behind
+  its own requests does not count towards the deadline.
+- A caller whose request has lately missed the deadline is *shed*: its requests do not join a long queue, since
+  routing and queueing cost CPU time too.
+- The number of seats follows the time that requests take, in the classes whose `Limits` say so.
+
+Example: a class has 4 seats and a deadline of 2 s. Caller A holds three seats, caller B holds one, and each has another
+request waiting. A quarter of A's wait is due to B, so A's request is rejected after 8 s. Three quarters of B's wait are
+due to A, so B's request is rejected after 2.7 s. A request of a caller without a seat is rejected after 2 s.
 """
 
 from __future__ import annotations
@@ -23,8 +30,9 @@ from orch.model.work import Limits
 PATIENT_REQUESTS: Final = 64
 """A caller with more waiting requests, or one that has given up on a request, may not be waiting for its responses."""
 MAX_WAITING: Final = 4096
+"""The length of a class's queue."""
 SPARE_WAITING: Final = 1024
-"""For callers that have nothing waiting, and for namespaces within their shares."""
+"""Further places, for callers that have nothing waiting, and for namespaces within their shares."""
 SHED_SECONDS: Final = 10.0
 """For how long after a missed deadline a caller can be shed."""
 SEATS_STEP: Final = 0.5
@@ -35,7 +43,7 @@ LONE_FACTOR: Final = 2.5
 
 @dataclass(slots=True, eq=False)
 class Ticket:
-    """One request."""
+    """One request, from its arrival until it ends. `Seats` fills in the times."""
 
     owner: Owner
     awaited_until: float = 0.0
@@ -44,22 +52,27 @@ class Ticket:
     delay_before: float = 0.0
     """The caller's `delay` at the request's arrival."""
     started: float | None = None
+    """When the request got its seat; None while it waits."""
     active: float = 0.0
     """When the request last ran."""
 
 
 @dataclass(slots=True)
 class _Caller:
+    """The requests of one `Owner`. The record is dropped when none runs or waits."""
+
     waiting: OrderedDict[Ticket, None] = field(default_factory=OrderedDict)
+    """Oldest first."""
     running: int = 0
     delay: float = 0.0
     """A clock that runs while the caller's waiting counts towards the deadline."""
     has_given_up: bool = False
+    """Whether the caller has abandoned a waiting request, and so does not wait for its responses."""
 
 
 @final
 class _Line:
-    """The callers of one namespace that could start a request.
+    """The order in which the waiting callers of one namespace get their next seat.
 
     Callers that have just arrived alternate with those that have a backlog, so neither kind starves the other.
     """
@@ -72,28 +85,38 @@ class _Line:
     def __bool__(self) -> bool:
         return bool(self.new or self.old)
 
+    def __contains__(self, owner: Owner) -> bool:
+        return owner in self.new or owner in self.old
+
     def count_others(self, owner: Owner) -> int:
-        return len(self.new) + len(self.old) - (owner in self.new or owner in self.old)
+        count = len(self.new) + len(self.old)
+        return count - 1 if owner in self else count
 
     def pop(self) -> Owner:
-        callers = self.new if self.new and (self._is_turn_of_new or not self.old) else self.old
-        self._is_turn_of_new = callers is self.old
-        return callers.popitem(last=False)[0]
+        """Remove and return the caller whose turn it is."""
+        takes_new = bool(self.new) and (self._is_turn_of_new or not self.old)
+        self._is_turn_of_new = not takes_new
+        callers = self.new if takes_new else self.old
+        owner, _ = callers.popitem(last=False)
+        return owner
 
 
 @final
 class Seats:
-    """The requests of one class on one server (stateful). Times are in seconds."""
+    """Keeps the running and the waiting requests of one class on one server (stateful). Times are in seconds."""
 
     def __init__(self, limits: Limits) -> None:
         self.limits = limits
         self.capacity = float(limits.seats)
+        """The present number of seats. It changes in steps of less than a seat, and only whole seats count."""
         self.running: Counter[str] = Counter()
+        """The number of running requests of each namespace."""
         self.waiting: Counter[str] = Counter()
-        """Both by namespace."""
+        """The number of waiting requests of each namespace."""
         self._seated: dict[Ticket, None] = {}
         self._callers: dict[Owner, _Caller] = {}
         self._lines: dict[str, _Line] = {}
+        """By namespace, the callers that could start a request. The namespace that was served last comes last."""
         self._missed: OrderedDict[Owner, float] = OrderedDict()
         """When each caller's request last missed the deadline, oldest first."""
         self._ticked = 0.0
@@ -102,14 +125,15 @@ class Seats:
         """Start or queue a request. Returns False if the queue has no room."""
         owner = ticket.owner
         caller = self._callers.get(owner) or _Caller()
-        if not caller.waiting and caller.running < self.limits.per_caller and self._has_seat(owner.namespace):
+        may_start = not caller.waiting and caller.running < self.limits.per_caller
+        if may_start and self._has_seat(owner.namespace):
             self._callers[owner] = caller
             self._seat(ticket, caller, now)
             return True
         if not self._has_room(owner.namespace, caller):
             return False
         if not self.waiting:
-            self._ticked = now
+            self._ticked = now  # nobody ticks while the queue is empty, and that time is no waiting
         self._callers[owner] = caller
         ticket.arrived = now
         ticket.delay_before = caller.delay
@@ -120,18 +144,25 @@ class Seats:
         return True
 
     def sheds(self, owner: Owner, *, now: float) -> bool:
-        """Whether to reject the caller's next request before it arrives. Enough requests wait to fill the seats."""
+        """Whether to reject the caller's next request at once, because it would probably miss the deadline too."""
         caller = self._callers.get(owner)
-        if caller is None or not caller.waiting or now - self._missed.get(owner, -math.inf) > SHED_SECONDS:
+        # Each caller keeps one place in the queue, and a first burst gets the whole deadline.
+        if caller is None or not caller.waiting or not self._has_missed_lately(owner, now):
             return False
-        own = len(caller.waiting)
-        if max(own, self.waiting[owner.namespace] - own) > max(PATIENT_REQUESTS, self.capacity):
+        own_backlog = len(caller.waiting)
+        colleagues_backlog = self.waiting[owner.namespace] - own_backlog
+        # A patient client's backlog is no flood, and a queue that is shorter than the seats could not fill the seats.
+        if max(own_backlog, colleagues_backlog) > max(PATIENT_REQUESTS, self.capacity):
             return True
-        line = self._lines.get(owner.namespace)  # callers take turns, so their number decides the wait
+        # Callers take turns, so their number decides the wait.
+        line = self._lines.get(owner.namespace)
         return line is not None and line.count_others(owner) >= int(self.capacity)
 
+    def _has_missed_lately(self, owner: Owner, now: float) -> bool:
+        return now - self._missed.get(owner, -math.inf) <= SHED_SECONDS
+
     def leave(self, ticket: Ticket, *, now: float, has_given_up: bool = False) -> list[Ticket]:
-        """A request has ended, or its caller has left. Idempotent. Returns the requests that start now."""
+        """Remove a request that has ended, or whose caller has left. Idempotent. Returns the requests that start now."""
         caller = self._callers.get(ticket.owner)
         if caller is None:
             return []
@@ -143,34 +174,49 @@ class Seats:
         return self._start(now) if self._lines else []
 
     def tick(self, *, now: float) -> tuple[list[Ticket], list[Ticket]]:
-        """Call often while requests wait. Returns the requests that start, and those that are rejected."""
+        """Let time pass. Call often while requests wait. Returns the requests that start, and the rejected requests."""
         elapsed = now - self._ticked
         self._ticked = now
-        rejected = []
-        own_seats = self._seats_of_patient_clients()
-        for owner, caller in [pair for pair in self._callers.items() if pair[1].waiting]:
-            caller.delay += elapsed * self._counted_part(caller, own_seats.get(owner.member, caller.running))
-            for ticket in list(takewhile(partial(self._is_overdue, caller=caller), caller.waiting)):
-                if caller.has_given_up or now >= ticket.awaited_until:
-                    self._unqueue(ticket, caller)
-                    rejected.append(ticket)
-        for ticket in [ticket for ticket in self._seated if now - ticket.active > self.limits.idle]:
+        rejected = self._reject_overdue(elapsed, now)
+        # A request that has not run for a while waits for another party, such as a slow client, and costs nothing.
+        idle = [ticket for ticket in self._seated if now - ticket.active > self.limits.idle]
+        for ticket in idle:
             self._unseat(ticket, self._callers[ticket.owner], now)
         self._note_missed(rejected, now)
         return self._start(now), rejected
 
+    def _reject_overdue(self, elapsed: float, now: float) -> list[Ticket]:
+        """Advance each waiting caller's clock, and remove the requests that have missed the deadline."""
+        rejected = []
+        seats_by_client = self._seats_of_patient_clients()
+        waiting_callers = [(owner, caller) for owner, caller in self._callers.items() if caller.waiting]
+        for owner, caller in waiting_callers:
+            own_seats = seats_by_client.get(owner.member, caller.running)
+            caller.delay += elapsed * self._counted_part(caller, own_seats)
+            overdue = list(takewhile(partial(self._is_overdue, caller=caller), caller.waiting))
+            for ticket in overdue:
+                is_still_awaited = now < ticket.awaited_until and not caller.has_given_up
+                if not is_still_awaited:
+                    self._unqueue(ticket, caller)
+                    rejected.append(ticket)
+        return rejected
+
     def _note_missed(self, rejected: list[Ticket], now: float) -> None:
+        """Remember whose requests have missed the deadline, and forget the callers that can no longer be shed."""
         for ticket in rejected:
             self._missed[ticket.owner] = now
             self._missed.move_to_end(ticket.owner)
-        while self._missed and now - next(iter(self._missed.values())) > SHED_SECONDS:
-            self._missed.popitem(last=False)
+        while self._missed:
+            oldest = next(iter(self._missed))
+            if self._has_missed_lately(oldest, now):
+                break
+            del self._missed[oldest]
 
     def _is_overdue(self, ticket: Ticket, caller: _Caller) -> bool:
         return caller.delay - ticket.delay_before >= self.limits.deadline
 
     def _seats_of_patient_clients(self) -> dict[str, int]:
-        """By `Owner.member`: one client can be a caller in several namespaces."""
+        """The seats of each patient client, by `Owner.member`: one client can be a caller in several namespaces."""
         waiting: Counter[str] = Counter()
         for owner, caller in self._callers.items():
             waiting[owner.member] += len(caller.waiting)
@@ -178,28 +224,38 @@ class Seats:
         return {member: seats for member, seats in seated.items() if waiting[member] <= PATIENT_REQUESTS}
 
     def _counted_part(self, caller: _Caller, own_seats: int) -> float:
-        """How much of the caller's waiting is due to other callers, or to a load that does not wait for responses."""
-        if caller.has_given_up or len(caller.waiting) > PATIENT_REQUESTS:
+        """The part of the caller's waiting, from 0 to 1, that counts towards the deadline."""
+        is_patient = not caller.has_given_up and len(caller.waiting) <= PATIENT_REQUESTS
+        if not is_patient:
             return 1.0
-        if caller.running >= self.limits.per_caller or not self._seated:
+        waits_for_itself = caller.running >= self.limits.per_caller
+        if waits_for_itself or not self._seated:
             return 0.0
-        return 1.0 - own_seats / len(self._seated)
+        own_share = own_seats / len(self._seated)
+        return 1.0 - own_share
 
     def _has_seat(self, namespace: str) -> bool:
-        """Whoever waits in a line has found no seat, so a seat that is free for the namespace is nobody else's."""
+        """Whether a seat is free for the namespace: a regular seat, or a spare seat within the namespace's share."""
+        # Each request in a line has found no seat, so a new request that finds a seat takes nobody else's.
         capacity = int(self.capacity)
         return len(self._seated) < capacity or admits(self.running, namespace, 1, capacity, self.limits.spare)
 
     def _has_room(self, namespace: str, caller: _Caller) -> bool:
+        """Whether the queue has a place for another request of this caller."""
         if not caller.waiting and self.waiting.total() < MAX_WAITING + SPARE_WAITING:
             return True
         return admits(self.waiting, namespace, 1, MAX_WAITING, SPARE_WAITING)
 
     def _start(self, now: float) -> list[Ticket]:
-        """The namespace with the least running work goes first. Among equals, the namespaces take turns."""
+        """Give the free seats to waiting requests, and return those requests."""
         started = []
-        while self._lines and self._has_seat(namespace := min(self._lines, key=self.running.__getitem__)):
-            line = self._lines[namespace] = self._lines.pop(namespace)
+        while self._lines:
+            # The namespace with the least running work goes first. If it finds no seat, no other namespace would.
+            namespace = min(self._lines, key=self.running.__getitem__)
+            if not self._has_seat(namespace):
+                break
+            line = self._lines.pop(namespace)
+            self._lines[namespace] = line  # now the last among equals
             owner = line.pop()
             caller = self._callers[owner]
             ticket = next(iter(caller.waiting))
@@ -212,13 +268,20 @@ class Seats:
         return started
 
     def _line_up(self, owner: Owner, caller: _Caller) -> None:
-        if caller.waiting and caller.running < self.limits.per_caller:
-            line = self._lines.get(owner.namespace)
-            if line is None:
-                line = self._lines[owner.namespace] = _Line()
-            if owner not in line.new and owner not in line.old:
-                is_new = len(caller.waiting) == 1 and not (caller.running or caller.delay or owner in self._missed)
-                (line.new if is_new else line.old)[owner] = None
+        """Put the caller into its namespace's line, if the caller has a request that could start."""
+        if not caller.waiting or caller.running >= self.limits.per_caller:
+            return
+        line = self._lines.get(owner.namespace)
+        if line is None:
+            line = self._lines[owner.namespace] = _Line()
+        if owner in line:
+            return
+        has_backlog = len(caller.waiting) > 1 or caller.running > 0
+        has_waited_before = caller.delay > 0 or owner in self._missed
+        if has_backlog or has_waited_before:
+            line.old[owner] = None
+        else:
+            line.new[owner] = None
 
     def _seat(self, ticket: Ticket, caller: _Caller, now: float) -> None:
         ticket.started = now
@@ -231,39 +294,51 @@ class Seats:
         del self._seated[ticket]
         caller.running -= 1
         _decrease(self.running, ticket.owner.namespace)
-        if self.limits.target and ticket.started is not None:
-            self._adapt((now - ticket.started) / (LONE_FACTOR if self._is_alone(ticket.owner, now) else 1))
-        if self.limits.shares_loop and ticket.started is not None:
-            self._adapt_to_crowd(now - ticket.started)
+        assert ticket.started is not None
+        seconds = now - ticket.started
+        if self.limits.target:
+            leniency = LONE_FACTOR if self._is_alone(ticket.owner, now) else 1
+            self._adapt_to_target(seconds / leniency)
+        if self.limits.shares_loop:
+            self._adapt_to_crowd(seconds)
         self._line_up(ticket.owner, caller)
         self._forget_if_idle(ticket.owner, caller)
 
     def _is_alone(self, owner: Owner, now: float) -> bool:
+        """Whether the caller is patient, and has the class to itself. Fewer seats would then help nobody."""
         caller = self._callers[owner]
-        is_patient = caller.running + len(caller.waiting) < PATIENT_REQUESTS and not caller.has_given_up
-        return len(self._callers) == 1 and is_patient and now - self._missed.get(owner, -math.inf) > SHED_SECONDS
+        open_requests = caller.running + len(caller.waiting)
+        is_patient = open_requests < PATIENT_REQUESTS and not caller.has_given_up
+        return len(self._callers) == 1 and is_patient and not self._has_missed_lately(owner, now)
 
-    def _adapt(self, seconds: float) -> None:
-        """More requests in progress than the servers can finish only delay the other classes."""
+    def _adapt_to_target(self, seconds: float) -> None:
+        """Adjust the seats after a request that took this long, between a half and eight times the usual seats."""
+        usual = self.limits.seats
         if seconds > self.limits.target:
-            self.capacity = max(self.capacity - SEATS_STEP, self.limits.seats / 2)
-        elif self.waiting or self.capacity < self.limits.seats:
-            self.capacity = min(self.capacity + SEATS_STEP, self.limits.seats * 8)
+            # More requests in progress than the servers can finish only delay the other classes.
+            self.capacity = max(self.capacity - SEATS_STEP, usual / 2)
+        elif self.waiting or self.capacity < usual:
+            # Without a queue, a quick request does not show that the servers could take more than the usual seats.
+            self.capacity = min(self.capacity + SEATS_STEP, usual * 8)
 
     def _adapt_to_crowd(self, seconds: float) -> None:
-        """Most of a crowd is rejected anyway, and the admitted requests should end before their clients leave."""
-        if len(self._callers) <= 2 * self.limits.seats:
-            self.capacity = self.limits.seats
+        """Adjust the seats of a class whose requests slow each other down, after a request that took this long."""
+        usual = self.limits.seats
+        is_crowd = len(self._callers) > 2 * usual
+        if not is_crowd:
+            self.capacity = usual
         elif seconds > self.limits.deadline:
+            # Most of a crowd is rejected anyway, and the admitted requests should end before their clients leave.
             self.capacity = max(self.capacity - 1, 1)
         else:
-            self.capacity = min(self.capacity + SEATS_STEP, self.limits.seats)
+            self.capacity = min(self.capacity + SEATS_STEP, usual)
 
     def _unqueue(self, ticket: Ticket, caller: _Caller) -> None:
         owner = ticket.owner
         del caller.waiting[ticket]
         _decrease(self.waiting, owner.namespace)
-        if not caller.waiting and (line := self._lines.get(owner.namespace)) is not None:
+        line = self._lines.get(owner.namespace)
+        if not caller.waiting and line is not None:
             line.new.pop(owner, None)
             line.old.pop(owner, None)
             if not line:

@@ -1,4 +1,11 @@
-"""A pool of work that cannot be interrupted, and so waits for its turn."""
+"""Shares a limited number of places among namespaces, for work that cannot be interrupted and so waits for its turn.
+
+A free place goes to the namespace with the least running work. Nothing can be taken back from a namespace that fills
+the pool, so a few *spare* places are only for namespaces within their shares.
+
+Example, with 2 places and 1 spare place: A starts two slow tasks, and its third task waits. B's first task starts at
+once, on the spare place. When a task of A ends, the two regular places are still taken, so A's third task waits on.
+"""
 
 from __future__ import annotations
 
@@ -15,30 +22,32 @@ T = TypeVar("T")
 
 @final
 class Backlog(Generic[T]):
-    """Decides which work starts. `spare` lets a namespace within its share start beside another's slow work."""
+    """Decides which waiting work starts, without any waiting of its own (stateful)."""
 
     def __init__(self, capacity: int, spare: int) -> None:
         self.capacity = capacity
         self.running: Counter[str] = Counter()
         self.waiting: dict[str, deque[T]] = {}
+        """Each namespace's work, oldest first. Among namespaces with equal running work, the first goes next."""
         self._spare = spare
 
     def add(self, namespace: str, work: T) -> list[T]:
-        """Returns the work that starts now."""
+        """Queue work. Returns the work that starts now."""
         self.waiting.setdefault(namespace, deque()).append(work)
         return self._start()
 
     def finish(self, namespace: str) -> list[T]:
-        """Returns the work that starts now. Among equals, the namespace now comes last."""
+        """Free the place of a namespace's work that has ended. Returns the work that starts now."""
         self.running[namespace] -= 1
         if not self.running[namespace]:
             del self.running[namespace]
         if namespace in self.waiting:
+            # The namespace has had its turn, and now comes last among equals.
             self.waiting[namespace] = self.waiting.pop(namespace)
         return self._start()
 
     def withdraw(self, namespace: str, work: T) -> bool:
-        """Returns whether the work was still waiting."""
+        """Remove work from the queue. Returns whether the work was still waiting."""
         if work not in self.waiting.get(namespace, ()):
             return False
         self.waiting[namespace].remove(work)
@@ -52,15 +61,16 @@ class Backlog(Generic[T]):
             namespace = min(self.waiting, key=self.running.__getitem__)
             if not admits(self.running, namespace, 1, self.capacity, self._spare):
                 break
-            started.append(self.waiting[namespace][0])
-            self.withdraw(namespace, started[-1])
+            work = self.waiting[namespace][0]
+            self.withdraw(namespace, work)
             self.running[namespace] += 1
+            started.append(work)
         return started
 
 
 @final
 class Turns:
-    """A semaphore that the namespaces share."""
+    """A semaphore for an event loop, which the namespaces share as a `Backlog` decides."""
 
     def __init__(self, capacity: int, *, spare: int = 0) -> None:
         self._backlog: Backlog[asyncio.Event] = Backlog(capacity, spare)
@@ -79,6 +89,8 @@ class Turns:
             await started.wait()
             yield
         finally:
-            if started.is_set() or not self._backlog.withdraw(namespace, started):
+            # A waiter that is cancelled may just have got its turn, which it must then pass on.
+            was_still_waiting = not started.is_set() and self._backlog.withdraw(namespace, started)
+            if not was_still_waiting:
                 for event in self._backlog.finish(namespace):
                     event.set()

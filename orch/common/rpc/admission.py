@@ -1,4 +1,7 @@
-"""Admits a server's requests and messages by their class, and remembers whose work was rejected."""
+"""Makes a server's requests and messages wait for a seat of their class, and remembers whose work was rejected.
+
+`common/limits/seats.py` decides who starts and who is rejected. This module supplies the clock, and wakes the waiters.
+"""
 
 from __future__ import annotations
 
@@ -16,19 +19,21 @@ from orch.model.work import LIMITS, WorkClass
 
 REJECTED: Final = "nomad.orch.overload.rejected"
 TICK_SECONDS: Final = 0.1
+"""How often the deadlines of waiting requests are checked."""
 SHED_PAUSE: Final = 0.25
 """Shed requests are rejected together at this period, which also slows a client that retries without a pause."""
 PERIOD_SECONDS: Final = 10
 PERIODS: Final = 6
-"""Rejections are remembered for a minute."""
+"""Rejections are counted in periods, and so many periods are remembered, which makes a minute."""
 MAX_REPORTED: Final = 5
+"""How many pairs of a class and a namespace `orch status` names for one server."""
 ELECTION_SECONDS: Final = 7.0
 """How long a request may wait if the leader was missing meanwhile: the seats are then taken without any overload."""
 
 
 @final
 class _Gate:
-    """The requests that wait for a seat of one class."""
+    """Lets the requests of one class wait on the event loop for the decisions of their `Seats`."""
 
     def __init__(self, work: WorkClass, lacks_leader: Callable[[], bool]) -> None:
         self.seats = Seats(LIMITS[work])
@@ -37,7 +42,7 @@ class _Gate:
         self._timer: asyncio.TimerHandle | None = None
 
     async def enter(self, ticket: Ticket) -> bool:
-        """Returns whether the request has a seat."""
+        """Wait for the decision about a request. Returns whether the request has a seat."""
         loop = asyncio.get_running_loop()
         if not self.seats.arrive(ticket, now=loop.time()):
             return False
@@ -50,17 +55,20 @@ class _Gate:
         try:
             return await decision
         except asyncio.CancelledError:
+            # The client has left. Its ticket would otherwise get a seat that nobody frees, or already has that seat.
             self.leave(ticket, loop.time(), has_given_up=True)
             raise
         finally:
             del self._decisions[ticket]
 
     def leave(self, ticket: Ticket, now: float, *, has_given_up: bool = False) -> None:
-        self._decide(self.seats.leave(ticket, now=now, has_given_up=has_given_up), has_seat=True)
+        """Free the request's seat or its place in the queue, and wake the requests that start instead."""
+        started = self.seats.leave(ticket, now=now, has_given_up=has_given_up)
+        self._decide(started, has_seat=True)
 
     def _tick(self) -> None:
         loop = asyncio.get_running_loop()
-        if self._lacks_leader():
+        if self._lacks_leader():  # the running requests wait for the election, which is no overload
             for ticket in self._decisions:
                 ticket.awaited_until = max(ticket.awaited_until, ticket.arrived + ELECTION_SECONDS)
         started, rejected = self.seats.tick(now=loop.time())
@@ -70,7 +78,8 @@ class _Gate:
 
     def _decide(self, tickets: list[Ticket], *, has_seat: bool) -> None:
         for ticket in tickets:
-            if not (decision := self._decisions[ticket]).done():
+            decision = self._decisions[ticket]
+            if not decision.done():  # a cancelled waiter leaves when it next runs
                 decision.set_result(has_seat)
 
 
@@ -87,14 +96,15 @@ class Seat:
         self._loop = asyncio.get_running_loop()
 
     def note_activity(self) -> None:
-        """The request has run."""
+        """Record that the request has run, so that it does not lose its seat as idle."""
         self._ticket.active = self._loop.time()
 
     def leave(self) -> None:
-        """A read may never yield, so its seat is freed in the loop's next turn. That bounds the length of a turn."""
+        """Free the seat."""
         if self._loop.is_closed():  # the request's coroutine is being collected
             return
         if self.work in (WorkClass.READ, WorkClass.LIST):
+            # A read may never yield. Freeing its seat in the loop's next turn bounds the length of a turn.
             self._loop.call_soon(self._gate.leave, self._ticket, self._loop.time())
         else:
             self._gate.leave(self._ticket, self._loop.time())
@@ -102,14 +112,15 @@ class Seat:
 
 @final
 class Admission:
-    """One server's seats (stateful)."""
+    """Admits all work of one server, with separate seats for each class (stateful)."""
 
     def __init__(self, telemetry: Telemetry, lacks_leader: Callable[[], bool] = lambda: False) -> None:
         self._telemetry = telemetry
         self._gates = {work: _Gate(work, lacks_leader) for work in LIMITS}
         self._rejected: deque[tuple[int, Counter[tuple[WorkClass, Owner]]]] = deque(maxlen=PERIODS)
+        """For each recent period that had rejections: its number, and the counts by class and caller."""
         self._end_of_pause: asyncio.Event | None = None
-        for work in LIMITS:
+        for work in LIMITS:  # the metric exists before the first rejection
             telemetry.count(REJECTED, 0, (("class", work.label), ("namespace", "")))
 
     def seats(self, work: WorkClass) -> Seats:
@@ -124,7 +135,8 @@ class Admission:
         gate = self._gates.get(work)
         if gate is None:
             return None
-        if not awaited_until and self.sheds(work, owner):
+        is_blocking_query = bool(awaited_until)  # which is not rejected before its wait is over
+        if not is_blocking_query and self.sheds(work, owner):
             raise await self.shed(work, owner)
         ticket = Ticket(owner, awaited_until)
         if await gate.enter(ticket):
@@ -136,7 +148,7 @@ class Admission:
         return self._gates[work].seats.sheds(owner, now=asyncio.get_running_loop().time())
 
     async def shed(self, work: WorkClass, owner: Owner) -> Overloaded:
-        """The error for such a request, after a pause."""
+        """Wait for the end of the present `SHED_PAUSE`, and return the error for a request that is shed."""
         if self._end_of_pause is None or self._end_of_pause.is_set():
             self._end_of_pause = asyncio.Event()
             asyncio.get_running_loop().call_later(SHED_PAUSE, self._end_of_pause.set)
@@ -144,6 +156,7 @@ class Admission:
         return self._rejection(work, owner)
 
     def _rejection(self, work: WorkClass, owner: Owner) -> Overloaded:
+        """Count a rejection, and return its error."""
         self._note_rejection(work, owner)
         error = Overloaded(
             f"this server has more {LIMITS[work].plural} than it can serve in time, and did not start the request: "
@@ -157,7 +170,8 @@ class Admission:
         period = _period()
         if not self._rejected or self._rejected[-1][0] != period:
             self._rejected.append((period, Counter()))
-        self._rejected[-1][1][work, owner] += 1
+        _, counts = self._rejected[-1]
+        counts[work, owner] += 1
 
     def rejected(self) -> tuple[RejectedWork, ...]:
         """The rejections of the last minute, for the classes and namespaces that had the most."""
@@ -165,16 +179,20 @@ class Admission:
         for period, counts in self._rejected:
             if period > _period() - PERIODS:
                 by_caller.update(counts)
-        totals: Counter[tuple[WorkClass, str]] = Counter()
-        largest: dict[tuple[WorkClass, str], str] = {}
+
+        by_namespace: Counter[tuple[WorkClass, str]] = Counter()
+        largest_callers: dict[tuple[WorkClass, str], str] = {}
         for (work, owner), count in by_caller.most_common():
-            totals[work, owner.namespace] += count
-            largest.setdefault((work, owner.namespace), owner.member)
-        return tuple(
-            RejectedWork(what=LIMITS[work].plural, namespace=namespace, count=count, caller=largest[work, namespace])
-            for (work, namespace), count in totals.most_common(MAX_REPORTED)
-        )
+            by_namespace[work, owner.namespace] += count
+            largest_callers.setdefault((work, owner.namespace), owner.member)
+
+        report = []
+        for (work, namespace), count in by_namespace.most_common(MAX_REPORTED):
+            caller = largest_callers[work, namespace]
+            report.append(RejectedWork(what=LIMITS[work].plural, namespace=namespace, count=count, caller=caller))
+        return tuple(report)
 
 
 def _period() -> int:
+    """The number of the present period."""
     return int(asyncio.get_running_loop().time() // PERIOD_SECONDS)

@@ -1,7 +1,13 @@
 """Shares a server among its callers: the event loop, threads, memory for bodies, and requests that wait.
 
 A caller is an ACL token or a workload identity, or else a client address. The callers of one namespace share that
-namespace's part of a pool, so more tokens or tasks give a team no more.
+namespace's part of a pool, so more tokens or tasks give a team no more. `Callers` has the pools of one server, `Caller`
+has what one caller uses, and `Visit` has what one request uses.
+
+Example: a script lists 10,000 jobs in a loop. Each time its requests have used 10 ms of the event loop, they wait for
+the caller's next *turn*. While the script is alone, that turn begins at once. Once a second caller is active, the
+script pauses for as long as it has run, and so gets at most half of the loop. The first list also turns out to be
+long, so each repetition waits for a seat for lists before it costs anything.
 """
 
 from __future__ import annotations
@@ -36,9 +42,11 @@ T = TypeVar("T")
 TURN_SECONDS: Final = 0.01
 """CPU time after which a caller's requests let the loop serve other callers."""
 MAX_PAUSE: Final = 0.25
+"""The longest pause between two turns of a caller, however long its last turn was."""
 ACTIVE_SECONDS: Final = 10.0
 """How long after its last request a caller counts as competing for the loop."""
 WAKE_AT_ONCE: Final = 64
+"""How many of a caller's waiting requests one turn wakes."""
 THREADS: Final = 2
 """Expensive requests of one caller that run at once."""
 ALL_THREADS: Final = 4
@@ -52,6 +60,7 @@ Ray's threads, and so delays every message."""
 LONGEST_LIST_GAP: Final = 0.004
 """A gap grows to this length while other work fills the gap: lists come last, but never starve."""
 KNOWN_LISTS: Final = 1024
+"""How many reads are remembered as long lists."""
 FREE_BYTES: Final = 16 << 10
 """Bytes of each body that are not counted, so that small requests work while large bodies have used up the memory."""
 CALLER_SHARE, ANONYMOUS_SHARE = 2, 16
@@ -66,15 +75,20 @@ class TooManyRequests(UserError):
 
 @final
 class Memory:
-    """The bytes of request bodies that are held under one limit."""
+    """Counts the bytes of request bodies that are held under one limit. `whose` names the holders in an error."""
 
     def __init__(self, limit: int, whose: str) -> None:
-        self.limit, self.whose, self.held = limit, whose, 0
+        self.limit = limit
+        self.whose = whose
+        self.held = 0
 
 
 @final
 class Callers:
-    """The callers of one server. A caller is forgotten when it has no request in progress."""
+    """Knows the callers of one server, and has the pools that they share.
+
+    A caller is forgotten when it has no request in progress.
+    """
 
     def __init__(self, settings: Mapping[str, object], admission: Admission) -> None:
         self.admission = admission
@@ -87,17 +101,23 @@ class Callers:
         self.threads = Turns(ALL_THREADS, spare=SPARE_THREADS)
         self.max_waiting = MAX_WAITING.of(settings)
         self._known: WeakValueDictionary[str, Caller] = WeakValueDictionary()
-        self._latest, self._changed_at = "", -ACTIVE_SECONDS
+        self._latest = ""
+        """The name of the caller of the last request."""
+        self._changed_at = -ACTIVE_SECONDS
+        """When a request last came from another caller than the request before."""
 
     def named(self, name: str, *, is_anonymous: bool, has_acl: bool) -> Caller:
         """The caller of a request that has just arrived."""
-        if name != self._latest:
-            self._changed_at = time.monotonic() if self._latest else self._changed_at
-            self._latest = name
+        if self._latest and name != self._latest:
+            self._changed_at = time.monotonic()
+        self._latest = name
         caller = self._known.get(name)
         if caller is None:
-            own = self.anonymous_memory if is_anonymous else Memory(self.body_limit // CALLER_SHARE, name)
-            caller = self._known[name] = Caller(self, name, own, self.max_waiting if has_acl else None)
+            # Callers without a token share one limit, so that more addresses give them no more memory.
+            memory = self.anonymous_memory if is_anonymous else Memory(self.body_limit // CALLER_SHARE, name)
+            max_waiting = self.max_waiting if has_acl else None
+            caller = Caller(self, name, memory, max_waiting)
+            self._known[name] = caller
         return caller
 
     @property
@@ -108,7 +128,7 @@ class Callers:
 
 @final
 class Caller:
-    """What one caller uses."""
+    """Limits what one caller uses: its turns on the event loop, its threads, its memory, and its open streams."""
 
     def __init__(self, callers: Callers, name: str, memory: Memory, limit: int | None) -> None:
         self.name = name
@@ -123,6 +143,7 @@ class Caller:
         self._max_waiting = limit
         self._waiting = 0
         self._spent = 0.0
+        """The caller's time on the loop in the present turn."""
         self._queue: deque[asyncio.Future[None]] = deque()
         self._urgent: deque[asyncio.Future[None]] = deque()
         self._next_turn: asyncio.TimerHandle | None = None
@@ -130,8 +151,9 @@ class Caller:
     def charge(self, seconds: float) -> None:
         """Count time on the loop. While others compete, a long turn is followed by a pause of the same length."""
         self._spent += seconds
-        if self._spent >= TURN_SECONDS:
-            self._plan_turn(min(self._spent, MAX_PAUSE) if self.callers.are_competing else 0.0)
+        if self.is_paused:
+            pause = min(self._spent, MAX_PAUSE) if self.callers.are_competing else 0.0
+            self._plan_turn(pause)
 
     @property
     def is_paused(self) -> bool:
@@ -140,29 +162,37 @@ class Caller:
 
     async def turn(self, *, is_urgent: bool = False) -> None:
         """Wait until the caller may use the loop. An urgent request goes before the caller's other requests."""
-        while self.is_paused:
-            (self._urgent if is_urgent else self._queue).append(woken := asyncio.get_running_loop().create_future())
+        queue = self._urgent if is_urgent else self._queue
+        while self.is_paused:  # an earlier request may use up the turn that has woken this request
+            woken = asyncio.get_running_loop().create_future()
+            queue.append(woken)
             await woken
 
     def _plan_turn(self, pause: float) -> None:
+        """Begin the next turn after this pause, unless a turn is already planned for about that time or later."""
         loop = asyncio.get_running_loop()
         due = loop.time() + pause
-        if self._next_turn is None or self._next_turn.when() + TURN_SECONDS / 2 < due:
-            if self._next_turn is not None:
-                self._next_turn.cancel()
-            self._next_turn = loop.call_at(due, self._begin_turn)
+        if self._next_turn is not None:
+            if due <= self._next_turn.when() + TURN_SECONDS / 2:
+                return
+            self._next_turn.cancel()
+        self._next_turn = loop.call_at(due, self._begin_turn)
 
     def _begin_turn(self) -> None:
-        self._spent, self._next_turn = 0.0, None
-        for _ in range(min(len(self._urgent) + len(self._queue), WAKE_AT_ONCE)):
-            if not (woken := (self._urgent or self._queue).popleft()).done():
+        self._spent = 0.0
+        self._next_turn = None
+        waiting = len(self._urgent) + len(self._queue)
+        for _ in range(min(waiting, WAKE_AT_ONCE)):
+            queue = self._urgent or self._queue
+            woken = queue.popleft()
+            if not woken.done():  # its request may have been cancelled
                 woken.set_result(None)
         if self._urgent or self._queue:
             self._plan_turn(0.0)
 
     @contextmanager
     def waiting(self) -> Iterator[None]:
-        """Count a stream or a blocking query. Raises: TooManyRequests."""
+        """Count a stream or a blocking query for the length of the block. Raises: TooManyRequests."""
         if self._max_waiting is not None and self._waiting >= self._max_waiting:
             raise TooManyRequests(
                 f"{self.name} has {self._max_waiting} streams and blocking queries open on this server, which is the "
@@ -177,7 +207,10 @@ class Caller:
 
 @final
 class Visit:
-    """What one request uses. `route` names the request in the log, since a path may contain a secret."""
+    """Holds what one request uses, until `release`: a seat, and memory for its body.
+
+    `route` names the request in the log, since a path may contain a secret.
+    """
 
     def __init__(self, caller: Caller, method: str, find_namespace: Callable[[], str] = lambda: NO_NAMESPACE) -> None:
         self._find_namespace = find_namespace
@@ -187,9 +220,12 @@ class Visit:
         """The end of a blocking query's wait, in event loop time."""
         self._method = method
         self._counted = 0
+        """The bytes of the body that count against the limits."""
         self._seat: Seat | None = None
         self._read: Hashable | None = None
+        """Identifies the read among `Callers.lists`; None for any other request."""
         self._seconds = 0.0
+        """The request's CPU time on the loop, since the read began."""
 
     @cached_property
     def namespace(self) -> str:
@@ -214,10 +250,12 @@ class Visit:
         caller = self.caller
         waiting = caller.arrivals.get(work, 0)
         if waiting >= seats.MAX_WAITING and work is not WorkClass.LIVENESS:
+            # A rejection names a class with seats.
             counted_as = work if work in LIMITS else WorkClass.READ
             raise await caller.callers.admission.shed(counted_as, Owner(self.namespace, caller.name))
         caller.arrivals[work] = waiting + 1
         try:
+            # A health check or a lock's renewal must not wait behind the backlog of its own token.
             await caller.turn(is_urgent=work <= WorkClass.OPERATOR)
         finally:
             caller.arrivals[work] -= 1
@@ -230,9 +268,11 @@ class Visit:
             self._seat = await self.caller.callers.admission.enter(work, owner, awaited_until=self.awaited_until)
 
     async def arrive(self, work: WorkClass, url: str) -> None:
-        """`enter` for a new request. While the request waits, its repetitions can be shed without being routed."""
-        queued, key = self.caller.queued, (self._method, url)
-        if key in queued or self.awaited_until:  # a blocking query is never shed
+        """Wait for a new request's first seat. Meanwhile, its repetitions can be shed without being routed."""
+        queued = self.caller.queued
+        key = self._method, url
+        is_blocking_query = bool(self.awaited_until)  # which is never shed
+        if key in queued or is_blocking_query:
             return await self.enter(work)
         queued[key] = work, Owner(self.namespace, self.caller.name)
         try:
@@ -251,20 +291,24 @@ class Visit:
         return hash((self.namespace, key)) in self.caller.callers.lists
 
     async def begin_read(self, key: Hashable) -> None:
-        """A read that was a long list the last time waits for a seat before it costs anything. Raises: Overloaded."""
+        """Start to measure a read. A known long list first waits for a seat for lists. Raises: Overloaded."""
         if self.was_list(key):
             await self.enter(WorkClass.LIST)
         self._read = hash((self.namespace, key))
         self._seconds = 0.0
 
     async def become_list(self) -> None:
-        """A read turns out to need more than one time slice. Call before its response begins. Raises: Overloaded."""
+        """Move a read that needs more than one time slice to a seat for lists.
+
+        Call before the response begins, because this raises Overloaded.
+        """
         if self._read is not None and self.work is not WorkClass.LIST:
             self._note_read(is_list=True)
             self._seconds = max(self._seconds, LIST_SECONDS)
             await self.enter(WorkClass.LIST)
 
     def _note_read(self, *, is_list: bool) -> None:
+        """Remember whether this read is a long list. The least recently served list is forgotten first."""
         lists = self.caller.callers.lists
         lists.pop(self._read, None)
         if is_list:
@@ -274,16 +318,20 @@ class Visit:
 
     def hold(self, size: int) -> None:
         """Count the body's bytes so far, until `release`. Raises: TooManyRequests."""
-        more = max(size - FREE_BYTES, 0) - self._counted
+        counted = max(size - FREE_BYTES, 0)
+        more = counted - self._counted
         if not more:
             return
-        if more > 0 and (reason := self._lack_of_memory(more)):
-            raise TooManyRequests(f"{reason}: retry later, or raise the server option http_body_memory_mb")
-        self._counted += more
+        if more > 0:
+            reason = self._lack_of_memory(more)
+            if reason:
+                raise TooManyRequests(f"{reason}: retry later, or raise the server option http_body_memory_mb")
+        self._counted = counted
         self.caller.memory.held += more
-        self.caller.callers.body_bytes += Counter({self.namespace: more})
+        self.caller.callers.body_bytes += Counter({self.namespace: more})  # `+=` drops a namespace without bytes
 
     def _lack_of_memory(self, more: int) -> str:
+        """Why the body may not grow by so many bytes; empty if it may."""
         memory = self.caller.memory
         callers = self.caller.callers
         if memory.held + more > memory.limit:
@@ -296,7 +344,7 @@ class Visit:
         return ""
 
     def release(self) -> None:
-        """The request has ended: free its seat, and stop counting its body."""
+        """Free the seat and the memory of a request that has ended, and remember whether its read was long."""
         self.leave()
         if self._read is not None:
             self._note_read(is_list=self._seconds >= LIST_SECONDS)
@@ -318,7 +366,8 @@ class Visit:
                 task.exception()  # nobody reads it if the client has left
 
         await self.caller.threads.acquire()
-        _running.add(task := asyncio.create_task(run()))
+        task = asyncio.create_task(run())
+        _running.add(task)
         task.add_done_callback(ended)
         try:
             return await asyncio.shield(task)
@@ -327,6 +376,7 @@ class Visit:
 
 
 _running: Final[set[asyncio.Task[Any]]] = set()
+"""Keeps expensive work alive after its request has been cancelled. The event loop holds tasks only weakly."""
 current: Final[ContextVar[Visit]] = ContextVar("visit")
 """The request that is being served."""
 
@@ -344,14 +394,16 @@ async def on_thread(work: Callable[[], T]) -> T:
 
 async def become_list() -> None:
     """`Visit.become_list` for the current request, if there is one."""
-    if (visit := current.get(None)) is not None:
+    visit = current.get(None)
+    if visit is not None:
         await visit.become_list()
 
 
 async def rest() -> None:
     """Let other tasks run, and wait for the next turn of the current request's caller."""
     await asyncio.sleep(0)
-    if (visit := current.get(None)) is None:
+    visit = current.get(None)
+    if visit is None:
         return
     await visit.caller.turn()
     if visit.work is WorkClass.LIST and visit.caller.callers.are_competing:
@@ -360,10 +412,12 @@ async def rest() -> None:
 
 
 async def _give_way() -> None:
+    """Pause a list until the process is idle, but at most for `LONGEST_LIST_GAP`."""
     clock = asyncio.get_running_loop().time
     until = clock() + LONGEST_LIST_GAP
     while clock() < until:
         before = time.process_time()  # with Ray's threads
         await asyncio.sleep(LIST_GAP)
-        if time.process_time() - before < LIST_GAP / 2:
+        busy_seconds = time.process_time() - before
+        if busy_seconds < LIST_GAP / 2:
             return

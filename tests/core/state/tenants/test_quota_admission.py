@@ -8,9 +8,10 @@ from orch.core.state.tenants.quota_admission import QuotaAdmission
 from orch.model.allocs.alloc import Allocation
 from orch.model.command import NamespaceUpsert, QuotaSpecUpsert
 from orch.model.scheduling.evaluation import PlanResult
-from orch.model.tenants.quota import RECLAIM, QuotaLimit, QuotaResources, QuotaSpec
+from orch.model.tenants.quota import RECLAIM, YIELD, QuotaLimit, QuotaResources, QuotaSpec
 from orch.model.tenants.security import Namespace
 from tests.support.broker_cluster import Cluster, make_alloc, make_node
+from tests.support.cases import cases
 
 
 def limited(cpu: int, *, borrow: bool = False) -> Cluster:
@@ -67,3 +68,66 @@ def test_two_plans_cannot_reclaim_the_same_excess() -> None:
     assert admission.admits("other", reclaiming("b"), state)
     admission.expect(1, reclaiming("a"), state)
     assert not admission.admits("other", reclaiming("b"), state)
+
+
+def new(name="c", **fields):
+    return make_alloc(name, "n1", **fields)
+
+
+def victim(name, transition=None, **fields):
+    return new(name, **fields) if transition is None else new(name, desired_transition=transition, **fields)
+
+
+PREEMPTS = {"preempted_allocations": ("x",)}
+YIELDS_TO_C = victim("x", YIELD, namespace="other", preempted_by_allocation="c")
+
+
+@cases(
+    "cpu, borrow, placed, victims, is_admitted",
+    exactly_the_limit=(300, False, [new()], [], True),
+    above_the_limit=(299, False, [new()], [], False),
+    borrowed_idle_capacity=(200, True, [new()], [], True),
+    borrowed_by_preemption=(200, True, [new(**PREEMPTS)], [victim("x")], False),
+    borrowed_beside_a_preemption_within_the_limit=(300, True, [new(**PREEMPTS), new("d")], [victim("x")], True),
+    preemption_without_borrowing=(300, False, [new(**PREEMPTS), new("d")], [victim("x")], False),
+    plain_victim_frees_no_quota=(200, False, [new(**PREEMPTS)], [victim("a")], False),
+    own_run_that_yields_frees_quota=(200, False, [new(**PREEMPTS)], [victim("a", YIELD)], True),
+    other_teams_run_that_yields_frees_none=(200, False, [new(**PREEMPTS)], [YIELDS_TO_C], False),
+    replica_that_preempts_may_not_borrow=(200, True, [new(**PREEMPTS)], [YIELDS_TO_C], False),
+    replica_beside_it_may_borrow=(300, True, [new(**PREEMPTS), new("d", **PREEMPTS)], [YIELDS_TO_C], True),
+    reclaim_from_a_namespace_without_a_quota=(300, False, [new()], [victim("x", RECLAIM, namespace="other")], False),
+    reclaim_from_a_quota_that_does_not_borrow=(100, False, [], [victim("a", RECLAIM)], False),
+    reclaim_from_a_quota_at_its_limit=(200, True, [], [victim("a", RECLAIM)], False),
+    reclaim_of_the_excess=(199, True, [], [victim("a", RECLAIM)], True),
+    reclaim_of_an_allocation_that_is_gone=(200, True, [], [victim("gone", RECLAIM)], True),
+)
+def test_plan(cpu, borrow, placed, victims, is_admitted):
+    cluster = limited(cpu, borrow=borrow)
+    cluster.place(new("x", namespace="other"))
+    plan = replace(placing(*placed), node_preemptions={"n1": tuple(victims)} if victims else {})
+    assert QuotaAdmission().admits("default", plan, cluster.store.snapshot()) == is_admitted
+
+
+@cases(
+    "inflight, held, stopped, is_admitted",
+    nothing_else=([], None, [], True),
+    inflight_plan_of_another_team=([new("d", namespace="other")], None, [], True),
+    inflight_update_in_place=([new("a")], None, [], True),
+    hold_of_a_restarting_gang=([], {"cpu": 1}, [], False),
+    stop_that_makes_room=([new("d")], None, ["a"], True),
+    stop_of_an_allocation_that_has_ended=([new("d")], None, ["ended"], False),
+)
+def test_plan_for_the_last_room_beside(inflight, held, stopped, is_admitted):
+    cluster, admission = limited(300), QuotaAdmission()
+    cluster.place(new("ended", client_status="complete"))
+    state = cluster.store.snapshot()
+    admission.expect(1, placing(*inflight), state)
+    plan = replace(placing(new()), node_update={"n1": tuple(map(new, stopped))})
+    assert admission.admits("default", plan, state, held) == is_admitted
+
+
+@cases("job_id, is_admitted", its_own_job=("web", True), another_job=("api", False))
+def test_stopping_allocation_lends_its_quota_to(job_id, is_admitted):
+    cluster = limited(200)
+    cluster.place(new("a", desired_status="stop", client_status="running"))
+    assert QuotaAdmission().admits("default", placing(new(job_id=job_id)), cluster.store.snapshot()) == is_admitted
