@@ -6,4 +6,5 @@ orders the starts and stops of tasks, and records the task events that users rea
 (`redact.py`).
 
 `restart.py` applies the restart policy, and `health.py` decides when an allocation of a deployment is healthy.
+`disk_pressure.py` chooses the allocation that is evicted from a low disk.
 """

@@ -19,6 +19,7 @@ SOURCE: Final = "disk"
 STALL_SECONDS: Final = 30.0
 """How long a write may wait while its device completes no other write. Twice that if the device is unknown."""
 FAULTS: Final = (errno.EROFS, errno.EIO, errno.ESTALE, errno.ENOTCONN)
+"""The errors that mean a broken disk, and not a full disk or a lack of permission."""
 WRITES_COMPLETED: Final = 4
 """The field of a block device's `stat` file."""
 
@@ -35,14 +36,16 @@ class DiskHealth:
         self.fault: NodeFault | None = None
 
     def check(self, data_dir: Path) -> None:
-        """Write durably. Blocks while the disk is busy."""
+        """Test the disk with a durable write, and set `fault`. Blocks while the disk is busy."""
         self.fault = _first_fault(data_dir, is_durable=True)
 
     def cause_of_failure(self, data_dir: Path) -> str:
         """The disk's fault at the time of a task's failure; empty if there is none."""
-        if fault := self.fault or _first_fault(data_dir, is_durable=False):
-            self.fault = fault
-        return fault.message if fault else ""
+        fault = self.fault or _first_fault(data_dir, is_durable=False)
+        if fault is None:
+            return ""
+        self.fault = fault
+        return fault.message
 
 
 def _first_fault(data_dir: Path, *, is_durable: bool) -> NodeFault | None:
@@ -60,6 +63,8 @@ def _first_fault(data_dir: Path, *, is_durable: bool) -> NodeFault | None:
 
 
 def _write(directory: Path, *, is_durable: bool) -> None:
+    """Write a temporary file into the directory. Raises: OSError, and PathHangs if the disk stalls."""
+
     def write() -> None:
         with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
             file.write(b"orch")

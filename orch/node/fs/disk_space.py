@@ -19,6 +19,7 @@ from orch.node.fs.tree_walk import statuses
 MAX_FILES: Final = 200_000
 """Maximum files in a routine scan, which must not keep the disk busy."""
 MARGIN_PART: Final = 10
+"""A disk's margin is one in so many parts of the disk, up to the maximums below."""
 MAX_MARGIN_BYTES: Final = 2 << 30
 MAX_MARGIN_INODES: Final = 100_000
 
@@ -36,6 +37,8 @@ class Space(NamedTuple):
 
 
 class Use(NamedTuple):
+    """What some files take of a disk."""
+
     bytes: int = 0
     inodes: int = 0
     apparent_bytes: int = 0
@@ -65,19 +68,18 @@ class Disk(NamedTuple):
 
 
 def free_bytes(directory: Path, data_dir: Path) -> Space:
-    """On a disk that the node in `data_dir` shares with a server, what run data must leave is not free.
-
-    Raises: OSError.
-    """
+    """The bytes of a directory's disk, for the node in `data_dir`. Raises: OSError."""
     usage = shutil.disk_usage(directory)
+    # What a server on the same disk keeps for itself is not free for allocations.
     has_server = any(is_same_disk(server, directory) for server in data_dir.parent.glob("server-*"))
-    floor = store.RESERVED_BYTES if has_server and usage.total > store.RESERVED_BYTES else 0
-    margin = min(usage.total // MARGIN_PART, (usage.total - floor) // 2, MAX_MARGIN_BYTES)
-    return Space(usage.total, usage.free - floor, margin)
+    reserved = store.RESERVED_BYTES if has_server and usage.total > store.RESERVED_BYTES else 0
+    usable = usage.total - reserved
+    margin = min(usage.total // MARGIN_PART, usable // 2, MAX_MARGIN_BYTES)
+    return Space(usage.total, usage.free - reserved, margin)
 
 
 def free_inodes(directory: Path) -> Space:
-    """Raises: OSError."""
+    """The inodes of a directory's disk. Raises: OSError."""
     total, free = disk.inodes(directory)
     return Space(total, free, min(total // MARGIN_PART, MAX_MARGIN_INODES))
 
@@ -107,6 +109,7 @@ def measure(directory: str, max_files: int = MAX_FILES) -> Use:
 
 
 def _add_up(directory: str, max_files: int, steps: list[int]) -> Use:
+    """Scan a directory. `steps[0]` counts the files, so that a watcher can tell a long scan from a hang."""
     total = 0
     apparent = 0
     count = 0

@@ -1,8 +1,12 @@
-"""Compares the disk usage of allocations with their requests, the size of `ephemeral_disk`.
+"""Keeps a node's disks from filling up, by comparing each allocation's use with its request, `ephemeral_disk`.
 
-While a disk has space, an allocation over its request only gets an event. Before the disk is full, caches and finished
-allocations make way, and then the allocation that is furthest over its request, as far as the disk can honour that
-request. An allocation's use has only what that allocation is known to have written to.
+While a disk has space, an allocation over its request only gets an event. On a low disk, these make way in turn:
+
+1. the caches of uploads, inputs and drivers;
+2. the files of finished allocations (`leftovers.py`);
+3. the allocation that `core/lifecycle/disk_pressure.py` chooses. That module has an example.
+
+An allocation's use has only what that allocation is known to have written to.
 """
 
 from __future__ import annotations
@@ -16,10 +20,10 @@ from typing import Final, NamedTuple, Protocol, final
 
 from orch.common.limits.deadlines import responds
 from orch.common.workers import containing
-from orch.core.lifecycle import events
+from orch.core.lifecycle import disk_pressure, events
 from orch.model.jobs.policies import EphemeralDisk
 from orch.model.options.node import STOP_UNDER_PRESSURE
-from orch.model.tenants.shares import Pool, furthest_over, overdrawn
+from orch.model.tenants.shares import Pool
 from orch.model.util.sizes import MIB
 from orch.model.values import MILLISECOND, MINUTE
 from orch.node.allocs.alloc_runner import AllocRunner
@@ -40,13 +44,15 @@ from orch.node.fs.disk_space import (
 from orch.node.watchers import giving_way
 from orch.node.watchers.disk.leftovers import Leftovers
 from orch.node.watchers.disk.scratch import clear_scratch, has_unstored_files
-from orch.node.watchers.disk.volume_growth import Growth, VolumeGrowth
+from orch.node.watchers.disk.volume_growth import VolumeGrowth
 
 log: Final = logging.getLogger("orch.runtime")
 
 PERIOD: Final = MINUTE
+"""How often all allocations are scanned while the disk has space."""
 TIMER: Final = "host/disks"
 CHECK_PERIOD: Final = 250 * MILLISECOND
+"""How often the free space is read, which needs no scan."""
 STEPS: Final = 16
 """A low disk is scanned again whenever one in this many parts of its margin has gone."""
 NEARLY_LOW: Final = 2
@@ -73,6 +79,8 @@ class DriverFiles(Protocol):
 
 
 class _Sample(NamedTuple):
+    """One measurement of a disk: when it began, what was free, and each allocation's use by its ID."""
+
     time: int
     free: int
     use: Mapping[str, Use]
@@ -80,7 +88,7 @@ class _Sample(NamedTuple):
 
 @final
 class DiskWatch:
-    """Compares the allocations' disk usage with their requests. `remove` takes a terminal allocation off the node."""
+    """Measures a node's disks, and makes space on a low disk. `remove` takes a terminal allocation off the node."""
 
     def __init__(
         self, shared: Shared, runners: Callable[[], Iterable[AllocRunner]], remove: Callable[[AllocRunner], None]
@@ -91,13 +99,16 @@ class DiskWatch:
         self._remove = remove
         self._leftovers = Leftovers(runners, remove)
         self._reported: set[str] = set()
+        """The IDs of the allocations that were over their requests at the last scan."""
         self._samples = {disk: _Sample(time.time_ns(), self._space(disk).free, {}) for disk in self._disks()}
         """The last measurement of each disk, which tells who has filled the disk since."""
         self._with_space = dict(self._samples)
         """The last measurement of each disk before that disk was low."""
         self._volumes: dict[Disk, VolumeGrowth] = {}
         self._evicted: dict[AllocRunner, Disk] = {}
+        """The evicted allocations whose files are not yet reclaimed."""
         self._cleared: set[AllocRunner] = set()
+        """Those of them that have lost their scratch files."""
         repeat(shared, TIMER, PERIOD, self.look)
         repeat(shared, "host/disk-pressure", CHECK_PERIOD, self.check, is_idle=self._is_idle)
 
@@ -114,9 +125,10 @@ class DiskWatch:
             # After the scan, or a write during the scan would later look like another program's write.
             spaces = {disk: self._space(disk) for disk in self._disks() if disk.directory == directory}
             for runner in runners:
-                if 0 < _requested_mb(runner) < (used := use[runner.alloc.id].bytes // MIB):
+                used_mb = use[runner.alloc.id].bytes // MIB
+                if 0 < _requested_mb(runner) < used_mb:
                     too_large.add(runner.alloc.id)
-                    self._warn(runner, used)
+                    self._warn(runner, used_mb)
                 if use[runner.alloc.id].is_partial:  # the files that were left out must not pass for growth
                     use[runner.alloc.id] = Use(UNLIMITED, UNLIMITED)
             for disk, space in spaces.items():
@@ -141,20 +153,23 @@ class DiskWatch:
             space = self._space(disk)
             before = self._samples.setdefault(disk, _Sample(time.time_ns(), space.free, {}))
             is_filling = _has_lost_a_step(before, space)
-            if space.free > before.free:
+            if space.free > before.free:  # a later loss counts from the most that was free
                 self._samples[disk] = before._replace(free=space.free)
             if space.free >= NEARLY_LOW * space.margin:
                 self._volumes.pop(disk, None)
                 continue
             if space.is_low or is_filling or disk in self._volumes:
                 self._volumes_on(disk).follow(self._active())
-            if space.is_low and is_filling:
+            if space.is_low and is_filling:  # a disk that only stays low is not scanned again and again
                 self._make_space(disk, space, before)
 
     def _make_space(self, disk: Disk, space: Space, before: _Sample) -> None:
+        """Free what no running allocation needs, and evict an allocation only if that is not enough."""
         self._drop_caches(disk)
         self._leftovers.free_space(disk, lambda: self._space(disk).is_low, space.margin // STEPS)
-        if (after := self._space(disk)).is_low:
+        after = self._space(disk)
+        if after.is_low:
+            # What was just freed must not hide how much the disk has lost.
             freed = max(after.free - space.free, 0)
             self._relieve(disk, before._replace(free=before.free + freed))
 
@@ -163,7 +178,9 @@ class DiskWatch:
             drivers = self._drivers_on(disk.directory).values()
             return {access: growth for driver in drivers for access, growth in driver.shared().items()}
 
-        return self._volumes.get(disk) or self._volumes.setdefault(disk, VolumeGrowth(self._shared, disk, caches))
+        if disk not in self._volumes:
+            self._volumes[disk] = VolumeGrowth(self._shared, disk, caches)
+        return self._volumes[disk]
 
     def _active(self) -> list[AllocRunner]:
         return [runner for runner in self._runners() if runner not in self._evicted and giving_way.active_tasks(runner)]
@@ -182,62 +199,59 @@ class DiskWatch:
     def _relieve(self, disk: Disk, before: _Sample) -> None:
         """Measure a low disk, and evict an allocation if allocations are the cause."""
         space = self._space(disk)
-        runners = [
-            runner
-            for runner in self._runners()
-            if giving_way.active_tasks(runner)
-            or (runner not in self._evicted and not (runner.is_finished and runner.state.finished_at < before.time))
-        ]
+        runners = [runner for runner in self._runners() if self._may_have_written(runner, before.time)]
         sample = _Sample(time.time_ns(), space.free, self._measure(disk.directory, runners, UNLIMITED))
         self._samples[disk] = sample
+        unmeasured = [alloc_id for alloc_id, measured in sample.use.items() if measured.is_partial]
+        if unmeasured:
+            log.warning("cannot measure all files of these allocations on a low disk: %s", ", ".join(unmeasured))
+
+        recently = _change(disk, before, sample)
+        unexplained = max(recently.lost - recently.growth, 0)
+        volumes = self._volumes_on(disk)
+        growing = volumes.growing(min(recently.lost, space.margin), unexplained)
         use = {runner: disk.amount(sample.use[runner.alloc.id]) for runner in runners}
-        lost = before.free - space.free
-        unexplained = max(lost - _growth(disk, before, sample), 0)
-        volumes = self._volumes_on(disk).growing(min(lost, space.margin), unexplained)
-        for volume in volumes:
-            for runner, amount in volume.writers.items():
+        for directory in growing:
+            for runner, amount in directory.writers.items():
                 use[runner] = use.get(runner, 0) + amount
-        added = sum(volume.added for volume in volumes)
-
-        def is_cause(since: _Sample) -> bool:
-            if added > space.margin // 2:  # volumes are measured over the last margin only
-                return True
-            return _growth(disk, since, sample) + added >= min((since.free - space.free) // 2, space.margin)
-
-        # Requests are cut late, which lets an overrun show first. What a volume takes meanwhile would never come back.
-        is_short = space.free < space.margin // 2 and is_cause(self._with_space.get(disk, before))
-        lacking = space.margin - space.free if is_short or any(volume.volume for volume in volumes) else 0
+        # A share of the inodes is the same part of the disk as the requested bytes.
         total_bytes = free_bytes(disk.directory, self._data_dir).total
         requests = {runner: _requested_mb(runner) * MIB * space.total // total_bytes for runner in use}
-        shares: Mapping[AllocRunner, int] = {}
-        if unmeasured := [alloc_id for alloc_id, measured in sample.use.items() if measured.is_partial]:
-            log.warning("cannot measure all files of these allocations on a low disk: %s", ", ".join(unmeasured))
-        if is_cause(before):
-            shares = overdrawn(use, requests, lacking, space.margin)
-            if not shares and not unmeasured:  # an unmeasured allocation may be further over
-                shares = self._over_together(disk, use, requests)
-        if not shares:
+
+        pressure = disk_pressure.Pressure(
+            free=space.free,
+            margin=space.margin,
+            recently=recently,
+            since_low=_change(disk, self._with_space.get(disk, before), sample),
+            shared_growth=sum(directory.added for directory in growing),
+            has_growing_volume=any(directory.volume for directory in growing),
+            has_unmeasured=bool(unmeasured),
+        )
+        choice = disk_pressure.choose_victim(pressure, use, requests, volumes.has_larger)
+        if choice is None:
             log.warning("%s is low on %s, and no allocation over its request is the cause", disk.directory, disk.pool)
             # The scan may have seen a write that `sample.free` lacks. The next check must count both as new.
             if _has_lost_a_step(sample, self._space(disk)):
                 self._samples[disk] = before
             return
-        victim = furthest_over({runner: use[runner] for runner in shares}, shares)
-        filled = [volume for volume in volumes if volume.volume and victim in volume.writers]
+
+        victim, share = choice
+        filled = [(grown.volume, grown.size) for grown in growing if grown.volume and victim in grown.writers]
+        # The files of the last victim are still to go. A volume's files never go, so its writer gets no such delay.
         last_may_suffice = disk in self._evicted.values() and space.free > space.margin // 2 and not filled
         if STOP_UNDER_PRESSURE.of(self._shared.config.options) and not last_may_suffice:
-            self._evict(victim, disk, _reason(disk.pool, use[victim], requests[victim], shares[victim], filled))
+            message = disk_pressure.eviction_message(disk.pool, use[victim], requests[victim], share, filled)
+            self._evict(victim, disk, message)
 
-    def _over_together(
-        self, disk: Disk, use: Mapping[AllocRunner, int], requests: Mapping[AllocRunner, int]
-    ) -> Mapping[AllocRunner, int]:
-        """The requests, if modest overruns add up. No allocation gives way for a volume that is further over."""
-        excesses = [max(use[runner] - requests[runner], 0) for runner in use]
-        if sum(excesses) <= self._space(disk).margin // 2 or self._volumes_on(disk).has_larger(max(excesses)):
-            return {}
-        return requests
+    def _may_have_written(self, runner: AllocRunner, since: int) -> bool:
+        """Whether an allocation may explain a loss since this time, and has not been evicted for that already."""
+        if giving_way.active_tasks(runner):
+            return True
+        had_finished = runner.is_finished and runner.state.finished_at < since
+        return runner not in self._evicted and not had_finished
 
     def _evict(self, victim: AllocRunner, disk: Disk, text: str) -> None:
+        """Kill an allocation, and retire the shared caches that it has filled. `_reclaim` removes its files."""
         log.warning("allocation %s is evicted: %s", victim.alloc.id, text)
         self._evicted[victim] = disk
         victim.context.fills_disk = True
@@ -248,13 +262,16 @@ class DiskWatch:
                     driver.abandon(access.directory)
 
     def _reclaim(self, runner: AllocRunner, disk: Disk) -> None:
-        """Scratch files go first, because the store may need their space to take the checkpoint and the outputs."""
+        """Free the files of an evicted allocation, as far as its tasks have ended. Each check calls this again."""
         if giving_way.active_tasks(runner):
             return
         if runner not in self._cleared:
+            # Scratch files go first, because the store may need their space to take the checkpoint and the outputs.
             self._cleared.add(runner)
             clear_scratch(runner)
-        if runner.is_finished and (runner.alloc.is_client_terminal or runner not in self._runners()):
+        # The servers would start an allocation again if it vanished before they know of its end.
+        do_servers_know = runner.is_finished and (runner.alloc.is_client_terminal or runner not in self._runners())
+        if do_servers_know:
             del self._evicted[runner]
             self._cleared.remove(runner)
             self._drop_caches(disk)
@@ -262,6 +279,7 @@ class DiskWatch:
                 self._remove(runner)
 
     def _measure(self, directory: Path, runners: list[AllocRunner], max_files: int) -> dict[str, Use]:
+        """Each allocation's use of the directory's disk, by its ID: deleted open files, drivers' files, and its own."""
         in_use = {task.driver for runner in runners for task in runner.context.group.tasks}
         written = [driver.written() for name, driver in self._drivers_on(directory).items() if name in in_use]
         use = {}
@@ -289,9 +307,13 @@ class DiskWatch:
         return [Disk(directory, pool) for directory in self._directories() for pool in (Pool.DISK, Pool.INODES)]
 
     def _driver_files(self) -> dict[str, DriverFiles]:
-        drivers = self._shared.drivers.items()
-        found = {name: files for name, driver in drivers if (files := getattr(driver, "files", None)) is not None}
-        return {name: one for name, one in found.items() if self._data_dir in one.root.parents or responds(one.root)}
+        """By the driver's name. A root on a mount that hangs is left out."""
+        found = {}
+        for name, driver in self._shared.drivers.items():
+            files = getattr(driver, "files", None)
+            if files is not None and (self._data_dir in files.root.parents or responds(files.root)):
+                found[name] = files
+        return found
 
     def _drivers_on(self, directory: Path) -> dict[str, DriverFiles]:
         return {name: files for name, files in self._driver_files().items() if is_same_disk(files.root, directory)}
@@ -311,24 +333,10 @@ def _has_lost_a_step(since: _Sample, space: Space) -> bool:
     return since.free - space.free > space.margin // STEPS
 
 
-def _growth(disk: Disk, before: _Sample, after: _Sample) -> int:
-    return sum(max(disk.amount(use) - disk.amount(before.use.get(key, Use())), 0) for key, use in after.use.items())
-
-
-def _reason(pool: Pool, used: int, requested: int, share: int, volumes: list[Growth]) -> str:
-    def amount(number: int) -> str:
-        return f"{number} files" if pool is Pool.INODES else f"{number // MIB} MiB"
-
-    amounts = f"{amount(used)} used, {amount(requested)} requested"
-    if pool is Pool.INODES:
-        amounts = f"{amount(used)}, and the request covers {requested}"
-    cause = f"this allocation was furthest over its disk request ({amounts})"
-    advice = "Request more with -disk, disk= or ephemeral_disk if a node has that much free, or write less"
-    if share < requested:
-        cause = f"could honour only {amount(share)} of this allocation's disk request ({amounts})"
-        advice = "Write less, or use a node with more free space"
-    if volumes:
-        sizes = " and ".join(f'{amount(volume.size)} in the volume "{volume.volume}"' for volume in volumes)
-        advice = f"That includes {sizes}, whose files are kept. Delete files there, or use a volume on another disk"
-    kept = "Of its own files, only logs, checkpoint, outputs and a sticky disk are kept"
-    return f"The node was running out of {pool}, and {cause}. {kept}. {advice}"
+def _change(disk: Disk, before: _Sample, after: _Sample) -> disk_pressure.Change:
+    growth = 0
+    for alloc_id, use in after.use.items():
+        earlier = before.use.get(alloc_id, Use())
+        # One allocation's deletions must not hide the growth of another.
+        growth += max(disk.amount(use) - disk.amount(earlier), 0)
+    return disk_pressure.Change(lost=before.free - after.free, growth=growth)

@@ -1,4 +1,4 @@
-"""Garbage collection of terminal allocations' directories by count, age and disk usage.
+"""Removes the directories of terminal allocations that exceed a limit of count, age or disk usage.
 
 The largest namespace loses its oldest allocation first. Files that could not be stored go only by age.
 Only allocations that the servers know to be terminal are collected; the servers would start the others again.
@@ -95,7 +95,7 @@ def measure_disk(directory: Path) -> DiskUse:
 
 @final
 class Collector:
-    """Runs every few seconds. `forget` removes one allocation from the disk and from the agent's memory.
+    """Enforces a node's `Limits` every few seconds. `forget` removes one allocation from the disk and from memory.
 
     Allocations are measured and removed by the threads of `pool`: a single thread would get too small a share of the
     GIL to keep up with the threads that start tasks. If the pool falls behind too, `free_space` slows the starts.
@@ -130,11 +130,17 @@ class Collector:
             remaining = set(known)
             new = [runner for runner in new[MEASURED_AT_ONCE:] if runner in remaining]
         self._remove_by_size(known)
-        for runner in self._terminal() if self._limits.max_age else ():
-            age = time.time_ns() - runner.state.finished_at
-            if reason := reason_to_go(self._limits, count=0, age=age, disk=DiskUse(0, 0)):
-                self._remove(runner, reason)
+        if self._limits.max_age:
+            self._remove_by_age()
         Spool(self._shared.config.data_dir).free_space(self._is_nearly_full)
+
+    def _remove_by_age(self) -> None:
+        """Only this limit also takes the allocations whose files could not be stored."""
+        for runner in self._terminal():
+            age = time.time_ns() - runner.state.finished_at
+            reason = reason_to_go(self._limits, count=0, age=age, disk=DiskUse(0, 0))
+            if reason:
+                self._remove(runner, reason)
 
     def _remove_by_size(self, known: list[AllocRunner]) -> None:
         def size_of(runner: AllocRunner) -> int:
@@ -144,8 +150,10 @@ class Collector:
         newest = set(known[-NEWEST:])
         for at, runner in enumerate(eviction_order(known, _namespace, size_of)):
             disk = measure_disk(self._shared.config.data_dir)
+            # With a count of 0, only a full disk is a reason, and not the budget.
             count = 0 if runner in newest else len(known) - at
-            if not (reason := reason_to_go(self._limits, count=count, age=0, disk=disk, used=used)):
+            reason = reason_to_go(self._limits, count=count, age=0, disk=disk, used=used)
+            if not reason:
                 break
             self._remove(runner, reason)
             used -= size_of(runner)
@@ -165,7 +173,8 @@ class Collector:
         """Remove the terminal allocations beyond `max_allocs`, and return the others, oldest first."""
         known = [runner for runner in self._terminal() if not has_unstored_files(runner)]
         known.sort(key=lambda runner: runner.state.finished_at)
-        if (excess := len(known) - self._limits.max_allocs) > 0:
+        excess = len(known) - self._limits.max_allocs
+        if excess > 0:
             reason = reason_to_go(self._limits, count=len(known), age=0, disk=DiskUse(0, 0))
             going = dict.fromkeys(islice(eviction_order(known, _namespace, lambda _: 1), excess), reason)
             self._excess.extend(going.items())
@@ -175,9 +184,12 @@ class Collector:
 
     def _unmeasured(self, known: list[AllocRunner]) -> list[AllocRunner]:
         """The allocations whose size is needed and unknown. A finished allocation does not grow."""
+        # Sizes decide which namespace is the largest, and whether the budget is exceeded.
         has_rivals = len(set(map(_namespace, known))) > 1
-        needed = known if has_rivals or (len(known) > NEWEST and self._limits.max_disk_mb) else []
-        self._sizes = {one.alloc.id: self._sizes[one.alloc.id] for one in needed if one.alloc.id in self._sizes}
+        has_budget = len(known) > NEWEST and bool(self._limits.max_disk_mb)
+        needed = known if has_rivals or has_budget else []
+        needed_ids = {runner.alloc.id for runner in needed}
+        self._sizes = {alloc_id: size for alloc_id, size in self._sizes.items() if alloc_id in needed_ids}
         return [runner for runner in needed if runner.alloc.id not in self._sizes]
 
     def free_space(self) -> None:

@@ -25,7 +25,10 @@ class Leftovers:
         self._sizes: dict[str, Use] = {}
 
     def free_space(self, disk: Disk, is_low: Callable[[], bool], negligible: int) -> None:
-        """Scratch files go first, then whole allocations. The smallest stay, as far as their sum is `negligible`."""
+        """While the disk `is_low`, remove first scratch files and then whole allocations, the largest first.
+
+        The smallest allocations stay as far as their sum is `negligible`, because their removal would not help.
+        """
         if not is_low():
             return
         finished = [
@@ -33,17 +36,25 @@ class Leftovers:
             for runner in self._runners()
             if runner.is_finished and is_same_disk(runner.folders.root, disk.directory)
         ]
+        # A finished allocation does not grow, so it is measured once.
         self._sizes = {runner.alloc.id: self._sizes.get(runner.alloc.id) or _measure(runner) for runner in finished}
 
         def size(runner: AllocRunner) -> int:
             return disk.amount(self._sizes[runner.alloc.id])
 
+        def is_partial(runner: AllocRunner) -> bool:
+            return self._sizes[runner.alloc.id].is_partial
+
         def largest(runners: Iterable[AllocRunner]) -> Iterator[AllocRunner]:
-            waiting = sorted(runners, key=lambda runner: (self._sizes[runner.alloc.id].is_partial, size(runner)))
-            left = sum(map(size, waiting))
-            while waiting and is_low() and (left > negligible or self._sizes[waiting[-1].alloc.id].is_partial):
-                left -= size(waiting[-1])
-                yield waiting.pop()
+            # An allocation that could not be measured in full may have any size, and goes first.
+            waiting = sorted(runners, key=lambda runner: (is_partial(runner), size(runner)))
+            remaining_size = sum(map(size, waiting))
+            while waiting and is_low():
+                runner = waiting.pop()
+                if remaining_size <= negligible and not is_partial(runner):
+                    return
+                remaining_size -= size(runner)
+                yield runner
 
         for runner in largest(finished):
             log.info("finished allocation %s loses its scratch files: low on %s", runner.alloc.id, disk.pool)
@@ -56,6 +67,7 @@ class Leftovers:
 
 
 def _is_removable(runner: AllocRunner) -> bool:
+    """Whether the servers know of the allocation's end, and nobody needs its files."""
     return runner.alloc.is_client_terminal and not has_unstored_files(runner) and not has_sticky_disk(runner)
 
 

@@ -1,4 +1,8 @@
-"""Finds the dynamic host volumes and caches that fill a disk, and the allocations that are seen to write there."""
+"""Finds the dynamic host volumes and caches that fill a disk, and the allocations that are seen to write there.
+
+Example: A and B mount one volume, which grows by 1 GiB to 40 GiB on a low disk. A was seen to write 1 GiB, and B a few
+log lines. All 40 GiB then count as A's use, and none as B's. In a cache, only A's own growth would count.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +10,11 @@ import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple, final
+from typing import NamedTuple, final
 
 from orch.common.limits.deadlines import responds
 from orch.common.platform import LINUX
+from orch.core.lifecycle.disk_pressure import MINOR_PART, main_writers
 from orch.model.errors import OrchError
 from orch.node.allocs.alloc_runner import AllocRunner
 from orch.node.config import Shared
@@ -17,9 +22,6 @@ from orch.node.fs.disk_space import MAX_FILES, Access, Disk, Use, is_same_disk, 
 from orch.node.processes.task_processes import TaskProcesses
 from orch.node.task_hooks.volume_mounts import source_of
 from orch.node.watchers import giving_way
-
-MINOR_PART: Final = 16
-"""Less than one in this many parts of a change is not its cause: a log line does not make a volume grow."""
 
 
 class Growth(NamedTuple):
@@ -35,6 +37,8 @@ class Growth(NamedTuple):
 
 
 class _Scan(NamedTuple):
+    """The last measurement of one shared directory."""
+
     size: int
     is_partial: bool
     written: Mapping[AllocRunner, int]
@@ -43,7 +47,7 @@ class _Scan(NamedTuple):
 
 @final
 class VolumeGrowth:
-    """The shared directories of one disk, from the time when that disk is nearly low."""
+    """Follows the growth of one disk's shared directories, from the time when that disk is nearly low."""
 
     def __init__(self, shared: Shared, disk: Disk, caches: Callable[[], Mapping[Access, Use]]) -> None:
         self._shared = shared
@@ -73,24 +77,33 @@ class VolumeGrowth:
         self._scans = {directory: self._scans.get(directory) or self._scan(directory) for directory in self._written}
 
     def growing(self, lost: int, unexplained: int) -> list[Growth]:
-        """Measure again. The disk has `lost` so much, of which `unexplained` is not in the allocations' own files."""
+        """Measure again, and return the directories whose observed writers explain more than a minor part of `lost`.
+
+        `unexplained` is the part of the disk's loss that is not in the allocations' own files.
+        """
         growing = []
         volumes = self._volumes()
         caches = self._caches()
         for directory, totals in self._written.items():
             before = self._scans[directory]
-            scan = before._replace(written=totals) if before.is_partial else self._scan(directory)
             written = {runner: max(total - before.written.get(runner, 0), 0) for runner, total in totals.items()}
-            if scan.is_partial:  # the disk would be full before a complete scan ends
-                scan = scan._replace(size=before.size + min(sum(written.values()), unexplained))
+            scan = before._replace(written=totals) if before.is_partial else self._scan(directory)
+            if scan.is_partial:
+                # The disk would be full before a complete scan ends, so the observed writes must do.
+                estimated_growth = min(sum(written.values()), unexplained)
+                scan = scan._replace(size=before.size + estimated_growth)
             self._scans[directory] = scan
             added = scan.size - before.size
-            writers = {runner: scan.size for runner in written if written[runner] > added // MINOR_PART // len(written)}
-            if directory not in volumes:
-                for runner in writers:
-                    writers[runner] = self._disk.amount(caches.get(Access(directory, runner.alloc.id), Use()))
-            if any(writers.values()) and added > lost // MINOR_PART:
-                growing.append(Growth(volumes.get(directory, ""), scan.size, added, writers))
+
+            charges = {}
+            for runner in main_writers(written, added):
+                if directory in volumes:
+                    charges[runner] = scan.size
+                else:
+                    own_growth = caches.get(Access(directory, runner.alloc.id), Use())
+                    charges[runner] = self._disk.amount(own_growth)
+            if any(charges.values()) and added > lost // MINOR_PART:
+                growing.append(Growth(volumes.get(directory, ""), scan.size, added, charges))
         return growing
 
     def has_larger(self, size: int) -> bool:
@@ -101,6 +114,7 @@ class VolumeGrowth:
         return any(scan.is_partial or scan.size > size for scan in scans)
 
     def _volumes(self) -> dict[Path, str]:
+        """The names of the dynamic host volumes on this disk, by their real paths."""
         return {
             Path(volume.path).resolve(): volume.name
             for volume in self._shared.node().host_volumes.values()
@@ -112,7 +126,7 @@ class VolumeGrowth:
         return _Scan(self._disk.amount(use), use.is_partial, self._written.get(directory, {}))
 
     def _processes(self, runners: Iterable[AllocRunner]) -> dict[str, list[int]]:
-        """By allocation ID. A driver is asked once for each start of a task."""
+        """The process IDs of each allocation, by its ID. A driver is asked once for each start of a task."""
         known, self._tasks = self._tasks, {}
         pids = {}
         for runner in runners:
@@ -128,6 +142,7 @@ class VolumeGrowth:
 
 
 def _writable_volumes(runner: AllocRunner) -> set[str]:
+    """The names of the host volumes that the allocation's tasks can write to."""
     group = runner.context.group
     mounts = [mount for task in group.tasks for mount in task.volume_mounts if not mount.read_only]
     labels = {mount.volume for mount in mounts}

@@ -1,0 +1,119 @@
+"""Decides whether allocations have filled a node's disk, and which allocation is evicted for that.
+
+A disk is *low* when less than its *margin* is free. Amounts are bytes or inodes. `node/watchers/disk/` measures them,
+and acts on the decisions. A kill cannot be undone, so an allocation is evicted only if allocations are the cause.
+
+Example: the margin is 2 GiB. The disk has lost 3 GiB since its last measurement, and 1.5 GiB are free. Allocation A has
+grown by 2.5 GiB, to 3 GiB, and requested 1 GiB. B uses 10 GiB, as requested. Allocations explain more than half of the
+loss, and A is more than half of the margin over its request, so A is evicted. Had A grown by only 1 GiB, another
+program would be the cause, and nothing would be stopped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from typing import Final, NamedTuple, TypeVar
+
+from orch.model.tenants.shares import Pool, furthest_over, overdrawn
+from orch.model.util.sizes import MIB
+
+K = TypeVar("K", bound=Hashable)
+
+MINOR_PART: Final = 16
+"""Less than one in this many parts of a change is not its cause: a log line does not make a volume grow."""
+
+
+class Change(NamedTuple):
+    """What has happened on a disk since an earlier measurement."""
+
+    lost: int
+    """How much less is free."""
+    growth: int
+    """How much the allocations' own files have grown."""
+
+
+class Pressure(NamedTuple):
+    """The measurements of a low disk."""
+
+    free: int
+    margin: int
+    recently: Change
+    """Since the last measurement."""
+    since_low: Change
+    """Since the last measurement before the disk was low."""
+    shared_growth: int = 0
+    """What allocations have added to volumes and caches. These are measured over the last margin only."""
+    has_growing_volume: bool = False
+    has_unmeasured: bool = False
+    """Whether some files of an allocation could not be measured."""
+
+
+def choose_victim(
+    pressure: Pressure, use: Mapping[K, int], requests: Mapping[K, int], has_larger_volume: Callable[[int], bool]
+) -> tuple[K, int] | None:
+    """The allocation to evict, and how much of its request the disk can honour. None if no allocation is the cause.
+
+    `has_larger_volume` tells whether a volume or a cache may take more than an amount. The answer may cost a scan.
+    """
+    if not _are_allocations_the_cause(pressure, pressure.recently):
+        return None
+    shares: Mapping[K, int] = overdrawn(use, requests, _lacking(pressure), pressure.margin)
+    if not shares:
+        # No single overrun is large, but modest overruns may add up.
+        excesses = [max(use[alloc] - requests[alloc], 0) for alloc in use]
+        if sum(excesses) <= pressure.margin // 2:
+            return None
+        # No allocation gives way for an unmeasured allocation, or for a volume, that may be further over.
+        if pressure.has_unmeasured or has_larger_volume(max(excesses)):
+            return None
+        shares = requests
+    victim = furthest_over({alloc: use[alloc] for alloc in shares}, shares)
+    return victim, shares[victim]
+
+
+def _are_allocations_the_cause(pressure: Pressure, change: Change) -> bool:
+    """Whether allocations explain half of the loss, or have written a whole margin."""
+    if pressure.shared_growth > pressure.margin // 2:
+        return True  # the loss may span more time than the measurement of the volumes does
+    written = change.growth + pressure.shared_growth
+    return written >= min(change.lost // 2, pressure.margin)
+
+
+def _lacking(pressure: Pressure) -> int:
+    """By how much the requests are cut, because the disk cannot honour them."""
+    # Requests are cut late, which lets an overrun show first. What a volume takes meanwhile would never come back.
+    is_late = pressure.free < pressure.margin // 2 and _are_allocations_the_cause(pressure, pressure.since_low)
+    if is_late or pressure.has_growing_volume:
+        return pressure.margin - pressure.free
+    return 0
+
+
+def main_writers(written: Mapping[K, int], added: int) -> list[K]:
+    """Those who have written more than a minor part of their equal share of what a shared directory has `added`."""
+    if not written:
+        return []
+    negligible = added // MINOR_PART // len(written)
+    return [writer for writer, amount in written.items() if amount > negligible]
+
+
+def eviction_message(pool: Pool, used: int, requested: int, share: int, volumes: Sequence[tuple[str, int]]) -> str:
+    """Tell a user why the allocation was evicted. `volumes` are the names and sizes of the volumes that it filled."""
+
+    def amount(number: int) -> str:
+        return f"{number} files" if pool is Pool.INODES else f"{number // MIB} MiB"
+
+    if pool is Pool.INODES:
+        amounts = f"{amount(used)}, and the request covers {requested}"
+    else:
+        amounts = f"{amount(used)} used, {amount(requested)} requested"
+    if share < requested:
+        cause = f"could honour only {amount(share)} of this allocation's disk request ({amounts})"
+        advice = "Write less, or use a node with more free space"
+    else:
+        cause = f"this allocation was furthest over its disk request ({amounts})"
+        advice = "Request more with -disk, disk= or ephemeral_disk if a node has that much free, or write less"
+    if volumes:
+        sizes = " and ".join(f'{amount(size)} in the volume "{name}"' for name, size in volumes)
+        advice = f"That includes {sizes}, whose files are kept. Delete files there, or use a volume on another disk"
+    kept = "Of its own files, only logs, checkpoint, outputs and a sticky disk are kept"
+    return f"The node was running out of {pool}, and {cause}. {kept}. {advice}"

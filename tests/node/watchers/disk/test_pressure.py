@@ -1,0 +1,206 @@
+"""What a node frees and kills on a low disk. The disk is simulated: it has 1000 MiB, and a margin of 100 MiB."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from orch.core.lifecycle import disk_pressure
+from orch.core.lifecycle.disk_pressure import Change, Pressure
+from orch.model.jobs.policies import EphemeralDisk
+from orch.model.tenants.shares import Pool
+from orch.model.util.sizes import MIB
+from orch.node.fs.disk_space import Space, Use
+from orch.node.watchers import giving_way
+from orch.node.watchers.disk import disk_watch, leftovers
+from tests.support.cases import cases
+
+OVER = {"a": (61, 10), "b": (500, 500)}
+MODEST = {"a": (40, 10), "b": (31, 10)}
+WITHIN = {"a": (400, 800), "b": (90, 100)}
+
+
+@cases(
+    "allocs, measured, volume, choice",
+    large_overrun=(OVER, {}, 0, ("a", 10)),
+    overrun_of_half_the_margin=({"a": (60, 10)}, {}, 0, None),
+    furthest_over_and_not_the_largest=({"a": (500, 440), "b": (80, 10)}, {}, 0, ("b", 10)),
+    half_of_the_loss=(OVER, {"recently": Change(80, 40)}, 0, ("a", 10)),
+    another_program=(OVER, {"recently": Change(80, 39)}, 0, None),
+    whole_margin_beside_another_program=(OVER, {"recently": Change(900, 100)}, 0, ("a", 10)),
+    own_and_shared_growth_add_up=(OVER, {"recently": Change(80, 20), "shared_growth": 20}, 0, ("a", 10)),
+    large_shared_growth=(OVER, {"recently": Change(900, 0), "shared_growth": 51}, 0, ("a", 10)),
+    small_shared_growth=(OVER, {"recently": Change(900, 0), "shared_growth": 50}, 0, None),
+    modest_overruns_that_add_up=(MODEST | {"c": (0, 300)}, {}, 30, ("a", 10)),
+    modest_overruns_beside_a_larger_volume=(MODEST, {}, 31, None),
+    modest_overruns_beside_unmeasured_files=(MODEST, {"has_unmeasured": True}, 0, None),
+    large_overrun_beside_both=(OVER, {"has_unmeasured": True}, 999, ("a", 10)),
+    requests_at_half_the_margin=(WITHIN, {"free": 50}, 0, None),
+    requests_below_half_the_margin=(WITHIN, {"free": 49}, 0, ("a", 349)),
+    requests_on_a_disk_that_another_program_filled=(WITHIN, {"free": 49, "since_low": Change(500, 9)}, 0, None),
+    requests_beside_a_growing_volume=(WITHIN, {"has_growing_volume": True}, 0, ("a", 390)),
+)
+def test_victim(allocs, measured, volume, choice):
+    pressure = Pressure(free=90, margin=100, recently=Change(80, 80), since_low=Change(80, 80))._replace(**measured)
+    use, requests = ({name: pair[at] for name, pair in allocs.items()} for at in (0, 1))
+    assert disk_pressure.choose_victim(pressure, use, requests, lambda size: volume > size) == choice
+
+
+@cases(
+    "written, writers", nobody=({}, []), log_line=({"a": 310, "b": 10}, ["a"]), both=({"a": 309, "b": 11}, ["a", "b"])
+)
+def test_writers_of_a_shared_directory(written, writers):
+    assert disk_pressure.main_writers(written, 320) == writers
+
+
+@cases(
+    "pool, share, volumes, words",
+    overrun=(Pool.DISK, 2 * MIB, [], ["furthest over", "(3 MiB used, 2 MiB requested)", "Request more"]),
+    cut_request=(Pool.DISK, MIB, [], ["could honour only 1 MiB", "Write less"]),
+    volume=(Pool.DISK, 2 * MIB, [("data", MIB)], ['1 MiB in the volume "data"', "Delete files there"]),
+    inodes=(Pool.INODES, 2 * MIB, [], [f"{3 * MIB} files, and the request covers {2 * MIB}"]),
+)
+def test_message(pool, share, volumes, words):
+    message = disk_pressure.eviction_message(pool, 3 * MIB, 2 * MIB, share, volumes)
+    assert [word for word in words if word in message] == words
+
+
+class Runner:
+    """An allocation with scratch files, and with files that only its removal frees."""
+
+    def __init__(self, name, scratch=0, kept=0, request=10, *, is_finished=False, is_reported=True, **marks):
+        self.scratch, self.kept, self.marks, self.notes = scratch, kept, marks, []
+        self.is_finished, self.is_active = is_finished, not is_finished
+        self.alloc = SimpleNamespace(id=name, is_client_terminal=is_finished and is_reported)
+        disk = EphemeralDisk(size_mb=request, sticky=marks.get("is_sticky", False))
+        self.context = SimpleNamespace(group=SimpleNamespace(ephemeral_disk=disk, tasks=()), fills_disk=False)
+        self.state = SimpleNamespace(finished_at=0, note=lambda task, event: self.notes.append(event))
+        self.folders = SimpleNamespace(root=Path(name))
+
+    def running_tasks(self):
+        return ["main"] * self.is_active
+
+
+class Node:
+    def __init__(self, patch, directory, runners, cache=0, options=None):
+        self.runners = {runner.alloc.id: runner for runner in runners}
+        self.cache, self.foreign, self.effects = cache, 0, []
+        for module in (disk_watch, leftovers):
+            patch.setattr(module, "is_same_disk", lambda *_: True)
+            patch.setattr(module, "measure", lambda name, _: Use(self.size(self.runners[name]) * MIB))
+            patch.setattr(module, "clear_scratch", self.clear)
+            patch.setattr(module, "has_unstored_files", lambda runner: runner.marks.get("is_unstored"))
+        patch.setattr(disk_watch, "repeat", lambda *_: None)
+        patch.setattr(disk_watch, "free_bytes", lambda *_: Space(1000 * MIB, self.free * MIB, 100 * MIB))
+        patch.setattr(disk_watch, "free_inodes", lambda _: Space(1000, 1000, 100))
+        patch.setattr(giving_way, "active_tasks", Runner.running_tasks)
+        patch.setattr(giving_way, "processes", lambda _: [])
+        patch.setattr(giving_way, "kill", self.kill)
+        shared = SimpleNamespace(
+            config=SimpleNamespace(data_dir=directory, options=options or {}),
+            drivers={},
+            uploads=self,
+            inputs=self,
+            node=lambda: SimpleNamespace(host_volumes={}),
+        )
+        self.watch = disk_watch.DiskWatch(shared, lambda: list(self.runners.values()), self.remove)
+        self.watch.look()
+
+    @staticmethod
+    def size(runner):
+        return runner.scratch + runner.kept
+
+    @property
+    def free(self):
+        return 1000 - self.cache - self.foreign - sum(map(self.size, self.runners.values()))
+
+    def free_space(self, is_low):
+        if self.cache and is_low():
+            self.cache = 0
+            self.effects.append("cache")
+
+    def clear(self, runner):
+        runner.scratch = 0
+        self.effects.append(f"clear {runner.alloc.id}")
+
+    def remove(self, runner):
+        del self.runners[runner.alloc.id]
+        self.effects.append(f"remove {runner.alloc.id}")
+
+    def kill(self, runner, event):
+        assert runner.context.fills_disk and "running out of" in event.display_message
+        self.effects.append(f"kill {runner.alloc.id}")
+
+    def fill(self, name, free):
+        """Let an allocation, or else another program, write until so much is free. Returns the effects of a check."""
+        if name in self.runners:
+            self.runners[name].scratch += self.free - free
+        else:
+            self.foreign += self.free - free
+        self.effects.clear()
+        self.watch.check()
+        return ", ".join(self.effects)
+
+
+DONE = {"is_finished": True}
+
+
+@cases(
+    "cache, others, free, effects",
+    disk_at_its_margin=(50, [], 100, ""),
+    cache_is_enough=(50, [("old", 50, 0, DONE)], 99, "cache"),
+    largest_scratch_is_enough=(1, [("small", 20, 0, DONE), ("large", 50, 0, DONE)], 80, "cache, clear large"),
+    whole_allocation_after_all_scratch=(0, [("a", 8, 50, DONE), ("b", 8, 0, DONE)], 60, "clear a, clear b, remove a"),
+    negligible_allocation_stays=(0, [("old", 3, 3, DONE)], 60, "kill w"),
+    sticky_disk_stays=(0, [("old", 0, 50, DONE | {"is_sticky": True})], 60, "clear old, kill w"),
+    unstored_files_stay=(0, [("old", 0, 50, DONE | {"is_unstored": True})], 60, "clear old, kill w"),
+    unreported_allocation_stays=(0, [("old", 0, 50, DONE | {"is_reported": False})], 60, "clear old, kill w"),
+    running_allocation_keeps_its_files=(1, [("other", 300, 0, {"request": 300})], 60, "cache, kill w"),
+)
+def test_order_of_relief(monkeypatch, tmp_path, cache, others, free, effects):
+    runners = [Runner(*fields, **marks) for *fields, marks in others]
+    assert Node(monkeypatch, tmp_path, [Runner("w"), *runners], cache).fill("w", free) == effects
+
+
+def test_nothing_is_killed_for_another_program_or_against_the_option(monkeypatch, tmp_path):
+    assert Node(monkeypatch, tmp_path, [Runner("w", 300)]).fill("another program", 10) == ""
+    assert Node(monkeypatch, tmp_path, [Runner("w")], options={"stop_under_pressure": "0"}).fill("w", 10) == ""
+
+
+def test_low_disk_is_judged_again_after_each_step_from_its_highest_point(monkeypatch, tmp_path):
+    node = Node(monkeypatch, tmp_path, [Runner("w", 300)])
+    assert [node.fill("another program", free) for free in (60, 90)] == ["", ""]
+    assert [node.fill("w", free) for free in (84, 83)] == ["", "kill w"]
+
+
+@cases("free, effects", last_victim_may_suffice=(51, ""), half_of_the_margin_is_gone=(50, "kill second"))
+def test_second_eviction(monkeypatch, tmp_path, free, effects):
+    node = Node(monkeypatch, tmp_path, [Runner("w"), Runner("second", 200)])
+    assert node.fill("w", 90) == "kill w"
+    node.runners["w"].is_active, node.runners["w"].kept, node.runners["w"].scratch = False, 710, 0
+    assert node.fill("second", free) == ", ".join(filter(None, ["clear w", effects]))
+
+
+@pytest.mark.parametrize("is_unstored", [False, True])
+@pytest.mark.parametrize("kept", [0, 905])
+def test_victim_loses_its_scratch_after_its_exit_and_the_rest_if_needed(monkeypatch, tmp_path, kept, is_unstored):
+    victim = Runner("w", is_unstored=is_unstored)
+    node = Node(monkeypatch, tmp_path, [victim])
+    victim.kept = kept
+    assert [node.fill("w", 90), node.fill("w", 90)] == ["kill w", ""]
+    victim.is_active = False
+    assert node.fill("w", 90) == "clear w"
+    victim.is_finished = True
+    assert node.fill("w", node.free) == ""
+    victim.alloc.is_client_terminal = True
+    assert node.fill("w", node.free) == ("remove w" if kept and not is_unstored else "")
+    assert node.fill("w", node.free) == ""
+
+
+def test_allocation_is_warned_once_for_each_overrun(monkeypatch, tmp_path):
+    runner = Runner("w")
+    node, warnings = Node(monkeypatch, tmp_path, [runner]), []
+    for runner.scratch in (10, 11, 12, 10, 11):
+        node.watch.look()
+        warnings.append(len(runner.notes))
+    assert warnings == [0, 1, 1, 1, 2]
