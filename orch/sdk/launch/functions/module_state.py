@@ -1,7 +1,17 @@
-"""Collects the caller's values of the globals that a function uses, and proposes a side for each.
+"""Collects the caller's values of the globals that a function uses, and proposes whose value the calls should see.
 
-A task imports the modules again. `sdk/launch/task/variables.py` then compares the values, and names those that differ.
-So the word lists here, which stand for the rows of the manual's table, never decide in silence.
+A task imports the user's modules again, so each global has two values: the caller's and the node's. This module reads
+the source, and proposes a *side*. `sdk/launch/task/variables.py` then compares the values, and names those that differ.
+So the word lists here, which stand for the rows of the table in docs/reference/functions.md, never decide in silence.
+
+Example: a function uses these globals of `config.py`.
+
+    RATE = float(os.environ["RATE"])   # reads an input (`INPUTS`): the caller's value
+    WORKERS = os.cpu_count()           # describes the machine (`PLACE`): the node's value
+    EPOCHS = 10                        # the script has set `config.EPOCHS = 3`: the caller's value
+    LOCK = threading.Lock()            # belongs to a process: not sent
+
+If the run's `env` has `RATE`, the task sees that its import reads that variable, and keeps the node's value after all.
 """
 
 from __future__ import annotations
@@ -48,16 +58,19 @@ PLACE: Final = re.compile(
 )
 """Names through which a program learns where it runs."""
 REFLECTION: Final = frozenset({"globals", "eval", "exec", "import_module", "__import__"})
+"""Names through which code can reach any global, so that the source does not show which globals the code uses."""
 FILE_TESTS: Final = frozenset({"exists", "isdir", "is_dir", "isfile", "is_file", "ismount"})
 """Without a read, these usually ask which machine this is."""
 PER_PROCESS: Final = ("_thread", "threading", "logging", "concurrent", "multiprocessing", "asyncio", "_contextvars")
+"""The packages whose objects, such as locks and loggers, belong to one process."""
 SCALARS: Final = (str, bytes, int, float, type(None), PurePath, tuple, frozenset, CodeType)
+"""The immutable types. Such a value that the program has assigned is the caller's, whatever the module computes."""
 MAX_UNSURE_BYTES: Final = 32 << 20
 """A larger value that a library has built, such as a pretrained model, is left to the node's import."""
 
 
 class TaskEnvironment(NamedTuple):
-    """The names in a run's `env`, its secrets, the paths of its volumes, and its setting `globals`."""
+    """What a run provides to its task: the names in its `env`, its secrets, its volumes' paths, and `globals`."""
 
     names: Collection[str] = ()
     secrets: Mapping[str, str] = {}
@@ -78,7 +91,10 @@ class _Slot(NamedTuple):
 
 
 class ModuleState:
-    """The variables of a run. `pickled(value, limit)` raises BadRequest if a value cannot travel."""
+    """Finds the variables that a run's function uses, and prepares each for the task.
+
+    `pickled(value, limit)` raises BadRequest if a value cannot travel.
+    """
 
     def __init__(
         self, modules: Mapping[str, ModuleType], environment: TaskEnvironment, pickled: Callable[[object, int], bytes]
@@ -87,46 +103,63 @@ class ModuleState:
         self._environment = environment
         self._pickled = pickled
         self._assignments = set(_assigned_by_program(modules))
+        """The paths that code outside their module assigns to, as in `config.RATE = 1`."""
         self._assigned = {(module, path[0]) for module, path in self._assignments}
+        """The globals at the start of those paths."""
         self._own_targets = functools.cache(lambda module: list(_targets(vars(modules[module]))))
         self._importers: dict[Key, list[Key]] = {}
+        """For each global, the names that `from ... import` has bound to that global in other modules."""
         for key in self._graph.imports:
             self._importers.setdefault(self._graph.origin(key), []).append(key)
 
     def for_task(self, names: set[str]) -> tuple[object, ...]:
-        """`names` are those that the run's pickles mention; pickling a value adds to them. Raises: BadRequest."""
+        """What the task needs to restore the globals. Raises: BadRequest.
+
+        `names` are the names that the run's pickles mention. Pickling a value adds to them.
+        """
         run = self._environment
         watched = (set(self._graph.modules), [*run.names, *run.secrets], run.volumes)
         return self._graph.implicit_submodules(), self._variables(names), self._inputs(), watched
 
     def _variables(self, names: set[str]) -> list[Variable]:
+        """The variables to send. Raises: BadRequest if the user has chosen a value that cannot travel."""
         variables: list[Variable] = []
         done: set[Key] = set()
-        incomplete = set()
-        while keys := self._reached(names) - done:
-            done |= keys
-            for slot in [slot for key in sorted(keys) for slot in self._slots(key)]:
+        modules_with_unsent_state = set()
+        # Pickling a value may mention further names, which reach further globals.
+        pending = self._reached(names)
+        while pending:
+            done |= pending
+            slots = [slot for key in sorted(pending) for slot in self._slots(key)]
+            for slot in slots:
                 value = look_up(slot.module, slot.path)
                 side = chosen_side(self._environment.sides, slot.name)
                 if _is_stateless(value) or side == NODE:
                     continue
+                if side:
+                    variables.append(self._chosen(slot, value))
+                    continue
                 try:
-                    variables.append(self._chosen(slot, value) if side else self._proposed(slot, value))
+                    variables.append(self._proposed(slot, value))
                 except BadRequest as error:
-                    if side:
-                        raise BadRequest(
-                            f'the caller\'s value of {slot.name} {error}: set globals={{"{slot.name}": "node"}}'
-                        ) from error
                     _warn_unsent(slot.name, str(error))
                     if self._is_lazy((slot.module, slot.path[0])):
-                        incomplete.add(slot.module)
-        for variable in tuple(variables):  # `IS_CONNECTED = True` must not arrive without its connection
-            is_doubtful = variable.module in incomplete and not (variable.is_chosen or variable.is_literal)
-            if is_doubtful and self._is_lazy((variable.module, variable.path[0])):
-                _warn_unsent(variable.name, "may belong to another variable that cannot be sent")
-                variables.remove(variable)
+                        modules_with_unsent_state.add(slot.module)
+            pending = self._reached(names) - done
+        variables = self._without_partial_state(variables, modules_with_unsent_state)
         _note_shared_objects(variables)
         return variables
+
+    def _without_partial_state(self, variables: list[Variable], modules: Collection[str]) -> list[Variable]:
+        """Leave out the other lazy globals of these modules. `IS_CONNECTED` must not arrive without its connection."""
+        remaining = []
+        for variable in variables:
+            is_doubtful = variable.module in modules and not (variable.is_chosen or variable.is_literal)
+            if is_doubtful and self._is_lazy((variable.module, variable.path[0])):
+                _warn_unsent(variable.name, "may belong to another variable that cannot be sent")
+            else:
+                remaining.append(variable)
+        return remaining
 
     def _inputs(self) -> dict[str, dict[int, list[str]]]:
         """The statements that may fail without the caller's inputs: the globals that they set, by module and line."""
@@ -142,37 +175,55 @@ class ModuleState:
         return lines
 
     def _is_lazy(self, key: Key) -> bool:
+        """Whether a global starts as a literal and a function fills it later, as with `_connection = None`."""
         return key in self._graph.changeable and _literal(self._graph.writers.get(key, ())) is not ABSENT
 
     def _reached(self, names: set[str]) -> set[Key]:
+        """The globals that code which mentions these names may use, and those that the program has changed."""
         graph = self._graph
         named = [key for key in (*graph.writers, *graph.imports) if key[1] in names]
-        named = [key for key in named if not isinstance(look_up(key[0], key[1:]), ModuleType)]
+        named = [key for key in named if not isinstance(_value_of(key), ModuleType)]
         reads = graph.reachable(named)
-        if REFLECTION & (reads.words | names) or {"getattr", "vars", "__dict__"} & names:
+        may_reach_anything = REFLECTION & (reads.words | names) or {"getattr", "vars", "__dict__"} & names
+        if may_reach_anything:
             return {*graph.writers, *self._assigned}
-        literals = {key: value for key, code in graph.writers.items() if (value := _literal(code)) is not ABSENT}
-        changed = {key for key, value in literals.items() if not is_same(value, look_up(key[0], key[1:]))}
-        attributes = {key for key in graph.writers if key[1] in reads.words}  # of a module that is an argument
-        return reads.globals | changed | attributes | self._assigned
+
+        changed_literals = set()
+        for key, code in graph.writers.items():
+            literal = _literal(code)
+            if literal is not ABSENT and not is_same(literal, _value_of(key)):
+                changed_literals.add(key)
+        # A module may be an argument, so any attribute that the code mentions may be a global of that name.
+        attributes = {key for key in graph.writers if key[1] in reads.words}
+        return reads.globals | changed_literals | attributes | self._assigned
 
     def _slots(self, key: Key) -> Iterator[_Slot]:
+        """The places with data that a global has: the global itself, or for a class or a function, its members."""
         module, name = key
         code = self._graph.writers.get(key, [])
         nodes = (node for statement in code for node in in_scope(statement))
         definitions = [node for node in nodes if isinstance(node, (*FUNCTIONS, ast.ClassDef)) and node.name == name]
-        value = look_up(module, (name,))
+        value = _value_of(key)
         is_replaced = key in self._assigned and getattr(value, "__qualname__", name) != name
         if definitions and not is_replaced:
             yield from self._member_slots(key, definitions[-1])
-            if conditions := [node.test for node in code if isinstance(node, ast.If)]:
+            # The node may take another branch of an `if`, and so define another function under this name.
+            conditions = [node.test for node in code if isinstance(node, ast.If)]
+            if conditions:
                 yield _Slot(module, (name, "__code__"), conditions)
-        elif (name == "__version__" or not _is_special(name)) and not self._is_imported(key):
-            yield _Slot(module, (name,), code)
-            for importer in self._importers.get(key, ()):
-                is_outdated = look_up(importer[0], importer[1:]) is not value
-                if is_outdated and not definitions and importer not in self._graph.writers.keys() | self._assigned:
-                    yield _Slot(importer[0], importer[1:], [self._graph.name(importer[1])])
+            return
+
+        if (_is_special(name) and name != "__version__") or self._is_imported(key):
+            return
+        yield _Slot(module, (name,), code)
+        if definitions:
+            return
+        # After `from config import RATE` and `config.RATE = 1`, the importer still has the earlier value.
+        for importer in self._importers.get(key, ()):
+            has_own_slot = importer in self._graph.writers or importer in self._assigned
+            if _value_of(importer) is not value and not has_own_slot:
+                importing_module, alias = importer
+                yield _Slot(importing_module, (alias,), [self._graph.name(alias)])
 
     def _member_slots(self, key: Key, definition: ast.stmt) -> Iterator[_Slot]:
         """The slots of a class or a function, with the attributes that code outside its definition sets."""
@@ -193,7 +244,10 @@ class ModuleState:
         return (_Slot(module, path, statements) for path, statements in code.items())
 
     def _warn_of_hidden_attributes(self, module: str, definition: ast.stmt) -> None:
-        """A metaclass may move a value out of reach, as in an enumeration or a pydantic model."""
+        """Warn of class attributes from the caller's environment that orch cannot replace on the node.
+
+        A metaclass may move a value out of reach, as in an enumeration or a pydantic model.
+        """
         run = self._environment
         for attribute, statement in _class_attributes([definition]):
             *path, member = attribute.split(".")
@@ -202,46 +256,64 @@ class ModuleState:
                 continue
             reads = self._graph.reads([(module, statement)])
             unsent = reads.strings.intersection(os.environ).difference(run.names, run.secrets)
-            if _is_input(reads) and (names := sorted(text for text in unsent if not describes_process(text))):
+            names = sorted(text for text in unsent if not describes_process(text))
+            if names and _is_input(reads):
                 log_once(
                     f"calls use the node's value of {name}, because its class does not let orch replace the value. "
                     f"Pass {', '.join(names)} in the setting env or secrets"
                 )
 
     def _is_imported(self, key: Key) -> bool:
-        """An object that `from ... import` has bound is the state of the module that it comes from."""
-        source, name = self._graph.imports.get(key, ("", ""))
-        return look_up(source, (name,)) is look_up(key[0], key[1:])
+        """Whether `from ... import` has bound the global. Its object is then the state of the other module."""
+        source = self._graph.imports.get(key, ("", ""))
+        return _value_of(source) is _value_of(key)
 
     def _chosen(self, slot: _Slot, value: object) -> Variable:
-        """Raises: BadRequest."""
-        variable = self._variable(slot, value, CALLER, sys.maxsize)
+        """The variable for which the user has chosen the caller's value. Raises: BadRequest."""
+        try:
+            variable = self._variable(slot, value, CALLER, sys.maxsize)
+        except BadRequest as error:
+            remedy = f'set globals={{"{slot.name}": "node"}}'
+            raise BadRequest(f"the caller's value of {slot.name} {error}: {remedy}") from error
         variable.is_chosen = True
         return variable
 
     def _proposed(self, slot: _Slot, value: object) -> Variable:
-        """Raises: BadRequest."""
-        is_replaced = (slot.module, slot.path) in self._assignments
+        """The variable with the side of the first rule that applies. Raises: BadRequest if the value cannot travel."""
+        # An unchanged literal holds nothing of the caller's. It is sent only so that the task can name a difference.
         if is_same(_literal(slot.code), value):
             variable = self._variable(slot, value, NODE, sys.maxsize)
             variable.is_literal = True
             return variable
-        if is_replaced and (isinstance(value, SCALARS) or type(value).__name__ in ("device", "dtype")):
+
+        # The program has replaced a plain value, so the module's own code no longer says where the value comes from.
+        is_replaced = (slot.module, slot.path) in self._assignments
+        is_plain = isinstance(value, SCALARS) or type(value).__name__ in ("device", "dtype")
+        if is_replaced and is_plain:
             return self._variable(slot, value, CALLER, sys.maxsize)
+
+        # A secret's own text is cut out of the pickle. An encoded secret cannot be, so that value is not stored at all.
         reads = self._graph.reads((slot.module, node) for node in slot.code)
+        is_input = _is_input(reads)
         secrets = self._environment.secrets
-        is_secret = type(value) is str and value in secrets.values()
-        if _is_input(reads) and not reads.strings.isdisjoint(secrets) and not is_secret:
-            return Variable(slot.module, slot.path, NODE)  # an encoded secret cannot be cut out of the pickle
-        if _describes_node(reads) or type(value).__name__ in ("Random", "RandomState", "Generator"):
+        is_computed_from_secret = is_input and not reads.strings.isdisjoint(secrets)
+        is_secret_itself = type(value) is str and value in secrets.values()
+        if is_computed_from_secret and not is_secret_itself:
+            return Variable(slot.module, slot.path, NODE)
+
+        is_random_generator = type(value).__name__ in ("Random", "RandomState", "Generator")
+        if _describes_node(reads) or is_random_generator:
             variable = self._variable(slot, value, NODE, MAX_UNSURE_BYTES)
-            if "__file__" in reads.words:
+            if "__file__" in reads.words:  # the same place in the project and in its upload is no difference
                 variable.file = look_up(slot.module, ["__file__"])
                 variable.location = location_of(value, variable.file)
             return variable
-        is_callers = _is_input(reads) or (slot.module, slot.path[0]) in self._assigned
-        is_from_library = not is_callers and not reads.libraries <= sys.stdlib_module_names
-        variable = self._variable(slot, value, CALLER, MAX_UNSURE_BYTES if is_from_library else sys.maxsize)
+
+        # All else is the caller's, unless the task finds that its `sources` read what the run provides.
+        is_surely_callers = is_input or (slot.module, slot.path[0]) in self._assigned
+        uses_library = not reads.libraries <= sys.stdlib_module_names
+        limit = MAX_UNSURE_BYTES if uses_library and not is_surely_callers else sys.maxsize
+        variable = self._variable(slot, value, CALLER, limit)
         if not is_replaced:
             variable.sources = list(self._sources(slot, reads))
             given = self._environment.names
@@ -249,10 +321,11 @@ class ModuleState:
         return variable
 
     def _variable(self, slot: _Slot, value: object, side: str, limit: int) -> Variable:
+        """The slot's variable with its pickled value, of at most `limit` bytes. Raises: BadRequest."""
         variable = Variable(slot.module, slot.path, side)
         variable.pieces = _without_secrets(self._pickled(value, limit), self._environment.secrets)
         importers = self._importers.get((slot.module, slot.path[0]), ())
-        variable.aliases = [key for key in importers if look_up(key[0], key[1:]) is value]
+        variable.aliases = [key for key in importers if _value_of(key) is value]
         return variable
 
     def _sources(self, slot: _Slot, reads: Reads) -> Iterator[Source]:
@@ -260,14 +333,21 @@ class ModuleState:
         code = [(slot.module, node) for node in slot.code]
         for key in sorted(reads.globals):
             code += [(key[0], node) for node in self._graph.writers[key]]
-            if key in self._graph.stateful or isinstance(look_up(key[0], key[1:]), CACHED):
+            if key in self._graph.stateful or isinstance(_value_of(key), CACHED):
                 yield key
         for module, node in code:
             if isinstance(node, ast.stmt | ast.expr) and node.end_lineno:
                 yield module, range(node.lineno, node.end_lineno + 1)
 
 
+def _value_of(key: Key) -> object:
+    """The caller's present value of a global, or ABSENT."""
+    module, name = key
+    return look_up(module, (name,))
+
+
 def _note_shared_objects(variables: Sequence[Variable]) -> None:
+    """Record which mutable objects several places share, because each variable travels in a pickle of its own."""
     values = {variable.name: look_up(variable.module, variable.path) for variable in variables if variable.pieces}
     pairs = sorted(shared_places(values))
     shared = {name: list(group) for name, group in itertools.groupby(pairs, key=lambda pair: pair[0][0])}
@@ -312,11 +392,14 @@ def _is_plain_attribute(module: str, path: tuple[str, ...]) -> bool:
 
 
 def _is_input(reads: Reads) -> bool:
+    """Whether the code reads the program's environment, arguments or files."""
     return any(map(INPUTS.fullmatch, reads.words))
 
 
 def _describes_node(reads: Reads) -> bool:
-    return any(map(PLACE.fullmatch, reads.words)) or (bool(reads.words & FILE_TESTS) and not _is_input(reads))
+    """Whether the code finds out where it runs."""
+    only_tests_files = bool(reads.words & FILE_TESTS) and not _is_input(reads)
+    return only_tests_files or any(map(PLACE.fullmatch, reads.words))
 
 
 def _without_secrets(data: bytes, secrets: Mapping[str, str]) -> list[bytes | str]:
@@ -324,6 +407,7 @@ def _without_secrets(data: bytes, secrets: Mapping[str, str]) -> list[bytes | st
     names = {value.encode(): name for name, value in secrets.items() if value}
     if not any(value in data for value in names):
         return [data]
+    # Longest first, because one secret may contain another.
     pattern = b"|".join(re.escape(value) for value in sorted(names, key=len, reverse=True))
     return [names.get(piece, piece) for piece in re.split(b"(%b)" % pattern, data)]
 
@@ -355,7 +439,8 @@ def _inner_slots(module: str, path: tuple[str, ...], definition: ast.AST) -> Ite
             path = (*path, "__wrapped__")
         arguments = definition.args
         for name, defaults in (("__defaults__", arguments.defaults), ("__kwdefaults__", arguments.kw_defaults)):
-            if computed := [node for node in defaults if node and not isinstance(node, ast.Constant)]:
+            computed = [node for node in defaults if node and not isinstance(node, ast.Constant)]
+            if computed:
                 yield _Slot(module, (*path, name), computed)
     if not (isinstance(definition, ast.ClassDef) and isinstance(value, type) and is_named(value)):
         return
@@ -371,7 +456,8 @@ def _inner_slots(module: str, path: tuple[str, ...], definition: ast.AST) -> Ite
         if is_data and not name.startswith("__") and (name in code or not name.startswith("_")):
             yield _Slot(module, (*path, name), code.get(name, []))
     fields = [node for node in definition.body if isinstance(node, ast.AnnAssign) and node.value]
-    if computed_fields := [node for node in fields if _literal([node]) is ABSENT]:
+    computed_fields = [node for node in fields if _literal([node]) is ABSENT]
+    if computed_fields:
         for method in ("__init__", "__new__"):  # generated for a dataclass and a named tuple
             if isinstance(look_up(module, (*path, method)), FunctionType):
                 yield _Slot(module, (*path, method, "__defaults__"), computed_fields)

@@ -2,6 +2,9 @@
 
 `orch/sdk/launch/functions/module_state.py` proposes a side for each variable. What the import reads on the node can
 overrule that side.
+
+Example: `FILES = glob("/data/*")` reads files, so the caller's side is proposed. On the node, the import is seen to
+read below one of the run's volumes, which the caller does not have. Calls keep the node's list, and a line says so.
 """
 
 from __future__ import annotations
@@ -28,7 +31,10 @@ NODE = "node"
 
 
 class Variable:
-    """The caller's value at a path of attributes below a module."""
+    """Carries the caller's value of one global, class attribute or default to the task, with the proposed `side`.
+
+    `path` has the attributes that lead from the module to the value.
+    """
 
     pieces: Sequence[bytes | str] = ()
     """The pickle, with the name of each secret in place of its value. Empty if the value may not be stored."""
@@ -59,6 +65,7 @@ class Variable:
         return ".".join((self.module, *self.path))
 
     def is_same_place(self, present: object, value: object) -> bool:
+        """Whether the node's path and the caller's path mean the same place in the upload and in the project."""
         location = location_of(value, self.file)
         return location is not None and location == location_of(present, look_up(self.module, ["__file__"]))
 
@@ -76,6 +83,7 @@ def advice(name: str, side: str) -> str:
 
 
 def _assign(variable: Variable, present: object, value: object) -> None:
+    """Replace the `present` value of a variable, also in the modules that have imported that object by name."""
     setattr(look_up(variable.module, variable.path[:-1]), variable.path[-1], value)
     for module, name in variable.aliases:
         if present is not ABSENT and look_up(module, [name]) is present:
@@ -96,7 +104,10 @@ class _Unavailable:
 
 
 class Restorer:
-    """Sets the variables. Those from the caller's inputs are set before later statements of the import use them."""
+    """Gives each variable the value of its side while the task imports the user's modules, and reports the differences.
+
+    Variables from the caller's inputs are set before later statements of the import use them.
+    """
 
     def __init__(self, variables: list[Variable], inputs: dict[str, dict[int, list[str]]], reads: ImportReads) -> None:
         self._variables = {(variable.module, variable.path): variable for variable in variables}
@@ -130,7 +141,9 @@ class Restorer:
             except Exception as error:  # whose message may quote a secret
                 self._sides[variable.name] = NODE
                 self._remarks[variable.name] = f" (restoring the caller's value raised {type(error).__name__})"
-        for warning in (*([self._summary()] if self._sides else ()), *self._share()):
+        warnings = [self._summary()] if self._sides else []
+        warnings += self._share()
+        for warning in warnings:
             WARNINGS.append(warning)
             print(f"orch: {warning}", file=sys.stderr)
 
@@ -161,7 +174,7 @@ class Restorer:
 
     @contextlib.contextmanager
     def _guard(self, module: str, line: int, last_line: int, namespace: dict[str, object]) -> Iterator[None]:
-        """Surrounds a statement that reads the caller's inputs, which the node may lack."""
+        """Let the import survive a statement that reads the caller's inputs, which the node may lack."""
         lines = self._inputs[module]
         try:
             yield
@@ -179,12 +192,14 @@ class Restorer:
                 else:
                     raise
         for name in lines[line]:
-            is_final = not any(name in names for later, names in lines.items() if later > line)
-            if is_final and (variable := self._variables.get((module, (name,)))):
+            is_set_again = any(name in names for later, names in lines.items() if later > line)
+            variable = self._variables.get((module, (name,)))
+            if variable and not is_set_again:
                 with contextlib.suppress(Exception):  # its class may be defined later; `importing` tries again
                     self._restore(variable)
 
     def _restore(self, variable: Variable) -> None:
+        """Compare a variable with the node's present value, and if they differ, apply the variable's side."""
         present = look_up(variable.module, variable.path)
         is_missing = present is ABSENT or type(present) is _Unavailable
         file = look_up(variable.module, ["__file__"])
@@ -195,12 +210,18 @@ class Restorer:
             self._remarks[variable.name] = " (computed from a secret, so not compared)"
             return
         value = self._callers_value(variable)
-        if is_same(present, value, variable.is_same_place if variable.file else None):
+        is_same_place = variable.is_same_place if variable.file else None
+        if is_same(present, value, is_same_place):
             self._as_callers[variable.name] = variable
             return
+        # If the node could not compute the value, the caller's value is all there is.
         side = CALLER if is_missing else self._side(variable, present, value)
         if side == CALLER:
-            if self._is_split(variable, present) or (value := merged(present, value)) is not present:
+            # Changing the node's object in place reaches all that refers to the object. That would be wrong only if
+            # some of those places have an object of their own in the caller.
+            if not self._is_split(variable, present):
+                value = merged(present, value)
+            if value is not present:
                 _assign(variable, present, value)
             self._as_callers[variable.name] = variable
         self._note(variable, side)
@@ -218,26 +239,38 @@ class Restorer:
         return any(origin(place, self._firsts) != origin(own, self._firsts) for place in places)
 
     def _callers_value(self, variable: Variable) -> object:
+        """Unpickle the caller's value, with the run's secrets put back in."""
         pieces = (os.fsencode(self._reads.given[part]) if isinstance(part, str) else part for part in variable.pieces)
         return loads(b"".join(pieces))
 
     def _note(self, variable: Variable, side: str) -> None:
+        """Record a difference for the summary, unless the user has chosen the side."""
         if not variable.is_chosen:
             self._sides[variable.name] = side
 
     def _side(self, variable: Variable, present: object, value: object) -> str:
+        """The proposed side, or the node's if the import has computed the value from what only the node has."""
         kinds = self._reads.kinds(variable.sources)
-        if kinds & {PROVIDED, OF_NODE} or (LISTED in kinds and variable.names_task_variable):
+        if kinds & {PROVIDED, OF_NODE}:
             return NODE
-        if LISTED in kinds and self._reads.given:  # only the value shows which variables the code has kept
-            here = scalars(present)
-            there = scalars(value)
-            if any(here.count(given) > there.count(given) for given in scalars(self._reads.given)):
+        if LISTED not in kinds:
+            return variable.side
+        # The code has listed or copied the whole environment, which does not show which variables it uses.
+        if variable.names_task_variable:
+            return NODE
+        if self._reads.given:
+            on_node = scalars(present)
+            at_caller = scalars(value)
+            has_kept_given_value = any(
+                on_node.count(text) > at_caller.count(text) for text in scalars(self._reads.given)
+            )
+            if has_kept_given_value:
                 self._reads.confirm_listing(variable.sources)
                 return NODE
         return variable.side
 
     def _summary(self) -> str:
+        """The one line that names each variable that differs, with the side that was used."""
         names: dict[str, list[str]] = {}
         for name, side in sorted(self._sides.items()):
             names.setdefault(side, []).append(name + self._remarks.get(name, ""))
