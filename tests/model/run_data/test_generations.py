@@ -4,8 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from orch.model.errors import NotFound
 from orch.model.levels import EARLIER_ADDITIONS
 from orch.model.record import set_fields
+from orch.model.run_data import generations as module
 from orch.model.run_data.generations import (
     Room,
     at_level,
@@ -18,6 +20,7 @@ from orch.model.run_data.generations import (
 )
 from orch.model.run_data.stored import DataRecord, Part
 from orch.model.values import HOUR, MINUTE
+from tests.support.cases import cases
 
 KINDS = {
     "running": {"origin": "running"},
@@ -154,3 +157,63 @@ def test_a_part_at_level_4_has_no_new_field_and_marks_a_gangs_failure_as_torn():
     assert (fields, at_level(part, 5)) == ({"ranks": 2}, part)
     added = {name for name, level in EARLIER_ADDITIONS.items() if level == 5 and name.startswith("Part.")}
     assert {f"Part.{name}" for name in set_fields(part).keys() - fields} == added
+
+
+@cases(
+    "parts, origin, suspicion, is_unsafe",
+    failed_rank=([KINDS["exit"], KINDS["failure"]], "failure", "changed", True),
+    ranks_that_answered_a_stop=([{"origin": "failure", "has_answered_stop": True}] * 2, "failure", "", False),
+    one_rank_that_answered=(
+        [{"origin": "failure", "has_answered_stop": True}, KINDS["failure"]],
+        "failure",
+        "changed",
+        True,
+    ),
+    round_after_an_exit=([KINDS["exit"], KINDS["running"]], "running", "", False),
+    declaration_after_an_exit=([KINDS["exit"], KINDS["declared"]], "declared", "", False),
+    inherited_suspicion=([KINDS["inherited"]] * 2, "running", "changed", False),
+    new_save_of_one_rank=([KINDS["inherited"], KINDS["running"]], "running", "", False),
+    running_in_release_0_4=([{}], "running", "", False),
+    exit_in_release_0_4=([{"is_final": True}], "exit", "", False),
+    cut_off_in_release_0_4=([{"is_final": True, "is_torn": True}], "failure", "the task ended during a save", True),
+)
+def test_generation_with(parts, origin, suspicion, is_unsafe):
+    records = tuple(DataRecord(name="", part=Part(ranks=len(parts), **fields)) for fields in parts)
+    assert (module.origin_of(records), module.suspicion_of(records)) == (origin, suspicion)
+    assert module.is_unsafe_to_restore(records) == is_unsafe
+
+
+@cases(
+    "text, least, some, plenty",
+    two_good_generations=("running running running running", [3], [3, 2], [3, 2, 0]),
+    last_good_before_a_failure=("running running failure", [2, 1], [2, 1, 0], [2, 1, 0]),
+    files_of_an_unchanged_exit=("running torn exit=1", [2, 1, 0], [2, 1, 0], [2, 1, 0]),
+    last_declaration=("exit declared declared running running", [4], [4, 3, 2], [4, 3, 2, 0]),
+    last_with_all_files=("exit running running uncaptured uncaptured", [4], [4, 3, 2], [4, 3, 2, 0]),
+    last_failure=("failure failure running running", [3], [3, 2], [3, 2, 1]),
+    default_behind_a_torn_save=("running failure torn", [2, 1, 0], [2, 1, 0], [2, 1, 0]),
+)
+def test_retention_of(text, least, some, plenty):
+    assert [numbers(kept(history(text), room)) for room in Room] == [least, some, plenty]
+
+
+@cases(
+    "fields, staying",
+    two_earlier_versions=(lambda number: {"work": str(number)}, [4, 3, 2]),
+    two_earlier_starts=(lambda number: {"restarts": number, "every": 25 * HOUR}, [4, 3, 2]),
+    oldest_within_each_age=(lambda number: {"every": 5 * MINUTE}, [4, 3, 2, 0]),
+)
+def test_plenty_of_room_keeps(fields, staying):
+    generations = [generation(number, "running", **fields(number)) for number in reversed(range(5))]
+    assert numbers(kept(generations, Room.PLENTY)) == staying
+
+
+def test_generations_are_found_by_slot_and_id_and_resumed_without_gaps():
+    first, second, third = (generation(at, "exit+exit+exit", slot=slot) for at, slot in enumerate("aba"))
+    assert module.by_slot([first, second, third]) == [[first, third], [second]]
+    assert module.find_generation([(), first, second], generation_id(second), "run") is second
+    with pytest.raises(NotFound, match="orch job generations run"):
+        module.find_generation([first], "unknown", "run")
+    records = module.resume_records(first[::2])
+    rows = [(record.name, record.kind, record.is_upload, record.part.rank, record.part.ranks) for record in records]
+    assert rows == [("resume.0", "resume", True, 0, 2), ("resume.1", "resume", True, 1, 2)]

@@ -6,11 +6,11 @@ from msgspec.structs import replace
 
 from orch.core.state.tenants.quota_admission import QuotaAdmission
 from orch.model.allocs.alloc import Allocation
-from orch.model.command import NamespaceUpsert, QuotaSpecUpsert
+from orch.model.command import ApplyPlanResults, JobRegister, NamespaceUpsert, QuotaSpecUpsert
 from orch.model.scheduling.evaluation import PlanResult
 from orch.model.tenants.quota import RECLAIM, YIELD, QuotaLimit, QuotaResources, QuotaSpec
 from orch.model.tenants.security import Namespace
-from tests.support.broker_cluster import Cluster, make_alloc, make_node
+from tests.support.broker_cluster import Cluster, make_alloc, make_job, make_node
 from tests.support.cases import cases
 
 
@@ -103,7 +103,9 @@ YIELDS_TO_C = victim("x", YIELD, namespace="other", preempted_by_allocation="c")
 )
 def test_plan(cpu, borrow, placed, victims, is_admitted):
     cluster = limited(cpu, borrow=borrow)
-    cluster.place(new("x", namespace="other"))
+    cluster.apply(JobRegister(job=make_job(Namespace="other"), namespace="other"))
+    foreign = new("x", namespace="other", job_create_index=cluster.store.index)
+    cluster.apply(ApplyPlanResults(allocs_updated=(foreign,)))
     plan = replace(placing(*placed), node_preemptions={"n1": tuple(victims)} if victims else {})
     assert QuotaAdmission().admits("default", plan, cluster.store.snapshot()) == is_admitted
 

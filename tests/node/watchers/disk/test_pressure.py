@@ -73,7 +73,9 @@ class Runner:
         self.is_finished, self.is_active = is_finished, not is_finished
         self.alloc = SimpleNamespace(id=name, is_client_terminal=is_finished and is_reported)
         disk = EphemeralDisk(size_mb=request, sticky=marks.get("is_sticky", False))
-        self.context = SimpleNamespace(group=SimpleNamespace(ephemeral_disk=disk, tasks=()), fills_disk=False)
+        self.context = SimpleNamespace(
+            group=SimpleNamespace(ephemeral_disk=disk, tasks=(), volumes={}), fills_disk=False
+        )
         self.state = SimpleNamespace(finished_at=0, note=lambda task, event: self.notes.append(event))
         self.folders = SimpleNamespace(root=Path(name))
 

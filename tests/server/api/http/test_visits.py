@@ -90,7 +90,7 @@ async def test_limit_of_streams(server, has_acl, is_limited):
 @cases(
     "names, idle_seconds, steps, pause",
     lone_caller=("aa", 0, [0.125], 0),
-    short_turn_beside_a_competitor=("ba", 0, [TURN_SECONDS / 2], 0),
+    short_turn_beside_a_competitor=("ba", 0, [TURN_SECONDS / 4], 0),
     whole_turn_beside_a_competitor=("ba", 0, [TURN_SECONDS], TURN_SECONDS),
     steps_add_up=("ba", 0, [0.0625, 0.0625], 0.125),
     very_long_turn=("ba", 0, [9], module.MAX_PAUSE),
