@@ -103,6 +103,7 @@ YIELDS_TO_C = victim("x", YIELD, namespace="other", preempted_by_allocation="c")
 )
 def test_plan(cpu, borrow, placed, victims, is_admitted):
     cluster = limited(cpu, borrow=borrow)
+    cluster.apply(NamespaceUpsert(namespaces=(Namespace(name="other"),)))
     cluster.apply(JobRegister(job=make_job(Namespace="other"), namespace="other"))
     foreign = new("x", namespace="other", job_create_index=cluster.store.index)
     cluster.apply(ApplyPlanResults(allocs_updated=(foreign,)))
