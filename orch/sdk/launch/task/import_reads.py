@@ -38,7 +38,10 @@ CO_OPTIMIZED = 1
 
 
 class ImportReads:
-    """`given` has the names in the run's `env` and `secrets`; `volumes` has the paths of the mounts."""
+    """Records for each top-level statement of the user's `modules` which kinds of the node's inputs it has read.
+
+    `given` has the names in the run's `env` and `secrets`, and `volumes` has the paths of the mounts.
+    """
 
     def __init__(self, modules: Collection[str], given: Collection[str], volumes: Iterable[str]) -> None:
         self.environment = dict(os.environ)
@@ -67,7 +70,7 @@ class ImportReads:
             into.callback(setattr, os, name, original)
 
     def kinds(self, sources: Iterable[Source]) -> set[str]:
-        """What this code has read."""
+        """The kinds of input that this code has read: `PROVIDED`, `OF_NODE`, `UNSET` or `LISTED`."""
         return {kind for _, _, kind in self._within(sources)}
 
     def confirm_listing(self, sources: Iterable[Source]) -> None:
@@ -83,7 +86,7 @@ class ImportReads:
                     yield module, position, kind
 
     def _watch_environment(self, into: ExitStack) -> None:
-        """The object stays the same, because modules keep references to `os.environ`."""
+        """Record the reads of `os.environ` by changing its class, because modules keep references to that object."""
         original: Any = type(os.environ)
         listed: dict[int, object] = {}
 
@@ -104,13 +107,16 @@ class ImportReads:
             into.callback(setattr, environment, "__class__", original)
 
     def _note_variable(self, name: str) -> None:
-        """A library's own settings do not count, such as the `LANG` that argparse reads."""
+        """Record the read of an environment variable."""
         reader = next((module for module, _ in _stack(sys._getframe()) if module not in ACCESSORS), "")
         is_own = reader in self._modules
-        if name in self.given and (is_own or reader.partition(".")[0] not in sys.stdlib_module_names):
+        # The standard library's own settings do not count, such as the `LANG` that argparse reads.
+        is_standard_library = not is_own and reader.partition(".")[0] in sys.stdlib_module_names
+        if name in self.given and not is_standard_library:
             self._note(PROVIDED)
         elif is_own:
-            self._note(OF_NODE if describes_process(name) or name in self.environment else UNSET)
+            is_of_node = describes_process(name) or name in self.environment
+            self._note(OF_NODE if is_of_node else UNSET)
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
         if not self._watches_paths:
@@ -169,6 +175,7 @@ class ImportReads:
 
 
 def describes_process(name: str) -> bool:
+    """Whether an environment variable says where a process runs, so that the caller's value would be wrong."""
     return name in NODE_NAMES or name.startswith(NODE_PREFIXES) or f"_{name}".endswith(NODE_SUFFIXES)
 
 

@@ -1,4 +1,4 @@
-"""Compares and merges arbitrary Python values."""
+"""Compares the node's value of a global with the caller's, and merges the caller's value into the node's object."""
 
 from __future__ import annotations
 
@@ -35,8 +35,10 @@ def is_same(left: object, right: object, is_equivalent: Callable[[object, object
     pending: list[tuple[Any, Any]] = [(left, right)]
     try:
         while pending:
-            first, second = pair = pending.pop()
-            if first is second or (id(first), id(second)) in compared or (is_equivalent and is_equivalent(*pair)):
+            pair = pending.pop()
+            first, second = pair
+            is_known = first is second or (id(first), id(second)) in compared  # a value may contain itself
+            if is_known or (is_equivalent and is_equivalent(first, second)):
                 continue
             if type(first) is not type(second) or first is ABSENT or isinstance(first, (type, types.ModuleType)):
                 return False
@@ -48,6 +50,7 @@ def is_same(left: object, right: object, is_equivalent: Callable[[object, object
             if type(first) in (set, frozenset):
                 if len(first) != len(second):
                     return False
+                # Members that are hashed by their addresses are never equal, so their contents are compared.
                 first, second = sorted(first - second, key=_outline), sorted(second - first, key=_outline)
             pending.extend(zip(_parts(first), _parts(second), strict=True))
     except Exception:  # any class may raise anything while it is taken apart
@@ -56,6 +59,7 @@ def is_same(left: object, right: object, is_equivalent: Callable[[object, object
 
 
 def _parts(value: Any) -> Sequence[Any]:
+    """Take a value apart into the values that it contains, for most classes as pickle would."""
     if type(value) in (list, tuple):
         return list(value)
     if type(value) in (dict, types.MappingProxyType):
@@ -73,15 +77,15 @@ def _parts(value: Any) -> Sequence[Any]:
 
 
 def _outline(value: object) -> str:
-    """Pairs the members of two sets, which may be hashed by their addresses."""
+    """A sort key that pairs the members of two sets, which may be hashed by their addresses."""
     parts = [value, *getattr(value, "__dict__", {}).values()]
     return repr([type(value), *(part for part in parts if isinstance(part, (str, bytes, int, float)))])
 
 
 def merged(present: Any, value: Any) -> Any:
-    """`value`, in the object `present` where possible, because other modules may have imported that object.
+    """Put the content of `value` into the object `present` where possible, and return the object that has the content.
 
-    Equal items stay the node's objects, since code may compare them by identity.
+    Other modules may have imported `present`. Equal items stay the node's objects, since code may use `is` on them.
     """
     kind = type(value)
     if kind is ENVIRONMENT:
@@ -109,8 +113,9 @@ def merged(present: Any, value: Any) -> Any:
 
 
 def _kept(present: Any, value: Any) -> Any:
-    """The caller's copy of `os.environ` only adds to the task's variables."""
+    """The node's item if it equals the caller's, and otherwise the caller's item."""
     if type(value) is ENVIRONMENT:
+        # The caller's copy of `os.environ` only adds to the task's variables.
         return ChainMap(os.environ, dict(value))
     return present if is_same(present, value) else value
 
@@ -129,6 +134,7 @@ def _kept_keys(present: Any, value: Any) -> list[Any]:
 
 
 def has_only_attributes(value: Any) -> bool:
+    """Whether an object's whole state is in its `__dict__`."""
     kind: Any = type(value)
     has_slots = any(vars(base).get("__slots__") for base in kind.__mro__)
     is_plain = kind.__new__ is object.__new__ and kind.__reduce_ex__ is object.__reduce_ex__ and not has_slots
