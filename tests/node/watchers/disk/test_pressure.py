@@ -92,7 +92,7 @@ class Node:
             patch.setattr(module, "measure", lambda name, _: Use(self.size(self.runners[name]) * MIB))
             patch.setattr(module, "clear_scratch", self.clear)
             patch.setattr(module, "has_unstored_files", lambda runner: runner.marks.get("is_unstored"))
-        patch.setattr(disk_watch, "repeat", lambda *_: None)
+        patch.setattr(disk_watch, "repeat", lambda *_, **__: None)
         patch.setattr(disk_watch, "free_bytes", lambda *_: Space(1000 * MIB, self.free * MIB, 100 * MIB))
         patch.setattr(disk_watch, "free_inodes", lambda _: Space(1000, 1000, 100))
         patch.setattr(giving_way, "active_tasks", Runner.running_tasks)
