@@ -162,7 +162,7 @@ class Seats:
         return now - self._missed.get(owner, -math.inf) <= SHED_SECONDS
 
     def leave(self, ticket: Ticket, *, now: float, has_given_up: bool = False) -> list[Ticket]:
-        """Remove a request that has ended, or whose caller has left. Idempotent. Returns the requests that start now."""
+        """Remove a request that has ended or was abandoned. Idempotent. Returns the requests that start now."""
         caller = self._callers.get(ticket.owner)
         if caller is None:
             return []

@@ -206,3 +206,12 @@ def test_allocation_is_warned_once_for_each_overrun(monkeypatch, tmp_path):
         node.watch.look()
         warnings.append(len(runner.notes))
     assert warnings == [0, 1, 1, 1, 2]
+
+
+def test_watch_is_idle_only_when_nothing_runs_and_no_victim_has_files(monkeypatch, tmp_path):
+    victim = Runner("w")
+    node = Node(monkeypatch, tmp_path, [victim])
+    assert not node.watch._is_idle() and node.fill("w", 90) == "kill w"
+    victim.is_active, victim.is_finished, victim.alloc.is_client_terminal = False, True, True
+    assert not node.watch._is_idle() and node.fill("w", 90) == "clear w"
+    assert node.watch._is_idle()
