@@ -95,22 +95,24 @@ class PortsInUse:
     def add_allocs(self, allocs: Iterable[Allocation]) -> str:
         """Reserve the ports of non-terminal allocations. Returns the last collision, if any.
 
-        All ports are reserved even after a collision.
+        All ports are reserved even after a collision. A stored allocation may have got its port before the node
+        reserved that port. That is no collision, which would close the node to all other jobs.
         """
         reason = ""
         for alloc in allocs:
             if alloc.is_client_terminal or alloc.allocated_resources is None:
                 continue
             shared = alloc.allocated_resources.shared
+            is_stored = alloc.create_index > 0
             if shared.ports:
-                if clash := self.take_mapped(shared.ports):
+                if clash := self.take_mapped(shared.ports, is_stored=is_stored):
                     reason = f"collision when reserving port for alloc {alloc.id}: [{clash}]"
                 continue
             for network in shared.networks:
-                if clash := self.take_network(network):
+                if clash := self.take_network(network, is_stored=is_stored):
                     reason = f"collision when reserving port for network {network.ip} in alloc {alloc.id}: [{clash}]"
             for name, task in sorted(alloc.allocated_resources.tasks.items()):
-                if task.networks and (clash := self.take_network(task.networks[0])):
+                if task.networks and (clash := self.take_network(task.networks[0], is_stored=is_stored)):
                     network = task.networks[0]
                     reason = (
                         f"collision when reserving port for network {network.ip} in task {name} "
@@ -118,7 +120,7 @@ class PortsInUse:
                     )
         return reason
 
-    def take_mapped(self, ports: Iterable[PortMapping]) -> str:
+    def take_mapped(self, ports: Iterable[PortMapping], *, is_stored: bool = False) -> str:
         """Mark a group's ports as used, each on its own address. Returns the collisions; empty if there are none."""
         clashes: list[str] = []
         for port in ports:
@@ -126,23 +128,24 @@ class PortsInUse:
                 return f"invalid port {port.value}"
             taken = self._taken.get(port.host_ip)
             if taken is None or port.value in taken or port.value in self._everywhere:
-                clashes += self._take(port.host_ip, port)
+                clashes += self._take(port.host_ip, port, is_stored=is_stored)
             else:
                 taken.add(port.value)
         return " ".join(clashes)
 
-    def take_network(self, network: AllocatedNetwork) -> str:
+    def take_network(self, network: AllocatedNetwork, *, is_stored: bool = False) -> str:
         """Mark one network's ports and bandwidth as used. Returns the collisions; empty if there are none."""
         clashes = []
         for port in (*network.reserved_ports, *network.dynamic_ports):
             if not 0 <= port.value < PORT_LIMIT:
                 return f"invalid port {port.value}"
-            clashes += self._take(network.ip, port)
+            clashes += self._take(network.ip, port, is_stored=is_stored)
         self.bandwidth[network.device] = self.bandwidth.get(network.device, 0) + network.mbits
         return " ".join(clashes)
 
-    def _take(self, address: str, port: PortMapping | AllocatedPort) -> list[str]:
-        if self.is_taken(address, port.value):
+    def _take(self, address: str, port: PortMapping | AllocatedPort, *, is_stored: bool) -> list[str]:
+        is_reserved = port.value in self._everywhere and not is_stored
+        if is_reserved or port.value in self._taken.get(address, ()):
             return [] if port.ignore_collision else [f"port {port.value} already in use"]
         self._taken.setdefault(address, set()).add(port.value)
         return []
