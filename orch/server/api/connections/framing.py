@@ -11,9 +11,11 @@ from enum import IntEnum, auto
 from typing import Final, final
 
 MAX_HEAD: Final = 64 << 10
-"""For a whole head. aiohttp limits only each line, and the number of lines."""
+"""For a whole head at an ingress. aiohttp limits only each line, and the number of lines."""
+MAX_API_HEAD: Final = 128 << 10
+"""Sixteen lines of the largest size. Behind a proxy that signs users in, a head has several tokens and cookies."""
 MAX_LINE: Final = 64 << 10
-"""For a chunk's size line, and for a trailer."""
+"""For a chunk's size line, a trailer, and an unfinished line of the head, which is read again with each packet."""
 MAX_TRAILERS: Final = 128
 """As aiohttp's limit for headers."""
 STEPS: Final = 300
@@ -62,9 +64,10 @@ _LINE_STARTS: Final = {
 class Framing:
     """Follows one request (stateful)."""
 
-    __slots__ = ("_after_head", "_left", "_line", "_trailers", "head_bytes", "phase")
+    __slots__ = ("_after_head", "_left", "_line", "_max_head", "_trailers", "head_bytes", "phase")
 
-    def __init__(self) -> None:
+    def __init__(self, max_head: int = MAX_API_HEAD) -> None:
+        self._max_head = max_head
         self.phase = Phase.HEAD
         self.head_bytes = 0
         self._after_head = Phase.COMPLETE
@@ -91,13 +94,15 @@ class Framing:
     def _head(self, data: bytes) -> tuple[bytes, bytes]:
         if not self._line and not (data := data.lstrip(b"\r\n")):  # empty lines may precede a request
             return b"", b""
+        if len(self._line) > MAX_LINE:
+            return INVALID, b""
         earlier = self._line or b"\n"
         text = earlier + data
         blank_line = _HEAD_END.search(text)
         end = blank_line.end() if blank_line else len(text)
-        room = MAX_HEAD - self.head_bytes
+        room = self._max_head - self.head_bytes
         self.head_bytes += end - len(earlier)
-        if self.head_bytes > MAX_HEAD:
+        if self.head_bytes > self._max_head:
             return data[: max(room - 4, 0)] + INVALID, b""  # without any part of the blank line
         for match in _BODY_KIND.finditer(text, 0, end):  # an unfinished line is read again
             if match["chunked"]:  # aiohttp rejects a request whose last encoding is another

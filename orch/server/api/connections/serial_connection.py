@@ -5,7 +5,8 @@ the budget of each turn.
 
 aiohttp queues a parse error behind the running request, and offers no view of that queue. Each queued error keeps the
 client's bytes in a reference cycle, and a server rarely collects those. With one request at a time, every error
-reaches `handle_error` at once.
+reaches `handle_error` at once. aiohttp's public interface tells neither where a request ends nor when its parser has
+judged a head, so the guard needs `Framing` and `VERDICT_TURNS`.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from aiohttp import StreamReader, web
 from aiohttp.http import HttpProcessingError
 from aiohttp.http_exceptions import LineTooLong
 
-from orch.server.api.connections.framing import MAX_HEAD, Framing, Phase
+from orch.server.api.connections.framing import MAX_API_HEAD, Framing, Phase
 from orch.server.api.connections.turn_budget import turn_budget
 
 MAX_HELD: Final = 64 << 10
@@ -31,12 +32,13 @@ class SerialConnection(web.RequestHandler):
     """A handler calls `watch_body` before it reads a body, and `switch_protocol` after it has accepted an upgrade."""
 
     __slots__ = ("_body", "_framing", "_has_paused", "_held", "_is_answered", "_receive", "_turns", "is_refused")
+    MAX_HEAD_BYTES = MAX_API_HEAD
     LARGE_HEAD_STATUS = 400
 
     def __init__(self, server: web.Server, **options: Any) -> None:
         super().__init__(server, **options)
         self.is_refused = False
-        self._framing = Framing()
+        self._framing = Framing(self.MAX_HEAD_BYTES)
         self._body: StreamReader | None = None
         self._is_answered = False
         self._receive: Callable[[bytes], None] | None = None
@@ -91,7 +93,7 @@ class SerialConnection(web.RequestHandler):
         if self._framing.phase is Phase.COMPLETE:
             if not self._is_answered:
                 return
-            self._framing, self._body, self._is_answered = Framing(), None, False
+            self._framing, self._body, self._is_answered = Framing(self.MAX_HEAD_BYTES), None, False
         has_head = self._framing.phase is Phase.HEAD
         part, self._held = self._framing.take(self._held)
         if part:
@@ -161,8 +163,9 @@ class SerialConnection(web.RequestHandler):
         if isinstance(exc, HttpProcessingError):
             self.refuse_rest()
             exc.__traceback__ = exc.__context__ = exc.__cause__ = None  # ends the reference cycles
-            if self._framing.head_bytes > MAX_HEAD and not isinstance(exc, LineTooLong):
-                status, message = self.LARGE_HEAD_STATUS, f"the request's headers have more than {MAX_HEAD} bytes"
+            if self._framing.head_bytes > self.MAX_HEAD_BYTES and not isinstance(exc, LineTooLong):
+                status = self.LARGE_HEAD_STATUS
+                message = f"the request's headers have more than {self.MAX_HEAD_BYTES} bytes"
         return super().handle_error(request, status, exc, message)
 
     def connection_lost(self, exc: BaseException | None) -> None:

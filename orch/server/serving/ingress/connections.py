@@ -10,6 +10,7 @@ from typing import Final, cast, final
 from aiohttp import web
 
 from orch.node.serving.relay.pipe import has_hung_up, reset
+from orch.server.api.connections.framing import MAX_HEAD
 from orch.server.api.connections.serial_connection import SerialConnection
 from orch.server.serving.ingress.rejection import Rejection
 from orch.server.serving.ingress.relays import BUFFER_BYTES, KeptLinks
@@ -53,6 +54,7 @@ class Connections:
 class Connection(SerialConnection):
     """One caller's connection. `on_flow` is called when `writing_paused` has changed."""
 
+    MAX_HEAD_BYTES = MAX_HEAD
     LARGE_HEAD_STATUS = 431
 
     def __init__(self, connections: Connections, server: web.Server) -> None:

@@ -178,6 +178,12 @@ def test_a_chunk_stays_one_chunk():
     assert [framing.take(piece) for piece in pieces] == [(piece, b"") for piece in pieces]
 
 
+@pytest.mark.parametrize(("lines", "outcome"), [(15, ("PUT", "/", b"")), (17, REJECTED)])
+async def test_a_head_has_room_for_many_headers_of_the_largest_size(lines, outcome):
+    headers = [b"A: %b\r\n" % (b"a" * 8180)] * lines
+    assert await seen_by(SerialConnection, [PUT, *headers, b"\r\n"]) == [outcome]
+
+
 async def test_endless_spaces_in_a_head_are_rejected():
     assert await seen_by(SerialConnection, [PUT + b"A:", *[b" " * (MAX_LINE // 8)] * 9]) == [REJECTED]
 
