@@ -1,19 +1,35 @@
-"""Decides whether a replica's program is ready for new requests.
+"""Decides whether a replica's program is ready for new requests, and how its relay finds that out.
 
-Only a response proves anything: the kernel keeps accepting connections for a frozen process. A busy program with one
-thread looks like a frozen program, so a program that is not ready merely gets no new request.
+An open port proves nothing, because the kernel keeps accepting connections for a frozen process. A busy program with
+one thread looks like a frozen program, so a program that is not ready merely gets no new request.
+
+For example, a program without a check path answers `OPTIONS /` at 0 s, and is ready. It closes an empty connection at
+5 s and at 10 s, and then freezes. At 35 s the program is no longer ready, until it closes a connection or sends a byte.
 """
 
 from __future__ import annotations
 
+from enum import Enum, auto
 from typing import Final, final
 
 CHECK_INTERVAL: Final = 5.0
 CHECK_TIMEOUT: Final = 10.0
+"""With the interval, this leaves time for a second probe within `SILENT_SECONDS`."""
 FAILURES: Final = 3
-"""A ready program counts as not ready after so many failed checks in a row."""
+"""A ready program counts as not ready after so many failed checks in a row, so that one lost check changes nothing."""
 SILENT_SECONDS = 25.0
-"""A ready program counts as not ready this long after its last pass. A heartbeat later, the ingresses know."""
+"""A ready program counts as not ready this long after its last pass. The ingresses know within the promised 30 s."""
+
+
+class Probe(Enum):
+    """What the relay sends to check a program."""
+
+    CHECK_PATH = auto()
+    """`GET` of the endpoint's check path, which needs a status below 400."""
+    OPTIONS = auto()
+    """`OPTIONS /`, to which any response passes."""
+    EMPTY_CONNECTION = auto()
+    """A connection that ends without a byte. A running program closes its side, and has no request to log or count."""
 
 
 @final
@@ -24,6 +40,7 @@ class Health:
         self._has_check = has_check
         self._passed_at: float | None = None
         self._failures = 0
+        self._closes_empty_connections = False
 
     def is_ready(self, now: float) -> bool:
         if self._passed_at is None or self._failures >= FAILURES:
@@ -31,20 +48,39 @@ class Health:
         return now - self._passed_at < SILENT_SECONDS
 
     def needs_check(self, now: float) -> bool:
-        """A program that has just passed by serving a caller is spared a check, and a line in its log."""
-        return self._passed_at is None or self._failures > 0 or now - self._passed_at >= CHECK_INTERVAL
+        """Whether a probe is due. A program that has just passed by serving a caller is spared the probe."""
+        if self._passed_at is None or self._failures:
+            return True
+        return now - self._passed_at >= CHECK_INTERVAL
 
-    def checked(self, now: float, *, has_passed: bool) -> None:
-        if has_passed:
-            self._passed_at, self._failures = now, 0
-        else:
+    def next_probe(self) -> Probe:
+        """The least intrusive probe that can prove the program ready."""
+        if self._has_check:
+            return Probe.CHECK_PATH
+        if self._passed_at is None:  # some servers accept connections before their application has loaded
+            return Probe.OPTIONS
+        if self._failures and not self._closes_empty_connections:  # the program may just leave such connections open
+            return Probe.OPTIONS
+        return Probe.EMPTY_CONNECTION
+
+    def checked(self, now: float, probe: Probe, *, has_passed: bool) -> None:
+        """Note the result of a probe."""
+        if not has_passed:
             self._failures += 1
+            return
+        self._pass(now)
+        if probe is Probe.EMPTY_CONNECTION:
+            self._closes_empty_connections = True
 
     def responded(self, now: float) -> None:
-        """The program has sent bytes to a caller. That makes no program ready whose first check is still to pass."""
+        """Note bytes for a caller. Those make no program ready whose first check is still to pass."""
         if not self._has_check and self._passed_at is not None:
-            self.checked(now, has_passed=True)
+            self._pass(now)
+
+    def _pass(self, now: float) -> None:
+        self._passed_at = now
+        self._failures = 0
 
     def reset(self) -> None:
-        """The program is stopping, or has refused a connection."""
+        """Start again, because the program is stopping, or has refused a connection."""
         self._passed_at = None

@@ -34,7 +34,7 @@ def test_readiness(has_check, events, now, is_ready):
         elif event == "reset":
             health.reset()
         else:
-            health.checked(time, has_passed=event == "pass")
+            health.checked(time, health.next_probe(), has_passed=event == "pass")
     assert health.is_ready(now) == is_ready
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from typing import Final, final
 
-from orch.core.serving.health import CHECK_INTERVAL, CHECK_TIMEOUT, Health
+from orch.core.serving.health import CHECK_INTERVAL, CHECK_TIMEOUT, Health, Probe
 
 FASTEST_POLL: Final = 0.02
 SLOWEST_POLL: Final = 0.25
@@ -93,13 +93,14 @@ class Program:
         while True:
             has_passed = True
             if self._health.needs_check(time.monotonic()):
-                has_passed = await self._passes()
-                self._health.checked(time.monotonic(), has_passed=has_passed)
+                probe = self._health.next_probe()
+                has_passed = await self._passes(probe)
+                self._health.checked(time.monotonic(), probe, has_passed=has_passed)
             self.refresh()
             poll = min(max((time.monotonic() - began) / 50, FASTEST_POLL), SLOWEST_POLL)
             await asyncio.sleep(CHECK_INTERVAL if has_passed else poll)
 
-    async def _passes(self) -> bool:
+    async def _passes(self, probe: Probe) -> bool:
         """A redirect within the program is followed, since frameworks answer `/health` with one to `/health/`."""
         path = self._check.encode()
         with suppress(OSError, EOFError, asyncio.LimitOverrunError):
@@ -107,13 +108,23 @@ class Program:
                 for _ in range(MAX_REDIRECTS):
                     if (connection := await self._dial()) is None:
                         return False
-                    if not path:
+                    if probe is Probe.EMPTY_CONNECTION:
+                        await _wait_for_close(connection)
+                        return True
+                    if probe is Probe.OPTIONS:
                         return (await _response_head(connection, b"OPTIONS", b"/")).startswith(b"HTTP/")
                     head = await _response_head(connection, b"GET", path)
                     if not (redirect := _REDIRECT.match(head)):
                         return bool(_PASSING.match(head))
                     path = redirect[1]
         return False
+
+
+async def _wait_for_close(connection: socket.socket) -> None:
+    """End the connection without a byte, and wait for the program's reaction. A reset is a reaction too."""
+    with connection, suppress(ConnectionError):
+        connection.shutdown(socket.SHUT_WR)
+        await asyncio.get_running_loop().sock_recv(connection, 1 << 16)
 
 
 async def _response_head(connection: socket.socket, method: bytes, path: bytes) -> bytes:

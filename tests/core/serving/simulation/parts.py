@@ -68,7 +68,7 @@ class Program:
         has_passed = self.response_to_check(now)
         if has_passed is None and now - self._check_began < CHECK_TIMEOUT:
             return False
-        self.health.checked(now, has_passed=bool(has_passed))
+        self.health.checked(now, self.health.next_probe(), has_passed=bool(has_passed))
         self._check_began, self._next_check = None, now + (CHECK_INTERVAL if has_passed else 1)
         return True
 

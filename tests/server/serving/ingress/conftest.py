@@ -53,14 +53,19 @@ class Rig:
         program = await asyncio.get_running_loop().create_server(parser, "127.0.0.1")
         self.stack.push_async_callback(parser.shutdown, 0.01)
         self.stack.callback(program.close)
+        target = await self.relay(program.sockets[0].getsockname()[1], check)
+        self.programs[target] = program
+        return target
+
+    async def relay(self, port, check=""):
+        """The relay of the program on this port."""
         listener = socket.create_server(("127.0.0.1", 0))
         target = Target(*listener.getsockname(), os.urandom(32))
-        place = {"addresses": ["127.0.0.1"], "port": program.sockets[0].getsockname()[1], "check": check}
+        place = {"addresses": ["127.0.0.1"], "port": port, "check": check}
         relay = Relay({"listener": listener.detach(), "key": target.key.hex(), "directory": "/", **place})
         self.stack.push_async_callback(asyncio.wait_for, asyncio.create_task(relay.run()), None)
         self.stack.push_async_callback(self.order, target, wire.Order.QUIT)
         await self.order(target, wire.Order.OPEN)
-        self.programs[target] = program
         return target
 
     async def order(self, target, order):

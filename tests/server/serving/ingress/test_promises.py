@@ -2,12 +2,14 @@
 
 import asyncio
 import socket
+import threading
+from contextlib import suppress
 
 import pytest
 from aiohttp import web
 
 from orch.node.serving.relay.pipe import reset
-from orch.node.serving.relay.wire import Order, State
+from orch.node.serving.relay.wire import HALF, Order, State, greeting
 from orch.server.api.connections.framing import MAX_HEAD
 from tests.server.serving.ingress.replicas import HEAD, says
 from tests.support.cluster import until
@@ -28,29 +30,88 @@ def sends(data, end=None):
     return program
 
 
-async def until_idle(rig, target):
-    async with asyncio.timeout(30):
-        while await rig.order(target, Order.PAUSE) is not State.IDLE:
-            await asyncio.sleep(0.05)
+class OneThread:
+    """A program that serves one connection at a time, and lists the methods. An empty connection has the method "".
+
+    While `is_running` is clear, only the kernel accepts connections, as for a frozen process.
+    """
+
+    def __init__(self, *, closes_empty=True):
+        self.methods, self.is_running = [], threading.Event()
+        self.is_running.set()
+        self._closes_empty, self._left_open, self._is_closed = closes_empty, [], False
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self._listener.getsockname()[1]
+        self._thread = threading.Thread(target=self._serve)
+        self._thread.start()
+
+    def _serve(self):
+        while not self._is_closed:
+            connection = self._listener.accept()[0]
+            self.is_running.wait()
+            self._respond(connection)
+
+    def _respond(self, connection):
+        with suppress(ConnectionError):
+            self.methods.append(connection.recv(1 << 16).partition(b" ")[0].decode())
+            if self.methods[-1]:
+                connection.sendall(b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nhi")
+        if self.methods[-1] or self._closes_empty:
+            connection.close()
+        else:
+            self._left_open.append(connection)
+
+    def close(self):
+        self._is_closed = True
+        self.is_running.set()
+        socket.create_connection(("127.0.0.1", self.port)).close()
+        self._thread.join()
+        for connection in (self._listener, *self._left_open):
+            connection.close()
 
 
-async def test_a_frozen_program_gets_no_new_request_and_its_late_response_arrives(rig, monkeypatch):
-    monkeypatch.setattr("orch.core.serving.health.SILENT_SECONDS", 0.3)
-    monkeypatch.setattr("orch.core.serving.health.CHECK_INTERVAL", 0.05)
-    monkeypatch.setattr("orch.node.serving.relay.program.CHECK_INTERVAL", 0.05)
+@pytest.fixture
+def quick_checks(monkeypatch):
+    monkeypatch.setattr("orch.core.serving.health.CHECK_INTERVAL", 0.02)
+    monkeypatch.setattr("orch.node.serving.relay.program.CHECK_INTERVAL", 0.02)
     monkeypatch.setattr("orch.node.serving.relay.server.HEARTBEAT_SECONDS", 0.05)
 
-    async def program(request):
-        rig.is_loaded.clear()
-        await rig.is_loaded.wait()
-        return web.Response(text="late")
 
-    endpoint = await rig.serve(program)
-    late = asyncio.create_task(rig.text())
-    await until(lambda: not rig.is_loaded.is_set() and not endpoint.dispatcher.ready)
-    rig.is_loaded.set()
-    assert await late == (200, "late")
+async def served(rig, program):
+    rig.stack.push_async_callback(asyncio.to_thread, program.close)
+    endpoint = rig.route(await rig.relay(program.port))
     await until(lambda: endpoint.dispatcher.ready)
+    return endpoint
+
+
+@pytest.mark.parametrize("has_request", [False, True])
+async def test_a_frozen_program_gets_no_new_request_and_its_late_response_arrives(
+    rig, quick_checks, monkeypatch, has_request
+):
+    endpoint = await served(rig, program := OneThread())
+    await until(lambda: "" in program.methods)
+    program.is_running.clear()
+    calls = [asyncio.create_task(rig.text()) for _ in range(has_request)]
+    await until(lambda: sum(replica.open for replica in endpoint.replicas.values()) == len(calls))
+    with monkeypatch.context() as impatient:
+        impatient.setattr("orch.core.serving.health.SILENT_SECONDS", 0.3)
+        await until(lambda: not endpoint.dispatcher.ready)
+    program.is_running.set()
+    assert await asyncio.gather(*calls) == [(200, "hi")] * has_request
+    await until(lambda: endpoint.dispatcher.ready)
+
+
+async def test_a_ready_program_without_a_check_sees_no_further_request(rig, quick_checks):
+    await served(rig, program := OneThread())
+    await until(lambda: len(program.methods) > 5)
+    assert program.methods[:6] == ["OPTIONS", "", "", "", "", ""]
+
+
+async def test_a_program_that_leaves_empty_connections_open_stays_ready(rig, quick_checks, monkeypatch):
+    monkeypatch.setattr("orch.node.serving.relay.program.CHECK_TIMEOUT", 0.2)
+    await served(rig, program := OneThread(closes_empty=False))
+    await until(lambda: program.methods.count("OPTIONS") > 2)
+    assert await rig.text() == (200, "hi")
 
 
 async def test_a_connection_to_a_program_serves_one_caller_and_none_after_an_error(rig, monkeypatch):
@@ -91,7 +152,13 @@ async def test_an_abandoned_upload_leaves_a_program_that_does_not_read(rig, monk
     writer.write(bytes(40 << 20))
     writer.close()
     await until(lambda: not endpoint.calls)
-    await until_idle(rig, *endpoint.replicas)
+    (target,) = endpoint.replicas
+    await rig.order(target, Order.PAUSE)  # only a relay that is not ready says whether it has connections
+    reader, writer = await asyncio.open_connection(target.host, target.port)
+    rig.stack.callback(writer.close)
+    writer.write(greeting(target.key, Order.WATCH))
+    await reader.readexactly(HALF)
+    await asyncio.wait_for(reader.readuntil(bytes([State.IDLE])), 30)
 
 
 async def test_a_body_beyond_the_memory_may_stay_unread_only_for_a_time(rig):
