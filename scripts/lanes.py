@@ -37,6 +37,7 @@ LANES: Final = {
     "real-shards": Lane((f"{FINE_TUNE}[with_shards",), ("frameworks", "stores")),
     "pipeline": Lane(("named_data/test_real_pipeline.py", "named_data/test_libraries.py"), ("frameworks", "stores")),
     "serving": Lane(("serving/test_real_model.py", "serving/test_benchmark.py"), ("llama", "serve")),
+    "pages": Lane(("serving/test_pages.py",), ("pages",)),
     "peers": Lane(
         ("cli/test_migrate.py", "deploy/", "server/history/", "common/run_data/", "node/run_data/", "server/run_data/"),
         ("nomad", "stores", "tofu"),

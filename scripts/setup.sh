@@ -119,6 +119,13 @@ install_poetry() {
         .venv/bin/uv tool install --quiet --python "$python" --compile-bytecode "poetry>=2,<3"
 }
 
+install_page_frameworks() {
+    # In a directory of their own, because the lock's versions would hold Gradio back. fastapi-offline has Swagger UI.
+    say "installing Gradio, Streamlit and FastAPI"
+    UV_SYSTEM_CERTS=1 .venv/bin/uv pip install --quiet --python .venv/bin/python --compile-bytecode --target .venv/pages \
+        "gradio>=6" streamlit fastapi uvicorn fastapi-offline
+}
+
 install_csi_specification() {
     # The last release with volume conditions, which plugins still report.
     local module=github.com/container-storage-interface/spec@v1.12.0 download
@@ -241,6 +248,7 @@ if [ -n "$packages" ]; then
         install_program llama-server "llama.cpp=*=cpu*"
         install_beside_lock gguf huggingface-hub openai
     fi
+    ! is_needed pages || install_page_frameworks
     ! is_needed poetry || install_poetry
     ! is_needed nomad || install_program nomad
     ! is_needed podman_plugin || install_program nomad-driver-podman

@@ -106,7 +106,7 @@ class Page:
 
     def __init__(self, browser: Browser, session: str, address: str, context: str) -> None:
         self.browser, self.address, self.context = browser, address, context
-        self._session = session
+        self.session = session
         self._errors: list[str] = []
         self.expected: list[str] = []
         browser.listeners[session] = self._record
@@ -123,7 +123,7 @@ class Page:
         return [error for error in self._errors if not any(part in error for part in self.expected)]
 
     async def send(self, method: str, **params: Any) -> Any:
-        return await self.browser.send(method, self._session, **params)
+        return await self.browser.send(method, self.session, **params)
 
     async def evaluate(self, expression: str) -> Any:
         code = f"(async () => {{ {HELPERS}; return ({expression}); }})()"
@@ -253,10 +253,11 @@ def _without_netlink(directory: Path) -> dict[str, str]:
 
 
 @asynccontextmanager
-async def chromium(profile: Path) -> AsyncIterator[Browser]:
-    """Start Chromium with a new profile directory."""
+async def chromium(profile: Path, *flags: str) -> AsyncIterator[Browser]:
+    """Start Chromium with a new profile directory. The `flags` override those of `FLAGS`."""
     process = await asyncio.create_subprocess_exec(
-        BINARY, *FLAGS, f"--user-data-dir={profile}", "about:blank", env={**os.environ, **_without_netlink(profile)},
+        BINARY, *FLAGS, *flags, f"--user-data-dir={profile}", "about:blank",
+        env={**os.environ, **_without_netlink(profile)},
         stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.DEVNULL, start_new_session=True,
     )  # fmt: skip
     try:
