@@ -1,6 +1,6 @@
 """Endpoints against their targets. Needs root and `scripts/setup.sh --lane serving`. Exits 1 if a target is missed.
 
-cost     CPU time for a request and a chunk, beside Ray Serve's default proxy and HAProxy
+cost     CPU time for a request, also on a new connection, and a chunk, beside Ray Serve's default proxy and HAProxy
 wake     waking from zero on a secure cluster, beside the bare programs and Ray Serve
 faults   requests and streams through an update, a scale-down, a drain, an election and the loss of Ray
 memory   an ingress with sleeping endpoints and open streams

@@ -1,4 +1,4 @@
-"""The CPU time of each proxy for a request and for a streamed chunk."""
+"""The CPU time of each proxy for a request, for a request with a connection of its own, and for a streamed chunk."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ import subprocess
 import time
 from argparse import Namespace
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from itertools import product
 from statistics import median
 from typing import Final
@@ -26,7 +27,7 @@ from tests.support.team_cluster import processes
 CALLERS: Final = 32
 STREAMS: Final = 48
 CHUNKS_A_SECOND: Final = 50
-TARGETS: Final = {"request": 1 / 10, "chunk": 1 / 3}
+TARGETS: Final = {"request": 1 / 10, "connection": 1 / 10, "chunk": 1 / 3}
 HAPROXY_PORT: Final = 8004
 HAPROXY: Final = f"""
 global
@@ -59,14 +60,15 @@ def haproxy(behind: Backend, serve_python: str) -> Iterator[tuple[str, psutil.Pr
         yield f"http://{behind.net.address(HOST)}:{HAPROXY_PORT}", process
 
 
-async def send_requests(session: aiohttp.ClientSession, url: str, seconds: float) -> int:
-    """Returns the number of requests."""
+async def send_requests(session: aiohttp.ClientSession, url: str, seconds: float, *, reuses: bool = True) -> int:
+    """Returns the number of requests. Unless the callers reuse their connections, each request opens a connection."""
+    headers = {} if reuses else {"Connection": "close"}
     deadline, count = time.monotonic() + seconds, 0
 
     async def keep_calling() -> None:
         nonlocal count
         while time.monotonic() < deadline:
-            async with session.post(f"{url}/", data=BODY) as response:
+            async with session.post(f"{url}/", data=BODY, headers=headers) as response:
                 assert await response.read() == BODY
             count += 1
 
@@ -96,7 +98,11 @@ async def compare(session: aiohttp.ClientSession, proxies: Proxies, options: Nam
         async with session.get(f"{url}/", headers={"Authorization": "Bearer no"}, raise_for_status=False) as response:
             assert response.status == 401, url
     costs: dict[tuple[str, str], list[float]] = defaultdict(list)
-    loads = {"request": send_requests, "chunk": read_streams}
+    loads: dict[str, Callable[[aiohttp.ClientSession, str, float], Awaitable[int]]] = {
+        "request": send_requests,
+        "connection": partial(send_requests, reuses=False),
+        "chunk": read_streams,
+    }
     for unit, _, url in product(loads, range(options.turns), proxies):
         await loads[unit](session, url, 0.1)  # opens the connections
         before = {name: cpu_seconds(process) for name, process in proxies[url].items()}
@@ -105,7 +111,8 @@ async def compare(session: aiohttp.ClientSession, proxies: Proxies, options: Nam
             costs[unit, name].append((cpu_seconds(process) - before[name]) / count * 1e6)
     for (unit, name), turns in costs.items():
         report(f"serving.{unit}.{name}", median(turns), "µs", turns=[round(turn) for turn in turns])
-    shares = {unit: median(costs[unit, "ingress"]) / median(costs[unit, "ray_serve"]) for unit in loads}
+    own = {unit: median(costs[unit, "ingress"]) + median(costs[unit, "relay"]) for unit in loads}
+    shares = {unit: own[unit] / median(costs[unit, "ray_serve"]) for unit in loads}
     verdicts = [judge(f"{unit}.share", share, "of Ray Serve's", TARGETS[unit]) for unit, share in shares.items()]
     return all(verdicts)
 
