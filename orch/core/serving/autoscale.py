@@ -1,8 +1,12 @@
-"""Turns the reports of the ingresses into the counts of endpoints.
+"""Chooses each endpoint's replica count from the load that the ingresses report.
 
 An endpoint grows at once to the count that its recent concurrency needs. It shrinks to the highest count that was
 needed within its `idle_timeout`, and only by time that the reports of all ingresses cover. A replica that has stopped
-responding is no capacity, so the endpoint gets a substitute within its range.
+responding is no capacity, so the endpoint gets a substitute. A sick replica still holds its GPU, so even then
+the count stays within the endpoint's range.
+
+For example, with a `concurrency` of 10, two ingresses with 15 and 10 open requests need three replicas. If the load
+then falls to 5 requests, the count stays at three for `idle_timeout`, and then falls to one.
 """
 
 from __future__ import annotations
@@ -13,6 +17,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
+from orch.core.serving.yielding import live_replicas
 from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.rollout import is_healthy, lacks_health
 from orch.model.jobs.job import Job
@@ -22,7 +27,7 @@ from orch.model.serving.endpoint_load import LoadReport
 from orch.model.values import SECOND
 
 WINDOW: Final = 10 * SECOND
-"""The time over which concurrency is averaged."""
+"""The time over which concurrency is averaged, so that a short burst starts no replica."""
 TOLERANCE: Final = 0.1
 """Of a request. Without a tolerance, a load of exactly `concurrency` would add a replica by a rounding error."""
 SICK_AFTER: Final = 5 * SECOND
@@ -30,30 +35,48 @@ SICK_AFTER: Final = 5 * SECOND
 
 
 class Replicas(NamedTuple):
-    """`is_starting`: a placed replica may yet become ready. `is_unproven`: a new release has no verdict yet.
-
-    `sick` replicas were healthy once, but take no ingress's requests now.
-    """
+    """An endpoint's replicas, as far as they matter for its count."""
 
     wanted: int
+    """The job's present count."""
     healthy: int = 0
+    """The replicas that take requests."""
     is_starting: bool = False
+    """A placed replica may yet become ready, so a scale-down might stop the wrong replica."""
     is_unproven: bool = False
+    """A new release has no verdict yet, and needs a replica to get one."""
     sick: int = 0
+    """The replicas that were healthy once, but take no ingress's requests now."""
 
 
 def replicas_of(state: Snapshot, job: Job, ready: int | None) -> Replicas:
-    """`ready` is what the ingresses see now, if any reports. The state has only each replica's first result."""
-    key, wanted = (job.namespace, job.id), 0 if job.stop else job.task_groups[0].count
-    allocs = state.allocs_by_job(*key, any_create_index=False) if state.live_alloc_count(*key) else ()
-    live = [alloc for alloc in allocs if not alloc.is_terminal]
-    is_unproven = state.job_hold(*key) is not None
-    if wanted and (deployment := state.latest_deployment(*key)) and deployment.is_active:
-        is_unproven = not releases_of(job, state.job_versions(*key))[0].is_stable
+    """Count an endpoint's replicas. `ready` is what the ingresses see now, and None if no ingress reports.
+
+    The state has only each replica's first health result, so only the ingresses know of a replica that fell sick.
+    """
+    wanted = 0 if job.stop else job.task_groups[0].count
+    live = live_replicas(state, job)
+    routed = [alloc for alloc in live if not alloc.is_canary]
     healthy = sum(map(is_healthy, live)) if ready is None else min(ready, len(live))
-    is_mixed = 0 < healthy < sum(not alloc.is_canary for alloc in live)  # a scale-down might stop the ready replicas
-    sick = max(sum(is_healthy(alloc) and not alloc.is_canary for alloc in live) - healthy, 0)
-    return Replicas(wanted, healthy, is_mixed or any(map(lacks_health, live)), is_unproven, sick)
+    only_some_are_ready = 0 < healthy < len(routed)
+    once_healthy = sum(map(is_healthy, routed))
+    return Replicas(
+        wanted=wanted,
+        healthy=healthy,
+        is_starting=only_some_are_ready or any(map(lacks_health, live)),
+        is_unproven=_is_unproven(state, job, wanted),
+        sick=max(once_healthy - healthy, 0),
+    )
+
+
+def _is_unproven(state: Snapshot, job: Job, wanted: int) -> bool:
+    """A wake has a deployment too, but of a stable release. A held job has yet to get its deployment."""
+    key = job.namespace, job.id
+    deployment = state.latest_deployment(*key) if wanted else None
+    if deployment is None or not deployment.is_active:
+        return state.job_hold(*key) is not None
+    current_release = releases_of(job, state.job_versions(*key))[0]
+    return not current_release.is_stable
 
 
 class _Sample(NamedTuple):
@@ -64,15 +87,18 @@ class _Sample(NamedTuple):
 
 @dataclass
 class _Demand:
-    """`needed_at` has the last time at which each count was needed."""
+    """One endpoint's recent load, and the counts that its load has needed."""
 
     samples: dict[int, deque[_Sample]] = field(default_factory=dict)
+    """By server."""
     needed_at: dict[int, int] = field(default_factory=dict)
-    seen: Replicas = field(default_factory=lambda: Replicas(0))
+    """The last time at which each count was needed."""
+    previous: Replicas = field(default_factory=lambda: Replicas(0))
     sick_since: list[int] = field(default_factory=list)
     """Since when at least one replica has been sick, at least two, and so on."""
 
     def lasting_sick(self, sick: int, now: int) -> int:
+        """Note how many replicas are sick, and return how many have been so for `SICK_AFTER`."""
         self.sick_since = (self.sick_since + [now] * sick)[:sick]
         return sum(now - since >= SICK_AFTER for since in self.sick_since)
 
@@ -80,7 +106,8 @@ class _Demand:
         """The sum of each ingress's average; None without any request."""
         averages = []
         for samples in self.samples.values():
-            if recent := [sample for sample in samples if sample.time > now - window]:
+            recent = [sample for sample in samples if sample.time > now - window]
+            if recent:
                 seconds = max(sum(sample.seconds for sample in recent), window / SECOND)
                 averages.append(sum(sample.busy_seconds for sample in recent) / seconds)
         return sum(averages) if averages else None
@@ -88,7 +115,10 @@ class _Demand:
 
 @final
 class Autoscaler:
-    """Every server follows all reports, so a new leader continues where the old leader was. `now` is monotonic."""
+    """Chooses the counts of all endpoints (stateful). `now` is monotonic.
+
+    Every server follows all reports, so a new leader continues where the old leader was.
+    """
 
     def __init__(self) -> None:
         self._demands: dict[str, _Demand] = {}
@@ -98,6 +128,7 @@ class Autoscaler:
         """When a report last showed that an earlier report is missing."""
 
     def hear(self, report: LoadReport, *, now: int) -> None:
+        """Take one ingress's report. An endpoint with any request needs a replica, however short the request."""
         if self._numbers.get(report.server) != report.number - 1:
             self._gap_at = now
         self._numbers[report.server], self._heard_at[report.server] = report.number, now
@@ -114,32 +145,45 @@ class Autoscaler:
         return self._heard_at.get(server, 0)
 
     def forget_load(self, path: str) -> None:
-        """The endpoint has yielded a replica, which only new requests may ask back."""
+        """Drop the load of an endpoint that has yielded a replica, so that only new requests ask the replica back."""
         if demand := self._demands.get(path):
             demand.samples.clear()
 
     def keep_only(self, paths: Collection[str]) -> None:
+        """Drop what is known of endpoints that no longer exist."""
         self._demands = {path: demand for path, demand in self._demands.items() if path in paths}
 
     def count(self, path: str, endpoint: Endpoint, replicas: Replicas, servers: Iterable[int], *, now: int) -> int:
         """The count that the endpoint should have. `servers` are all those that may have an ingress."""
         demand = self._demands.get(path) or self._demands.setdefault(path, _Demand())
-        concurrency = demand.concurrency(min(WINDOW, endpoint.idle_timeout), now)
-        needed = 0 if concurrency is None else max(math.ceil((concurrency - TOLERANCE) / endpoint.concurrency), 1)
-        needed = endpoint.nearest_count(max(needed, int(replicas.is_unproven)))
         sick = demand.lasting_sick(replicas.sick, now)
-        # Behind a closed firewall all replicas look sick, so without requests the count at most doubles.
-        needed = endpoint.nearest_count(needed + (min(sick, needed) if concurrency is None else sick))
+        concurrency = demand.concurrency(min(WINDOW, endpoint.idle_timeout), now)
+        needed = _needed_count(endpoint, concurrency, sick, is_unproven=replicas.is_unproven)
         demand.needed_at[needed] = now
-        if replicas.wanted > demand.seen.wanted or replicas.healthy > demand.seen.healthy:
-            demand.needed_at[replicas.wanted] = now  # a new replica gets a whole idle time
-        demand.seen = replicas
+        has_new_replica = replicas.wanted > demand.previous.wanted or replicas.healthy > demand.previous.healthy
+        if has_new_replica:  # that replica gets a whole `idle_timeout`, however long it has loaded
+            demand.needed_at[replicas.wanted] = now
+        demand.previous = replicas
         if needed >= replicas.wanted:
             return needed
-        since = min(map(self.heard_at, servers)) - endpoint.idle_timeout
-        if self._gap_at > since:
+
+        # An ingress that does not report may have requests, so the idle time ends at the oldest of the last reports.
+        idle_since = min(map(self.heard_at, servers)) - endpoint.idle_timeout
+        if self._gap_at > idle_since:
             return replicas.wanted
-        count = max(count for count, time in demand.needed_at.items() if time > since)
-        if replicas.is_starting and (count or not sick):  # a sick replica keeps no idle endpoint awake
+        recently_needed = max(count for count, time in demand.needed_at.items() if time > idle_since)
+        is_idle_and_sick = sick > 0 and recently_needed == 0  # a sick replica keeps no idle endpoint awake
+        if replicas.is_starting and not is_idle_and_sick:
             return replicas.wanted
-        return endpoint.nearest_count(min(count, replicas.wanted))
+        return endpoint.nearest_count(min(recently_needed, replicas.wanted))
+
+
+def _needed_count(endpoint: Endpoint, concurrency: float | None, sick: int, *, is_unproven: bool) -> int:
+    """The replicas that the present load needs, with substitutes for the sick. `concurrency` is None when idle."""
+    for_load = 0
+    if concurrency is not None:
+        for_load = max(math.ceil((concurrency - TOLERANCE) / endpoint.concurrency), 1)
+    working = endpoint.nearest_count(max(for_load, int(is_unproven)))
+    # Behind a closed firewall all replicas look sick, so without requests the count at most doubles.
+    substitutes = min(sick, working) if concurrency is None else sick
+    return endpoint.nearest_count(working + substitutes)

@@ -1,4 +1,9 @@
-"""Turns the reports of the ingresses and the state into the leader's writes for endpoints.
+"""Decides the leader's writes for endpoints: scalings, promotions, ends of drains and trials, and handovers of room.
+
+In a *handover*, idle replicas stop so that a waiting endpoint can start a replica. For example, `chat` idles on the
+only GPU, and a request waits for `embed`. `next_search` offers the replica of `chat`, the scheduler confirms that
+`embed` would then fit (`yielding.py`), and `hand_over` scales `chat` to 0. Until `embed` has its replica, `chat` may
+not grow, or else `chat` could take the GPU back.
 
 Every server follows all reports, so a new leader continues where the old leader was. Only the leader executes the
 writes. `now` is monotonic.
@@ -19,7 +24,7 @@ from orch.core.operations.evals import StopAlloc
 from orch.core.operations.scaling import ScaleJob
 from orch.core.serving import trials
 from orch.core.serving.autoscale import Autoscaler, Replicas, replicas_of
-from orch.core.serving.releases import drain_timeout, roomless_canary, slow_drains
+from orch.core.serving.releases import drain_timeout, is_infeasible, roomless_canary, slow_drains
 from orch.core.serving.yielding import QUIET, live_replicas, spare_replicas, turn_length
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.bundles import eval_bundle
@@ -27,18 +32,18 @@ from orch.core.watchers.rollout import is_healthy
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import Job
 from orch.model.scheduling.bundle import EvalBundle
+from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.evaluation import PENDING
-from orch.model.scheduling.waiting import INFEASIBLE
 from orch.model.serving.endpoint_load import Load, LoadReport
 from orch.model.serving.endpoints import endpoint_path
 from orch.model.values import SECOND
 
 MISSING_AFTER: Final = 15 * SECOND
-"""An older report says nothing about the present."""
-TRIAL_INTERVAL: Final = 3 * SECOND
+"""An older report says nothing about the present. An idle ingress reports five times in this span."""
+SEARCH_INTERVAL: Final = 3 * SECOND
 """Between two searches for one endpoint's room. Each search runs the scheduler several times."""
 HANDOVER_LIMIT: Final = 60 * SECOND
-"""How long the room of a yielding replica is kept for the waiting endpoint."""
+"""How long the room of a yielding replica is kept for the waiting endpoint, in case another job takes that room."""
 
 
 class Search(NamedTuple):
@@ -50,7 +55,7 @@ class Search(NamedTuple):
 
 
 class _Handover(NamedTuple):
-    """`replicas` is how many replicas the waiting endpoint had when the `givers` yielded."""
+    """Room on its way to a waiting endpoint, which had `replicas` replicas when the `givers` yielded."""
 
     givers: frozenset[str]
     replicas: int
@@ -66,8 +71,10 @@ class _History:
     turn_end: int = 0
     """Until then, no replica yields."""
     requested_at: int = 0
+    """When a report last had a request."""
     searched_at: int | None = None
     draining_since: dict[str, int] = field(default_factory=dict)
+    """By stopped replica whose own drain timeout is longer than the newest release's."""
     loading_time: int = 0
     """How long the last replica took to become healthy."""
     trial_since: dict[str, int] = field(default_factory=dict)
@@ -76,22 +83,24 @@ class _History:
 
 
 def _note_turns(live: Sequence[Allocation], now: int, *, into: _History) -> None:
-    """Each replica that becomes healthy begins a turn."""
+    """Begin a turn for each replica that has become healthy. During a turn, the endpoint yields nothing."""
     into.loading_since = {alloc.id: into.loading_since.get(alloc.id, now) for alloc in live}
     for alloc in filter(is_healthy, live):
-        if (since := into.loading_since[alloc.id]) is not None:
+        since = into.loading_since[alloc.id]
+        if since is not None:
             into.loading_time = now - since
             into.turn_end = max(into.turn_end, now + turn_length(into.loading_time))
             into.loading_since[alloc.id] = None
 
 
 def path_of(job: Job) -> str:
+    """The path of the endpoint's URL, by which the ingresses know the endpoint."""
     return endpoint_path(job.namespace, job.id)
 
 
 @final
 class Control:
-    """Stateful. `reports` has the last report of each server."""
+    """Follows all endpoints, and says what the leader must write (stateful). `reports` has each server's last."""
 
     def __init__(self) -> None:
         self.reports: dict[int, LoadReport] = {}
@@ -101,6 +110,7 @@ class Control:
         """By the waiting endpoint."""
 
     def hear(self, report: LoadReport, *, now: int) -> None:
+        """Take one ingress's report."""
         self.reports[report.server] = report
         self._autoscaler.hear(report, now=now)
         for path in report.loads:
@@ -110,19 +120,22 @@ class Control:
         return self._histories.get(path) or self._histories.setdefault(path, _History())
 
     def keep_only(self, paths: Collection[str]) -> None:
+        """Drop what is known of endpoints that no longer exist."""
         self._autoscaler.keep_only(paths)
-        self._histories = {path: one for path, one in self._histories.items() if path in paths}
-        self._handovers = {path: one for path, one in self._handovers.items() if path in paths}
+        self._histories = {path: history for path, history in self._histories.items() if path in paths}
+        self._handovers = {path: handover for path, handover in self._handovers.items() if path in paths}
 
     # --- the present -------------------------------------------------------------------------------------------------
 
     def is_heard(self, server: int, *, now: int) -> bool:
+        """Whether the server's ingress has reported recently."""
         return server in self.reports and now - self._autoscaler.heard_at(server) < MISSING_AFTER
 
     def _present(self, now: int) -> Iterator[LoadReport]:
         return (report for server, report in self.reports.items() if self.is_heard(server, now=now))
 
     def loads(self, path: str, *, now: int) -> list[Load]:
+        """The endpoint's present load at each ingress that has any."""
         return [report.loads[path] for report in self._present(now) if path in report.loads]
 
     def _has_waiting(self, path: str, now: int) -> bool:
@@ -133,6 +146,7 @@ class Control:
         return {report.server: report.ready[path] for report in self._present(now) if path in report.ready}
 
     def replicas(self, state: Snapshot, job: Job, *, now: int) -> Replicas:
+        """The endpoint's replicas. A replica is sick only if the best-placed ingress cannot use it either."""
         return replicas_of(state, job, max(self.ready(path_of(job), now=now).values(), default=None))
 
     # --- one endpoint ------------------------------------------------------------------------------------------------
@@ -143,10 +157,10 @@ class Control:
         """The endpoint's next write. Call this every second, and when a request begins to wait."""
         assert job.endpoint is not None, "the caller has found an endpoint"
         path = path_of(job)
-        _note_turns(live_replicas(state, job), now, into=self._history(path))
-        if (handover := self._handovers.get(path)) and (
-            now > handover.until or len(live_replicas(state, job)) > handover.replicas
-        ):
+        live = live_replicas(state, job)
+        _note_turns(live, now, into=self._history(path))
+        handover = self._handovers.get(path)
+        if handover is not None and (now > handover.until or len(live) > handover.replicas):
             del self._handovers[path]
         count = self._autoscaler.count(path, job.endpoint, replicas, servers, now=now)
         if job.stop:
@@ -156,106 +170,133 @@ class Control:
         if count != replicas.wanted:
             more = "more" if count > replicas.wanted else "fewer"
             return ScaleJob(**_scaling(job, count, f"the endpoint's requests need {more} replicas"))
-        if alloc_id := self._overdue_drain(state, job, replicas, now):
-            return StopAlloc(alloc_id=alloc_id, no_shutdown_delay=True)
-        if write := self._follow_trial(state, job, replicas, now):
-            return write
-        deployment = roomless_canary(state, job)
-        return PromoteDeployment(deployment_id=deployment.id, all=True) if deployment else None
+        return self._end_drain(state, job, replicas, now) or self._follow_release(state, job, replicas, now)
 
-    def _follow_trial(self, state: Snapshot, job: Job, replicas: Replicas, now: int) -> Operation[Any] | None:
-        """The write that lets the stable release serve the waiting requests, or that gives the release a new trial."""
+    def _stands_back(self, path: str, replicas: Replicas, now: int) -> bool:
+        """Whether the endpoint must not grow, because it could take room that is on its way to another endpoint."""
+        if not self._handovers or path in self._handovers or replicas.is_unproven:
+            return False
+        has_yielded = any(path in handover.givers for handover in self._handovers.values())
+        return has_yielded or not self._has_waiting(path, now)
+
+    def _end_drain(self, state: Snapshot, job: Job, replicas: Replicas, now: int) -> StopAlloc | None:
+        """Cut an old replica's drain at the newest release's drain timeout, if nothing else serves."""
+        history = self._history(path_of(job))
+        slow = slow_drains(state, job) if replicas.wanted else ()
+        history.draining_since = {alloc.id: history.draining_since.get(alloc.id, now) for alloc in slow}
+        if replicas.healthy:
+            return None
+        for alloc_id, since in history.draining_since.items():
+            if now - since >= drain_timeout(job):
+                return StopAlloc(alloc_id=alloc_id, no_shutdown_delay=True)
+        return None
+
+    def _follow_release(self, state: Snapshot, job: Job, replicas: Replicas, now: int) -> Operation[Any] | None:
+        """The write that lets the stable release serve the waiting requests, or that lets a new release go ahead."""
         history = self._history(path_of(job))
         is_starved = not replicas.healthy and self._has_waiting(path_of(job), now)
         if is_starved and trials.must_wake_stable(state, job):
+            # A count that scaling has set applies to the stable release at once, even if the number is the same.
             return ScaleJob(**_scaling(job, replicas.wanted, "the stable release serves until the new one is ready"))
         deployment = state.latest_deployment(job.namespace, job.id) if replicas.is_unproven else None
-        if deployment is None or not trials.is_interrupted(deployment):
-            history.interrupted_since = None
-        if deployment is None:
-            return None
-        assert job.endpoint is not None, "the caller has found an endpoint"
-        interruptions = trials.interruptions_of(state, deployment)
-        length = trials.trial_length(history.loading_time, job.endpoint.start_timeout, interruptions)
-        if trials.is_interrupted(deployment):
-            history.interrupted_since = history.interrupted_since or now
-            is_idle = now - history.requested_at >= min(QUIET, job.endpoint.idle_timeout)
-            is_due = now - history.interrupted_since >= min(length, job.endpoint.start_timeout)
-            return PauseDeployment(deployment_id=deployment.id, pause=False) if is_idle or is_due else None
-        blocking = trials.blocking_replicas(state, job, deployment)
+        if deployment is not None and trials.is_interrupted(deployment):
+            return self._resume_trial(state, job, deployment, now)
+        history.interrupted_since = None
+        blocking = trials.blocking_replicas(state, job, deployment) if deployment else []
         history.trial_since = {alloc.id: history.trial_since.get(alloc.id, now) for alloc in blocking}
-        is_last_trial = length >= job.endpoint.start_timeout
-        if not blocking or not is_starved or is_last_trial or now - min(history.trial_since.values()) < length:
-            return None
-        return InterruptTrial(deployment_id=deployment.id, alloc_ids=tuple(history.trial_since))
+        if deployment is not None and blocking and is_starved:
+            lasted = now - min(history.trial_since.values())
+            if self._trial(state, job, deployment).is_over(lasted):
+                return InterruptTrial(deployment_id=deployment.id, alloc_ids=tuple(history.trial_since))
+        stuck = roomless_canary(state, job)
+        return PromoteDeployment(deployment_id=stuck.id, all=True) if stuck else None
 
-    def _stands_back(self, path: str, replicas: Replicas, now: int) -> bool:
-        """While room changes hands, neither its giver nor an endpoint without a waiting request asks for that room."""
-        if not self._handovers or path in self._handovers or replicas.is_unproven:
-            return False
-        return any(path in one.givers for one in self._handovers.values()) or not self._has_waiting(path, now)
-
-    def _overdue_drain(self, state: Snapshot, job: Job, replicas: Replicas, now: int) -> str:
-        """While nothing else serves, an old replica gets only the newest release's drain timeout."""
+    def _resume_trial(self, state: Snapshot, job: Job, deployment: Deployment, now: int) -> PauseDeployment | None:
         history = self._history(path_of(job))
-        slow = slow_drains(state, job) if replicas.wanted else ()
-        history.draining_since = {one.id: history.draining_since.get(one.id, now) for one in slow}
-        overdue = (alloc_id for alloc_id, since in history.draining_since.items() if now - since >= drain_timeout(job))
-        return "" if replicas.healthy else next(overdue, "")
+        if history.interrupted_since is None:
+            history.interrupted_since = now
+        paused_for, idle_for = now - history.interrupted_since, now - history.requested_at
+        if self._trial(state, job, deployment).may_begin(paused_for=paused_for, idle_for=idle_for):
+            return PauseDeployment(deployment_id=deployment.id, pause=False)
+        return None
+
+    def _trial(self, state: Snapshot, job: Job, deployment: Deployment) -> trials.Trial:
+        """The deployment's present trial, or its next trial during an interruption."""
+        assert job.endpoint is not None, "the caller has found an endpoint"
+        loading_time = self._history(path_of(job)).loading_time
+        interruptions = trials.interruptions_of(state, deployment)
+        return trials.Trial(trials.trial_length(loading_time, job.endpoint.start_timeout, interruptions), job.endpoint)
 
     # --- between endpoints -------------------------------------------------------------------------------------------
 
     def next_search(self, state: Snapshot, *, now: int) -> Search | None:
-        """The endpoint whose requests wait for room, and whose last search is the oldest."""
-        paths = {path for report in self._present(now) for path, load in report.loads.items() if load.waiting}
-        for path in sorted(
-            paths - self._handovers.keys(), key=lambda path: (self._history(path).searched_at or 0, path)
-        ):
-            history, (_, namespace, job_id) = self._history(path), path.split("/")
-            job, blocked = state.job(namespace, job_id), state.blocked_evals_by_job(namespace, job_id)
-            if job is None or job.endpoint is None or job.stop or not blocked:
+        """The next endpoint to find room for: of those whose requests wait, the one with the oldest last search."""
+        waiting = {path for report in self._present(now) for path, load in report.loads.items() if load.waiting}
+        candidates = waiting - self._handovers.keys()
+        for path in sorted(candidates, key=lambda path: (self._history(path).searched_at or 0, path)):
+            _, namespace, job_id = path.split("/")
+            job = state.job(namespace, job_id)
+            if job is None or not self._needs_search(state, job, now):
                 continue
-            is_recent = history.searched_at is not None and now - history.searched_at < TRIAL_INTERVAL
-            if is_recent or all(one.waiting and one.waiting.reason == INFEASIBLE for one in blocked):
-                continue
-            replicas = self.replicas(state, job, now=now)
-            if len(live_replicas(state, job)) > replicas.healthy + replicas.sick:  # a starting replica comes first
-                continue
-            if spare := self._spare_for(state, job, QUIET if replicas.healthy else 0, now):
-                history.searched_at = now
-                return Search(job, eval_bundle(state, replace(blocked[0], status=PENDING)), spare)
+            # An endpoint that serves, if slowly, takes no room from an endpoint that may soon need the room again.
+            quiet = QUIET if self.replicas(state, job, now=now).healthy else 0
+            spare = self._spare_for(state, job, quiet, now)
+            if spare:
+                self._history(path).searched_at = now
+                blocked = state.blocked_evals_by_job(namespace, job_id)[0]
+                return Search(job, eval_bundle(state, replace(blocked, status=PENDING)), spare)
         return None
 
+    def _needs_search(self, state: Snapshot, job: Job, now: int) -> bool:
+        """Whether more room would give the endpoint a replica, and no search or starting replica is ahead of that."""
+        if job.endpoint is None or job.stop:
+            return False
+        blocked = state.blocked_evals_by_job(job.namespace, job.id)
+        if all(map(is_infeasible, blocked)):  # also without any blocked evaluation
+            return False
+        searched_at = self._history(path_of(job)).searched_at
+        if searched_at is not None and now - searched_at < SEARCH_INTERVAL:
+            return False
+        replicas = self.replicas(state, job, now=now)
+        has_starting_replica = len(live_replicas(state, job)) > replicas.healthy + replicas.sick
+        return not has_starting_replica
+
     def _spare_for(self, state: Snapshot, waiting: Job, quiet: int, now: int) -> list[Allocation]:
-        """The replicas of the endpoint that has been idle longest come first."""
+        """The replicas that may yield to the endpoint, those of the endpoint that has been idle longest first."""
         spare: list[Allocation] = []
         for job in sorted(state.endpoints(), key=lambda job: (self._history(path_of(job)).requested_at, path_of(job))):
-            history = self._history(path_of(job))
-            if job.id == waiting.id and job.namespace == waiting.namespace:
+            if path_of(job) == path_of(waiting) or job.priority > waiting.priority:
                 continue
-            if job.priority <= waiting.priority and now >= max(history.turn_end, history.requested_at + quiet):
+            history = self._history(path_of(job))
+            if now >= history.turn_end and now >= history.requested_at + quiet:
                 spare += self._spare_of(state, job, now)
         return spare
 
     def _spare_of(self, state: Snapshot, job: Job, now: int) -> list[Allocation]:
+        """The replicas that this endpoint can do without now."""
         loads = self.loads(path_of(job), now=now)
-        if job.stop or any(load.waiting or (load.open and not load.busy_replicas) for load in loads):
+        has_waiting = any(load.waiting for load in loads)
+        # An ingress of an earlier release does not say which replicas have its requests.
+        has_unplaced_requests = any(load.open and not load.busy_replicas for load in loads)
+        if job.stop or has_waiting or has_unplaced_requests:
             return []
         loading_since = self._history(path_of(job)).loading_since
         if any(loading_since.get(alloc.id, now) is not None for alloc in live_replicas(state, job)):
             return []  # a replica is loading, or has yet to begin its turn
-        spare = spare_replicas(state, job, {alloc_id for load in loads for alloc_id in load.busy_replicas})
-        return [] if not spare or self.replicas(state, job, now=now).is_unproven else spare
+        busy = {alloc_id for load in loads for alloc_id in load.busy_replicas}
+        spare = spare_replicas(state, job, busy)
+        if spare and self.replicas(state, job, now=now).is_unproven:
+            return []
+        return spare
 
     def hand_over(self, state: Snapshot, waiting: Job, victims: Sequence[Allocation], *, now: int) -> list[ScaleJob]:
         """The writes, in order, that give the victims' room to the endpoint; none if a victim is no longer spare."""
         chosen = {alloc.id for alloc in victims}
-        givers = {path_of(job): job for alloc in victims if (job := state.job(alloc.namespace, alloc.job_id))}
-        given = {
-            path: tuple(one.id for one in self._spare_of(state, job, now) if one.id in chosen)
-            for path, job in givers.items()
-            if job.endpoint is not None
-        }
+        jobs = [state.job(alloc.namespace, alloc.job_id) for alloc in victims]
+        givers = {path_of(job): job for job in jobs if job is not None and job.endpoint is not None}
+        given: dict[str, tuple[str, ...]] = {}
+        for path, job in givers.items():  # a request may have come while the scheduler was searching
+            given[path] = tuple(alloc.id for alloc in self._spare_of(state, job, now) if alloc.id in chosen)
         if not victims or sum(map(len, given.values())) < len(victims):
             return []
         until = now + HANDOVER_LIMIT
@@ -269,7 +310,7 @@ class Control:
         return writes
 
     def _withdrawals(self, state: Snapshot, now: int, *, besides: Collection[str]) -> Iterator[ScaleJob]:
-        """An endpoint that is ahead in the queue would get the room, even if none of its requests waits."""
+        """Scale down the endpoints that ask for room without a waiting request: they may be ahead in the job queue."""
         for job in state.endpoints():
             if job.endpoint is None or path_of(job) in besides or not state.blocked_evals_by_job(job.namespace, job.id):
                 continue
@@ -280,6 +321,7 @@ class Control:
 
 
 def _scaling(job: Job, count: int, message: str) -> dict[str, Any]:
+    """The fields of a scaling. The index makes the write fail if a user has changed the job meanwhile."""
     return {
         "namespace": job.namespace,
         "job_id": job.id,

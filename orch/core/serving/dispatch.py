@@ -6,6 +6,9 @@ replicas that the burst starts would get none of it.
 
 The requests that gather while no replica is ready are the *backlog*. Their number measures the loading time and not the
 load, so they count as load only if the first replica has not finished them within `CATCH_UP_SECONDS`.
+
+For example, two requests a second wake a program that loads for 40 s. The backlog of 80 requests starts no second
+replica. If the first replica still has 30 of those requests 10 s after it became ready, the 30 count as load.
 """
 
 from __future__ import annotations
@@ -23,11 +26,15 @@ from orch.model.serving.routes import Route, Target
 GROWTH_SECONDS = 15.0
 """The time in which a load above `concurrency` is averaged, and gets a replica placed if there is room."""
 CATCH_UP_SECONDS = 10.0
+"""As long as the autoscaler's window. A backlog that ends sooner would be gone before a second replica could help."""
 
 
 @dataclass(eq=False, slots=True)
 class Request:
-    """The status is 0 until the response begins, and stays 0 if the caller leaves. `caller` is the key of affinity."""
+    """One request, from its arrival to its end. `caller` is the key of affinity.
+
+    The status is 0 until the response begins, and stays 0 if the caller leaves.
+    """
 
     began: float
     caller: str = ""
@@ -58,7 +65,10 @@ B = TypeVar("B", bound=Backend)
 
 @final
 class Dispatcher(Generic[R, B]):
-    """Stateful. Call `grants` after each change, and every few seconds, because a hold ends with time."""
+    """The queue and the replicas of one endpoint at one ingress (stateful).
+
+    Call `grants` after each change, and every few seconds, because a wait for a further replica ends with time.
+    """
 
     def __init__(self, route: Route, new_replica: Callable[[Target], B], *, now: float) -> None:
         self.requests: set[R] = set()
@@ -74,7 +84,7 @@ class Dispatcher(Generic[R, B]):
         self.update(route)
 
     def update(self, route: Route) -> list[B]:
-        """Returns the replicas that have left the route."""
+        """Follow a new route. Returns the replicas that have left the route."""
         self.route = route
         left = [self.replicas.pop(target) for target in tuple(self.replicas) if target not in route.targets]
         for target in route.targets:
@@ -91,6 +101,7 @@ class Dispatcher(Generic[R, B]):
         return len(self.waiting) >= self.route.max_queue
 
     def begin(self, request: R, now: float) -> None:
+        """Count a new request, which `admit` or `enqueue` takes next."""
         self._count_busy_time(now)
         self.requests.add(request)
 
@@ -101,6 +112,7 @@ class Dispatcher(Generic[R, B]):
         return self.take(request, now, may_hold=not self.is_full)
 
     def enqueue(self, request: R, now: float) -> None:
+        """Let a request wait until `grants` returns it."""
         self.waiting[request] = None
         if self._is_cold:
             self._count_busy_time(now)
@@ -120,7 +132,10 @@ class Dispatcher(Generic[R, B]):
         return granted
 
     def take(self, request: R, now: float, *, may_hold: bool) -> B | None:
-        """Count the request as open at a replica. The caller lowers `open` when the exchange is over."""
+        """Choose a ready replica, and count the request as open there. The caller lowers `open` afterwards.
+
+        With `may_hold`, a request gets no full replica while a further replica is expected.
+        """
         ready = [replica for replica in self.replicas.values() if replica.is_ready]
         if not ready:
             return None
@@ -128,21 +143,22 @@ class Dispatcher(Generic[R, B]):
             best = max(ready, key=lambda replica: _rank(request.caller, replica.target))
         else:
             best = min(ready, key=lambda replica: replica.open)
-            if may_hold and 0 < self.route.concurrency <= best.open and self._expects_replica(request, now):
+            are_all_full = 0 < self.route.concurrency <= best.open
+            if may_hold and are_all_full and self._expects_replica(request, now):
                 return None
             self.replicas[best.target] = self.replicas.pop(best.target)  # equals take turns
         best.open += 1
         return best
 
     def _expects_replica(self, request: R, now: float) -> bool:
-        """A replica that has stopped responding is not awaited."""
+        """Whether a replica is starting, or the load may still start a replica. A sick replica is not awaited."""
         is_recent = now - max(request.began, request.counts_from) < GROWTH_SECONDS
         if is_recent and len(self.replicas) < self.route.max_replicas:
             return True
         return any(not (replica.is_ready or replica.was_ready) for replica in self.replicas.values())
 
     def end(self, request: R, now: float) -> None:
-        """The response is over, or the caller has left."""
+        """Count a request's result, when its response is over or its caller has left."""
         self._count_busy_time(now)
         self.requests.remove(request)
         self.waiting.pop(request, None)
@@ -156,6 +172,7 @@ class Dispatcher(Generic[R, B]):
     # --- measurements ------------------------------------------------------------------------------------------------
 
     def _follow_backlog(self, now: float) -> None:
+        """Let the backlog gather while no replica is ready, and count as load once its time to catch up is over."""
         if not (self.waiting or self._backlog):
             self._is_cold = False
             return

@@ -8,15 +8,26 @@ from orch.core.serving.autoscale import Replicas
 from orch.core.serving.releases import drain_timeout, is_draining
 from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.rollout import is_healthy
-from orch.model.allocs.alloc import FAILED, PENDING
+from orch.model.allocs.alloc import FAILED, PENDING, Allocation
 from orch.model.jobs.job import Job
 from orch.model.spec.files.durations import format_duration
+
+
+def state_name(job: Job, replicas: Replicas) -> str:
+    """The endpoint's state in one word. An endpoint with only sick replicas is `starting`, and `sickness` explains."""
+    if job.stop:
+        return "stopped"
+    if not replicas.wanted:
+        return "sleeping"
+    return "ready" if replicas.healthy else "starting"
 
 
 def wait_reason(state: Snapshot, job: Job, replicas: Replicas) -> str:
     """All that stands between a waiting request and a replica. Never empty."""
     reasons = list(_reasons(state, job, replicas))
-    return "; ".join(reasons) or ("a replica is being placed" if replicas.wanted else "the endpoint is waking")
+    if reasons:
+        return "; ".join(reasons)
+    return "a replica is being placed" if replicas.wanted else "the endpoint is waking"
 
 
 def lack_of_room(state: Snapshot, job: Job) -> str:
@@ -28,37 +39,44 @@ def lack_of_room(state: Snapshot, job: Job) -> str:
 
 
 def sickness(job: Job, replicas: Replicas) -> str:
-    """Empty unless replicas that were healthy take no requests."""
+    """Says that replicas which were healthy take no requests, and whether substitutes can start; otherwise empty."""
     assert job.endpoint is not None, "only an endpoint has replicas"
     if not replicas.sick:
         return ""
     text = f"{replicas.sick} replica(s) do not respond or fail their check, and get no new requests"
     if replicas.wanted < job.endpoint.max_replicas:
         return text
-    return f"{text}; the range allows no further replica, so restart them with `orch job restart {job.id}`"
+    return (
+        f"{text}; they count towards the maximum of {job.endpoint.max_replicas}, so no further substitute starts: "
+        f"run `orch job restart {job.id}`, or raise the maximum with `orch endpoint scale`"
+    )
 
 
 def _reasons(state: Snapshot, job: Job, replicas: Replicas) -> Iterator[str]:
     assert job.endpoint is not None, "only an endpoint has replicas"
     allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False)
-    starting = next((one for one in allocs if not one.is_terminal and not is_healthy(one)), None)
-    draining = next(filter(is_draining, allocs), None)
     if replicas.healthy:
         yield f"each ready replica has {job.endpoint.concurrency} open request(s) (concurrency)"
     if state.job_hold(job.namespace, job.id) is not None:
         yield f"the job is held: see `orch job status {job.id}`"
     yield from filter(None, (sickness(job, replicas), lack_of_room(state, job)))
+    draining = next(filter(is_draining, allocs), None)
     if draining is not None and not replicas.healthy:
-        limit = format_duration(min(drain_timeout(job), drain_timeout(state.job_of(draining) or job)))
+        own_timeout = drain_timeout(state.job_of(draining) or job)
+        limit = format_duration(min(own_timeout, drain_timeout(job)))
         yield f"the old replica {draining.id[:8]} finishes its requests, for at most {limit}"
-    if starting is not None and starting.client_status == PENDING:
-        yield f"replica {starting.id[:8]} has yet to start on node {starting.node_name}"
-    elif starting is not None:
-        action = f"passed the check {job.endpoint.check}" if job.endpoint.check else "responded"
-        yield f"replica {starting.id[:8]} has not {action} yet"
-    elif (
-        not replicas.healthy
-        and allocs
-        and (last := max(allocs, key=lambda one: one.create_index)).client_status == FAILED
-    ):
-        yield f"replica {last.id[:8]} has failed, and will be replaced: see `orch alloc logs {last.id[:8]}`"
+    starting = [alloc for alloc in allocs if not alloc.is_terminal and not is_healthy(alloc)]
+    if starting:
+        yield _start_up(starting[0], job.endpoint.check)
+    elif allocs and not replicas.healthy:
+        newest = max(allocs, key=lambda alloc: alloc.create_index)
+        if newest.client_status == FAILED:
+            yield f"replica {newest.id[:8]} has failed, and will be replaced: see `orch alloc logs {newest.id[:8]}`"
+
+
+def _start_up(replica: Allocation, check: str) -> str:
+    """What a starting replica has yet to do."""
+    if replica.client_status == PENDING:
+        return f"replica {replica.id[:8]} has yet to start on node {replica.node_name}"
+    action = f"passed the check {check}" if check else "responded"
+    return f"replica {replica.id[:8]} has not {action} yet"

@@ -1,18 +1,30 @@
-"""An endpoint's releases: which of them serve, and how a release goes ahead without room beside the old replicas."""
+"""Decides how an endpoint's release goes ahead without room beside the old replicas, and says which releases serve.
+
+For example, the old replica has the only GPU, so the canary finds no room. `roomless_canary` has the release promoted,
+which stops the old replica. That replica may drain for an hour, but the new release allows 5 s, so `slow_drains` names
+the replica, and its streams are cut after 5 s.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 
 from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.rollout import wants_canaries
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import Job
-from orch.model.jobs.releases import releases_of
+from orch.model.jobs.releases import JobRelease, releases_of
 from orch.model.run_data.data_refs import sources_of
 from orch.model.scheduling.deployment import RUNNING, Deployment
+from orch.model.scheduling.evaluation import Evaluation
 from orch.model.scheduling.waiting import INFEASIBLE
 from orch.model.serving.endpoint_load import ServedRelease
+
+
+def is_infeasible(blocked: Evaluation) -> bool:
+    """Whether no node could take the replica even if the node were empty, so that freeing room is of no use."""
+    return blocked.waiting is not None and blocked.waiting.reason == INFEASIBLE
 
 
 def roomless_canary(state: Snapshot, job: Job) -> Deployment | None:
@@ -22,7 +34,9 @@ def roomless_canary(state: Snapshot, job: Job) -> Deployment | None:
     deployment = state.latest_deployment(*key) if blocked else None
     if deployment is None or deployment.status != RUNNING or deployment.job_version != job.version:
         return None
-    if state.stopping(*key) or any(one.waiting and one.waiting.reason == INFEASIBLE for one in blocked):
+    if state.stopping(*key):  # the canary may fit once that replica has exited
+        return None
+    if any(map(is_infeasible, blocked)):
         return None
     if not all(wants_canaries(group) and group.auto_promote for group in deployment.task_groups.values()):
         return None
@@ -50,10 +64,7 @@ def served_releases(state: Snapshot, job: Job) -> tuple[ServedRelease, ...]:
     allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False)
     live = [alloc for alloc in allocs if not (alloc.is_terminal or alloc.is_canary)]
     releases = releases_of(job, state.job_versions(job.namespace, job.id)) if live else ()
-    counts = Counter(
-        next((one.versions[-1].version for one in releases if one.includes(version, job.create_index)), version)
-        for version in (alloc.job_version for alloc in live)
-    )
+    counts = Counter(_first_version(releases, alloc.job_version, job.create_index) for alloc in live)
     served = []
     for version, count in sorted(counts.items(), reverse=True) or [(job.version, 0)]:
         found = state.job_version(job.namespace, job.id, version) or job
@@ -61,9 +72,19 @@ def served_releases(state: Snapshot, job: Job) -> tuple[ServedRelease, ...]:
     return () if job.stop else tuple(served)
 
 
+def _first_version(releases: Sequence[JobRelease], version: int, create_index: int) -> int:
+    """The oldest known version of the release that includes this version, since each scaling adds a version."""
+    for release in releases:
+        if release.includes(version, create_index):
+            return release.versions[-1].version
+    return version
+
+
 def is_draining(alloc: Allocation) -> bool:
+    """Whether the replica was told to stop, and still finishes its requests."""
     return alloc.is_server_terminal and not alloc.is_client_terminal
 
 
 def drain_timeout(job: Job) -> int:
+    """How long a stopped replica of this version may finish its requests."""
     return job.task_groups[0].shutdown_delay or 0

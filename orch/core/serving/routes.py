@@ -16,30 +16,39 @@ from orch.model.values import SECOND
 
 @final
 class Routes:
-    """Remembers what one link has sent."""
+    """Tells one ingress which routes have changed since its last update (stateful)."""
 
     def __init__(self) -> None:
         self._sent: dict[str, Route] = {}
-        self._marks: dict[str, tuple[int, int, int]] = {}
-        self._index: int | None = None
+        self._indexes: dict[str, tuple[int, int, int]] = {}
+        """By endpoint: the indexes of all that its route is made from. While they stay, the route is not rebuilt."""
+        self._state_index: int | None = None
 
     def changes(self, state: Snapshot) -> Update | None:
-        """The first call returns all routes."""
-        before, self._index = self._index, state.table_index("jobs", "allocs", TOKENS)
-        if before == self._index:
+        """The update to send; None if nothing has changed. The first call returns all routes."""
+        state_index = state.table_index("jobs", "allocs", TOKENS)
+        if state_index == self._state_index:
             return None
-        tokens_index, marks, changed = state.table_index(TOKENS), {}, []
+        is_first = self._state_index is None
+        self._state_index = state_index
+        tokens_index = state.table_index(TOKENS)
+        indexes, changed = {}, []
         for job in state.endpoints():
             path = endpoint_path(job.namespace, job.id)
-            marks[path] = (job.modify_index, state.job_allocs_index(job.namespace, job.id), tokens_index)
-            if marks[path] != self._marks.get(path) and (route := _route(state, job)) != self._sent.get(path):
+            indexes[path] = (job.modify_index, state.job_allocs_index(job.namespace, job.id), tokens_index)
+            if indexes[path] == self._indexes.get(path):
+                continue
+            route = _route(state, job)
+            if route != self._sent.get(path):
                 self._sent[path] = route
                 changed.append(route)
-        removed = tuple(self._marks.keys() - marks.keys())
+        removed = tuple(self._indexes.keys() - indexes.keys())
         for path in removed:
             del self._sent[path]
-        self._marks = marks
-        return Update(tuple(changed), removed, before is None) if changed or removed or before is None else None
+        self._indexes = indexes
+        if not (is_first or changed or removed):
+            return None
+        return Update(tuple(changed), removed, is_whole=is_first)
 
 
 def _route(state: Snapshot, job: Job) -> Route:
@@ -61,9 +70,10 @@ def _route(state: Snapshot, job: Job) -> Route:
 
 
 def _targets(state: Snapshot, job: Job) -> Iterator[Target]:
-    """A canary gets requests once it is promoted. Each relay says by itself when its program is ready."""
+    """The relays that may get requests. A canary must be promoted first; each relay reports its own readiness."""
     for alloc in state.allocs_by_job(job.namespace, job.id, any_create_index=False):
         if alloc.is_terminal or alloc.is_canary:
             continue
-        if (port := port_of(alloc, RELAY_PORT)) and (node := state.node(alloc.node_id)):
+        port, node = port_of(alloc, RELAY_PORT), state.node(alloc.node_id)
+        if port is not None and node is not None:
             yield Target(port.host_ip, port.value, relay_key(node.secret_id, alloc.id), alloc.id)

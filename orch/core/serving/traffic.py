@@ -51,7 +51,7 @@ class _Step:
 
 @final
 class Traffic:
-    """Keeps only the steps in which something happened, so a sleeping endpoint takes no memory."""
+    """One endpoint's last hour. Only steps in which something happened are kept, so sleep takes no memory."""
 
     def __init__(self, *, now: int) -> None:
         self._steps = deque([_Step(now // STEP, 0, 0)], STEPS)

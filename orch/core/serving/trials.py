@@ -14,14 +14,15 @@ the first trial ends after 30 s, the stable release serves for 120 s, and the se
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
-from orch.core.serving.yielding import live_replicas
+from orch.core.serving.yielding import QUIET, live_replicas
 from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.rollout import is_healthy, lacks_health
 from orch.model.allocs.alloc import Allocation
 from orch.model.errors import UserError
 from orch.model.jobs.job import Job
+from orch.model.jobs.options import Endpoint
 from orch.model.jobs.releases import releases_of
 from orch.model.scheduling.deployment import PAUSED, RUNNING, TRIAL_INTERRUPTED, Deployment
 from orch.model.spec.intake.policy import admitted
@@ -42,6 +43,22 @@ def trial_length(stable_loading_time: int, start_timeout: int, interruptions: in
     first = max(shortest, 2 * stable_loading_time)
     factor: int = GROWTH**interruptions
     return first * factor
+
+
+class Trial(NamedTuple):
+    """One trial of a release: when the trial may begin, and when it must give its room back."""
+
+    length: int
+    endpoint: Endpoint
+
+    def is_over(self, lasted: int) -> bool:
+        """Whether a waiting request interrupts the trial. A trial that reaches `start_timeout` gives the verdict."""
+        return self.length < self.endpoint.start_timeout and lasted >= self.length
+
+    def may_begin(self, *, paused_for: int, idle_for: int) -> bool:
+        """Whether the stable release has served for as long as this trial may last, or has nothing to serve."""
+        has_had_its_turn = paused_for >= min(self.length, self.endpoint.start_timeout)
+        return has_had_its_turn or idle_for >= min(QUIET, self.endpoint.idle_timeout)
 
 
 def interruptions_of(state: Snapshot, deployment: Deployment) -> int:

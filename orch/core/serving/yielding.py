@@ -2,6 +2,9 @@
 
 The real scheduler tries the placement as if the replicas had ended, so no replica stops for an endpoint that would
 still not fit. Runs yield to endpoints in `core/scheduling/preemption/yielding.py`, which comes first.
+
+For example, a waiting endpoint needs two GPUs on one node. Node 1 has one idle replica beside a run, and node 2 has two
+idle replicas. Only the two replicas of node 2 yield.
 """
 
 from __future__ import annotations
@@ -25,7 +28,9 @@ from orch.model.tenants.quota import add_amounts, held_on
 from orch.model.values import MINUTE, SECOND
 
 MIN_TURN: Final = 10 * SECOND
+"""Time for a replica that loads quickly to get the requests that have waited, and for the reports to show them."""
 MAX_TURN: Final = 2 * MINUTE
+"""Bounds how long a request waits for an idle replica that was slow to load."""
 QUIET: Final = MINUTE
 """An endpoint that has a ready replica takes room only from endpoints that have had no request for this long."""
 
@@ -36,18 +41,21 @@ def turn_length(loading_time: int) -> int:
 
 
 def live_replicas(state: Snapshot, job: Job) -> list[Allocation]:
+    """The endpoint's allocations that are meant to run, canaries included."""
     if not state.live_alloc_count(job.namespace, job.id):
         return []
-    return [one for one in state.allocs_by_job(job.namespace, job.id, any_create_index=False) if not one.is_terminal]
+    allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False)
+    return [alloc for alloc in allocs if not alloc.is_terminal]
 
 
 def spare_replicas(state: Snapshot, job: Job, busy: Collection[str]) -> list[Allocation]:
     """The replicas without an open request, as far as they exceed the minimum. `busy` has the IDs of the others."""
     assert job.endpoint is not None, "only an endpoint has replicas"
     live = live_replicas(state, job)
-    idle = [one for one in live if is_healthy(one) and one.id not in busy]
-    reachable = [one for one in idle if not is_unreachable(state.node(one.node_id))]
-    return reachable[::-1][: max(len(live) - job.endpoint.min_replicas, 0)]
+    idle = [alloc for alloc in reversed(live) if is_healthy(alloc) and alloc.id not in busy]
+    stoppable = [alloc for alloc in idle if not is_unreachable(state.node(alloc.node_id))]
+    above_minimum = max(len(live) - job.endpoint.min_replicas, 0)
+    return stoppable[:above_minimum]
 
 
 def choose_victims(bundle: EvalBundle, view: ClusterView, spare: Sequence[Allocation], *, now: int) -> list[Allocation]:
@@ -60,12 +68,15 @@ def choose_victims(bundle: EvalBundle, view: ClusterView, spare: Sequence[Alloca
     def suffices(victims: list[Allocation]) -> bool:
         return _fits_without(bundle, view, [*exiting, *victims], now)
 
-    if not spare or suffices([]) or not suffices(list(spare)):
+    if not spare or suffices([]):  # preempted runs that are still exiting may free enough
+        return []
+    if not suffices(list(spare)):
         return []
     return needed_among(list(spare), [], suffices)
 
 
 def _fits_without(bundle: EvalBundle, view: ClusterView, allocs: Sequence[Allocation], now: int) -> bool:
+    """Whether the scheduler would place a new replica if these allocations had ended."""
     present = tuple(view.allocs[alloc.id] for alloc in allocs if alloc.id in view.allocs)
     unchanged = ViewDelta(from_index=view.index, index=view.index)
     view.apply(replace(unchanged, allocs_deleted=tuple(alloc.id for alloc in present)))
@@ -87,7 +98,8 @@ def _with_quota_of(bundle: EvalBundle, view: ClusterView, ended: Sequence[Alloca
         return bundle
     freed: dict[str, int] = {}
     for alloc in ended:
-        if alloc.namespace in quota.namespaces and not alloc.is_terminal and (node := view.node(alloc.node_id)):
+        node = view.node(alloc.node_id)
+        if alloc.namespace in quota.namespaces and not alloc.is_terminal and node is not None:
             add_amounts(held_on(alloc.allocated_resources, node), into=freed)
     used = {name: amount - freed.get(name, 0) for name, amount in quota.used.items()}
     cards = {name: amount - freed.get(name, 0) for name, amount in quota.cards.items()}

@@ -20,7 +20,7 @@ from orch.core.raft.membership import members
 from orch.core.scheduling.views.view import ClusterView
 from orch.core.serving.autoscale import Replicas, replicas_of
 from orch.core.serving.control import Control
-from orch.core.serving.reasons import lack_of_room, sickness, wait_reason
+from orch.core.serving.reasons import lack_of_room, sickness, state_name, wait_reason
 from orch.core.serving.releases import served_releases
 from orch.core.serving.traffic import STEP, Totals, Traffic
 from orch.core.serving.trials import is_interrupted
@@ -35,15 +35,16 @@ from orch.server.consensus.replica import Replica
 log: Final = logging.getLogger("orch.leader")
 
 POLL_SECONDS: Final = 1.0
-QUIET_REPORT_SECONDS: Final = 3.0
-"""How often an ingress without any request is reported."""
 MAX_SCALINGS: Final = 32
 """Scale-downs in flight. A scale-up never waits for those."""
 
 
 @final
 class EndpointWatch:
-    """`own_totals` has the traffic of this server's ingress, and `reports` the last report of each server."""
+    """Runs `Control` on a server, executes its writes on the leader, and describes the endpoints for the API.
+
+    `own_totals` has the traffic of this server's ingress, and `reports` the last report of each server.
+    """
 
     def __init__(
         self, server_id: int, replica: Replica, clock: Clock, execute: Callable[[Operation[Any]], Awaitable[object]]
@@ -64,7 +65,7 @@ class EndpointWatch:
         return sorted(members(self._replica.core.status().conf))
 
     def hear(self, report: LoadReport) -> None:
-        """An endpoint with a waiting request is scaled at once."""
+        """Take an ingress's report. An endpoint with a waiting request is scaled at once."""
         self._control.hear(report, now=time.monotonic_ns())
         for path, load in report.loads.items():
             self._traffic_of(path).add(load, now=self._clock.now())
@@ -100,9 +101,8 @@ class EndpointWatch:
             self._follow(path, job, servers)
         if self._searching is not None and not self._searching.done():
             return
-        if self._replica.is_leader and any(
-            one.waiting for report in self.reports.values() for one in report.loads.values()
-        ):
+        loads = (load for report in self.reports.values() for load in report.loads.values())
+        if self._replica.is_leader and any(load.waiting for load in loads):
             self._searching = asyncio.create_task(self._make_room())
         else:
             self._view = None
@@ -121,7 +121,7 @@ class EndpointWatch:
             self._scaling[path] = asyncio.create_task(self._write(path, write))
 
     async def _write(self, path: str, write: Operation[Any]) -> None:
-        """The next check repeats a write that has failed. Only a scaling can be rejected for good."""
+        """Execute a write. The next check repeats a failed write, and only a scaling can be rejected for good."""
         with self._replica.telemetry.containing("endpoints"):
             try:
                 with suppress(SystemFailure, JobModified):
@@ -135,12 +135,12 @@ class EndpointWatch:
                 del self._scaling[path]
 
     async def _make_room(self) -> None:
-        """Have idle replicas yield to an endpoint whose requests wait. The scheduler's trials run in a thread."""
+        """Have idle replicas yield to an endpoint whose requests wait. The scheduler's attempts run in a thread."""
         with self._replica.telemetry.containing("endpoints"):
             store = self._replica.store
             if (search := self._control.next_search(store.snapshot(), now=time.monotonic_ns())) is None:
                 return
-            view, self._view = self._view, None  # a trial that fails leaves no reliable view
+            view, self._view = self._view, None  # an attempt that fails leaves no reliable view
             if view is None or not store.covers(view.index):
                 view = ClusterView()
                 for part in store.view_parts():
@@ -156,7 +156,7 @@ class EndpointWatch:
     # --- for the API -------------------------------------------------------------------------------------------------
 
     def describe(self, query: EndpointQuery, options: Mapping[str, object]) -> list[EndpointStatus]:
-        """Only the leader knows of a rejected scaling. Raises: NotFound."""
+        """The status of one endpoint or of all. Only the leader knows of a rejected scaling. Raises: NotFound."""
         state = self._replica.store.snapshot()
         if query.name:
             status = self._status(find_endpoint(state, query.namespace, query.name), options)
@@ -171,11 +171,10 @@ class EndpointWatch:
         reports = [self.reports[server] for server in self.servers if self._is_heard(server)]
         loads = [report.loads[path] for report in reports if path in report.loads]
         state, waiting = self._replica.store.snapshot(), sum(load.waiting for load in loads)
-        awake = "ready" if replicas.healthy else "starting"
         return EndpointStatus(
             namespace=job.namespace,
             name=job.id,
-            state="stopped" if job.stop else awake if replicas.wanted else "sleeping",
+            state=state_name(job, replicas),
             urls=tuple(dict.fromkeys(report.url + path for report in reports if report.url)),
             needs_token=ACL_ENABLED.of(options),
             has_cluster_certificate=TLS_HTTP.of(options) and not INGRESS_CERT_FILE.text(options),

@@ -17,13 +17,13 @@ from msgspec.structs import replace
 from orch.common.platform import WINDOWS
 from orch.common.protocols import to_server
 from orch.common.tasks import end_tasks
+from orch.core.serving.reports import ReportFilter
 from orch.core.serving.routes import Routes
 from orch.model.errors import NoLeader, OrchError, Timeout
 from orch.model.method import Binding
 from orch.model.serving.endpoint_load import LoadReport
 from orch.node.processes.detached import start_detached
 from orch.server.server import Server
-from orch.server.serving.endpoint_watch import QUIET_REPORT_SECONDS
 from orch.server.serving.ingress.control import connect, retire
 from orch.server.serving.ingress.messages import ERRORS, Measured, receive, send
 from orch.server.serving.ingress_settings import config_of, url_of
@@ -39,7 +39,10 @@ SYNC_SECONDS: Final = 5.0
 
 @final
 class IngressKeeper:
-    """The ingress starts with the first endpoint, and stays when the server stops."""
+    """Keeps one server's ingress running and current.
+
+    The ingress starts with the first endpoint, and outlasts the server.
+    """
 
     def __init__(self, server: Server) -> None:
         self._server = server
@@ -55,6 +58,7 @@ class IngressKeeper:
         yield to_server.STOP_INGRESS.bind(self._stop)
 
     async def _sync(self, index: int) -> None:
+        """Return once the ingress has the routes of this index, so that a revocation can be confirmed."""
         deadline = time.monotonic() + SYNC_SECONDS
         while self._synced_index < index and not self._problem:
             if time.monotonic() > deadline:
@@ -142,7 +146,7 @@ class IngressKeeper:
         while True:
             began, index = time.monotonic(), self._server.state().index
             update = routes.changes(self._server.state())
-            rest = max(SCAN_SECONDS, 10 * (time.monotonic() - began))
+            rest = max(SCAN_SECONDS, 10 * (time.monotonic() - began))  # scans take at most a tenth of the time
             if update is not None:
                 is_applied.clear()
                 send(writer, update)
@@ -154,17 +158,14 @@ class IngressKeeper:
 
     async def _pass_reports(self, reader: asyncio.StreamReader, is_applied: asyncio.Event) -> None:
         url = url_of(self._server.settings, self._config, self._server.run_data.gateway.host)
-        quiet_until, last = 0.0, LoadReport()
+        reports = ReportFilter()
         while True:
             message = await receive(reader)
             if not isinstance(message, Measured):
                 is_applied.set()
                 continue
-            before, last = last, message.report
-            has_news = last.loads or before.loads or last.ready != before.ready
-            if has_news or (time.monotonic() >= quiet_until and self._is_needed()):
-                quiet_until = time.monotonic() + QUIET_REPORT_SECONDS
-                self._broadcast(replace(last, url=url))
+            if reports.passes(message.report, time.monotonic(), has_endpoints=self._is_needed()):
+                self._broadcast(replace(message.report, url=url))
 
     def _broadcast(self, report: LoadReport) -> None:
         async def deliver(server_id: int) -> None:

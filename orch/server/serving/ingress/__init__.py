@@ -23,6 +23,6 @@ server's side, and `node/serving/relay/` the replica's side.
     browsers     navigations and cross-origin requests
     rejection    the ingress's own responses
 
-`core/serving/` has the rules for seats and for the choice of a replica. The API's `SerialConnection` guards each
-connection.
+`core/serving/` has the rules for paths and tokens, for seats, and for the choice of a replica. The API's
+`SerialConnection` guards each connection.
 """

@@ -28,7 +28,10 @@ class Call(Request):
 
 @final
 class Endpoint:
-    """`wake` has the load reported at once. `retire` closes a replica after its requests."""
+    """Runs an endpoint's `Dispatcher` on the event loop.
+
+    `wake` has the load reported at once, and `retire` closes a replica after its requests.
+    """
 
     def __init__(self, route: Route, wake: Callable[[], None], retire: Callable[[Replica], None]) -> None:
         self.dispatcher: Dispatcher[Call, Replica] = Dispatcher(
@@ -43,7 +46,7 @@ class Endpoint:
         return self.dispatcher.route
 
     def update(self, route: Route) -> None:
-        """A replica that has left the route finishes its requests. The requests of a revoked token end."""
+        """Follow a new route. A replica that has left finishes its requests, and a revoked token's requests end."""
         for replica in self.dispatcher.update(route):
             self._retire(replica)
         for call in self.calls:
@@ -72,7 +75,9 @@ class Endpoint:
         finally:
             waiting.pop(call, None)
             del self._granted[call]
-        if replica := granted.result() if granted.done() else dispatcher.take(call, time.monotonic(), may_hold=False):
+        # At the end of the wait, a full replica is better than an error.
+        replica = granted.result() if granted.done() else dispatcher.take(call, time.monotonic(), may_hold=False)
+        if replica is not None:
             return replica
         if self.route.is_stopped:
             raise Rejection(503, "the endpoint is stopped")
@@ -84,7 +89,7 @@ class Endpoint:
         self._dispatch()
 
     def _dispatch(self) -> None:
-        """Also runs at each heartbeat of a replica."""
+        """Wake the requests whose wait is over. This also runs at each heartbeat of a replica."""
         for call, replica in self.dispatcher.grants(time.monotonic()):
             self._granted[call].set_result(replica)
 

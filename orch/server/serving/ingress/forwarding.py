@@ -9,6 +9,7 @@ from typing import Any, Final, cast, final
 from aiohttp import HttpVersion11, web
 from multidict import CIMultiDict
 
+from orch.core.serving.http_rules import framing_for
 from orch.node.serving.relay.pipe import reset
 from orch.server.api.connections.turn_budget import turn_budget
 from orch.server.serving.ingress.connections import Connection
@@ -46,7 +47,10 @@ class Written(web.StreamResponse):
 
 @final
 class Exchange(asyncio.Protocol):
-    """The protocol of the connection to the replica. `is_last` tells whether the caller's connection is to close."""
+    """Sends one request to a replica, and passes the response on, as the protocol of the replica's connection.
+
+    `is_last` tells whether the caller's connection is to close after the response.
+    """
 
     def __init__(self, passage: Passage, call: Call, body: Upload | bytes, is_last: Callable[[], bool]) -> None:
         self._passage, self._call, self._body, self._is_last = passage, call, body, is_last
@@ -58,7 +62,7 @@ class Exchange(asyncio.Protocol):
         self._is_chunked = self._keeps_caller = self._is_lost = self._was_reset = False
 
     async def send(self, replica: Replica) -> web.StreamResponse:
-        """Raises: NotSent, Rejection."""
+        """Run the exchange to its end. Raises: NotSent, Rejection."""
         link = self._caller.links.take(replica) or await replica.connect()
         self._program = link.transport
         self._program.set_protocol(self)
@@ -85,7 +89,8 @@ class Exchange(asyncio.Protocol):
         if isinstance(self._body, Upload):
             if request.content_length is None:
                 headers["Transfer-Encoding"] = "chunked"
-        elif (body := self._body) or request.method in ("POST", "PUT", "PATCH"):
+        elif self._body or request.method in ("POST", "PUT", "PATCH"):  # some servers demand a length, even of 0
+            body = self._body
             headers["Content-Length"] = str(len(body))
         return bytes_of(f"{request.method} {self._passage.path} HTTP/1.1", headers) + body
 
@@ -99,11 +104,12 @@ class Exchange(asyncio.Protocol):
 
     @property
     def _is_reusable(self) -> bool:
-        """uvicorn closes a connection after an unhandled exception, and its 500 does not say so."""
+        """Whether the caller's next request may use the replica's connection."""
         response = self._response
         is_sent = not isinstance(self._body, Upload) or (self._body.is_sent and self._is_writable.is_set())
         is_whole = is_sent and response.part is Part.COMPLETE and not self._is_lost
-        return is_whole and response.keeps_connection and response.status < 500 and self._keeps_caller
+        may_close_silently = response.status >= 500  # as uvicorn does after an unhandled exception
+        return is_whole and response.keeps_connection and not may_close_silently and self._keeps_caller
 
     # --- the connection to the replica -------------------------------------------------------------------------------
 
@@ -137,6 +143,7 @@ class Exchange(asyncio.Protocol):
             self._end_at_close()
 
     def _end_at_close(self) -> None:
+        """Only a response without a length may end with its connection, and only in an orderly close."""
         if self._response.part is Part.BODY_UNTIL_CLOSE and not self._was_reset:
             self._response.part = Part.COMPLETE
             self._pass_on(b"")
@@ -145,6 +152,7 @@ class Exchange(asyncio.Protocol):
             self._fail(no_response())
 
     def _pace_reading(self) -> None:
+        """Read from the replica only as fast as the caller reads, so that memory stays bounded."""
         if self._program.is_closing():
             return
         if not self._over.done() and (self._response.has_more or self._caller.writing_paused):
@@ -168,18 +176,19 @@ class Exchange(asyncio.Protocol):
         request, response = self._request, self._response
         self._call.responds(response.status)
         headers: CIMultiDict[str] = self._passage.to_caller(response.headers)
-        is_old = request.version < HttpVersion11
-        self._is_chunked = not response.has_length and not is_old
-        has_end = response.has_length or self._is_chunked
-        self._keeps_caller = request.keep_alive and has_end and not self._is_last()
-        if self._is_chunked:
+        is_http_10 = request.version < HttpVersion11
+        may_keep = request.keep_alive and not self._is_last()
+        framing = framing_for(is_http_10=is_http_10, has_length=response.has_length, may_keep=may_keep)
+        self._is_chunked, self._keeps_caller = framing.is_chunked, framing.keeps_connection
+        if framing.is_chunked:
             headers["Transfer-Encoding"] = "chunked"
-        if is_old == self._keeps_caller:  # the version's default is wrong
-            headers["Connection"] = "keep-alive" if is_old else "close"
-        return bytes_of(f"HTTP/1.{int(not is_old)} {response.status} {response.reason}", headers)
+        if framing.connection:
+            headers["Connection"] = framing.connection
+        version = "1.0" if is_http_10 else "1.1"
+        return bytes_of(f"HTTP/{version} {response.status} {response.reason}", headers)
 
     def _fail(self, rejection: Rejection) -> None:
-        """Once the response has begun, only the connection's end can tell the caller."""
+        """End the exchange with an error. Once the response has begun, only a cut can tell the caller."""
         if self._over.done():
             return
         if not self._call.status:

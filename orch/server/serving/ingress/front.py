@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from collections.abc import Iterable
 from contextlib import closing
 from functools import partial
-from typing import Final, cast, final
+from typing import cast, final
 
 from aiohttp import web
 from msgspec.structs import replace
 
-from orch.core.serving.seats import SEATS, UPLOAD_SEATS, Seats
+from orch.core.serving.http_rules import affinity_key, offered_secrets, split_target
+from orch.core.serving.seats import SEATS, Seats, seats_for
 from orch.model.serving.endpoint_load import Load
 from orch.model.serving.endpoints import HEALTH_PATH, token_digest
 from orch.model.serving.routes import Update
@@ -28,13 +28,13 @@ from orch.server.serving.ingress.relays import BUFFER_BYTES, NotSent, Replica
 from orch.server.serving.ingress.uploads import READ_AHEAD_BYTES, Upload
 from orch.server.serving.ingress.websockets import Tunnel, is_websocket
 
-_TARGET: Final = re.compile(r"(?:https?://[^/?]*)?(/[^/?]+/[^/?]+)(/?)(.*)", re.DOTALL)
-"""The endpoint's prefix, the slash after the prefix, and the rest."""
-
 
 @final
 class Front:
-    """`has_news` is set when a request has found its endpoint asleep."""
+    """The HTTP server of an ingress, with the routes of all endpoints.
+
+    `has_news` is set when a request has found its endpoint asleep, so that the load is reported at once.
+    """
 
     def __init__(self, *, needs_token: bool) -> None:
         self.endpoints: dict[str, Endpoint] = {}
@@ -47,6 +47,7 @@ class Front:
         self._budget = turn_budget()
 
     def apply(self, update: Update) -> None:
+        """Take new routes. A removed endpoint finishes its open requests, and rejects the waiting ones."""
         removed: Iterable[str] = update.removed
         if update.is_whole:
             removed = self.endpoints.keys() - {route.path for route in update.routes}
@@ -59,7 +60,8 @@ class Front:
                 self.endpoints[route.path] = Endpoint(route, self.has_news.set, self._retire)
 
     def _retire(self, replica: Replica) -> None:
-        self._closing.add(task := asyncio.create_task(replica.close()))
+        task = asyncio.create_task(replica.close())
+        self._closing.add(task)
         task.add_done_callback(self._closing.discard)
 
     async def close(self) -> None:
@@ -87,11 +89,11 @@ class Front:
         return response
 
     def _is_last(self, request: web.BaseRequest) -> bool:
+        """Whether the connection must close after the response. An unread body would pass for the next request."""
         return self.is_retiring or not request.content.is_eof()
 
     async def _route(self, request: web.BaseRequest, connection: Connection) -> web.StreamResponse:
-        target = _TARGET.fullmatch(request.raw_path)
-        prefix, slash, rest = target.groups() if target else ("", "", "")
+        prefix, has_slash, rest = split_target(request.raw_path)
         endpoint = self.endpoints.get(prefix)
         secret = self._valid_secret(request, endpoint)
         if endpoint is None or secret is None:
@@ -99,12 +101,12 @@ class Front:
             return self._without_access(request, endpoint)
         if (response := preflight(request, endpoint.route)) is not None:
             return response
-        if not slash and is_navigation(request):  # or the page's relative links would lose the endpoint's name
+        if not has_slash and is_navigation(request):  # or the page's relative links would lose the endpoint's name
             return web.Response(status=307, headers={"Location": f"{prefix}/{rest}"})
         passage = Passage(request, endpoint.route, f"/{rest}", secret, partial(self._is_endpoint, prefix))
         digest = secret and token_digest(secret)
-        address = request.headers.get("X-Forwarded-For", "").partition(",")[0] or request.remote
-        call = Call(time.monotonic(), f"{digest} {address}", digest=digest, abort=connection.cut)
+        caller = affinity_key(digest, request.headers.get("X-Forwarded-For", ""), request.remote or "")
+        call = Call(time.monotonic(), caller, digest=digest, abort=connection.cut)
         endpoint.dispatcher.begin(call, call.began)
         try:
             return await self._seat(passage, endpoint, call)
@@ -114,20 +116,21 @@ class Front:
                 return Written(keeps_connection=False)
             await self._budget.turn(prefix)
             call.responds(rejection.status)
-            allow_origin(request, endpoint.route, into=(response := rejection.response()).headers)
+            response = rejection.response()
+            allow_origin(request, endpoint.route, into=response.headers)
             return response
         finally:
             endpoint.dispatcher.end(call, time.monotonic())
 
     def _valid_secret(self, request: web.BaseRequest, endpoint: Endpoint | None) -> str | None:
-        """None if the request lacks a token of the endpoint. Empty without ACLs."""
+        """The request's token for this endpoint; None if there is none, and empty without ACLs."""
         if not self._needs_token:
             return ""
         digests = endpoint.route.digests if endpoint else frozenset()
         return next((secret for secret in _secrets(request) if token_digest(secret) in digests), None)
 
     def _without_access(self, request: web.BaseRequest, endpoint: Endpoint | None) -> web.Response:
-        """A caller without a token does not learn which endpoints exist, unless an endpoint allows its origin."""
+        """Respond to a caller without a token, who learns of no endpoint unless that endpoint allows its origin."""
         if request.raw_path.partition("?")[0] == HEALTH_PATH:
             return Rejection(503, "the ingress is stopping").response() if self.is_retiring else web.Response(text="ok")
         if not self._needs_token:
@@ -142,15 +145,14 @@ class Front:
         return response
 
     def _is_endpoint(self, own_prefix: str, path: str) -> bool:
-        """With ACLs, a program must not learn from its redirects which endpoints other namespaces have."""
-        prefix = target[1] if (target := _TARGET.fullmatch(path)) else ""
+        """Whether a redirect's path is an endpoint's. With ACLs, a program learns nothing of other namespaces."""
+        prefix = split_target(path).prefix
         is_visible = not self._needs_token or prefix.rpartition("/")[0] == own_prefix.rpartition("/")[0]
         return is_visible and prefix in self.endpoints
 
     async def _seat(self, passage: Passage, endpoint: Endpoint, call: Call) -> web.StreamResponse:
         request, path = passage.request, passage.route.path
-        length = request.content_length or (BUFFER_BYTES if request.body_exists else 0)
-        seats = UPLOAD_SEATS if length >= BUFFER_BYTES else 1
+        seats = seats_for(request.content_length, BUFFER_BYTES, has_body=request.body_exists)
         if not self.seats.take(path, seats):
             raise Rejection(503, "the endpoint has used up its share of this ingress's open requests")
         try:
@@ -181,6 +183,7 @@ class Front:
         return response
 
     async def _deliver(self, exchange: Exchange | Tunnel, endpoint: Endpoint, call: Call) -> web.StreamResponse:
+        """Try replicas until one has got the request. A request that was sent is never repeated."""
         while True:
             replica = await endpoint.acquire(call)
             try:
@@ -193,7 +196,4 @@ class Front:
 
 
 def _secrets(request: web.BaseRequest) -> list[str]:
-    """The tokens that the request offers. Anthropic's clients send `x-api-key`."""
-    scheme, _, bearer = request.headers.get("Authorization", "").partition(" ")
-    offered = (bearer.strip() if scheme.lower() == "bearer" else "", request.headers.get("x-api-key", ""))
-    return [secret for secret in offered if secret]
+    return offered_secrets(request.headers.get("Authorization", ""), request.headers.get("x-api-key", ""))

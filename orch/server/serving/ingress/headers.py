@@ -9,6 +9,7 @@ from typing import Final
 from aiohttp import web
 from multidict import CIMultiDict
 
+from orch.core.serving.http_rules import own_path_in
 from orch.model.serving.endpoints import AT_ROOT_HEADER
 from orch.model.serving.routes import Route
 from orch.server.serving.ingress.browsers import allow_origin
@@ -19,7 +20,7 @@ _FOR_THE_INGRESS: Final = ("Expect", "Trailer", "Proxy-Authorization", "X-Nomad-
 
 
 def _end_to_end(headers: CIMultiDict[str]) -> CIMultiDict[str]:
-    """A length stays even if `Connection` names it, so that both sides agree on where the body ends."""
+    """Remove the hop-by-hop headers. A length always stays, so that both sides agree on where the body ends."""
     for name in (*listed(headers, "Connection"), *_OF_ONE_HOP):
         if name != "content-length":
             headers.popall(name, None)
@@ -45,7 +46,7 @@ class Passage:
         return "" if AT_ROOT_HEADER in self.request.headers else self.route.path
 
     def to_replica(self) -> CIMultiDict[str]:
-        """Some clients repeat their key in a second header, so no header that has the secret is passed on."""
+        """The request's headers for the program. Some clients repeat their key, so any header with the secret goes."""
         request = self.request
         headers = _end_to_end(request.headers.copy())
         secret_names = [name for name, value in headers.items() if self.secret in value] if self.secret else ()
@@ -62,13 +63,11 @@ class Passage:
         return headers
 
     def to_caller(self, received: CIMultiDict[str]) -> CIMultiDict[str]:
-        """A program may not know its prefix, so a redirect to the program's own pages gets the prefix."""
+        """The response's headers for the caller. A program may not know its prefix, so its redirects get that here."""
         headers = _end_to_end(received)
-        if location := headers.get("Location"):
-            hosts = filter(None, (self.request.headers.get("Host"), self.route.host_header))
-            for origin in ("", *(f"{scheme}://{host}" for host in hosts for scheme in ("http", "https"))):
-                if location.startswith(f"{origin}/") and not location.startswith("//"):
-                    path = location.removeprefix(origin)
-                    headers["Location"] = path if self.is_endpoint(path) else self._prefix + path
+        hosts = (self.request.headers.get("Host", ""), self.route.host_header)
+        path = own_path_in(headers.get("Location", ""), hosts)
+        if path is not None:
+            headers["Location"] = path if self.is_endpoint(path) else self._prefix + path
         allow_origin(self.request, self.route, into=headers)
         return headers

@@ -32,7 +32,7 @@ ORPHAN_SECONDS: Final = 3600.0
 
 @final
 class Ingress:
-    """Callers wait in the port's backlog until the first routes have arrived."""
+    """One ingress process. Callers wait in the port's backlog until the first routes have arrived."""
 
     def __init__(self, config: Config) -> None:
         self._config = config

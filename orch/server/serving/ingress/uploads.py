@@ -2,6 +2,9 @@
 
 A caller's close arrives behind all the bytes that the caller has sent. So while no program takes the body, the ingress
 reads ahead into memory. Otherwise an abandoned request would keep its seat, start a replica, and run there.
+
+For example, a caller sends 300 kB to a sleeping endpoint, and gives up. The ingress has read all 300 kB, of which the
+part beyond its buffer counts against `READ_AHEAD_BYTES`. So the ingress sees the close, and the request ends.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ BODY_SECONDS = 30.0
 
 @final
 class Upload:
-    """`read` runs from the request's start, and `write` once the request has a replica."""
+    """The buffer of one request's body. `read` fills it from the start, and `write` empties it into a replica."""
 
     def __init__(self, request: web.BaseRequest, route: Route, memory: Seats) -> None:
         self.is_sent = False
@@ -41,11 +44,12 @@ class Upload:
         self._has_part, self._has_room = asyncio.Event(), asyncio.Event()
 
     async def read(self) -> None:
-        """Raises: Rejection."""
+        """Take the body from the caller. Raises: Rejection."""
         total = 0
         try:
             while part := await self._request.content.readany():
-                if (total := total + len(part)) > self._route.max_request_bytes:
+                total += len(part)
+                if total > self._route.max_request_bytes:
                     raise too_large(self._route.max_request_bytes)
                 self._add(part)
                 await self._wait_for_room()
@@ -59,6 +63,7 @@ class Upload:
         self._has_part.set()
 
     async def _wait_for_room(self) -> None:
+        """Hold the caller back while the program reads, and borrow memory only while nothing takes the body."""
         while (excess := self._size - BUFFER_BYTES - self._borrowed) > 0:
             if self._is_stalled and self._memory.take(self._route.path, excess):
                 self._borrowed += excess
@@ -67,7 +72,7 @@ class Upload:
             self._is_stalled = not await _is_set_within(self._has_room, STALL_SECONDS)
 
     async def write(self, program: asyncio.Transport, is_writable: asyncio.Event) -> None:
-        """Raises: Rejection."""
+        """Pass the body on to the program. Raises: Rejection."""
         is_chunked = self._request.content_length is None
         while not self.is_sent and not program.is_closing():
             if not self._parts:
@@ -77,14 +82,15 @@ class Upload:
                 continue
             part = self._parts.popleft()
             program.write(b"%x\r\n%b\r\n" % (len(part), part) if is_chunked else part)
-            self.is_sent, self._is_stalled = not part, False
+            self.is_sent = not part  # an empty part marks the end
+            self._is_stalled = False
             self._size -= len(part)
             self._give_back(min(self._borrowed, len(part)))
             self._has_room.set()
             await self._wait_for_program(is_writable)
 
     async def _wait_for_program(self, is_writable: asyncio.Event) -> None:
-        """A caller that the ingress cannot read may have left, so that wait is limited as the wait for a replica is."""
+        """Wait until the program reads on. A caller that the ingress cannot read may have left, so that has a limit."""
         seconds = self._route.wait_seconds
         while not is_writable.is_set() and not await _is_set_within(is_writable, seconds):
             if not self._request.content.is_eof():

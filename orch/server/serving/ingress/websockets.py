@@ -35,7 +35,7 @@ def is_websocket(request: web.BaseRequest) -> bool:
 
 @final
 class Tunnel:
-    """Has the interface of `forwarding.Exchange`."""
+    """Passes a WebSocket's handshake and bytes to a replica, with the interface of `forwarding.Exchange`."""
 
     def __init__(self, passage: Passage, call: Call) -> None:
         self._caller, self._call = cast(Connection, passage.request.protocol), call

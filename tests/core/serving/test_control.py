@@ -1,0 +1,295 @@
+"""The servers' rules for routes, trials, drains, yielding and the status, each in a small world without chance."""
+
+import math
+
+import pytest
+
+from orch.core.operations.endpoints import InterruptTrial
+from orch.core.serving import reasons, trials
+from orch.core.serving.autoscale import Replicas
+from orch.core.serving.releases import served_releases
+from orch.core.serving.routes import Routes
+from orch.model.allocs.alloc import FAILED
+from orch.model.jobs.options import Endpoint
+from orch.model.values import SECOND
+from tests.core.serving.simulation.world import Spec, World
+
+DIGEST = "a" * 64
+
+
+def serving(gpus=1, **fields):
+    """A world in which `chat` has a stable release, which sleeps if its `idle_timeout` is short."""
+    spec = Spec("chat", **fields)
+    world = World([gpus], [spec])
+    world.serve(spec)
+    world.run(15 + spec.load_seconds)
+    return world, spec
+
+
+def release(world, spec, *, is_bad=True, **update):
+    spec.release, spec.is_bad = spec.release + 1, is_bad
+    document = spec.job()
+    if update:
+        document["TaskGroups"][0]["Update"] = update
+    world.ask("job.register", Job=document, JobID=spec.name, Namespace="default")
+    world.run(4)
+
+
+def live(world, name="chat"):
+    """Each replica's release, with a "c" for a canary."""
+    allocs = [alloc for alloc in world.state.allocs_by_job("default", name) if not alloc.is_terminal]
+    releases = [world.state.job_of(alloc).task_groups[0].tasks[0].env["RELEASE"] for alloc in allocs]
+    return sorted(number + "c" * alloc.is_canary for number, alloc in zip(releases, allocs, strict=True))
+
+
+def deployment(world):
+    return world.state.latest_deployment("default", "chat")
+
+
+# --- routes ----------------------------------------------------------------------------------------------------------
+
+
+def test_routes_follow_tokens_stops_and_purges():
+    world, _ = serving(concurrency=3, most=2)
+    routes, job = Routes(), {"JobID": "chat", "Namespace": "default"}
+    first = routes.changes(world.state)
+    (route,) = first.routes
+    assert (first.is_whole, route.path, len(route.targets)) == (True, "/default/chat", 1)
+    assert (route.concurrency, route.max_replicas, route.wait_seconds, route.host_header) == (3, 2, 300, "")
+    assert routes.changes(world.state) is None
+    world.ask("endpoint.token.create", Name="caller", Digest=DIGEST, **job)
+    update = routes.changes(world.state)
+    assert (update.is_whole, update.routes[0].digests) == (False, {DIGEST})
+    world.ask("endpoint.token.revoke", Name="caller", **job)
+    assert not routes.changes(world.state).routes[0].digests
+    world.ask("job.deregister", **job)
+    (route,) = routes.changes(world.state).routes
+    assert (route.is_stopped, route.targets) == (True, ())
+    world.ask("job.deregister", Purge=True, **job)
+    world.run(3)
+    assert routes.changes(world.state).removed == ("/default/chat",)
+
+
+def test_neither_a_canary_nor_a_draining_replica_is_routed_or_named_as_serving():
+    world, spec = serving(2)
+    stream = world.call("chat", work=1000)
+
+    def routed():
+        return [target.alloc_id for target in Routes().changes(world.state).routes[0].targets]
+
+    def served():
+        return served_releases(world.state, world.job("chat"))
+
+    before = served()
+    release(world, spec, is_bad=False, Canary=1, AutoPromote=False)
+    assert (live(world), routed(), served()) == (["0", "1c"], [stream.backend.target.alloc_id], before)
+    world.run(3)
+    world.ask("deployment.promote", DeploymentID=deployment(world).id, All=True)
+    world.run(1)
+    assert len(world.programs) == 2 and len(routed()) == 1 and stream.backend.target.alloc_id not in routed()
+    assert len(served()) == 1 and served() != before
+
+
+# --- trials ----------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("loading", "start_timeout", "interruptions", "length"),
+    [(5, 1800, 0, 30), (5, 20, 0, 10), (40, 1800, 0, 80), (5, 1800, 1, 120), (40, 1800, 2, 1280)],
+)
+def test_the_length_of_a_trial(loading, start_timeout, interruptions, length):
+    assert trials.trial_length(loading * SECOND, start_timeout * SECOND, interruptions) == length * SECOND
+
+
+def trial_of(length, idle_timeout=300):
+    endpoint = Endpoint.trusted({"StartTimeout": 600 * SECOND, "IdleTimeout": idle_timeout * SECOND})
+    return trials.Trial(length * SECOND, endpoint)
+
+
+@pytest.mark.parametrize(("length", "lasted", "is_over"), [(30, 29, False), (30, 30, True), (600, 9999, False)])
+def test_when_a_trial_is_interrupted(length, lasted, is_over):
+    assert trial_of(length).is_over(lasted * SECOND) == is_over
+
+
+@pytest.mark.parametrize(
+    ("length", "idle_timeout", "paused_for", "idle_for", "may_begin"),
+    [
+        (120, 300, 119, 59, False),
+        (120, 300, 120, 0, True),
+        (120, 300, 0, 60, True),
+        (120, 5, 0, 5, True),
+        (999, 300, 600, 0, True),
+    ],
+)
+def test_when_the_next_trial_begins(length, idle_timeout, paused_for, idle_for, may_begin):
+    trial = trial_of(length, idle_timeout)
+    assert trial.may_begin(paused_for=paused_for * SECOND, idle_for=idle_for * SECOND) == may_begin
+
+
+@pytest.mark.parametrize(
+    ("update", "replicas"),
+    [({}, ["1c"]), ({"Canary": 1, "AutoPromote": False}, ["1"]), ({"Canary": 2, "AutoPromote": True}, ["1"])],
+)
+def test_a_sleeping_endpoints_release_is_a_canary_only_if_that_needs_no_user_and_no_more_room(update, replicas):
+    world, spec = serving(2, idle_timeout=2)
+    release(world, spec, **update)
+    assert live(world) == replicas
+
+
+@pytest.mark.parametrize(
+    ("gpus", "loading", "has_request", "replicas"),
+    [
+        pytest.param(1, 2, True, ["0"], id="a waiting request interrupts the trial"),
+        pytest.param(1, 2, False, ["1"], id="no request waits"),
+        pytest.param(1, 40, True, ["1"], id="the stable release was slow too"),
+        pytest.param(2, 2, True, ["0", "1c"], id="the stable release serves beside the trial"),
+    ],
+)
+def test_what_runs_after_45_seconds_of_a_bad_release(gpus, loading, has_request, replicas):
+    world, spec = serving(gpus, least=1, load_seconds=loading)
+    release(world, spec)
+    if has_request:
+        world.call("chat")
+    world.run(41)
+    assert live(world) == replicas
+    assert trials.is_interrupted(deployment(world)) == (replicas == ["0"])
+
+
+def test_a_first_release_is_never_interrupted():
+    world = World([1], [spec := Spec("chat", is_bad=True)])
+    world.serve(spec)
+    world.run(2)
+    world.call("chat")
+    world.run(60)
+    assert deployment(world).status == "running"
+
+
+def test_a_users_pause_is_not_resumed():
+    world, spec = serving(least=1)
+    release(world, spec)
+    world.ask("deployment.pause", DeploymentID=deployment(world).id, Pause=True)
+    world.call("chat")
+    world.run(140)
+    assert (deployment(world).status, live(world)) == ("paused", ["1"])
+
+
+def test_an_interruption_that_comes_after_the_release_is_healthy_changes_nothing():
+    world, spec = serving(2)
+    release(world, spec, is_bad=False, Canary=1, AutoPromote=False)
+    world.run(3)
+    world.execute(InterruptTrial(deployment_id=deployment(world).id, alloc_ids=tuple(world.programs)))
+    world.run(1)
+    assert (deployment(world).status, live(world)) == ("running", ["0", "1c"])
+
+
+@pytest.mark.parametrize(("gpus", "new_timeout", "is_cut"), [(1, 5, True), (1, 3600, False), (2, 5, False)])
+def test_the_newest_drain_timeout_applies_only_while_nothing_serves(gpus, new_timeout, is_cut):
+    world, spec = serving(gpus, load_seconds=1)
+    stream = world.call("chat", work=1000)
+    spec.drain_timeout = new_timeout
+    release(world, spec, is_bad=False)
+    assert stream in world.calls
+    world.run(10)
+    assert (stream not in world.calls) == is_cut
+
+
+# --- yielding --------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("priority", "loading", "has_yielded"),
+    [
+        pytest.param(50, 2, True, id="the same priority"),
+        pytest.param(51, 2, False, id="a higher priority"),
+        pytest.param(50, 60, False, id="its turn is not over"),
+    ],
+)
+def test_which_endpoint_yields(priority, loading, has_yielded):
+    holder, sleeper = Spec("holder", load_seconds=loading), Spec("chat", idle_timeout=2)
+    world = World([1], [holder, sleeper])
+    world.serve(sleeper)
+    world.run(15)
+    world.ask("job.register", Job={**holder.job(), "Priority": priority}, JobID="holder", Namespace="default")
+    world.run(loading + 15)
+    world.call("chat")
+    world.run(8)
+    assert (live(world, "holder") == []) == has_yielded
+
+
+@pytest.mark.parametrize(("quiet_seconds", "has_yielded"), [(10, False), (60, True)])
+def test_an_endpoint_that_serves_takes_room_only_from_a_quiet_endpoint(quiet_seconds, has_yielded):
+    specs = [Spec("holder"), Spec("chat", most=2, concurrency=1)]
+    world = World([2], specs)
+    for spec in specs:
+        world.serve(spec)
+    world.run(20)
+    world.call("holder")
+    world.run(quiet_seconds)
+    for _ in range(4):
+        world.call("chat", work=100)
+    world.run(14)
+    assert (live(world, "holder") == []) == has_yielded
+
+
+# --- the status ------------------------------------------------------------------------------------------------------
+
+
+def reason(world):
+    job = world.job("chat")
+    return reasons.wait_reason(world.state, job, world.control.replicas(world.state, job, now=world.now))
+
+
+def freeze(world, spec):
+    next(iter(world.programs.values())).fall_ill("frozen", world.second, math.inf)
+    world.run(40)
+
+
+def crash(world, spec):
+    world.exit(world.state.alloc(next(iter(world.programs))), FAILED)
+    world.run(1)
+
+
+def drain(world, spec):
+    world.call("chat", work=1000)
+    spec.drain_timeout = 120
+    release(world, spec)
+
+
+@pytest.mark.parametrize(
+    ("fields", "event", "words"),
+    [
+        ({}, lambda *_: None, "each ready replica has 8 open request(s)"),
+        ({"idle_timeout": 2}, lambda *_: None, "the endpoint is waking"),
+        ({}, release, "has not responded yet"),
+        ({"check": "/health"}, release, "has not passed the check /health yet"),
+        ({}, crash, "has failed, and will be replaced"),
+        ({}, drain, "finishes its requests, for at most 2m"),
+        ({}, drain, "has yet to start on node"),
+        ({"least": 1}, freeze, "they count towards the maximum of 1, so no further substitute starts"),
+    ],
+)
+def test_why_a_request_waits(fields, event, words):
+    world, spec = serving(**fields)
+    event(world, spec)
+    assert words in reason(world)
+
+
+@pytest.mark.parametrize(("most", "replicas"), [(1, 1), (2, 2)])
+def test_a_sick_replica_gets_a_substitute_only_within_the_maximum(most, replicas):
+    world, spec = serving(2, least=1, most=most)
+    freeze(world, spec)
+    assert len(live(world)) == replicas
+
+
+@pytest.mark.parametrize(
+    ("is_stopped", "replicas", "name"),
+    [
+        (True, Replicas(0), "stopped"),
+        (False, Replicas(0), "sleeping"),
+        (False, Replicas(1, sick=1), "starting"),
+        (False, Replicas(2, healthy=1), "ready"),
+    ],
+)
+def test_the_name_of_a_state(is_stopped, replicas, name):
+    world, _ = serving()
+    assert reasons.state_name(world.job("chat").changed(stop=is_stopped), replicas) == name
