@@ -94,8 +94,6 @@ class Framing:
     def _head(self, data: bytes) -> tuple[bytes, bytes]:
         if not self._line and not (data := data.lstrip(b"\r\n")):  # empty lines may precede a request
             return b"", b""
-        if len(self._line) > MAX_LINE:
-            return INVALID, b""
         earlier = self._line or b"\n"
         text = earlier + data
         blank_line = _HEAD_END.search(text)
@@ -113,6 +111,8 @@ class Framing:
             self.phase, self._line = self._after_head, b""
             return data[: end - len(earlier)], data[end - len(earlier) :]
         self._line = text[text.rfind(b"\n") :]
+        if len(self._line) > MAX_LINE:  # aiohttp's limit for a line does not count the spaces before a value
+            return data + INVALID, b""
         return data, b""
 
     def _chunks(self, data: bytes) -> tuple[bytes, bytes]:
