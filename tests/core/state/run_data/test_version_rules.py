@@ -15,7 +15,13 @@ from orch.model.command import (
 )
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.run_data.data_refs import DataRef
-from orch.model.run_data.named_data import DataNoteUpdate, DataShareUpdate, candidate_name, size_writer
+from orch.model.run_data.named_data import (
+    DataNoteUpdate,
+    DataShareUpdate,
+    DataVersionCreate,
+    candidate_name,
+    size_writer,
+)
 from orch.model.run_data.names import COMMIT_KEY
 from orch.model.run_data.stored import FINAL_NUMBER, Content, DataCommit, DataRecord, Part
 from orch.model.tenants.security import Namespace
@@ -56,8 +62,10 @@ class World(Log):
 
     def register_idle(self, name, **settings):
         job = job_of(name, **settings)
-        self.apply(JobRegister(job=job.changed(task_groups=(job.task_groups[0].changed(count=0),))))
-        self.run(name)
+        job = job.changed(task_groups=(job.task_groups[0].changed(count=0),))
+        self.apply(JobRegister(job=job, eval=make_eval("idle", name)))
+        self.finish_evals(name)
+        assert self.state.job("default", name).status == "dead"
 
     def store_record(self, job_id, name, **fields):
         fields = {"kind": "input", "content": Content(size=1, inline=b"m"), **fields}
@@ -118,6 +126,7 @@ STORED = [TRAIN, ("store_files", "train"), ("run", "train", "model")]
     earlier_job_version_with_allocations=([serves("model@1"), ("start", "j"), serves("model@2")], {1, 2}),
     earlier_job_version_that_has_ended=([serves("model@1"), ("run", "j"), serves("model@2")], {2}),
     service_with_count_0=([("register_idle", "j", {"inputs": ["model@1"], "Type": "service"})], {1}),
+    batch_job_with_count_0=([("register_idle", "j", {"inputs": ["model@1"]})], set()),
     stopped_service_with_count_0=(
         [("register_idle", "j", {"inputs": ["model@1"], "Type": "service"}), ("stop", "j"), ("finish_evals", "j")],
         set(),
@@ -233,6 +242,7 @@ def test_pin(steps, reference, dependencies, pin, origin):
     name_of_a_job=([TRAIN], "train", "is the input job:train:OUTPUT:DIR"),
     unknown_number=([], "model@4", "model@4 does not exist"),
     deleted_number=([("delete", "model", 3)], "model@3", "model@3 was deleted"),
+    name_without_versions=([("delete", "model", 1, 2, 3)], "model", "has no data named .*orch data list"),
     unknown_tag=([], "model@last", "its tags are best"),
     unknown_job=([], OUTPUT, 'has no job "train"'),
     unfinished_job=([TRAIN], OUTPUT, "has not finished"),
@@ -351,6 +361,15 @@ def test_publication_after_a(ending, numbers):
     assert list(world.play(*ending).numbers("model")[3:]) == numbers
 
 
+def test_reader_keeps_its_other_records_and_the_references_of_unchanged_inputs():
+    world = World()
+    world.submit("j", inputs=["model@best"])
+    world.store_record("j", "result", kind="blob")
+    assert world.play(reads("model@1", Priority=60)).described("j")[0].origin == "tagged best, put"
+    assert world.play(reads("model@2")).described("j")[0].origin == "put"
+    assert "result" in [record.name for record in stored.records(world.state).values()]
+
+
 def test_tag_moves_and_is_removed_alone():
     world = World().play(("tag", "model", "best", 2), ("tag", "model", "a", 3))
     assert named_data.names(world.state)["default", "model"].tags == (("a", 3), ("best", 2))
@@ -360,6 +379,7 @@ def test_tag_moves_and_is_removed_alone():
 
 @cases(
     "step, message",
+    expired_upload=(("apply", DataVersionCreate(namespace="default", name="a", upload="gone")), "put the files again"),
     tag_of_an_unknown_version=(("tag", "model", "best", 4), "does not exist"),
     removal_of_an_unknown_tag=(("tag", "model", "last", 0), "has no tag"),
     revocation_without_sharing=(("share", "team", False), "is not shared"),

@@ -198,6 +198,20 @@ async def test_memory_of_long_lists_after_a(server, monkeypatch, reads, lists):
     assert not server.visit(namespace="other").was_list("jobs")
 
 
+@pytest.mark.parametrize("step", [module.rest, lambda: module.on_thread(int)], ids=["rest", "thread"])
+async def test_running_request_waits_for_its_callers_turn(server, monkeypatch, step):
+    monkeypatch.setattr(asyncio, "to_thread", lambda work: asyncio.sleep(0, work()))
+    *_, visit = map(server.visit, "ba")
+    visit.caller.charge(0.125)
+    context = contextvars.copy_context()
+    context.run(module.current.set, visit)
+    request = asyncio.create_task(step(), context=context)
+    await server.clock.advance(0.0625)
+    assert not request.done()
+    await server.clock.advance(0.125, steps=2)
+    assert request.exception() is None
+
+
 async def test_write_never_becomes_a_list(server):
     visit = server.visit()
     await visit.become_list()
