@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import threading
+from hashlib import md5, sha256
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, unquote, urlsplit
 
 import pytest
 
 DATE = "Mon, 02 Mar 2026 04:10:07 GMT"
+ENTRY = (
+    "<Contents><Key>{}</Key><Size>{}</Size><ETag>{}</ETag><LastModified>2026-03-02T04:10:07Z</LastModified></Contents>"
+)
+
+
+def e_tag(content):
+    return f'"{md5(content).hexdigest()}"'
 
 
 class Bucket(BaseHTTPRequestHandler):
@@ -27,23 +36,50 @@ class Bucket(BaseHTTPRequestHandler):
         if self.command == "POST" and "uploadId" in query:
             return self.reply(200, b"<Result><ETag>1</ETag></Result>")
         if self.command == "PUT":  # a whole object, or the only part of an upload
-            objects[key] = body
-            return self.reply(200)
+            return self.put(key, body)
         if "delete" in query:
             key = body.decode().partition("<Key>")[2].partition("</Key>")[0]
             del objects[key]
             return self.reply(200, f"<DeleteResult><Deleted><Key>{key}</Key></Deleted></DeleteResult>".encode())
         if "list-type" in query:
-            entry = "<Contents><Key>{}</Key><Size>1</Size><LastModified>2026-03-02T04:10:07Z</LastModified></Contents>"
-            listed = "".join(entry.format(one) for one in objects if one.startswith(query["prefix"][0]))
+            listed = "".join(
+                ENTRY.format(name, len(objects[name]), e_tag(objects[name])) for name in self.listed(query)
+            )
             return self.reply(200, f"<ListBucketResult>{listed}</ListBucketResult>".encode())
         if key not in objects:
             return self.reply(404)
-        return self.reply(200, objects.pop(key)[:0] if self.command == "DELETE" else objects[key])
+        return self.reply(200, objects.pop(key)[:0]) if self.command == "DELETE" else self.get(objects[key])
+
+    def get(self, content):
+        if self.headers.get("If-Match", e_tag(content)) != e_tag(content) and "conditions" not in self.server.lacks:
+            return self.reply(412, b"<Error><Code>PreconditionFailed</Code></Error>")
+        return self.reply(200, content)
+
+    def put(self, key, body):
+        headers, server = self.headers, self.server
+        checksum = headers.get("x-amz-checksum-sha256") or headers.get("Content-MD5")
+        is_conditional = headers.get("If-None-Match") == "*" or headers.get("x-goog-if-generation-match") == "0"
+        server.checksums.append(checksum)
+        if checksum and "checksums" in server.lacks:
+            return self.reply(400, b"<Error><Code>InvalidArgument</Code></Error>")
+        if is_conditional and "conditions" in server.lacks:
+            return self.reply(501, b"<Error><Code>NotImplemented</Code></Error>")
+        received = body + b"!" if server.damages else body
+        if checksum and base64.b64decode(checksum) not in (sha256(received).digest(), md5(received).digest()):
+            return self.reply(400, b"<Error><Code>BadDigest</Code></Error>")
+        if is_conditional and key in server.objects:
+            return self.reply(412, b"<Error><Code>PreconditionFailed</Code></Error>")
+        server.objects[key] = received
+        return self.reply(200)
+
+    def listed(self, query):
+        prefix, after = (query.get(name, [""])[0] for name in ("prefix", "start-after"))
+        keys = [key for key in self.server.objects if key.startswith(prefix) and key > after]
+        return keys if "order" in self.server.lacks else sorted(keys)
 
     def reply(self, status, body=b""):
         self.send_response(status)
-        for name, value in (("Content-Length", len(body)), ("ETag", '"1"'), ("Last-Modified", DATE)):
+        for name, value in (("Content-Length", len(body)), ("ETag", e_tag(body)), ("Last-Modified", DATE)):
             self.send_header(name, str(value))
         self.end_headers()
         self.wfile.write(b"" if self.command == "HEAD" else body)
@@ -58,6 +94,7 @@ class Bucket(BaseHTTPRequestHandler):
 def bucket():
     with ThreadingHTTPServer(("127.0.0.1", 0), Bucket) as server:
         server.objects, server.logins, server.is_denied = {}, set(), False
+        server.checksums, server.lacks, server.damages = [], set(), False
         server.options = {"archive.endpoint": f"http://127.0.0.1:{server.server_port}"}
         threading.Thread(target=server.serve_forever, args=(0.02,)).start()
         yield server

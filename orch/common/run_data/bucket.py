@@ -10,13 +10,16 @@ import json
 import os
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import timedelta
+from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import urlsplit
 
+from orch.common.run_data.bucket_writes import BucketWriter
 from orch.common.run_data.disk import DRAFT, MISWRITTEN
 from orch.common.run_data.shared_directory import SharedDirectory
 from orch.core.run_data import marker
@@ -30,6 +33,7 @@ if TYPE_CHECKING:
 RETRY: Final[Any] = {"max_retries": 2, "retry_timeout": timedelta(seconds=30)}
 """obstore's retries cannot be cancelled, and treat an unreachable bucket like a busy bucket. So callers back off."""
 WRITES: Final = 2
+READ_TIMEOUT: Final = "60s"
 _STATUS: Final = re.compile(r"status code: (\d{3})")
 _ERROR_CODE: Final = re.compile(r"<Code>([A-Za-z.]{1,64})</Code>")
 _THROTTLING: Final = re.compile(r" failed: status (429|503)\b")
@@ -40,9 +44,17 @@ def is_cloud(url: str) -> bool:
     return urlsplit(url).scheme in ("s3", "gs")
 
 
-def open_cloud(settings: BucketSettings, *, read_timeout: str, is_verified: bool = False) -> ObjectStore:
-    """A bucket. If the writer reads objects back (`is_verified`), S3 need not get a hash of each object as well.
+def open_cloud(
+    settings: BucketSettings,
+    *,
+    read_timeout: str,
+    is_verified: bool = False,
+    has_checksums: bool = False,
+    headers: Mapping[str, str] | None = None,
+) -> ObjectStore:
+    """A bucket. If the writer reads objects back (`is_verified`), S3's signature need not cover each object as well.
 
+    `has_checksums` adds a SHA-256 to each write to S3. `headers` go with every request.
     Raises: ValueError, LookupError.
     """
     from obstore.store import GCSStore, S3Store
@@ -54,6 +66,8 @@ def open_cloud(settings: BucketSettings, *, read_timeout: str, is_verified: bool
         "retry_config": RETRY,
         "client_options": {"allow_http": settings.endpoint.startswith("http://"), **timeouts},
     }
+    if headers:
+        options["client_options"]["default_headers"] = dict(headers)
     if not settings.key:
         options["skip_signature"] = True
     if settings.endpoint:
@@ -67,7 +81,22 @@ def open_cloud(settings: BucketSettings, *, read_timeout: str, is_verified: bool
     key = json.loads(settings.key) if settings.key else {"AccessKeyId": "", "SecretAccessKey": ""}
     login = {"access_key_id": key["AccessKeyId"], "secret_access_key": key["SecretAccessKey"]}
     options["credential_provider"] = lambda: {**login, "token": key.get("SessionToken"), "expires_at": None}
+    if has_checksums:
+        options["checksum_algorithm"] = "SHA256"
     return S3Store(parts.netloc, region=settings.region, unsigned_payload=is_verified, **options)
+
+
+def writer_of(settings: BucketSettings, *, read_timeout: str, is_verified: bool = False) -> BucketWriter:
+    """The writer of the bucket that `open_cloud` opens with these arguments."""
+    open_store = partial(open_cloud, settings, read_timeout=read_timeout, is_verified=is_verified)
+    return BucketWriter(open_store, is_gcs=urlsplit(settings.url).scheme == "gs")
+
+
+def is_in_order(names: Sequence[str]) -> bool:
+    """Whether a listing ascends, as paging needs. Stores differ on where `/` sorts, so only siblings are compared."""
+    return all(
+        earlier < later for earlier, later in pairwise(names) if earlier.rpartition("/")[0] == later.rpartition("/")[0]
+    )
 
 
 def read_key(path: str, option: str) -> str:
@@ -106,6 +135,7 @@ class Bucket:
         self.settings = settings
         self._directory = None if is_cloud(settings.url) else SharedDirectory(Path(settings.url))
         self._opened: ObjectStore | None = None
+        self._writer = writer_of(settings, read_timeout=READ_TIMEOUT, is_verified=True)
 
     def owner(self) -> str | None:
         """See `marker.owner_in`."""
@@ -114,6 +144,15 @@ class Bucket:
     def claim(self) -> None:
         """Make this cluster the owner, whoever the owner is now."""
         self._write(marker.NAME, marker.encode(self.settings.owner))
+
+    def claim_unless_owned(self) -> None:
+        """Make this cluster the owner, unless a marker exists. `owner` then says who has won."""
+        content = marker.encode(self.settings.owner)
+        if self._directory is None:
+            with self._cloud():
+                self._writer.create(marker.NAME, content)
+        else:
+            self._directory.put(marker.NAME, content, overwrites=False)
 
     def put(self, name: str, stored: bytes) -> None:
         self._check_marker()
@@ -159,6 +198,11 @@ class Bucket:
             listed = [
                 Listed(name=one["path"], size=one["size"], time=one["last_modified"].timestamp()) for one in found
             ]
+            if not is_in_order([entry.name for entry in listed]):
+                raise Unavailable(
+                    f"the run data store {self.settings.url} does not list its objects by name, which orch needs to "
+                    "find orphans and to repair its index: use a general purpose bucket"
+                )
         if not listed:
             self._check_marker()
         return listed
@@ -202,9 +246,9 @@ class Bucket:
 
     def _upload(self, name: str, stored: bytes) -> None:
         """Reads the object back, because a compatible store may accept a checksum without checking it."""
-        with self._cloud() as store:
+        with self._cloud():
             for _ in range(WRITES):
-                store.put(name, stored, use_multipart=False)
+                self._writer.put(name, stored)
                 if self._read(name) == stored:
                     return
             raise OSError(MISWRITTEN)
@@ -214,7 +258,7 @@ class Bucket:
         from obstore.exceptions import BaseError
 
         try:
-            self._opened = self._opened or open_cloud(self.settings, read_timeout="60s", is_verified=True)
+            self._opened = self._opened or open_cloud(self.settings, read_timeout=READ_TIMEOUT, is_verified=True)
             yield self._opened
         except (BaseError, OSError, ValueError, LookupError, TypeError) as error:
             reason = failure_reason(error, "run_data.credentials_file")

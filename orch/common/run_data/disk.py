@@ -129,7 +129,7 @@ class ChunkDirectory:
             raise StorageError(f"cannot store run data in {self._root}: {error.strerror}") from None
 
 
-def write_durably(path: Path, data: bytes) -> None:
+def write_durably(path: Path, data: bytes, *, overwrites: bool = True) -> None:
     """Write a file whole or not at all. Only the owner can read the file and its new directories. Raises: OSError."""
     draft = path.with_name(os.urandom(8).hex() + DRAFT)
     try:
@@ -139,12 +139,25 @@ def write_durably(path: Path, data: bytes) -> None:
             file.flush()
             disk.sync_data(file.fileno())
         verify_draft(draft, data)
-        draft.replace(path)
+        if overwrites:
+            draft.replace(path)
+        else:
+            rename_unless_present(draft, path)
         disk.sync_directory(path.parent)
     except OSError:
         with suppress(OSError):
             draft.unlink()
         raise
+
+
+def rename_unless_present(draft: Path, path: Path) -> None:
+    """Give a draft its name, or discard the draft if the name exists. Raises: OSError."""
+    try:
+        os.link(draft, path)
+    except OSError:
+        if not path.exists():  # the file system has no hard links
+            draft.replace(path)
+    draft.unlink(missing_ok=True)
 
 
 def verify_draft(draft: Path, data: bytes) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Final, final
 
 from orch.common.platform import disk, users
-from orch.common.run_data.disk import DRAFT, ChunkDirectory, make_private_directory, verify_draft
+from orch.common.run_data.disk import DRAFT, ChunkDirectory, make_private_directory, rename_unless_present, verify_draft
 from orch.core.run_data import marker
 from orch.core.run_data.protocol import Listed
 from orch.model.errors import StorageError
@@ -33,7 +33,7 @@ class SharedDirectory:
         self._root = root
         self._space = ChunkDirectory(root)
 
-    def put(self, name: str, stored: bytes) -> None:
+    def put(self, name: str, stored: bytes, *, overwrites: bool = True) -> None:
         draft = str(PurePosixPath(name).with_name(os.urandom(8).hex() + DRAFT))
         directory = (self._root / name).parent
         with self._space.storing(name, len(stored)):
@@ -44,7 +44,10 @@ class SharedDirectory:
                     store.put(draft, stored, use_multipart=False)
                     _restrict_and_sync(self._root / draft, owner)
                     verify_draft(self._root / draft, stored)
-                    store.rename(draft, name)
+                    if overwrites:
+                        store.rename(draft, name)
+                    else:
+                        rename_unless_present(self._root / draft, self._root / name)
             except OSError:
                 with suppress(OSError):
                     (self._root / draft).unlink()

@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
 from orch.common.limits.deadlines import probe_unless_recent
-from orch.common.run_data.bucket import failure_reason, is_cloud, open_cloud, read_key
+from orch.common.run_data.bucket import failure_reason, is_cloud, open_cloud, read_key, writer_of
+from orch.common.run_data.bucket_writes import BucketWriter
 from orch.common.run_data.disk import make_private_directory, write_durably
 from orch.common.storage.data_dir import make_directory
 from orch.core.run_data.protocol import BucketSettings
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from obstore.store import ObjectStore
 
 READ_BYTES: Final = 1 << 20
+READ_TIMEOUT: Final = "5m"
 
 
 def open_store(options: Mapping[str, str]) -> ObjectStore:
@@ -31,18 +33,22 @@ def open_store(options: Mapping[str, str]) -> ObjectStore:
         make_directory(Path(url).parent)
         make_private_directory(Path(url))
         return LocalStore(url, automatic_cleanup=True)
-    settings = BucketSettings(
-        url=url,
+    return open_cloud(_settings(options), read_timeout=READ_TIMEOUT)
+
+
+def _settings(options: Mapping[str, str]) -> BucketSettings:
+    """Reads the credentials file. Raises: OSError, ValueError."""
+    return BucketSettings(
+        url=ARCHIVE_URL.text(options),
         endpoint=ARCHIVE_ENDPOINT.text(options),
         region=ARCHIVE_REGION.of(options),
         key=read_key(ARCHIVE_KEY.text(options), ARCHIVE_KEY.name),
     )
-    return open_cloud(settings, read_timeout="5m")
 
 
-def _write_private(root: Path, path: str, data: bytes) -> None:
+def _write_private(root: Path, path: str, data: bytes, *, overwrites: bool) -> None:
     """obstore neither syncs its files nor restricts their modes."""
-    write_durably(root / path, data)
+    write_durably(root / path, data, overwrites=overwrites)
     with suppress(OSError):  # release 0.3.0 left the cluster's directory open to all users
         if (top := root / path.partition("/")[0]).stat().st_mode & 0o077:
             top.chmod(0o700)
@@ -59,6 +65,7 @@ class Archive:
         self._guard = guard
         self._options = options
         self._opened: ObjectStore | None = None
+        self._writer: BucketWriter | None = None
 
     @asynccontextmanager
     async def _store(self) -> AsyncIterator[ObjectStore]:
@@ -75,19 +82,28 @@ class Archive:
             yield store
         except (BaseError, OSError, ValueError, LookupError, TypeError) as error:
             self._opened = None
+            self._writer = None
             reason = failure_reason(error, ARCHIVE_KEY.name)
             raise SystemFailure(f"the archive {url} failed: {reason}") from None
 
-    async def put(self, path: str, data: bytes) -> None:
-        """Write an object."""
+    async def put(self, path: str, data: bytes, *, overwrites: bool = True) -> None:
+        """Write an object. Without `overwrites`, an existing object stays, if the store has conditional writes."""
         if self._guard is not None:
             await self._guard(True)
         url = ARCHIVE_URL.text(self._options)
-        async with self._store() as store:
+        async with self._store():
             if is_cloud(url):
-                await store.put_async(path, data, use_multipart=False)
+                await asyncio.to_thread(self._upload, path, data, overwrites=overwrites)
             else:
-                await asyncio.to_thread(_write_private, Path(url), path, data)
+                await asyncio.to_thread(_write_private, Path(url), path, data, overwrites=overwrites)
+
+    def _upload(self, path: str, data: bytes, *, overwrites: bool) -> None:
+        writer = self._writer or writer_of(_settings(self._options), read_timeout=READ_TIMEOUT)
+        self._writer = writer
+        if overwrites:
+            writer.put(path, data)
+        else:
+            writer.create(path, data)
 
     async def get(self, path: str) -> bytes | None:
         """An object; None if it does not exist."""

@@ -77,7 +77,14 @@ class _Directory:
         return self.has_owned() or any(piece.is_archived for row in rows for piece in row.pieces)
 
     async def claim(self) -> None:
-        await self.archive.put(f"{self.name}/{MARKER}", marker.encode(self._cluster, "Job history"))
+        await self._write_marker(overwrites=True)
+
+    async def claim_unless_owned(self) -> None:
+        await self._write_marker(overwrites=False)
+
+    async def _write_marker(self, *, overwrites: bool) -> None:
+        content = marker.encode(self._cluster, "Job history")
+        await self.archive.put(f"{self.name}/{MARKER}", content, overwrites=overwrites)
 
     def rejection(self, owner: str | None) -> str:
         if owner == self._cluster:

@@ -5,7 +5,7 @@ name, so a cluster that was restored from another cluster's backup keeps a name 
 
 | The store | The cluster |
 |---|---|
-| has no marker, and the cluster expects none | becomes the owner with its first write |
+| has no marker, and the cluster expects none | becomes the owner with its first write, unless another is faster |
 | lacks the marker that the cluster expects | changes nothing, because the mount or the prefix may be wrong |
 | is of release 0.4.0, which named no owner | becomes the owner, but only below `OWNED_FROM_LEVEL` |
 | names another cluster | changes nothing |
@@ -37,6 +37,9 @@ class MarkedStore(Protocol):
 
     async def claim(self) -> None:
         """Write this cluster's name into the marker."""
+
+    async def claim_unless_owned(self) -> None:
+        """As `claim`, but a marker that exists stays."""
 
     def rejection(self, owner: str | None) -> str:
         """Why this cluster must not change a store that has this owner; empty for the owner itself."""
@@ -70,7 +73,11 @@ async def confirm_owner(
         is_unused = owner is None and not is_expected
         if is_unused and not will_write:
             return False
-        if is_unused or is_inherited(owner, state()):
+        if is_unused:
+            await store.claim_unless_owned()
+            owner = await store.owner()  # of two new clusters, only one has created the marker
+        has_damaged_marker = is_unused and not owner  # such as an empty object
+        if has_damaged_marker or is_inherited(owner, state()):
             await store.claim()
             return True
     if problem := store.rejection(owner):

@@ -78,5 +78,8 @@ class Ownership:
     async def claim(self) -> None:
         await self._copies.in_bucket(Bucket.claim)
 
+    async def claim_unless_owned(self) -> None:
+        await self._copies.in_bucket(Bucket.claim_unless_owned)
+
     def rejection(self, owner: str | None) -> str:
         return marker.rejection(self._copies.url, owner, self._copies.cluster_name)
