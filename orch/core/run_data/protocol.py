@@ -105,6 +105,8 @@ class JobData(Record):
     takes_new_files: bool = False
     """Whether to store the new files that no output names. Under `max_stored_bytes`, those files could block later
     runs and evict earlier results."""
+    level: int = 0
+    """The cluster's feature level; 0 from a server of release 0.5.0."""
 
 
 class FindInputs(Record):

@@ -57,6 +57,7 @@ class InputsHook(TaskHook):
         super().__init__(context)
         self._trees = context.shared.inputs
         self._mounted: list[tuple[Input, TreeID]] = []
+        self._has_views = False
 
     @cached_property
     def _notices(self) -> Notices:
@@ -96,7 +97,9 @@ class InputsHook(TaskHook):
         )
         with self._transfer() as transfer:
             found = transfer.remote.call(protocol.FIND_INPUTS, request)
-            reader = f"{transfer.remote.describe().namespace_index}-{alloc.namespace}"
+            described = transfer.remote.describe()
+        reader = f"{described.namespace_index}-{alloc.namespace}"
+        self._has_views = described.level >= input_views.FROM_LEVEL
         trees = [
             TreeID(files.records[0].space, cache_key(alloc.namespace, given.source), _content_hash(files.records))
             for given, files in zip(inputs, found, strict=True)
@@ -126,11 +129,11 @@ class InputsHook(TaskHook):
         self._mounted = inputs
 
     def _views(self, inputs: Sequence[tuple[Input, TreeID]]) -> list[Path]:
-        """A new writable view of each input; none if the node cannot mount overlays."""
+        """A new writable view of each input; none if the node cannot mount overlays, or may not yet."""
         directory = state_file(self.context, VIEWS)
         input_views.remove_views(directory)
         try:
-            if LINUX and users.is_root():
+            if self._has_views and LINUX and users.is_root():
                 trees = (self._trees.path(tree) for _, tree in inputs)
                 return [input_views.mount_view(tree, directory / str(number)) for number, tree in enumerate(trees)]
         except OSError as error:

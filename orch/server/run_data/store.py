@@ -189,6 +189,7 @@ class RunDataStore:
             takes_choices=state.level >= FROM_LEVEL,
             resumes_after=state.level >= ORIGINS_FROM_LEVEL,
             takes_new_files=state.level >= NEW_FILES_FROM_LEVEL and not policy_of(namespace).max_stored_bytes,
+            level=state.level,
         )
 
     async def _folded(self, request: protocol.Describe) -> list[DataRecord]:
