@@ -72,6 +72,19 @@ def test_links_into_inputs_become_files_that_outlast_the_inputs(team, world, tmp
     assert team.read("model") == {"tokenizer/vocabulary": b"words", "tokenizer/large": large, "config": b"{}"}
 
 
+def test_the_links_of_an_arrays_items_into_inputs_become_files(team, world, tmp_path):
+    other = Team(world, tmp_path)
+    other.put("base", {"tokenizer/0": "zero", "tokenizer/1": "one"})
+    other.data.share("base", team.name)
+    team.put("own", {"config": "{}"})
+    script = "i=$ORCH_ARRAY_INDEX; mkdir out; ln -s ../a/tokenizer/$i out/$i; ln -s $PWD/b out/b$i"
+    inputs = [f"{other.name}/base:a", "own:b"]
+    team.run(script, array=range(2), max_parallel=1, inputs=inputs, publish=["model:out"]).wait("complete", 60)
+    other.data.delete("base@1")
+    team.data.delete("own@1")
+    assert team.read("model") == {"0": b"zero", "1": b"one", "b0/config": b"{}", "b1/config": b"{}"}
+
+
 @pytest.mark.parametrize("script", ["mkdir -p out; echo w > out/w; ln -sf /etc out/link", "true"])
 def test_an_error_of_publishing_is_not_retried(team, script):
     again = {"ReschedulePolicy": {"Attempts": 2, "Interval": 10**12, "Delay": 5 * 10**9, "Unlimited": False}}

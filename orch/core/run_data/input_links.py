@@ -40,6 +40,22 @@ def with_files(manifest: Manifest, files: Sequence[Entry]) -> Manifest:
     )
 
 
+def with_item_files(
+    batch: Manifest, working_directory: bytes, files_for: Callable[[Manifest], list[Entry]]
+) -> Manifest:
+    """As `with_files`, for the outputs of several items, each below the item's index.
+
+    `files_for` gets each link alone, at the path where the item made the link, and returns what takes its place.
+    """
+    files: list[Entry] = []
+    for link in (entry for entry in batch.entries if entry.kind is Kind.SYMLINK):
+        index, _, path = link.path.partition(b"/")
+        original = replace(batch, entries=(replace(link, path=working_directory + b"/" + path),))
+        for entry in files_for(original):
+            files.append(replace(entry, path=index + entry.path.removeprefix(working_directory)))
+    return with_files(batch, files)
+
+
 def _copy(files: Mapping[bytes, Entry], source: bytes, path: bytes, above: tuple[bytes, ...]) -> Iterator[Entry]:
     """`above` are the directories that are being copied already. A link back to those stays a link."""
     real = _resolved(files, source)

@@ -39,6 +39,7 @@ from orch.node.run_data.tasks import declarations, storer
 from orch.node.run_data.tasks.item_data import ItemData
 from orch.node.run_data.tasks.item_saves import ItemSaves, ItemStart
 from orch.node.run_data.tasks.polls import StorePolls
+from orch.node.run_data.tasks.publishing import LinkedInputs
 from orch.node.run_data.tasks.snapshot import FileChanged
 from orch.node.run_data.tasks.transfers import Notices, Transfer
 from orch.node.state.context import TaskContext, TaskControl
@@ -117,6 +118,16 @@ class ItemsHook(WorkerSocketHook):
     def _notices(self) -> Notices:
         return Notices(self.context)
 
+    @cached_property
+    def _inputs(self) -> LinkedInputs:
+        """Kept for all items, so that an input's manifest is read once."""
+
+        def connect(namespace: str) -> Transfer:
+            waiting_text = "The outputs of the items wait for the files of an input"
+            return Transfer(self.context, self._notices, waiting_text, lambda _: True, namespace=namespace)
+
+        return LinkedInputs(self.context, connect)  # a transfer gives up at once, because the worker asks again
+
     @property
     def is_needed(self) -> bool:
         """Whether the task is such a worker."""
@@ -150,7 +161,7 @@ class ItemsHook(WorkerSocketHook):
             case "describe", []:
                 return self._describe(data)
             case "store_outputs", [directory]:
-                return data.store_outputs(directory)
+                return data.store_outputs(directory, self._inputs)
             case "restore_upload", _:
                 data.restore_upload(set(paths))
             case "restore_checkpoint", [directory]:

@@ -3,7 +3,7 @@
 import pytest
 
 from orch.core.run_data.data_trees import subtree
-from orch.core.run_data.input_links import linked_files, with_files
+from orch.core.run_data.input_links import linked_files, with_files, with_item_files
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.model.errors import BadRequest
 
@@ -43,3 +43,15 @@ def test_a_linked_directory_keeps_only_the_links_that_stay_inside():
 def test_any_other_link_out_of_the_directory_is_rejected(target):
     with pytest.raises(BadRequest, match="outside local/out"):
         published(target)
+
+
+def test_an_items_published_links_are_resolved_where_the_item_made_them():
+    links = (link(b"0/out/a", b"../in/f"), link(b"12/out/b", b"/local/code/in/f"), link(b"12/logs/c", b"../in/f"))
+    batch = Manifest(entries=links, local_directories=(b"/local",))
+
+    def files_for(original):
+        found = linked_files(original, b"local/code/out", [b"local/code/in"], lambda _: {b"f": Entry(b"f", size=3)})
+        return found.get(b"local/code/in", [])
+
+    stored = with_item_files(batch, b"local/code", files_for).entries
+    assert {entry.path: entry.size for entry in stored} == {b"0/out/a": 3, b"12/out/b": 3, b"12/logs/c": 0}

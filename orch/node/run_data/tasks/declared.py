@@ -37,6 +37,12 @@ def published_paths(task: Task) -> dict[str, bytes]:
     }
 
 
+def item_published_paths(task: Task) -> list[bytes]:
+    """What an array publishes, from the working directory of each item."""
+    paths = (posixpath.normpath(given.path) for given in published_by(task))
+    return [os.fsencode(path.removeprefix(ITEMS)) for path in paths if path.startswith(ITEMS)]
+
+
 def fresh_paths(task: Task) -> tuple[bytes, ...]:
     return () if task.orch is None else tuple(map(_normal, task.orch.fresh))
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import partial
 from typing import final
 
 from msgspec.structs import replace
@@ -16,9 +17,9 @@ from msgspec.structs import replace
 from orch.common.run_data.packing import Packer
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import Sender, Source, read_generation, read_manifest
+from orch.core.run_data import input_links, tree
 from orch.core.run_data import lineage as lineages
 from orch.core.run_data import manifest as manifests
-from orch.core.run_data import tree
 from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.items import Item, item_generation, moved, stamps_of, unchanged_paths
 from orch.core.run_data.lineage import Lineage, Moment
@@ -31,9 +32,11 @@ from orch.model.runs.item_records import CHECKPOINTS
 from orch.node.run_data.host.cache import CachedSource
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.host.writer import Writer
-from orch.node.run_data.tasks.declared import local_directories
+from orch.node.run_data.tasks.declared import item_published_paths, local_directories
+from orch.node.run_data.tasks.publishing import LinkedInputs
 from orch.node.run_data.tasks.restore import ownership_of
 from orch.node.run_data.tasks.snapshot import Snapshot
+from orch.node.run_data.tasks.undeclared import CODE
 from orch.node.state.context import TaskContext
 
 
@@ -129,8 +132,11 @@ class ItemData:
             for path in sorted(directories, reverse=True):
                 writer.finish_directory(directories[path], ownership)
 
-    def store_outputs(self, directory: bytes) -> str:
-        """Store a directory with the outputs of several items. Returns the name of the manifest's blob."""
+    def store_outputs(self, directory: bytes, inputs: LinkedInputs) -> str:
+        """Store a directory with the outputs of several items. Returns the name of the manifest's blob.
+
+        A published link into an input is stored as the input's files.
+        """
         listing = self._list([directory])
         if listing.pop(directory, None) is None:
             raise BadRequest(f"{tree.shown(directory)} was deleted")
@@ -138,6 +144,9 @@ class ItemData:
             packed = self._pack(sender, listing)
             relative = [replace(entry, path=entry.path.removeprefix(directory + b"/")) for entry in packed]
             manifest = self._manifest(relative)
+            for path in item_published_paths(self._context.task):
+                files_for = partial(inputs.linked_files, root=CODE + b"/" + path, sender=sender)
+                manifest = input_links.with_item_files(manifest, CODE, files_for)
             # The name follows from the content, so a repeated request stores nothing twice.
             name = VALUES_PREFIX + digest_of(manifests.encode(manifest)).hex()[:32]
             record = sender.finish(manifest, "blob", name)

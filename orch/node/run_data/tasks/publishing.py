@@ -67,7 +67,7 @@ def commit_candidates(
     records = []
     with connect("") as transfer, Sender(transfer.remote) as sender:
         parts = _final_parts(context, transfer, own)
-        inputs = _LinkedInputs(context, connect)
+        inputs = LinkedInputs(context, connect)
 
         def add(name: str, writer: str, files: Manifest, counted: Sequence[Manifest], warning: str) -> None:
             record = sender.finish(files, "input", candidate_name(name, writer, time.time_ns()))
@@ -87,7 +87,7 @@ def commit_candidates(
 
 
 @final
-class _LinkedInputs:
+class LinkedInputs:
     """Replaces a published link into an input with the input's files. Only the linked inputs are looked up."""
 
     def __init__(self, context: TaskContext, connect: Callable[[str], Transfer]) -> None:
@@ -98,7 +98,11 @@ class _LinkedInputs:
         self._read = cache(self._look_up)
 
     def subtree(self, part: Manifest, root: bytes, sender: Sender | None = None) -> Manifest:
-        """The part's files below `root`, with the linked files in place of their links.
+        """The part's files below `root`, with the linked files in place of their links."""
+        return subtree(input_links.with_files(part, self.linked_files(part, root, sender)), root)
+
+    def linked_files(self, part: Manifest, root: bytes, sender: Sender | None = None) -> list[Entry]:
+        """The files of inputs that links below `root` lead to.
 
         With a `sender`, the files of another namespace are stored again, since no record names foreign chunks.
         """
@@ -111,7 +115,7 @@ class _LinkedInputs:
                 files += entries
             else:
                 files += self._copy(namespace, entries, sender)
-        return subtree(input_links.with_files(part, files), root)
+        return files
 
     def _look_up(self, path: bytes) -> tuple[str, Mapping[bytes, Entry]]:
         """The namespace that stores the input at this path, and the input's files."""
