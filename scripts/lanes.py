@@ -35,7 +35,10 @@ LANES: Final = {
     "gangs": Lane(("cluster/test_gang_recovery.py",), ("frameworks",)),
     "real-size": Lane(("cluster/test_real_size.py",), ("frameworks", "stores")),
     "real-shards": Lane((f"{FINE_TUNE}[with_shards",), ("frameworks", "stores")),
-    "pipeline": Lane(("named_data/test_real_pipeline.py", "named_data/test_libraries.py"), ("frameworks", "stores")),
+    "pipeline": Lane(
+        ("named_data/test_real_pipeline.py", "named_data/test_libraries.py", "named_data/test_imports.py"),
+        ("frameworks", "stores"),
+    ),
     "serving": Lane(("serving/test_real_model.py", "serving/test_benchmark.py"), ("llama", "serve")),
     "pages": Lane(("serving/test_pages.py",), ("pages",)),
     "peers": Lane(

@@ -126,6 +126,14 @@ install_page_frameworks() {
         "gradio>=6" streamlit fastapi uvicorn fastapi-offline
 }
 
+install_gcs_emulator() {
+    # conda-forge has no package of this program.
+    [ ! -x .venv/programs/bin/fake-gcs-server ] || return 0
+    say "building fake-gcs-server"
+    GOBIN=$PWD/.venv/programs/bin CGO_ENABLED=0 go install github.com/fsouza/fake-gcs-server@v1.56.1 ||
+        say "fake-gcs-server could not be built: its tests are skipped"
+}
+
 install_csi_specification() {
     # The last release with volume conditions, which plugins still report.
     local module=github.com/container-storage-interface/spec@v1.12.0 download
@@ -205,6 +213,7 @@ case $tier in
     *) fail "usage: scripts/setup.sh [--fast | --test | --lane NAME | --extended]" ;;
 esac
 ! is_needed guest || packages+=$'\n'$GUEST_PACKAGES
+! is_needed stores || packages+=$'\n'"go golang-go"
 ! is_needed protocols || packages+=$'\n'$PROTOCOL_PACKAGES
 ! is_needed wine || packages+=$'\n'$WINE_PACKAGES
 
@@ -253,7 +262,7 @@ if [ -n "$packages" ]; then
     ! is_needed nomad || install_program nomad
     ! is_needed podman_plugin || install_program nomad-driver-podman
     ! is_needed protocols || install_csi_specification
-    ! is_needed stores || { install_program rclone; install_program weed seaweedfs; }
+    ! is_needed stores || { install_program rclone; install_program weed seaweedfs; install_gcs_emulator; }
     ! is_needed tofu || install_program tofu opentofu
     if is_needed tofu && [ -z "$(find .venv/programs/ -name 'terraform-provider-aws_*')" ]; then
         install_program terraform-provider-aws  # it is not installed in bin

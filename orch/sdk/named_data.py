@@ -50,13 +50,22 @@ class NamedData:
     def __init__(self, connect: Callable[[], Client]) -> None:
         self._connect = connect
 
-    def put(self, name: str, path: str | Path, *, base: str = "") -> DataVersionInfo:
+    def put(
+        self, name: str, path: str | Path, *, base: str = "", anonymous: bool = False, disk: int | str | None = None
+    ) -> DataVersionInfo:
         """Upload a directory or a file as the name's next version. Only chunks that the namespace lacks are sent.
 
         The path `job:JOB:OUTPUT` means an output of a run that has succeeded. With a `base`, the new version also has
         that version's other files. Neither those files nor a run's output pass through this machine.
+
+        A run imports `s3://BUCKET/PREFIX` or `gs://BUCKET/PREFIX`, with the credentials in this process's environment,
+        or with none if `anonymous`. `disk` is the space that this run requests.
         """
         check_name(name)
+        if isinstance(path, str) and path.startswith(("s3://", "gs://")) and not os.path.lexists(path):
+            return self._import(name, path, base=base, anonymous=anonymous, disk=disk)
+        if anonymous or disk is not None:
+            raise BadRequest("anonymous and disk apply only to an import from s3:// or gs://")
         output = (
             parse_source(path)
             if isinstance(path, str) and path.startswith("job:") and not os.path.lexists(path)
@@ -69,9 +78,7 @@ class NamedData:
             origin["Job"] = output.job_id
             files.add_stored(_output_entries(client, output))
         if base:
-            origin["Base"] = self.show(base).versions[0].ref
-            if DataRef.parse(origin["Base"]).namespace:
-                raise BadRequest(f"{base} is another team's data: download it, and put it with your files")
+            origin["Base"] = self._pinned_base(base)
             with self._open(origin["Base"]) as (_, ranks):
                 files.add_stored(map(_as_new, tree_entries(ranks)))
         job = client.namespace or "default", UPLOAD_PREFIX + upload
@@ -84,6 +91,29 @@ class NamedData:
             with suppress(OrchError):  # the servers let such an upload expire
                 api.delete_blobs(namespace=job[0], job=job[1]).send(client)
             raise
+
+    def _pinned_base(self, base: str) -> str:
+        ref = self.show(base).versions[0].ref
+        if DataRef.parse(ref).namespace:
+            raise BadRequest(f"{base} is another team's data: download it, and put it with your files")
+        return ref
+
+    def _import(self, name: str, url: str, *, base: str, anonymous: bool, disk: int | str | None) -> DataVersionInfo:
+        """Without a base the run publishes the version itself, so the import outlasts this process."""
+        from orch.sdk import bucket_import  # slow, and only an import needs runs
+
+        base = self._pinned_base(base) if base else ""
+        publish_as = "" if base else name
+        run = bucket_import.submit_import(self._connect(), url, publish_as=publish_as, anonymous=anonymous, disk=disk)
+        log.warning("Run %s imports %s", run.id, url)
+        output = str(OutputRef(run.id, bucket_import.OUTPUT))
+        if base:
+            bucket_import.cancel_without_bases(run)
+            log.warning("If you stop waiting, finish with `orch data put -base %s %s %s`", base, name, output)
+        bucket_import.follow_import(run)
+        if base:
+            return self.put(name, output, base=base)
+        return self.list(job=run.id)[0].versions[0]
 
     def list(self, *, job: str = "") -> builtins.list[DataInfo]:
         """All names, each with its newest version. With a job's ID, what that job has published."""

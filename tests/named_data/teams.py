@@ -8,21 +8,21 @@ import sys
 from pathlib import Path
 
 import orch
+from orch.cli.teams.plan import RULES
 from orch.sdk.client.sync_client import Client
 from tests.support.history import batch
 from tests.support.wait import wait_until
 
 
 class Team:
-    """A namespace, a token that may write only there, and a working directory."""
+    """A namespace, a member's token, and a working directory."""
 
     def __init__(self, world, directory):
         self.name = f"t{os.urandom(4).hex()}"
         self.directory = directory / self.name
         self.directory.mkdir()
         world.client.put(f"/v1/namespace/{self.name}", {"Name": self.name})
-        rules = f'namespace "{self.name}" {{\n policy = "write"\n}}'
-        self.token = world.client_with(self.name, rules).token
+        self.token = world.client_with(self.name, RULES % self.name).token
         self.connect(world)
 
     def connect(self, world):

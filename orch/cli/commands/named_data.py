@@ -67,8 +67,10 @@ def published_fields(call: Call, job: responses.Job) -> list[tuple[str, object]]
 
 
 @command(
-    "[options] <name> <path> | <name> job:<job>:<output>",
+    "[options] <name> <path> | <name> job:<job>:<output> | <name> <bucket URL>",
     option("base", "Add the files to this version's files, which need not be on this machine.", value="name[@version]"),
+    switch("anonymous", "Import from a public bucket, without credentials."),
+    option("disk", "Disk space that the run of an import requests, such as 500GiB.", value="size"),
     takes=(2, 2),
 )
 def put(call: Call) -> None:
@@ -77,9 +79,15 @@ def put(call: Call) -> None:
     Only chunks that the namespace lacks are sent, so an interrupted upload continues when it is repeated.
 
     job:JOB:OUTPUT names an output of a run that has succeeded, which is neither downloaded nor copied.
+
+    s3://BUCKET/PREFIX and gs://BUCKET/PREFIX are imported by a run, which gets this shell's credentials as secrets:
+    AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or GOOGLE_APPLICATION_CREDENTIALS or GOOGLE_OAUTH_ACCESS_TOKEN.
+    AWS_REGION and AWS_ENDPOINT_URL say where an S3 bucket is.
     """
     with call.trying("Error: cannot put the data"):
-        call.say(_data(call).put(call.args[0], call.args[1], base=call.text("base")).ref)
+        name, path = call.args
+        disk = call.text("disk") or None
+        call.say(_data(call).put(name, path, base=call.text("base"), anonymous=call.on("anonymous"), disk=disk).ref)
 
 
 @command("[options]", JSON, TEMPLATE)
