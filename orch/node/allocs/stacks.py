@@ -6,10 +6,13 @@ program, and also reads a process that is stopped.
 
 from __future__ import annotations
 
+import mmap
+import os
 import re
 import shutil
 import subprocess
 import sysconfig
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -152,19 +155,44 @@ def _dump(pid: int, deadline: float) -> list[_Thread]:
     command = [program, "dump", "--nonblocking", "--json", "--pid", str(pid)]
     for _ in range(TRIES):
         try:
-            done = subprocess.run(
-                command, stdin=subprocess.DEVNULL, capture_output=True, timeout=deadline - time.monotonic(), check=False
-            )
+            threads, said = _run(command, deadline - time.monotonic())
         except subprocess.TimeoutExpired:
             raise _Unreadable(TOO_SLOW) from None
         except OSError as error:
             raise _Unreadable(f"cannot run {program}: {error}") from None
-        with suppress(msgspec.MsgspecError):
-            return _with_main(msgspec.json.decode(done.stdout, type=list[_Thread]))
-    said = done.stderr.decode(errors="replace").strip()
+        if threads is not None:
+            return _with_main(threads)
     if re.search("permission denied|not permitted|requires root", said, re.IGNORECASE):
         raise _Unreadable(NOT_PERMITTED)
     raise _Unreadable("py-spy cannot read a Python process: " + _text(said.partition("\n")[0].removeprefix("Error: ")))
+
+
+def _run(command: list[str], seconds: float) -> tuple[list[_Thread] | None, str]:
+    """py-spy's threads, or None if its output is no dump, and its stderr. Raises: OSError, TimeoutExpired.
+
+    The output has every frame of every thread, which can be hundreds of MiB. So the output stays in a file.
+    """
+    with tempfile.TemporaryFile() as output:
+        done = subprocess.run(
+            command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.PIPE, timeout=seconds, check=False
+        )
+        said = done.stderr.decode(errors="replace").strip()
+        if not os.fstat(output.fileno()).st_size:
+            return None, said
+        with mmap.mmap(output.fileno(), 0, access=mmap.ACCESS_READ) as dump:
+            return _shortened_threads(dump), said
+
+
+def _shortened_threads(dump: mmap.mmap) -> list[_Thread] | None:
+    """Decodes one thread at a time. A frame beyond `MAX_FRAMES` stays, to show that frames are left out."""
+    threads = []
+    try:
+        for text in msgspec.json.decode(dump, type=list[msgspec.Raw]):
+            thread = msgspec.json.decode(text, type=_Thread)
+            threads.append(_Thread(thread.frames[: MAX_FRAMES + 1], thread.thread_name))
+    except msgspec.MsgspecError:
+        return None
+    return threads
 
 
 def _with_main(threads: list[_Thread]) -> list[_Thread]:
