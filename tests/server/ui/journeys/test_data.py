@@ -54,3 +54,18 @@ async def test_names_have_their_sizes_and_a_version_has_its_lineage(page: Page, 
     assert [row[0] for row in await cells(page, "Published")] == ["model@1"]
     await page.audit("job-data")
     await purge(page, api, *jobs)
+
+
+async def test_a_versions_files_come_in_pages(page: Page, api: Secured, tmp_path: Path) -> None:
+    (directory := tmp_path / "images" / "cat").mkdir(parents=True)
+    for number in range(51):
+        (directory / f"{number:02}.png").write_bytes(bytes(2048))
+    cluster = orch.Cluster(orch.Client(api.cluster.address, token=api.root))
+    await asyncio.to_thread(cluster.data.put, "images", directory.parent)
+    await sign_in(page, api.root, "data/images")
+    await page.see("Files of images@1", "Page 1 of 2, 51 in total")
+    assert await cells(page, "Files") == [[f"cat/{number:02}.png", "2 KiB"] for number in range(50)]
+    await page.audit("data-files")
+    await page.click("Next")
+    await page.see("cat/50.png")
+    await asyncio.to_thread(cluster.data.delete, "images", all=True)

@@ -1,5 +1,5 @@
 // Named data sets and models: the names, the versions of a name, and a version's lineage.
-import { Facts, Header, Load, NamespaceSelect, Table } from "../components/basic.js";
+import { Facts, Header, Load, NamespaceSelect, Pager, Table } from "../components/basic.js";
 import { Graph } from "../components/graph.js";
 import { listedNamespace, useApi } from "../lib/api.js";
 import { ago, bytes, encode, jobHref, jobLink, number, shortCommit } from "../lib/format.js";
@@ -66,8 +66,24 @@ function Lineage({ version, reader }) {
     }`;
 }
 
+function Files({ version, reader }) {
+  const params = { namespace: reader, page: param("page") };
+  const files = useApi(`ui/data-files/${encode(version.Ref)}`, params, { once: true, keep: true });
+  return html`<h2>Files of ${version.Ref}</h2>
+    <${Load} from=${files}>${(page) => html`
+      <${Table} label="Files" rows=${page.Items} rowKey=${(row) => row.Path} columns=${{
+        Path: (row) => row.Path,
+        Size: (row) => (row.IsLink ? "link" : bytes(row.Size)),
+      }} />
+      <${Pager} page=${page} />`}
+    <//>`;
+}
+
+const versionOf = (name, wanted) =>
+  name.Versions.find((version) => !wanted || `${version.Number}` === wanted || version.Tags.includes(wanted));
+
 function Version({ name, wanted, reader }) {
-  const version = name.Versions.find((one) => !wanted || `${one.Number}` === wanted || one.Tags.includes(wanted));
+  const version = versionOf(name, wanted);
   if (!version) return html`<p class="empty">${name.Ref} has no version ${wanted}.</p>`;
   const facts = {
     Version: version.Ref,
@@ -138,6 +154,7 @@ export function DataName({ reference }) {
         Run: (row) => row.JobID && jobLink(row.JobID, reader),
         Inputs: (row) => row.Inputs.join(", "),
         "In use by": (row) => row.Users.join(", "),
-      }} />`}
+      }} />
+      ${versionOf(found, wanted) && html`<${Files} key=${versionOf(found, wanted).Ref} version=${versionOf(found, wanted)} reader=${reader} />`}`}
     <//>`;
 }
