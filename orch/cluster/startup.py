@@ -118,17 +118,18 @@ def _revised(stored: StoredSettings | None, values: dict[str, Setting], steps: i
 def _store(plan: Plan, stored: StoredSettings, warn: Callable[[str], None]) -> None:
     """The settings are on disk before any actor uses them."""
     reports = plan.found.reports
-    calls: list[HostCall] = [
+    writes: list[HostCall] = [
         (host, write_settings, (server_dir(plan.settings[host].data_dir, host), stored))
         for _, host in plan.places
         if reports[host].stored != stored
     ]
-    calls += [
+    pointers: list[HostCall] = [
         (host, remember_data_dir, (host.label, own.data_dir))
         for host, own in plan.settings.items()
         if reports[host].remembered != own.data_dir or not reports[host].has_data
     ]
-    for warning in filter(None, on_hosts(calls)):
+    # In two rounds, since Ray would start a second worker for a second call at once, which takes about a second.
+    for warning in filter(None, [*on_hosts(writes), *on_hosts(pointers)]):
         warn(warning)
 
 
