@@ -49,23 +49,24 @@ class Replicas(NamedTuple):
     """The replicas that were healthy once, but take no ingress's requests now."""
 
 
-def replicas_of(state: Snapshot, job: Job, ready: int | None) -> Replicas:
+def replicas_of(state: Snapshot, job: Job, ready: int | None, known_healthy: Collection[str] = ()) -> Replicas:
     """Count an endpoint's replicas. `ready` is what the ingresses see now, and None if no ingress reports.
 
     The state has only each replica's first health result, so only the ingresses know of a replica that fell sick.
+    A scaling even clears that result, so `known_healthy` has the IDs of the replicas that were seen healthy before.
     """
     wanted = 0 if job.stop else job.task_groups[0].count
     live = live_replicas(state, job)
     routed = [alloc for alloc in live if not alloc.is_canary]
     healthy = sum(map(is_healthy, live)) if ready is None else min(ready, len(live))
     only_some_are_ready = 0 < healthy < len(routed)
-    once_healthy = sum(map(is_healthy, routed))
+    once_healthy = sum(is_healthy(alloc) or alloc.id in known_healthy for alloc in routed)
     return Replicas(
         wanted=wanted,
         healthy=healthy,
         is_starting=only_some_are_ready or any(map(lacks_health, live)),
         is_unproven=_is_unproven(state, job, wanted),
-        sick=max(once_healthy - healthy, 0),
+        sick=0 if ready is None else max(once_healthy - healthy, 0),
     )
 
 

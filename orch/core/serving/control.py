@@ -147,7 +147,10 @@ class Control:
 
     def replicas(self, state: Snapshot, job: Job, *, now: int) -> Replicas:
         """The endpoint's replicas. A replica is sick only if the best-placed ingress cannot use it either."""
-        return replicas_of(state, job, max(self.ready(path_of(job), now=now).values(), default=None))
+        ready = max(self.ready(path_of(job), now=now).values(), default=None)
+        loading_since = self._history(path_of(job)).loading_since
+        known_healthy = {alloc_id for alloc_id, since in loading_since.items() if since is None}
+        return replicas_of(state, job, ready, known_healthy)
 
     # --- one endpoint ------------------------------------------------------------------------------------------------
 

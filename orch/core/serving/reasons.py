@@ -65,9 +65,10 @@ def _reasons(state: Snapshot, job: Job, replicas: Replicas) -> Iterator[str]:
         own_timeout = drain_timeout(state.job_of(draining) or job)
         limit = format_duration(min(own_timeout, drain_timeout(job)))
         yield f"the old replica {draining.id[:8]} finishes its requests, for at most {limit}"
-    starting = [alloc for alloc in allocs if not alloc.is_terminal and not is_healthy(alloc)]
-    if starting:
-        yield _start_up(starting[0], job.endpoint.check)
+    live = [alloc for alloc in allocs if not alloc.is_terminal]
+    starting = [alloc for alloc in live if not is_healthy(alloc)]
+    if starting and len(live) > replicas.healthy + replicas.sick:  # a scaling clears the health of older replicas too
+        yield _start_up(max(starting, key=lambda alloc: alloc.create_index), job.endpoint.check)
     elif allocs and not replicas.healthy:
         newest = max(allocs, key=lambda alloc: alloc.create_index)
         if newest.client_status == FAILED:

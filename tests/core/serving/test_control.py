@@ -266,12 +266,26 @@ def drain(world, spec):
         ({}, drain, "finishes its requests, for at most 2m"),
         ({}, drain, "has yet to start on node"),
         ({"least": 1}, freeze, "they count towards the maximum of 1, so no further substitute starts"),
+        ({"least": 1, "most": 3}, freeze, "get no new requests; no room for a replica"),
     ],
 )
 def test_why_a_request_waits(fields, event, words):
     world, spec = serving(**fields)
     event(world, spec)
     assert words in reason(world)
+
+
+def test_the_substitute_of_a_sick_replica_gets_the_gpu_of_an_idle_endpoint():
+    specs = [Spec("chat", least=1, most=2), Spec("holder")]
+    world = World([2], specs)
+    for spec in specs:
+        world.serve(spec)
+    world.run(20)
+    next(program for program in world.programs.values() if program.name == "chat").fall_ill("frozen", 20, math.inf)
+    world.run(40)
+    call = world.call("chat")
+    world.run(15)
+    assert call.status == 200
 
 
 @pytest.mark.parametrize(("most", "replicas"), [(1, 1), (2, 2)])
