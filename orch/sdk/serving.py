@@ -99,9 +99,10 @@ def pause_warning(document: Any) -> str:
     """How long requests can wait during a release without a canary."""
     drain = document["TaskGroups"][0].get("ShutdownDelay")
     drain = DEFAULT_STOP_LIMITS.ordinary if drain is None else drain
+    limit = drain if isinstance(drain, str) else format_duration(drain)  # a flag's value is still text
     return (
         f"no further replica fits, so an old replica may have to stop first. If no other replica serves, requests wait "
-        f"up to {format_duration(drain)} for its open requests (-drain-timeout), and then for the new replica"
+        f"up to {limit} for its open requests (-drain-timeout), and then for the new replica"
     )
 
 
