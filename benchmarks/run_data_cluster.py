@@ -78,21 +78,21 @@ class MeasuredCluster:
         self.project = directory / "project"
         self.project.mkdir()
         shutil.copy(run_data_task.__file__, self.project / "task.py")
-        self._environment = {**os.environ, "ORCH_ADDR": address, "XDG_CACHE_HOME": str(directory / "cache")}
-        self._actors = {name: wait_until(partial(_actor, cluster, name), name, interval=0.2) for name in ACTORS}
+        self.environment = {**os.environ, "ORCH_ADDR": address, "XDG_CACHE_HOME": str(directory / "cache")}
+        self.actors = {name: wait_until(partial(_actor, cluster, name), name, interval=0.2) for name in ACTORS}
         self._baseline = self.run("task.py").peak_rss
 
     def run(self, *arguments: str, sample_seconds: float = SAMPLE_SECONDS) -> Run:
         """Sample the processes and the API until `orch run` returns."""
         os.sync()
-        cpu_before = {name: _cpu_seconds(process) for name, process in self._actors.items()}
+        cpu_before = {name: _cpu_seconds(process) for name, process in self.actors.items()}
         bytes_before = loopback_bytes()
         run = Run(time.time())
         with tempfile.TemporaryFile("w+") as stderr:
             command = [ORCH, "run", "-memory=12GiB", *arguments]  # the limit includes the task's page cache
-            cli = psutil.Popen(command, cwd=self.project, env=self._environment, stdout=subprocess.PIPE, stderr=stderr)
+            cli = psutil.Popen(command, cwd=self.project, env=self.environment, stdout=subprocess.PIPE, stderr=stderr)
             while cli.poll() is None:
-                for name, process in {**self._actors, "cli": cli}.items():
+                for name, process in {**self.actors, "cli": cli}.items():
                     run.peak_rss[name] = max(run.peak_rss.get(name, 0), process.memory_info().rss)
                     run.cpu_seconds[name] = _cpu_seconds(process) - cpu_before.get(name, 0)
                 run.latencies[time.time()] = seconds_of(lambda: self.client.get("/v1/jobs"))

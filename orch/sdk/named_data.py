@@ -7,30 +7,28 @@ import logging
 import os
 import posixpath
 import secrets
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, final
-from urllib.parse import quote
 
 import msgspec
 
-from orch.common.run_data.transfer import Source, read_content, read_ranks
+from orch.common.run_data.transfer import Source, read_files, read_ranks
 from orch.core.run_data import manifest as manifests
-from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.data_trees import contest_warning, tree_entries
 from orch.core.run_data.leftovers import origins
 from orch.core.run_data.manifest import Entry, Kind
-from orch.model.errors import BadRequest, Forbidden, NotFound, OrchError, StorageError, UserError
+from orch.model.errors import BadRequest, Forbidden, NotFound, OrchError, UserError
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo
 from orch.model.run_data.data_refs import DataRef, OutputRef, check_name, parse_source
 from orch.model.run_data.named_data import UPLOAD_PREFIX
-from orch.model.run_data.stored import Content
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.downloads.checkout import decoded
 from orch.sdk.launch.downloads.mirror import update_directory
+from orch.sdk.launch.downloads.versions import SharedVersion, own_manifests, packed_files
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.nearest_names import suggesting_names
 from orch.sdk.launch.transfers import OUTAGE_SECONDS, listed, open_store, parents
@@ -53,7 +51,7 @@ class NamedData:
     def put(
         self, name: str, path: str | Path, *, base: str = "", anonymous: bool = False, disk: int | str | None = None
     ) -> DataVersionInfo:
-        """Upload a directory or a file as the name's next version. Only chunks that the namespace lacks are sent.
+        """Upload a directory or a file as the name's next version. Only what the namespace lacks is sent.
 
         The path `job:JOB:OUTPUT` means an output of a run that has succeeded. With a `base`, the new version also has
         that version's other files. Neither those files nor a run's output pass through this machine.
@@ -84,7 +82,7 @@ class NamedData:
         job = client.namespace or "default", UPLOAD_PREFIX + upload
         with suppress(Forbidden):  # a cluster below the feature level says so before the upload
             patiently(lambda: api.get_data(job=job[1]).send(client))
-        files.store(client, job)
+        files.store(client, job, partial(packed_files, client, name))
         try:
             return msgspec.convert(api.put_data_name(name, {"Upload": upload, **origin}).send(client), DataVersionInfo)
         except UserError:
@@ -140,6 +138,10 @@ class NamedData:
         The files of an earlier download of the name are replaced or removed. A local file with other content moves to
         `.orch-kept` beside the directory.
         """
+        return [Path(directory) / name for name in self._download(ref, directory)]
+
+    def _download(self, ref: str, directory: str | Path) -> builtins.list[str]:
+        """Returns the files' names. The entries are freed before `get` makes a path of each name."""
         parsed = DataRef.parse(ref)
         name = f"{parsed.namespace or self._connect().namespace or 'default'}/{parsed.name}"
         with self._open(ref) as (source, ranks):
@@ -147,7 +149,7 @@ class NamedData:
             names = update_directory(Path(directory), name, source, by_name, log.warning)
         if others := sorted(_other_files(Path(directory), by_name)):
             log.warning("Warning: %s also has files that are not in %s: %s", directory, ref, listed(others))
-        return [Path(directory) / name for name in names]
+        return names
 
     def tag(self, ref: str, tag: str, *, delete: bool = False) -> None:
         """Point a tag at a version, or with `delete` remove the tag. Jobs that were submitted keep their versions."""
@@ -184,13 +186,15 @@ class NamedData:
     @contextmanager
     def _open(self, text: str) -> Iterator[tuple[Source, builtins.list[manifests.Manifest]]]:
         client, ref = self._connect(), self.show(text).versions[0].ref
-        reply = patiently(lambda: client.get(f"/v1/run-data/version/{quote(ref)}"))
+        if DataRef.parse(ref).namespace:
+            shared = SharedVersion(client, ref)
+            yield shared, [shared.manifest]
+            return
         with open_store(client, (client.namespace or "default", UPLOAD_PREFIX), OUTAGE_SECONDS) as remote:
-            contents = msgspec.convert(reply.data, builtins.list[Content])
-            ranks = [manifests.decode(b"".join(read_content(remote, content))) for content in contents]
+            ranks = read_files(remote, own_manifests(client, ref))
             if warning := contest_warning(ref, ranks):
                 log.warning("%s", warning)
-            yield _SharedBlocks(client, ref) if DataRef.parse(ref).namespace else remote, ranks
+            yield remote, ranks
 
 
 def _output_entries(client: Client, output: OutputRef) -> list[Entry]:
@@ -218,21 +222,3 @@ def _other_files(directory: Path, names: Collection[str]) -> Iterator[str]:
         with suppress(OSError):
             found = (posixpath.join(parent, path.name) for path in (directory / parent).iterdir())
             yield from (name for name in found if name not in names and name not in above)
-
-
-@final
-class _SharedBlocks:
-    """A `Source` for a version of another namespace."""
-
-    def __init__(self, client: Client, ref: str) -> None:
-        self._client = client
-        self._path = f"/v1/run-data/shared/{quote(ref)}"
-
-    def prepare(self, digests: Sequence[bytes]) -> None:
-        """The server locates each block."""
-
-    def get(self, digest: bytes) -> bytes:
-        content = patiently(lambda: b"".join(self._client.read(self._path, digest=digest.hex())))
-        if digest_of(content) != digest:
-            raise StorageError(f"block {digest.hex()[:16]} does not match its manifest")
-        return content

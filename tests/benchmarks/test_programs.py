@@ -25,6 +25,7 @@ SMALL_RUNS = (
     "warm_starts --turns 1 --calls 1 --scripts 1",
     "waits --only dev,rollout,serve,lists --jobs 20 --systems orch",
     "run_data --checkpoint-mib 32 --dataset-mib 32 --input-mib 32 --files 200 --many-files 400",
+    "named_data --shard-mib 16 --images 100 --shared-files 200 --listed-files 300 --many-files 400",
 )
 
 

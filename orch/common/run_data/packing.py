@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from orch.common.run_data.transfer import Sender, Source, fetch
 from orch.core.run_data.chunks import CHUNK_BYTES, Buffer, digest_of
 from orch.core.run_data.manifest import PACKED_BYTES, Entry, Kind, file_digest
+from orch.core.run_data.reuse import PackedFiles
 from orch.model.errors import BadRequest, DataLost
 from orch.model.run_data.stored import DIGEST_BYTES, split_digests
 
@@ -35,11 +36,12 @@ class Packer:
     """Collects the entries of one manifest.
 
     A file's path decides whether a pack ends after that file. If files are added in a fixed order, a changed file
-    therefore changes its own pack, and rarely any other.
+    therefore changes its own pack, and rarely any other. A small file that is among the `stored` files is not packed.
     """
 
-    def __init__(self, sender: Sender) -> None:
+    def __init__(self, sender: Sender, stored: PackedFiles | None = None) -> None:
         self._sender = sender
+        self._stored = stored or PackedFiles()
         self._entries: list[Entry] = []
         self._pack = bytearray()
         self._packed: list[tuple[Entry, bytes, int]] = []
@@ -57,9 +59,14 @@ class Packer:
         self._entries.append(replace(entry, digest=file_digest(digests), chunks=b"".join(digests), offset=0))
 
     def _add_small(self, entry: Entry, content: bytes) -> None:
+        digest = digest_of(content)
+        if place := self._stored.find(digest):
+            self._entries.append(replace(entry, digest=digest, chunks=place[0], offset=place[1]))
+            self._sender.skip(len(content))
+            return
         if len(self._pack) + len(content) > CHUNK_BYTES:
             self.end_pack()
-        self._packed.append((entry, digest_of(content), len(self._pack)))
+        self._packed.append((entry, digest, len(self._pack)))
         self._pack += content
         if len(self._pack) >= MIN_PACK_BYTES and zlib.crc32(entry.path) % MEAN_PACK_BYTES < len(content):
             self.end_pack()

@@ -11,6 +11,7 @@ from typing import Final, Protocol, Self, final
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data.chunks import CHUNK_BYTES, INLINE_BYTES, Buffer, digest_of
 from orch.core.run_data.manifest import Manifest
+from orch.core.run_data.manifest_pages import joined, read_pages
 from orch.core.run_data.protocol import MAX_BATCH
 from orch.core.run_data.swarm import WINDOW
 from orch.model.errors import BadRequest
@@ -86,6 +87,10 @@ class Sender:
         if self._batch_bytes >= BATCH_BYTES or len(self._batch) >= MAX_BATCH:
             self._send_batch()
         return digest
+
+    def skip(self, size: int) -> None:
+        """Count content as done that a stored chunk has already."""
+        self._progress(size)
 
     def add_content(self, data: bytes) -> Content:
         """Queue a byte string of any size."""
@@ -164,6 +169,13 @@ def read_content(source: Source, content: Content) -> Iterator[bytes]:
 def read_manifest(source: Source, record: DataRecord) -> Manifest:
     """The manifest that a record commits."""
     return manifests.decode(b"".join(read_content(source, record.content)))
+
+
+def read_files(source: Source, contents: Sequence[Content]) -> list[Manifest]:
+    """The manifest of each rank of a version, for `tree_entries`. A single manifest is read in pages."""
+    if len(contents) == 1:
+        return [joined(read_pages(read_content(source, contents[0])))]
+    return [manifests.decode(b"".join(read_content(source, content))) for content in contents]
 
 
 def read_generation(source: Source, generation: Generation) -> Manifest:

@@ -16,6 +16,25 @@ log only grows, so content-defined chunks would find the same duplicates at the 
 
 `protocol.py` declares the store's messages. The I/O is in `common/run_data/`, `server/run_data/` and `node/run_data/`.
 
+Versions of named data
+----------------------
+Small files share a chunk, their *pack*. A version's packs may also hold files that are not in the version: a run's
+checkpoint beside its published directory, or files that an earlier version had.
+
+- Reuse (`reuse.py`): `put` points at the previous version's packs for equal files, so removing or moving files stores
+  almost nothing. Publishing does not: a version uses the chunks of its run's generation, whose readers may lack the
+  permission to read the name.
+- Share (`sharing.py`): another team therefore gets no stored chunk and no stored manifest. A pack's digest would let
+  that team test guesses of the pack's other files, and a manifest also names what the run has deleted. The server
+  streams a listing, in which the version's files of each pack form a *block*, and cuts a block out of its pack on
+  request. A block is built from the ranges of listed files alone, so no check has to withhold anything.
+- Read (`manifest_pages.py`): a manifest is one MessagePack value, as every release expects, but is read in pages.
+  Only the manifests of several ranks are merged in memory, because the ranks' losing files are not shared either.
+
+Packs of only one version's files would need no server between the reader and the store. But they would rule out reuse,
+make publishing copy its files, and leave the stored versions of release 0.5.0 to a second mechanism. Clients of that
+release use the same listing, with one block for each file.
+
 The chunk index
 ---------------
 As git packs its loose objects, the leader *folds* the rows of chunks into *segments* (`model/run_data/segments.py`). A

@@ -69,9 +69,3 @@ def contest_warning(name: str, ranks: Sequence[Manifest]) -> str:
         f"Warning: several allocations have written different versions of {listed(paths)}, and {name} has only one. "
         "Let one allocation write each file, or put the rank into the file's name"
     )
-
-
-def unpacked(entry: Entry) -> Entry:
-    """The entry for a reader who must not see the other files of a pack: a small file is a chunk of its own."""
-    is_small = entry.kind is Kind.FILE and len(entry.chunks) == len(entry.digest) and entry.size
-    return replace(entry, chunks=entry.digest, offset=0) if is_small else entry

@@ -22,6 +22,8 @@ EDITS_FROM_LEVEL: Final = 5
 NEW_FILES_FROM_LEVEL: Final = 6
 """An earlier server would take a run's new files for edits."""
 VERSION: Final = 1
+MAX_MANIFEST_BYTES: Final = 512 << 20
+"""Nodes and servers read no larger manifest of an upload or a version, which has about 3.9 million files."""
 PACKED_BYTES: Final = 1 << 20
 """Files below this size share chunks."""
 _JOURNALS: Final = (b"-wal", b"-shm")

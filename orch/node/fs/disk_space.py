@@ -7,6 +7,7 @@ import stat
 import sys
 from collections.abc import Iterable
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -96,25 +97,26 @@ def used_bytes(directory: str) -> int:
     return measure(directory).bytes
 
 
-def measure(directory: str, max_files: int = MAX_FILES) -> Use:
+def measure(directory: str, max_files: int = MAX_FILES, *, into: set[int] | None = None) -> Use:
     """Disk usage below a directory, on its own file system. Sparse files count as allocated, and hard links once.
 
-    A mount that hangs below the directory leaves the directory unmeasured.
+    A mount that hangs below the directory leaves the directory unmeasured. `into` collects the inodes with several
+    links, so that a series of calls counts each inode once.
     """
     steps = [0]
+    add_up = partial(_add_up, directory, max_files, steps, set() if into is None else into)
     try:
-        return within_deadline(directory, lambda: _add_up(directory, max_files, steps), progress=lambda: steps[0])
+        return within_deadline(directory, add_up, progress=lambda: steps[0])
     except PathHangs:
         return Use(is_partial=True)
 
 
-def _add_up(directory: str, max_files: int, steps: list[int]) -> Use:
+def _add_up(directory: str, max_files: int, steps: list[int], linked: set[int]) -> Use:
     """Scan a directory. `steps[0]` counts the files, so that a watcher can tell a long scan from a hang."""
     total = 0
     apparent = 0
     count = 0
     is_partial = False
-    linked: set[int] = set()
     with closing(statuses(directory)) as files:
         for status in files:
             steps[0] += 1

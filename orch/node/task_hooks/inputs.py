@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import os
 import posixpath
 import shutil
@@ -18,26 +17,27 @@ from msgspec.structs import replace
 
 from orch.common.interfaces import DeviceReservation, Mount
 from orch.common.platform import LINUX, users
-from orch.common.run_data.transfer import read_manifest
+from orch.common.run_data.transfer import read_files, read_ranks
 from orch.core.lifecycle import events
 from orch.core.run_data import protocol
 from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.data_trees import contest_warning, tree_entries
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import MAX_MANIFEST_BYTES, Entry, Kind, Manifest
 from orch.core.run_data.tree import ancestors, check_depth, shown
 from orch.model.errors import DataLost, OrchError, UserError
-from orch.model.run_data.data_refs import Input, OutputRef, cache_key, inputs_of
+from orch.model.run_data.data_refs import Input, OutputRef, Source, cache_key, inputs_of
 from orch.model.run_data.stored import DataRecord
-from orch.model.util.sizes import MIB
 from orch.node.fs import mounts
+from orch.node.fs.clones import clone
 from orch.node.fs.confined import Confined
+from orch.node.run_data.host.donors import Donations, write_listing
 from orch.node.run_data.host.input_trees import LEASE, PREFIX, READER, TreeID
 from orch.node.run_data.host.scanner import MAX_PATH_BYTES, Cursor
 from orch.node.run_data.host.writer import Ownership, Writer
 from orch.node.run_data.tasks import input_views
 from orch.node.run_data.tasks.declared import state_file
 from orch.node.run_data.tasks.input_room import InputRoom
-from orch.node.run_data.tasks.restore import MAX_MANIFEST_BYTES, ownership_of
+from orch.node.run_data.tasks.restore import ownership_of
 from orch.node.run_data.tasks.transfers import Notices, Transfer
 from orch.node.state.context import SetupFailed, TaskContext
 from orch.node.task_hooks.base import TaskHook
@@ -101,15 +101,14 @@ class InputsHook(TaskHook):
         reader = f"{described.namespace_index}-{alloc.namespace}"
         self._has_views = described.level >= input_views.FROM_LEVEL
         trees = [
-            TreeID(files.records[0].space, cache_key(alloc.namespace, given.source), _content_hash(files.records))
-            for given, files in zip(inputs, found, strict=True)
+            _tree_id(alloc.namespace, given.source, files.records) for given, files in zip(inputs, found, strict=True)
         ]
         with ExitStack() as held:
             for tree in trees:
                 held.enter_context(self._trees.holding(tree))
             for given, files, tree in zip(inputs, found, trees, strict=True):
                 with self._transfer(files.records[0].namespace) as transfer:
-                    fill = partial(self._fetch, transfer, given, files.records, self._trees.path(tree))
+                    fill = partial(self._fetch, transfer, given, files.records, tree)
                     self._trees.obtain(tree, fill, partial(self._wait, transfer))
             self._attach(list(zip(inputs, trees, strict=True)), reader)
 
@@ -169,37 +168,54 @@ class InputsHook(TaskHook):
                     mounts.bind(view, target)
 
     def _wait(self, transfer: Transfer) -> None:
-        """Another task fetches the same tree."""
+        """The task is not stuck, although no bytes arrive, as while another task fetches the same tree."""
         transfer.advance(0)
         self.context.transfer_steps += 1
 
-    def _fetch(self, transfer: Transfer, given: Input, records: Sequence[DataRecord], final: Path, draft: Path) -> None:
+    def _fetch(
+        self, transfer: Transfer, given: Input, records: Sequence[DataRecord], tree: TreeID, draft: Path
+    ) -> None:
         """The chunks go past the cache of uploads, which would be a second copy."""
         if sum(record.content.size for record in records) > MAX_MANIFEST_BYTES:
             raise UserError(f"{given.source} has too many files: put them into archives")
-        ranks = [read_manifest(transfer.remote, record) for record in records]
         output = given.source.output if isinstance(given.source, OutputRef) else ""
+        files, directories = self._list(transfer, given, records, output)
+        ownership = Ownership(users.current())
+        with Cursor(draft) as cursor:
+            writer = Writer(Confined(draft, follow=False), cursor, transfer.advance)
+            writer.make_directories(directories, users.current())
+            donations = Donations(cursor, files, partial(self._wait, transfer))
+            donations.link(self._trees.donors(tree))
+            total, written = _sizes(cursor, donations.missing())
+            advance = self._with_room(transfer, draft, total, written)
+            transfer.begin(f"Fetching the input {given.source}", total)
+            donations.copy(advance)
+            missing = donations.missing()
+            del donations  # its table of all paths would add to the peak of memory
+            write_listing(self._trees.listing(tree), files)
+            writer = Writer(Confined(draft, follow=False), cursor, advance)
+            with transfer.sharing(records, files, draft, self._trees.path(tree), selection=output) as source:
+                writer.write(source, missing, ownership, lambda _: False)
+            for path in sorted(directories, reverse=True):
+                writer.finish_directory(Entry(path, Kind.DIRECTORY, 0o755, records[0].time), ownership)
+
+    def _list(
+        self, transfer: Transfer, given: Input, records: Sequence[DataRecord], output: str
+    ) -> tuple[list[Entry], set[bytes]]:
+        """The files and links of an input, and its directories."""
+        if output:
+            ranks = read_ranks(transfer.remote, tuple(records))
+        else:
+            ranks = read_files(transfer.remote, [record.content for record in records])
+            if warning := contest_warning(str(given.source), ranks):
+                self._notices.tell(warning)
         entries = tree_entries(ranks, output)
-        if not output and (warning := contest_warning(str(given.source), ranks)):
-            self._notices.tell(warning)
         if long := next((entry.path for entry in entries if len(entry.path) > MAX_PATH_BYTES), None):
             raise UserError(f"the path {shown(long)} of {given.source} is longer than {MAX_PATH_BYTES} bytes")
         check_depth(Manifest(entries=tuple(entries)))
         directories = ancestors(entry.path for entry in entries)
         directories.update(entry.path for entry in entries if entry.kind is Kind.DIRECTORY)
-        files = [_for_all_users(entry) for entry in entries if entry.path not in directories]
-        ownership = Ownership(users.current())
-        with Cursor(draft) as cursor:
-            written = sum(status.size for entry in files if (status := cursor.status(entry.path)))
-            total = sum(entry.size for entry in files)
-            advance = self._with_room(transfer, draft, total, written)
-            transfer.begin(f"Fetching the input {given.source}", total)
-            writer = Writer(Confined(draft, follow=False), cursor, advance)
-            writer.make_directories(directories, users.current())
-            with transfer.sharing(records, files, draft, final, selection=output) as source:
-                writer.write(source, files, ownership, lambda _: False)
-            for path in sorted(directories, reverse=True):
-                writer.finish_directory(Entry(path, Kind.DIRECTORY, 0o755, records[0].time), ownership)
+        return [_for_all_users(entry) for entry in entries if entry.path not in directories], directories
 
     def _with_room(self, transfer: Transfer, directory: Path, total: int, written: int = 0) -> Callable[[int], None]:
         """Returns the function that counts the bytes that are done. Both raise OSError if the rest does not fit."""
@@ -223,7 +239,8 @@ class InputsHook(TaskHook):
 
         def copy_file(source: str, target: str) -> None:
             status = Path(source).stat()
-            _clone(source, target, status.st_size, advance)
+            with Path(source).open("rb", buffering=0) as original, Path(target).open("xb") as copy:
+                clone(original, copy, status.st_size, advance)
             os.utime(target, ns=(status.st_mtime_ns, status.st_mtime_ns))
             Path(target).chmod(status.st_mode & 0o555)
 
@@ -260,6 +277,19 @@ def _unbind(directory: Path) -> None:
     mounts.unbind(directory, of=input_views.SOURCE)
 
 
+def _tree_id(namespace: str, source: Source, records: Sequence[DataRecord]) -> TreeID:
+    unpinned = source._replace(commit_index=0) if isinstance(source, OutputRef) else source._replace(number=0)
+    return TreeID(
+        records[0].space, cache_key(namespace, source), _content_hash(records), cache_key(namespace, unpinned)
+    )
+
+
+def _sizes(cursor: Cursor, files: Sequence[Entry]) -> tuple[int, int]:
+    """The bytes of the files, and what an earlier fetch has written of those. Replacing a link frees nothing."""
+    statuses = filter(None, (cursor.status(entry.path) for entry in files))
+    return sum(entry.size for entry in files), sum(status.size for status in statuses if status.links == 1)
+
+
 def _content_hash(records: Sequence[DataRecord]) -> str:
     """A number can mean other files after a restore into another cluster."""
     return digest_of(msgspec.msgpack.encode([record.content for record in records])).hex()[:24]
@@ -267,22 +297,5 @@ def _content_hash(records: Sequence[DataRecord]) -> str:
 
 def _for_all_users(entry: Entry) -> Entry:
     """Tasks of any user read the tree, and only the agent owns its files."""
-    return replace(entry, mode=0o755 if entry.mode & 0o111 else 0o644)
-
-
-def _clone(source: str, target: str, size: int, advance: Callable[[int], None]) -> None:
-    """Copy a file. Where the file system can, as XFS and Btrfs do, the copy shares the blocks until they change."""
-    with Path(source).open("rb", buffering=0) as original, Path(target).open("xb") as copy:
-        done = 0
-        try:
-            while hasattr(os, "copy_file_range") and done < size:
-                if not (count := os.copy_file_range(original.fileno(), copy.fileno(), 256 * MIB)):
-                    break
-                done += count
-                advance(count)
-        except OSError as error:
-            if error.errno not in (errno.EXDEV, errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP, errno.EPERM):
-                raise
-        while block := original.read(8 * MIB):
-            copy.write(block)
-            advance(len(block))
+    mode = 0o755 if entry.mode & 0o111 else 0o644
+    return entry if entry.mode == mode else replace(entry, mode=mode)

@@ -36,7 +36,8 @@ def save(kind: str, key: bytes, data: bytes, *, unused_seconds: float | None = N
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         draft = path.with_suffix(f".{os.urandom(8).hex()}")
         try:
-            draft.write_bytes(digest_of(data) + data)
+            with draft.open("wb") as file:
+                file.writelines((digest_of(data), data))
             draft.replace(path)
         finally:
             draft.unlink(missing_ok=True)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orch.core.run_data.data_trees import contest_warning, subtree, tree_entries, unpacked
+from orch.core.run_data.data_trees import contest_warning, subtree, tree_entries
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.model.errors import BadRequest, NotFound
 
@@ -36,13 +36,6 @@ def test_a_link_must_stay_inside_the_tree():
 def test_only_different_versions_of_a_file_get_a_warning(digests, warns):
     ranks = [Manifest(entries=(Entry(b"weights", size=1, digest=digest),)) for digest in digests]
     assert ("versions of weights" in contest_warning("model", ranks)) == warns
-
-
-def test_a_small_file_does_not_reveal_its_pack():
-    small = unpacked(Entry(b"small", size=1, digest=b"own", chunks=b"all", offset=7))
-    assert (small.chunks, small.offset) == (b"own", 0)
-    large = Entry(b"large", size=9, digest=b"own", chunks=b"onetwo")
-    assert unpacked(large) == large
 
 
 def test_an_output_is_found_in_a_directory_that_came_with_the_upload():

@@ -12,7 +12,7 @@ store's rules cover names unchanged. A version passes these steps:
   `core/state/apply/publications.py` keeps what purged dependencies have published.
 - Read (`node/run_data/host/input_trees.py`, `node/task_hooks/inputs.py`): a node has one tree for each version, renamed
   when complete. A node attribute lists the trees for an implicit affinity (`core/scheduling/ask.py`).
-- Share (`server/api/routes/named_data.py`): another namespace gets the ranges of the version's files, and never the
+- Share (`core/run_data/sharing.py`): another namespace gets the ranges of the version's files, and never the
   owner's chunks.
 - Delete (`core/state/apply/named_data.py`): the version's users are found, and new jobs are checked, while the log
   entries are applied.

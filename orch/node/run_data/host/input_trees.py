@@ -2,6 +2,9 @@
 
 A tree is written as a draft, and gets its final name when it is complete. Nothing is synced, so that name has the
 host's boot ID: after a reboot the tree is a draft again, and is verified before its next use.
+
+The trees of one name share the inodes of equal files (`donors.py`), so each tree has a *listing* of its files. Evicting
+a tree never harms another tree, but frees only the files that no other tree has.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from orch.model.run_data.names import NodeCache
 from orch.model.tenants.shares import furthest_over
 from orch.node.fs.confined import Confined
 from orch.node.fs.disk_space import measure
+from orch.node.run_data.host.donors import Donor
 
 PREFIX: Final = "inputs."
 LEASE: Final = "inputs"
@@ -32,16 +36,22 @@ ADVERTISED: Final = 64
 """How many of the last used trees the scheduler knows of."""
 READER: Final = "reader="
 """Starts the line of a lease that has the create index and the name of the task's namespace."""
+_LISTINGS: Final = "listings"
+"""The directory with the file `SPACE.TREE.FAMILY` for each tree."""
 _DRAFT: Final = "draft"
 _DELETED: Final = ".deleted-"
 
 
 class TreeID(NamedTuple):
-    """`space` is that of the owner's chunks, `key` is the source's `cache_key`, and `content` hashes the manifests."""
+    """`space` is that of the owner's chunks, `key` is the source's `cache_key`, and `content` hashes the manifests.
+
+    `family` is the `cache_key` of the source without its version.
+    """
 
     space: str
     key: str
     content: str
+    family: str = "none"
 
     def __str__(self) -> str:
         return f"{PREFIX}{self.space}/{self.key}-{self.content}"
@@ -60,7 +70,8 @@ class InputTrees:
         self._lock = threading.Lock()
         self._holders: Counter[str] = Counter()
         self._builders: dict[str, threading.Lock] = {}
-        self._sizes: dict[str, int] = {}
+        self._sizes: dict[tuple[str, ...], list[int]] = {}
+        """For each group of mounted trees that may share files."""
 
     @contextmanager
     def holding(self, tree: TreeID) -> Iterator[None]:
@@ -78,7 +89,25 @@ class InputTrees:
 
     def path(self, tree: TreeID) -> Path:
         """Where the complete tree is."""
-        return self._root / f"{tree}.{self._boot}"
+        return self._path_of(str(tree))
+
+    def listing(self, tree: TreeID) -> Path:
+        """Where the list of the tree's files is."""
+        return self._root / _LISTINGS / f"{tree.space}.{tree.key}-{tree.content}.{tree.family}"
+
+    def donors(self, tree: TreeID) -> list[Donor]:
+        """The other complete trees of the tree's family, the most recently used first."""
+        donors = []
+        for path in reversed(self._by_age()):
+            listing = self.listing(tree).with_name(f"{_listing_stem(path)}.{tree.family}")
+            is_complete = path.suffix != f".{_DRAFT}"
+            if is_complete and path.parent == self.path(tree).parent and listing.exists():
+                donors.append(Donor(path, listing, is_verified=path.suffix == f".{self._boot}"))
+        return donors
+
+    def _listings_of(self, path: Path) -> list[Path]:
+        """None for a tree of release 0.5.0, and otherwise one."""
+        return list((self._root / _LISTINGS).glob(f"{_listing_stem(path)}.*"))
 
     def obtain(self, tree: TreeID, fill: Callable[[Path], None], wait: Callable[[], None]) -> Path:
         """The complete tree, which the caller is `holding`. Raises: OSError, and what the callbacks raise.
@@ -124,19 +153,33 @@ class InputTrees:
         return {NODE_ATTRIBUTE: ",".join(keys)} if keys else {}
 
     def mounted(self) -> tuple[NodeCache, ...]:
-        """Each mounted tree, once for each namespace that reads the tree."""
+        """Each mounted tree, once for each namespace that reads the tree. A shared file counts in one tree."""
         mounts: set[tuple[str, str]] = set()
         for lease in self._allocs.glob(f"*/.*.{LEASE}"):
             with suppress(FileNotFoundError):
                 reader, *trees = lease.read_text().split() or [""]
                 if reader.startswith(READER):
                     mounts.update((reader.removeprefix(READER), tree) for tree in trees)
-        self._sizes = {tree: self._size(tree) for tree in {tree for _, tree in mounts}}
-        return tuple(_as_cache(reader, tree, self._sizes[tree]) for reader, tree in sorted(mounts))
+        families: dict[tuple[str, str], tuple[str, ...]] = {}
+        for reader, tree in sorted(mounts):
+            family = next((listing.suffix for listing in self._listings_of(self._path_of(tree))), tree)
+            families[reader, family] = (*families.get((reader, family), ()), tree)
+        self._sizes = {trees: self._sizes_of(trees) for trees in set(families.values())}
+        return tuple(
+            _as_cache(reader, tree, size)
+            for (reader, _), trees in families.items()
+            for tree, size in zip(trees, self._sizes[trees], strict=True)
+        )
 
-    def _size(self, tree: str) -> int:
-        """A complete tree never changes, so one scan is enough."""
-        return self._sizes.get(tree) or measure(str(self._root / f"{tree}.{self._boot}"), sys.maxsize).apparent_bytes
+    def _sizes_of(self, trees: tuple[str, ...]) -> list[int]:
+        """What each tree adds to the trees before. A complete tree never changes, so one scan is enough."""
+        if any(self._sizes.get(trees, ())):
+            return self._sizes[trees]
+        counted: set[int] = set()
+        return [measure(str(self._path_of(tree)), sys.maxsize, into=counted).apparent_bytes for tree in trees]
+
+    def _path_of(self, tree: str) -> Path:
+        return self._root / f"{tree}.{self._boot}"
 
     # --- eviction --------------------------------------------------------------------------------------------------
 
@@ -178,6 +221,8 @@ class InputTrees:
             used = self._holders.keys() | self._leased()
             for path in choose([path for path in self._by_age() if f"{path.parent.name}/{path.stem}" not in used]):
                 deleted.append(path.rename(self._root / f"{_DELETED}{os.urandom(8).hex()}"))
+                for listing in self._listings_of(path):
+                    listing.unlink()
         for path in deleted:
             Confined(self._root).remove(path.name)
         if deleted:
@@ -190,6 +235,10 @@ class InputTrees:
             with suppress(FileNotFoundError):
                 leased.update(lease.read_text().split())
         return leased
+
+
+def _listing_stem(tree: Path) -> str:
+    return f"{tree.parent.name.removeprefix(PREFIX)}.{tree.stem}"
 
 
 def _as_cache(reader: str, tree: str, size: int) -> NodeCache:

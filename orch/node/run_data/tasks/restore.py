@@ -18,7 +18,7 @@ from orch.common.run_data.transfer import Source, read_manifest, read_ranks
 from orch.core.lifecycle import events
 from orch.core.run_data import lineage as lineages
 from orch.core.run_data import restore_plan, tree
-from orch.core.run_data.manifest import PACKED_BYTES, Entry, Kind, Manifest, contested, merge
+from orch.core.run_data.manifest import MAX_MANIFEST_BYTES, PACKED_BYTES, Entry, Kind, Manifest, contested, merge
 from orch.core.run_data.own_files import own_part
 from orch.core.run_data.protocol import JobData
 from orch.model.errors import BadRequest, DataLost, NotFound
@@ -38,7 +38,6 @@ from orch.node.state.context import TaskContext, owner_of
 
 RECYCLED_FROM_BYTES = 256 * MIB
 """A smaller upload is written quickly, so its files stay in a finished task's directory."""
-MAX_MANIFEST_BYTES: Final = 512 * MIB
 MAX_LOOKUPS: Final = 5
 CLOCK_TICK_SECONDS: Final = 0.02
 """Two changes of a file within this time may get the same ctime."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from array import array
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -20,10 +22,36 @@ class _Piece(NamedTuple):
 
 
 @final
+class _Pieces:
+    """The pieces of one chunk. An object for each piece would take 100 MiB more for a million files."""
+
+    __slots__ = ("_numbers", "_paths")
+
+    def __init__(self) -> None:
+        self._paths: list[bytes] = []
+        self._numbers = array("q")
+        """For each path, the piece's offset in the chunk, its start in the file, and its size."""
+
+    def add(self, offset: int, piece: _Piece) -> None:
+        if not self._paths or self._numbers[-3] != offset:  # a file may repeat one chunk many times
+            self._paths.append(piece.path)
+            self._numbers.extend((offset, piece.start, piece.size))
+
+    def in_order(self) -> list[_Piece]:
+        """One piece for each offset."""
+        by_offset: dict[int, _Piece] = {}
+        for position, path in enumerate(self._paths):
+            offset, start, size = self._numbers[3 * position : 3 * position + 3]
+            by_offset.setdefault(offset, _Piece(path, start, size))
+        return [by_offset[offset] for offset in sorted(by_offset)]
+
+
+@final
 class SharedTree:
     """Implements `Tree`. A task may change the files, so only content with the requested digest leaves this class.
 
     `directories` are where the entries are, or will be after a rename. `cached` is another place for chunks.
+    A pack that also holds other files cannot be read back, so other nodes get such a pack from the store.
     """
 
     def __init__(
@@ -34,13 +62,12 @@ class SharedTree:
     ) -> None:
         self._directories = directories
         self._cached = cached
-        self._pieces: dict[bytes, dict[int, _Piece]] = {}
-        """Of each chunk, by their offsets in the chunk."""
+        self._pieces: defaultdict[bytes, _Pieces] = defaultdict(_Pieces)
         for entry in entries:
             for number, digest in enumerate(split_digests(entry.chunks)):
                 start = number * CHUNK_BYTES
                 piece = _Piece(entry.path, start, min(entry.size - start, CHUNK_BYTES))
-                self._pieces.setdefault(digest, {}).setdefault(entry.offset, piece)
+                self._pieces[digest].add(entry.offset, piece)
 
     def exists(self) -> bool:
         with suppress(OSError):
@@ -48,12 +75,13 @@ class SharedTree:
         return False
 
     def read(self, digest: bytes) -> bytes | None:
-        if (pieces := self._pieces.get(digest)) is None:
+        if digest not in self._pieces:
             return None
-        if sum(piece.size for piece in pieces.values()) <= CHUNK_BYTES:
+        pieces = self._pieces[digest].in_order()
+        if sum(piece.size for piece in pieces) <= CHUNK_BYTES:
             for directory in self._directories:
                 with suppress(OSError), Cursor(directory) as cursor:
-                    content = b"".join(_read(cursor, pieces[offset]) for offset in sorted(pieces))
+                    content = b"".join(_read(cursor, piece) for piece in pieces)
                     if digest_of(content) == digest:
                         return content
         return self._cached(digest)

@@ -97,32 +97,35 @@ class Checkout:
             if name in written and written[name].kind is not Kind.DIRECTORY:
                 self._skipped[name] = "also written as a directory"
         leaves = {name: entry for name, entry in written.items() if name not in directories}
-        changed = {name: entry for name, entry in leaves.items() if self._differs(name, entry)}
-        files = {name: entry for name, entry in changed.items() if entry.kind is Kind.FILE}
+        equal = {name for name, entry in leaves.items() if not self._differs(name, entry)}
+        files = {name: entry for name, entry in leaves.items() if entry.kind is Kind.FILE and name not in equal}
+        links = {name: entry for name, entry in leaves.items() if entry.kind is Kind.SYMLINK and name not in equal}
         bundles = self._bundles(files)
         salvage = Salvage(source)
         with Staging(self._root, self._job_id, self._digest_block) as staging:
             bundled = [[files[name] for name in names] for names in bundles.values()]
-            staged = staging.fetch(salvage, list(files.values()), bundled)
-            self._lost = sorted(name for name, entry in files.items() if entry.path not in staged)
+            lost = staging.fetch(salvage, list(files.values()), bundled)
+            self._lost = sorted(name for name, entry in files.items() if entry.path in lost)
             if self._lost:
-                files = {name: entry for name, entry in files.items() if entry.path in staged}
+                files = {name: entry for name, entry in files.items() if entry.path not in lost}
                 bundles = {}
                 removed = {}  # a lost file may have been the replacement of a deleted file
             self._directories.clear()
             for name in sorted(removed.keys() - leaves.keys(), reverse=True):
                 self._remove(name, removed[name])
             for name in sorted(directories):
-                if name in bundles and self._move_bundle(os.path.dirname(staged[files[bundles[name][0]].path]), name):
+                if name in bundles and self._move_bundle(
+                    os.path.dirname(staging.path_of(files[bundles[name][0]])), name
+                ):
                     for moved in bundles[name]:
                         del files[moved]
                 self._make_directory(name, written.get(name))
             for name, entry in files.items():
                 self._make_way(name)
-                _move(staged[entry.path], self._prefix + name)
-            for name in leaves.keys() - changed.keys():
+                _move(staging.path_of(entry), self._prefix + name)
+            for name in equal:
                 self._set_time(name, leaves[name])
-            self._make_links({name: entry for name, entry in changed.items() if entry.kind is Kind.SYMLINK})
+            self._make_links(links)
         if self._lost:
             intact = len(leaves) - len(self._lost) - len(self._skipped_links)
             cause = next(iter(salvage.losses.values()))
@@ -242,16 +245,17 @@ class Checkout:
 
         No file system can take two names of a bundle for the same file.
         """
-        by_directory: defaultdict[str, dict[str, str]] = defaultdict(dict)
+        by_directory: defaultdict[str, list[str]] = defaultdict(list)
         for name, entry in files.items():
             directory, _, base = name.rpartition("/")
             if entry.size < PACKED_BYTES and _PLAIN_NAME.fullmatch(base):
-                by_directory[directory][base.lower()] = name
-        return {
-            directory: list(names.values())
-            for directory, names in by_directory.items()
-            if len(names) > 1 and not self._is_directory(directory)
-        }
+                by_directory[directory].append(name)
+        bundles = {}
+        for directory, names in by_directory.items():
+            distinct = list({name.lower(): name for name in names}.values())
+            if len(distinct) > 1 and not self._is_directory(directory):
+                bundles[directory] = distinct
+        return bundles
 
     # --- changing --------------------------------------------------------------------------------------------------
 

@@ -34,7 +34,7 @@ def update_directory(
     remembered = msgspec.msgpack.decode(user_cache.load(_KIND, key) or b"\x80", type=dict[bytes, bytes])
     earlier = {decoded(path): digest for path, digest in remembered.items()}
     directories = {parent for path in entries for parent in parents(path)}
-    written = {path: replace(entry, uploaded_digest=earlier.get(path, b"")) for path, entry in entries.items()}
+    written = {path: _replacing(entry, earlier.get(path, b"")) for path, entry in entries.items()}
     removed = {
         path: Entry(b"", Kind.FILE if digest else Kind.DIRECTORY, digest=digest, uploaded_digest=digest)
         for path, digest in earlier.items()
@@ -45,6 +45,11 @@ def update_directory(
     digests |= dict.fromkeys(ancestors(digests), b"")
     user_cache.save(_KIND, key, msgspec.msgpack.encode(digests), unused_seconds=_REMEMBERED_SECONDS)
     return names
+
+
+def _replacing(entry: Entry, earlier_digest: bytes) -> Entry:
+    """The entry, which may replace a file with this digest. A copy of every entry would take much memory."""
+    return entry if entry.uploaded_digest == earlier_digest else replace(entry, uploaded_digest=earlier_digest)
 
 
 def _is_directory(path: str, entries: Mapping[str, Entry]) -> bool:

@@ -47,6 +47,8 @@ class Staging:
         self._digest_block = digest_block
         self._directory = root / (PARTIAL + digest_of(job_id.encode()).hex()[:12])
         self._job_id = job_id
+        self._bundle_directories: dict[bytes, str] = {}
+        """By the path of each bundled entry. All files of a bundle share one string."""
 
     def __enter__(self) -> Self:
         make_ignored_directory(self._directory)
@@ -65,37 +67,44 @@ class Staging:
         if error is None or len(os.listdir(self._directory)) == 1:
             shutil.rmtree(self._directory, ignore_errors=True)
 
-    def fetch(self, source: Salvage, files: Sequence[Entry], bundles: Iterable[Sequence[Entry]]) -> dict[bytes, str]:
-        """The local path of each intact file, by the path of its entry.
+    def fetch(self, source: Salvage, files: Sequence[Entry], bundles: Iterable[Sequence[Entry]]) -> set[bytes]:
+        """Write each file to its `path_of`. Returns the paths of the entries whose content is lost.
 
         Each bundle has some of the files. Those files get a directory of their own, and their real names in it.
         """
-        prefix = f"{self._directory}/"
-        present = {prefix + name for name in os.listdir(prefix)}
-        paths: dict[bytes, str] = {}
+        present = {f"{self._directory}/{name}" for name in os.listdir(self._directory)}
         for bundle in bundles:
-            directory = f"{prefix}{_name_for(bundle)}.d/"
+            directory = f"{self._directory}/{_name_for(bundle)}.d/"
             os.makedirs(directory, exist_ok=True)
             present.update(directory + name for name in os.listdir(directory))
-            paths.update((entry.path, directory + entry.path.rpartition(b"/")[2].decode()) for entry in bundle)
+            self._bundle_directories.update((entry.path, directory) for entry in bundle)
         remainders = []
         for entry in files:
-            if entry.path not in paths:
-                paths[entry.path] = prefix + _name_for([entry])
-            path = paths[entry.path]
+            path = self.path_of(entry)
             remainders.append(_remainder(entry, path, self._digest_block) if path in present else entry)
         total = sum(entry.size for entry in files)
+        lost = set()
         with Meter("Downloading", total) as meter, closing(unpack(source, remainders)) as contents:
             meter.advance(total - sum(entry.size for entry in remainders))
             for entry, parts in contents:
-                _append(paths[entry.path], entry, parts, meter)
+                _append(self.path_of(entry), entry, parts, meter)
                 if source.has_lost(entry):
-                    os.unlink(paths.pop(entry.path))
-        return paths
+                    os.unlink(self.path_of(entry))
+                    lost.add(entry.path)
+        return lost
+
+    def path_of(self, entry: Entry) -> str:
+        """Where `fetch` puts a file."""
+        if directory := self._bundle_directories.get(entry.path):
+            return directory + entry.path.rpartition(b"/")[2].decode()
+        return f"{self._directory}/{_name_for([entry])}"
 
 
 def _name_for(files: Iterable[Entry]) -> str:
-    return digest_of(b"\0".join(b"%b %o %b" % (entry.digest, entry.mode, entry.path) for entry in files))[:16].hex()
+    described = bytearray()
+    for entry in files:
+        described += b"%b %o %b\0" % (entry.digest, entry.mode, entry.path)
+    return digest_of(memoryview(described)[:-1])[:16].hex()
 
 
 def _remainder(entry: Entry, path: str, digest_block: Hash) -> Entry:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
 
 from orch.common.run_data.packing import FileShrank, Packer
-from orch.common.run_data.transfer import Sender, Sink
+from orch.common.run_data.remote import Remote
+from orch.common.run_data.transfer import Sender
 from orch.core.run_data.manifest import Entry, Kind, Manifest, chunks_of
+from orch.core.run_data.reuse import PackedFiles
 from orch.core.run_data.tree import ancestors
 from orch.model.errors import BadRequest, ChunksMissing, DataLost
 from orch.model.run_data.stored import INPUT_NAME, DataRecord, JobKey
@@ -34,7 +36,9 @@ class DataUpload:
     def __init__(self, path: Path | None) -> None:
         """Without a path, the version has only the files of `add_stored`. Raises: BadRequest."""
         self._root = Path(os.path.realpath(path or "."))
-        self._files: dict[bytes, Path] = {}
+        self._files: dict[bytes, bytes] = {}
+        """The local path of each file; empty for the usual path below the root, which saves memory."""
+        self._top = os.fsencode(f"{self._root}{os.sep}")
         self._others: list[Entry] = []
         self._bytes = 0
         self._stored: list[Entry] = []
@@ -78,7 +82,8 @@ class DataUpload:
         status = path.stat()
         if not stat.S_ISREG(status.st_mode):
             raise BadRequest(f"{shown(str(path))} is a socket, a pipe or a device, which named data cannot hold")
-        self._files[name] = path
+        source = os.fsencode(path)
+        self._files[name] = b"" if source == self._top + name else source
         self._bytes += status.st_size
 
     def add_stored(self, entries: Iterable[Entry]) -> None:
@@ -89,41 +94,58 @@ class DataUpload:
             entry for entry in entries if entry.path not in present and leaves.isdisjoint(ancestors([entry.path]))
         )
 
-    def store(self, client: Client, job: JobKey) -> None:
-        """Send what the store lacks, and commit the manifest as the upload of `job`. Raises: OrchError."""
+    def store(self, client: Client, job: JobKey, previous: Callable[[], PackedFiles] = PackedFiles) -> None:
+        """Send what the store lacks, and commit the manifest as the upload of `job`. Raises: OrchError.
+
+        `previous` looks up the small files that need not be stored again.
+        """
         try:
             with open_store(client, job, OUTAGE_SECONDS) as remote:
                 for _ in range(TRIES - 1):
                     with suppress(ChunksMissing):
-                        return remote.commit(self._send(remote))
-                remote.commit(self._send(remote))
+                        return remote.commit(self._send(remote, previous))
+                remote.commit(self._send(remote, previous))
         except OSError as error:
             raise _unreadable(error, self._root) from None
 
-    def _send(self, sink: Sink) -> DataRecord:
-        with Meter("Uploading", self._bytes) as meter, Sender(sink, meter.advance) as sender:
-            packer = Packer(sender)
+    def _send(self, remote: Remote, previous: Callable[[], PackedFiles]) -> DataRecord:
+        with Meter("Uploading", self._bytes) as meter, Sender(remote, meter.advance) as sender:
             if sender.keep(chunks_of(self._stored)):
                 raise DataLost("the servers no longer have all of the stored files that the new version needs")
-            for entry in (*self._others, *self._stored):
+            entries = self._pack_all(remote, sender, previous() if self._files else PackedFiles())
+            return sender.finish(Manifest(entries=entries), "input", INPUT_NAME)
+
+    def _pack_all(self, remote: Remote, sender: Sender, previous: PackedFiles) -> tuple[Entry, ...]:
+        """Which packs are worth keeping is known only at the end, so the files of the other packs are read twice."""
+        previous.forget(remote.look_for(previous.packs))
+        reusing = Packer(sender, previous)
+        self._pack(reusing, self._files)
+        entries = (*self._others, *self._stored, *reusing.entries())
+        wasteful = previous.wasteful_packs(entries).difference(chunks_of(self._stored))
+        packer = Packer(sender)
+        self._pack(packer, (entry.path for entry in entries if entry.chunks in wasteful))
+        for entry in entries:
+            if entry.chunks not in wasteful:
                 packer.add(entry)
-            for name in sorted(self._files, key=lambda name: name.split(b"/")):  # the order decides the packs
-                _pack_unchanging(packer, name, self._files[name])
-            return sender.finish(Manifest(entries=packer.entries()), "input", INPUT_NAME)
+        return packer.entries()
+
+    def _pack(self, packer: Packer, names: Iterable[bytes]) -> None:
+        for name in sorted(names, key=lambda name: name.replace(b"/", b"\0")):  # the order decides the packs
+            _pack_unchanging(packer, name, self._files[name] or self._top + name)
 
 
-def _pack_unchanging(packer: Packer, name: bytes, path: Path) -> None:
+def _pack_unchanging(packer: Packer, name: bytes, path: bytes) -> None:
     """Raises: BadRequest if the file has changed meanwhile, since its blocks may then be of different saves."""
     with suppress(FileShrank):
-        if pack_file(packer, name, os.fsencode(path)) == _stamp(path):
+        if pack_file(packer, name, path) == _stamp(path):
             return
     raise BadRequest(
-        f"{shown(str(path))} changed while it was read, so no version was made: "
+        f"{shown(os.fsdecode(path))} changed while it was read, so no version was made: "
         "wait until nothing writes the file, or put a copy"
     )
 
 
-def _stamp(path: Path) -> Stamp:
+def _stamp(path: bytes) -> Stamp:
     """From a descriptor, as in `pack_file`: on Windows, the status of a path can differ from that."""
     descriptor = os.open(path, os.O_RDONLY)
     try:

@@ -1,26 +1,17 @@
-"""Named data. A path has a reference as users write it, and the request's namespace is that of the reader.
-
-A reader of another namespace gets no access to the owner's chunks, whose packs also hold other files. Such a reader
-gets each block of a file from the server.
-"""
+"""Named data. A path has a reference as users write it, and the request's namespace is that of the reader."""
 
 from __future__ import annotations
 
-import asyncio
 import heapq
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from operator import attrgetter, itemgetter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgspec
-from aiohttp import web
 
 from orch.core.operations.base import Operation, R
 from orch.core.operations.named_data import CreateDataVersion, DeleteData, NoteData, ShareData, TagData
-from orch.core.run_data import manifest as manifests
-from orch.core.run_data.chunks import CHUNK_BYTES
-from orch.core.run_data.data_trees import tree_entries, unpacked
 from orch.core.state.rows.steps import in_steps
 from orch.core.state.run_data import explanations, named_data, stored
 from orch.core.state.run_data.input_pins import next_pin
@@ -34,14 +25,12 @@ from orch.model.responses.write_responses import WriteResponse
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo, InputInfo
 from orch.model.run_data.data_refs import DataRef, parse_source
 from orch.model.run_data.named_data import NAMES_FROM_LEVEL, ORIGINS_FROM_LEVEL, DataName, DataVersion
-from orch.model.run_data.stored import Content, Owner, split_digests
 from orch.server.api.http import permissions
 from orch.server.api.http.callers import on_thread
-from orch.server.api.http.downloads import download_turn, send_bytes
 from orch.server.api.http.idempotency import name_of
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.query import Query
-from orch.server.api.http.routes import call, raw
+from orch.server.api.http.routes import call
 from orch.server.server import Server
 
 LIST: Final = permissions.READ_JOB
@@ -49,9 +38,6 @@ LIST: Final = permissions.READ_JOB
 READ: Final = permissions.spaces("read-fs")
 WRITE: Final = permissions.spaces("submit-job")
 MAX_LINEAGE: Final = 100
-MAX_SHARED_MANIFEST_BYTES: Final = 128 << 20
-CACHED_MANIFEST_BYTES: Final = MAX_SHARED_MANIFEST_BYTES
-"""Of all shared versions together."""
 
 
 class DataUpload(Record):
@@ -74,7 +60,8 @@ class DataNote(Record):
     meta: Mapping[str, str] | None = None
 
 
-async def _state(server: Server) -> Snapshot:
+async def state_with_names(server: Server) -> Snapshot:
+    """The newest state. Raises: BadRequest if the cluster's level has no named data."""
     await server.replica.read_barrier()
     if server.state().level < NAMES_FROM_LEVEL:
         raise BadRequest(f"named data needs feature level {NAMES_FROM_LEVEL}: upgrade all hosts, then run `{FINALIZE}`")
@@ -132,7 +119,7 @@ async def list_data(server: Server, query: Query) -> Any:
 
     With `job`, only the names that this job has published, each with the newest version of that job.
     """
-    state, job_id = await _state(server), query.text("job")
+    state, job_id = await state_with_names(server), query.text("job")
 
     def listed(key: tuple[str, str]) -> Any:
         state = server.state()
@@ -156,7 +143,7 @@ async def list_data(server: Server, query: Query) -> Any:
 @call("/v1/data/name/{ref:.*}", methods=("GET",), needs=LIST, gives=DataInfo)
 async def show_data(server: Server, query: Query) -> Any:
     """A name with all of its versions, or with the version that the reference names."""
-    state, reader, ref = await _state(server), query.namespace, DataRef.parse(query.path["ref"])
+    state, reader, ref = await state_with_names(server), query.namespace, DataRef.parse(query.path["ref"])
     name = named_data.find_name(state, reader, ref)
     shown = named_data.versions_of(state, name)
     if ref.number or ref.tag:
@@ -167,7 +154,7 @@ async def show_data(server: Server, query: Query) -> Any:
 @call("/v1/data/inputs", methods=("GET",), needs=LIST, gives=list[InputInfo], params={"job": str})
 async def list_inputs(server: Server, query: Query) -> Any:
     """The inputs of the `job`, each with its pin and that version's origin."""
-    state = await _state(server)
+    state = await state_with_names(server)
     if (job := state.job(query.namespace, query.text("job"))) is None:
         raise NotFound("job not found")
     return msgspec.to_builtins(explanations.describe_inputs(state, job))
@@ -176,7 +163,7 @@ async def list_inputs(server: Server, query: Query) -> Any:
 @call("/v1/data/deletion/{ref:.*}", methods=("GET",), needs=LIST, gives=list[str])
 async def preview_deletion(server: Server, query: Query) -> Any:
     """What the deletion of a version, or of a whole name, would remove besides, and what would keep its bytes."""
-    state, ref = await _state(server), DataRef.parse(query.path["ref"])
+    state, ref = await state_with_names(server), DataRef.parse(query.path["ref"])
     name = named_data.find_name(state, query.namespace, ref)
     if name.namespace != query.namespace:
         return []
@@ -194,7 +181,7 @@ async def data_lineage(server: Server, query: Query) -> Any:
 
     The other inputs of these versions come last, without their own inputs.
     """
-    state, reader = await _state(server), query.namespace
+    state, reader = await state_with_names(server), query.namespace
     start = named_data.find_version(state, reader, DataRef.parse(query.path["ref"]))
 
     def readable(source: str) -> DataVersion | None:
@@ -238,7 +225,7 @@ async def create_data_version(server: Server, query: Query) -> Any:
         query.namespace, query.path["ref"], given.upload, query.principal.accessor, job_id=given.job, base=given.base
     )
     if given.job or given.base:
-        _check_origins(await _state(server))
+        _check_origins(await state_with_names(server))
     version = unpack((await _execute(server, request))["Result"], DataVersion)
     name = DataName(namespace=version.namespace, name=version.name)
     return msgspec.to_builtins(_version_info(name, version, query.namespace))
@@ -253,7 +240,7 @@ async def delete_data(server: Server, query: Query) -> WriteResponse:
 @call("/v1/data/note/{ref:.*}", needs=WRITE, takes=DataNote)
 async def note_data(server: Server, query: Query) -> WriteResponse:
     """Set the note and the metadata of a version."""
-    _check_origins(await _state(server))
+    _check_origins(await state_with_names(server))
     given = query.read(DataNote)
     return await _execute(
         server, NoteData(query.namespace, query.path["ref"], given.note, tuple((given.meta or {}).items()))
@@ -283,82 +270,3 @@ async def share_data(server: Server, query: Query) -> WriteResponse:
 async def unshare_data(server: Server, query: Query) -> WriteResponse:
     """Stop sharing a name with the namespace `reader`. Its running tasks keep their files."""
     return await _execute(server, ShareData(query.namespace, query.path["ref"], query.text("reader"), removes=True))
-
-
-# --- files -----------------------------------------------------------------------------------------------------------
-
-
-class _SharedFiles(NamedTuple):
-    """A manifest without packs, and for each of its chunks the stored chunk, the offset and the size."""
-
-    manifest: Content
-    space: str
-    blocks: Mapping[bytes, tuple[bytes, int, int]]
-
-
-class _RecentlyShared:
-    """By version, the least recently used first. Translations take turns, so that each is made and held once."""
-
-    def __init__(self) -> None:
-        self.files: dict[Owner, _SharedFiles] = {}
-        self.turn = asyncio.Lock()
-
-    def make_room(self, size: int) -> None:
-        """For a manifest of this size."""
-        while self.files and size + sum(one.manifest.size for one in self.files.values()) > CACHED_MANIFEST_BYTES:
-            del self.files[next(iter(self.files))]
-
-
-def _without_packs(space: str, parts: Sequence[bytes]) -> _SharedFiles:
-    entries = tree_entries([manifests.decode(part) for part in parts])
-    blocks = {}
-    for entry in entries:
-        pairs = zip(split_digests(unpacked(entry).chunks), split_digests(entry.chunks), strict=True)
-        for number, (shown, chunk) in enumerate(pairs):
-            blocks[shown] = chunk, entry.offset, min(CHUNK_BYTES, entry.size - number * CHUNK_BYTES)
-    data = manifests.encode(manifests.Manifest(entries=tuple(map(unpacked, entries))))
-    return _SharedFiles(Content(size=len(data), inline=data), space, blocks)
-
-
-async def _shared_files(server: Server, version: DataVersion) -> _SharedFiles:
-    recent, key = server.api_state.of(_RecentlyShared), version.records_owner
-    if key not in recent.files:
-        async with recent.turn:
-            if key not in recent.files:
-                recent.files[key] = await _translate(server, version, recent)
-    recent.files[key] = recent.files.pop(key)
-    return recent.files[key]
-
-
-async def _translate(server: Server, version: DataVersion, recent: _RecentlyShared) -> _SharedFiles:
-    if not (records := named_data.records_of(server.state(), version)):
-        raise NotFound(f"{version.label} was deleted")
-    if (size := sum(record.content.size for record in records)) > MAX_SHARED_MANIFEST_BYTES:
-        raise BadRequest(f"{version.label} has too many files to download from another namespace: use it as an input")
-    parts = [await server.run_data.contents.read(record) for record in records]
-    recent.make_room(size)
-    return await on_thread(lambda: _without_packs(records[0].space, parts))
-
-
-@call("/v1/run-data/version/{ref:.*}", methods=("GET",), needs=READ)
-async def version_manifests(server: Server, query: Query) -> Any:
-    """The manifests of a version, by rank."""
-    state = await _state(server)
-    version = named_data.find_version(state, query.namespace, DataRef.parse(query.path["ref"]))
-    if version.namespace == query.namespace:
-        return msgspec.to_builtins([record.content for record in named_data.records_of(state, version)])
-    return msgspec.to_builtins([(await _shared_files(server, version)).manifest])
-
-
-@raw("GET", "/v1/run-data/shared/{ref:.*}", needs=READ)
-async def shared_block(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """The content of a chunk of the manifest that a reader of another namespace gets."""
-    version = named_data.find_version(await _state(server), query.namespace, DataRef.parse(query.path["ref"]))
-    files = await _shared_files(server, version)
-    try:
-        chunk, offset, size = files.blocks[bytes.fromhex(query.text("digest"))]
-    except (KeyError, ValueError):
-        raise NotFound(f"{version.label} has no block with this digest") from None
-    async with download_turn(None):
-        content = await server.run_data.contents.block(files.space, chunk)
-        return await send_bytes(request, memoryview(content)[offset : offset + size])
