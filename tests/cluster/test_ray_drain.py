@@ -111,7 +111,7 @@ def test_sigterm_to_a_worker_moves_a_run_with_its_checkpoint_and_the_host_can_re
 
 
 @pytest.mark.extended
-def test_a_leader_on_a_drained_host_hands_over_and_lets_a_drain_without_a_deadline_finish(ray_cluster, tmp_path):
+def test_a_server_on_a_drained_host_hands_over_and_lets_the_drain_finish(ray_cluster, tmp_path):
     ray_cluster.start("b")
     api = up(ray_cluster, tmp_path, "-servers=3", "-option=ray.ledger=false")
 
@@ -120,6 +120,9 @@ def test_a_leader_on_a_drained_host_hands_over_and_lets_a_drain_without_a_deadli
 
     def leader() -> str:
         return next((one["ID"] for one in voters() if one["Leader"]), "")
+
+    def alive_servers() -> list[dict]:
+        return [member for member in api.get("/v1/agent/members").data["Members"] if member["Status"] == "alive"]
 
     on_a = voters()[1]["ID"]
     if leader() != on_a:
@@ -141,11 +144,14 @@ def test_a_leader_on_a_drained_host_hands_over_and_lets_a_drain_without_a_deadli
 
     ray_cluster.kill("a")
     ray_cluster.start("a")
-    wait_until(
-        lambda: all(one["Status"] == "alive" for one in api.get("/v1/agent/members").data["Members"]),
-        "the server",
-        timeout=90,
-    )
+    wait_until(lambda: len(alive_servers()) == 3, "the server", timeout=90)
+
+    wait_until(lambda: api.get(f"/v1/node/{node['ID']}").data["SchedulingEligibility"] == "eligible", "the node")
+    ray_cluster.kill("b")  # now the quorum needs the server on `a`
+    wait_until(lambda: len(alive_servers()) == 2, "the loss of a server")
+    ray_cluster.hosts["a"].send_signal(signal.SIGTERM)
+    ray_cluster.hosts["a"].wait()
+    assert "Local node finished draining" in (ray_cluster.folder / "a.log").read_text()
 
 
 def is_raylet(process: psutil.Process) -> bool:

@@ -1,16 +1,16 @@
 """On each server: follows the hosts that Ray drains, after SIGTERM to `ray start` or after `ray drain-node`.
 
 Ray ends such a host at a deadline, or as soon as no actor is left there. The leader has the host's node agent move its
-allocations and exit. A server on the host transfers leadership, and exits last if the quorum can spare that server.
+allocations and exit. A server on the host transfers leadership, and exits after the agent.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from orch.actors import supervisor
 from orch.actors.hosts.ray_errors import is_outage, log_retry
@@ -26,6 +26,29 @@ log: Final = logging.getLogger("orch.hosts")
 
 POLL_SECONDS: Final = 1.0
 CALL_SECONDS: Final = 2.0
+
+
+class Departure(NamedTuple):
+    """The next step of a server whose host Ray drains. With neither field, the server keeps running."""
+
+    successor: int | None = None
+    """Transfer leadership to this server."""
+    exit_after: tuple[str, ...] = ()
+    """Exit once these hosts have no node agent."""
+
+
+def plan_departure(
+    host: str, deadlines: Mapping[str, int], others: Sequence[ServerFacts], *, is_leader: bool, voters: int
+) -> Departure:
+    """Decide for the server on `host`. `others` are the other voters, and `deadlines` has each draining host."""
+    lasting = [facts for facts in others if facts.is_alive and not facts.trouble and facts.host not in deadlines]
+    if is_leader and lasting:
+        return Departure(successor=max(lasting, key=lambda facts: facts.last_index).id)
+    if len(lasting) > voters // 2:
+        return Departure(exit_after=(host,))
+    if deadlines[host]:  # the quorum ends with the host anyway, but each draining agent needs a leader to leave
+        return Departure(exit_after=tuple(deadlines))
+    return Departure()  # nothing else would end this host, so an exit would stop a working cluster
 
 
 @final
@@ -76,23 +99,26 @@ class RayDrains:
         server = self._server
         voters = server.replica.core.status().conf.voters
         others = await asyncio.gather(*(server.facts_of(voter) for voter in voters if voter != server.id))
-        lasting = [facts for facts in others if facts.is_alive and not facts.trouble and facts.host not in draining]
-        if server.replica.is_leader and lasting:
-            self._transfer(max(lasting, key=lambda facts: facts.last_index))
-        elif len(lasting) > len(voters) // 2:
-            await asyncio.to_thread(self._exit_after_agent)
+        departure = plan_departure(self._host, draining, others, is_leader=server.replica.is_leader, voters=len(voters))
+        if departure.successor is not None:
+            self._transfer(departure.successor)
+        elif departure.exit_after:
+            await asyncio.to_thread(self._exit_after_agents, departure.exit_after)
         elif not self._has_warned:
             self._has_warned = True
-            log.warning("Ray drains this host, but its server keeps running: the others are no quorum without it")
+            log.warning(
+                "Ray drains this host without a deadline, but its server keeps running: the others are no quorum "
+                "without this server. To end the drain, add servers, or stop Ray on this host"
+            )
 
-    def _transfer(self, successor: ServerFacts) -> None:
-        if self._server.replica.core.transfer_leader(successor.id) is None:
-            log.info("Ray drains this host: transferring leadership to server %d", successor.id)
+    def _transfer(self, successor: int) -> None:
+        if self._server.replica.core.transfer_leader(successor) is None:
+            log.info("Ray drains this host: transferring leadership to server %d", successor)
             self._server.replica.wake()
 
-    def _exit_after_agent(self) -> None:
+    def _exit_after_agents(self, hosts: Sequence[str]) -> None:
         """Blocks."""
-        if supervisor.has_actor(f"node-{self._host}"):
+        if any(supervisor.has_actor(f"node-{host}") for host in hosts):
             return
         log.warning("Ray drains this host: its server exits, and starts again when the host returns")
         number = self._server.id

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from orch.core.lifecycle.effects import Stop
+from orch.model.allocs.stopping import Notice
 from orch.model.values import HOUR, MINUTE, SECOND
 from tests.core.lifecycle.played import Played
 
@@ -72,3 +74,21 @@ def test_a_failure_caps_the_delays_of_the_other_tasks() -> None:
     played = running(MAIN, {"Name": "other"})
     assert played.exited("other", 1) == []
     assert until_next_step(played) == (3600, ["-main"])
+
+
+@pytest.mark.parametrize(("left", "delay", "kill_timeout"), [(30, 3, 15), (600, 60, 300), (1, 0.1, 1), (-5, 0, 1)])
+def test_a_notice_leaves_time_for_storing_a_checkpoint(left: int, delay: float, kill_timeout: int) -> None:
+    assert Notice.of(left * SECOND) == Notice(int(delay * SECOND), kill_timeout * SECOND)
+
+
+@pytest.mark.parametrize("is_stopping", [False, True])
+@pytest.mark.parametrize(("own_timeout", "timeout"), [(30, 15), (5, 5)])
+def test_a_stop_fits_into_a_hosts_notice(is_stopping: bool, own_timeout: int, timeout: int) -> None:
+    played = running({**MAIN, "KillTimeout": own_timeout * SECOND})
+    if is_stopping:
+        played.stop()
+    assert played.take(played.machine.give_notice(Notice.of(30 * SECOND), played.now)) == []
+    if not is_stopping:
+        assert played.wait(10) + played.stop() == []
+    assert until_next_step(played) == (3, ["-main"])
+    assert [effect.timeout for effect in played.asked if isinstance(effect, Stop)] == [timeout * SECOND]
