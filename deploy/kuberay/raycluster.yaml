@@ -1,5 +1,5 @@
 # A KubeRay cluster for orch: a Ray head, three servers with volumes, and two workers.
-# It needs KubeRay 1.5 or newer, and has not been run on Kubernetes.
+# It needs KubeRay 1.5 or newer, and its pods have not been run on Kubernetes.
 # Build the image with the Dockerfile here, replace `orch:local` with its name in your registry, then:
 #
 #   kubectl create secret generic orch-ray-token --from-literal=token="$(openssl rand -hex 32)"

@@ -39,7 +39,7 @@ def serve(call: Call) -> int:
     not become ready, the job returns to the previous release, and the command fails with the end of the log.
 
     Example:
-      $ orch serve -name chat -gpus 1 -replicas 0..8 -check /health -input model:weights -- vllm serve weights
+      $ orch serve -name chat -gpus 1 -pip vllm -port 8000 -check /health -input model:weights -- vllm serve weights
     """
     from orch.sdk.serving import follow_release, submit_release
 
