@@ -101,17 +101,22 @@ def check_server_hosts(servers: Mapping[Host, Report]) -> Iterator[RayCheck]:
         if is_spot(host) or (is_autoscaled(host, report) and not flag(report.layer, "server.enabled"))
     }
     if passing:
-        loss = "the cluster loses its quorum, and stops until it is recovered"
-        if len(passing) == len(servers):
-            loss = "all jobs, tokens, variables, history and the run data that is not in a bucket are lost with them"
-        elif len(servers) - len(passing) > len(servers) // 2:
-            loss = "the cluster tolerates fewer failures until the servers are replaced"
+        loss = _loss_without(len(passing), len(servers))
         yield RayCheck(
             f"servers run on spot or autoscaled workers ({_hosts_with(passing, lambda _: True)}): "
             f"if those hosts go, {loss}",
             "run the servers on hosts with lasting disks: start Ray there with --labels orch/server=true before the "
             "first `orch up`, or replace the servers as docs/recovery.md describes",
         )
+
+
+def _loss_without(lost: int, servers: int) -> str:
+    """What a cluster loses with that many of its servers."""
+    if lost == servers:
+        return "all jobs, tokens, variables, history and the run data that is not in a bucket are lost with them"
+    if servers - lost > servers // 2:
+        return "the cluster tolerates fewer failures until the servers are replaced"
+    return "the cluster loses its quorum, and stops until it is recovered"
 
 
 def check_health_limits(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:

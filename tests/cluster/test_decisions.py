@@ -263,6 +263,19 @@ def test_each_ray_setting_has_its_fix() -> None:
     assert "RAY_memory_monitor_refresh_ms=0" in memory.fix
 
 
+def test_another_release_of_ray_is_explained_with_the_images_that_fit(monkeypatch: pytest.MonkeyPatch) -> None:
+    def init(**_: object) -> None:
+        raise RuntimeError("Version mismatch: The cluster was started with:\n    Ray: 2.46.0")
+
+    monkeypatch.setattr("ray.init", init)
+    monkeypatch.setenv("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
+    with (
+        socket.create_server(("127.0.0.1", 0)) as head,
+        pytest.raises(UserError, match=r"2\.46\.0.*rayproject/ray:.*-py311"),
+    ):
+        cluster.connect(f"127.0.0.1:{head.getsockname()[1]}")
+
+
 def test_a_ray_client_address_is_explained() -> None:
     with pytest.raises(UserError, match="Ray Client address"):
         cluster.connect("ray://127.0.0.1:10001")

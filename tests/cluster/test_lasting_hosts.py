@@ -2,11 +2,13 @@
 
 from types import SimpleNamespace
 
+import pytest
+
 from orch.actors.config.labels import from_labels
 from orch.actors.config.layers import Setting
-from orch.actors.hosts.survey import Report
+from orch.actors.hosts.survey import Report, withheld_capacity
 from orch.actors.supervisor import Host
-from orch.cluster.placement import founding_plan
+from orch.cluster.placement import founding_plan, is_spot
 from orch.cluster.ray_checks import check_server_hosts, check_withheld
 
 GROUP = ("ray.io/node-group", "group")
@@ -39,3 +41,34 @@ def test_capacity_that_was_kept_from_ray_is_named_until_the_operator_decides():
     assert "--num-cpus=0 on 4," in check.text and "orch/client=false" in check.fix
     for choice in ("true", "false"):
         assert not list(check_withheld({HEAD: Report(ray=ray, layer=from_labels({"orch/client": choice}))}))
+
+
+def test_a_worker_that_was_chosen_for_a_server_counts_as_lasting_unless_it_is_a_spot_instance():
+    chosen = Report(layer=from_labels({"orch/server": "true"}))
+    assert not list(check_server_hosts({WORKER: chosen}))
+    assert list(check_server_hosts({SPOT: chosen}))
+    found = SimpleNamespace(reports={**REPORTS, SPOT: chosen}, places=(), actors=())
+    assert founding_plan(found, {}, is_new=True, names_data_dir=True).hosts == (SPOT.resource,)
+
+
+def test_one_of_two_servers_is_no_quorum():
+    (check,) = check_server_hosts({HEAD: REPORTS[HEAD], WORKER: Report()})
+    assert "loses its quorum" in check.text
+
+
+@pytest.mark.parametrize(("market", "expected"), [("spot", True), ("PREEMPTIBLE", True), ("on-demand", False)])
+def test_spot_instances_are_known_by_rays_label(market, expected):
+    assert is_spot(Host("node:1", "1", labels=(("ray.io/market-type", market),))) == expected
+
+
+@pytest.mark.parametrize(
+    ("resources", "has_gpus", "has_mask", "withheld"),
+    [
+        ({"CPU": 2}, False, False, None),
+        ({"CPU": 2, "GPU": 1}, True, False, None),
+        ({}, False, False, "--num-cpus=0"),
+        ({"CPU": 2}, True, True, "--num-gpus=0 and a CPU affinity mask"),
+    ],
+)
+def test_what_a_host_withholds_from_ray(resources, has_gpus, has_mask, withheld):
+    assert withheld_capacity(resources, has_gpus=lambda: has_gpus, has_affinity_mask=has_mask) == withheld

@@ -199,15 +199,22 @@ def _ray_settings() -> dict[str, str]:
 def _capacity() -> dict[str, str | None]:
     """Whether the host is Ray's head, and what the host has but keeps from Ray."""
     resources = groups.node_record(groups.HostGroups().node_id)["Resources"]
-    withheld = {
-        "--num-cpus=0": not resources.get("CPU"),
-        "--num-gpus=0": not resources.get("GPU") and _has_gpus(),
-        "a CPU affinity mask": _has_affinity_mask(),
-    }
     return {
         "head": "1" if groups.HEAD in resources else None,
-        "withheld": " and ".join(name for name, is_set in withheld.items() if is_set) or None,
+        "withheld": withheld_capacity(resources, has_gpus=_has_gpus, has_affinity_mask=_has_affinity_mask()),
     }
+
+
+def withheld_capacity(
+    resources: Mapping[str, float], *, has_gpus: Callable[[], bool], has_affinity_mask: bool
+) -> str | None:
+    """The settings that keep a host's capacity from Ray, in words. `has_gpus` is slow, so it is called last."""
+    settings = {
+        "--num-cpus=0": not resources.get("CPU"),
+        "--num-gpus=0": not resources.get("GPU") and has_gpus(),
+        "a CPU affinity mask": has_affinity_mask,
+    }
+    return " and ".join(name for name, is_set in settings.items() if is_set) or None
 
 
 def _has_gpus() -> bool:

@@ -35,11 +35,13 @@ class Allowance:
         admitted = {}
         for group in job.task_groups:
             cost = _least_cost(Ask(job, group), quota)
-            count = min([queued.get(group.name, 0), *(left[name] // amount for name, amount in cost.items())])
+            affordable = [left[name] // amount for name, amount in cost.items()]
+            count = min([queued.get(group.name, 0), *affordable])
             left |= {name: left[name] - count * amount for name, amount in cost.items()}
             if count:
                 admitted[group.name] = count
-        if job.is_gang and any(admitted.get(one.name, 0) < queued.get(one.name, 0) for one in job.task_groups):
+        is_whole = all(admitted.get(group.name, 0) == queued.get(group.name, 0) for group in job.task_groups)
+        if job.is_gang and not is_whole:
             return {}
         self._left[quota.name] = left
         return admitted
@@ -59,7 +61,11 @@ def _least_cost(ask: Ask, quota: QuotaStatus) -> dict[str, int]:
 def _device_cost(request: RequestedDevice, dimension: str) -> int:
     """A request that leaves the vendor or the model open does not count against a limit that names one."""
     parts = request.name.split("/", 2)
-    model = "/".join(["", *parts, ""] if len(parts) == 1 else [*parts, ""][:3])
+    if len(parts) == 1:  # a type without a vendor
+        parts.insert(0, "")
+    if len(parts) == 2:
+        parts.append("")
+    model = "/".join(parts)
     amount = request.count * WHOLE
     if isinstance(request, ShareRequest):  # a share in MiB may be any small part of a future card
         amount = int((request.options.gpus or 0) * WHOLE) or 1

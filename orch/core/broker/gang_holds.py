@@ -42,7 +42,8 @@ class GangHolds:
                 self._holds[key] = hold
             elif key in self._holds:
                 ended.append(self._holds.pop(key))
-        if changed and len(blocked := self._blocked()) > 1 and blocked.keys() - blocked_before:
+        blocked = self._blocked() if changed else {}
+        if len(blocked) > 1 and blocked.keys() - blocked_before:  # these gangs may now use each other's holds
             ended += blocked.values()
         return ended
 

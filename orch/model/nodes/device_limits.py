@@ -10,11 +10,13 @@ from msgspec.structs import replace
 from orch.model.nodes.node import DeviceGroup, DeviceInstance
 
 NVIDIA: Final = ("nvidia", "gpu")
+AMD: Final = ("amd", "gpu")
+INTEL: Final = ("intel", "gpu")
 MASKS: Final = {
     "CUDA_VISIBLE_DEVICES": NVIDIA,
-    "ROCR_VISIBLE_DEVICES": ("amd", "gpu"),
-    "HIP_VISIBLE_DEVICES": ("amd", "gpu"),
-    "ZE_AFFINITY_MASK": ("intel", "gpu"),
+    "ROCR_VISIBLE_DEVICES": AMD,
+    "HIP_VISIBLE_DEVICES": AMD,
+    "ZE_AFFINITY_MASK": INTEL,
     "TPU_VISIBLE_CHIPS": ("google", "tpu"),
 }
 _UUIDS: Final = ("GPU-", "MIG-")
@@ -28,19 +30,28 @@ class DeviceLimit(NamedTuple):
 
 
 def device_limits(environment: Mapping[str, str], ray_gpus: int) -> tuple[DeviceLimit, ...]:
-    """The limits that the raylet's environment and its number of GPUs set. A mask that names no card sets none."""
+    """The limits that the raylet's environment and its number of GPUs set."""
+    limits = _mask_limits(environment)
+    # Only UUIDs count here, because a container renumbers its cards.
+    uuids = tuple(name for name in _names(environment.get("NVIDIA_VISIBLE_DEVICES", "")) if name.startswith(_UUIDS))
+    if uuids:
+        limits.append(DeviceLimit(NVIDIA, uuids))
+    if limits or not _is_pod(environment):
+        return tuple(limits)
+    if not ray_gpus and not _asks_for_no_gpu(environment):
+        return ()
+    used_by_ray = tuple(map(str, range(ray_gpus)))
+    return tuple(DeviceLimit(kind, used_by_ray) for kind in (NVIDIA, AMD, INTEL))
+
+
+def _mask_limits(environment: Mapping[str, str]) -> list[DeviceLimit]:
+    """A limit for each of the vendors' masks that names a card."""
     masks = {variable: _names(environment.get(variable, "")) for variable in MASKS}
-    if outer := masks["ROCR_VISIBLE_DEVICES"]:  # HIP numbers the cards that ROCr leaves
+    outer = masks["ROCR_VISIBLE_DEVICES"]
+    if outer:  # HIP numbers the cards that ROCr leaves
         inner = [int(name) for name in masks["HIP_VISIBLE_DEVICES"] if name.isdecimal()]
         masks["HIP_VISIBLE_DEVICES"] = tuple(outer[number] for number in inner if number < len(outer))
-    limits = [DeviceLimit(MASKS[variable], names) for variable, names in masks.items() if names]
-    given = environment.get("NVIDIA_VISIBLE_DEVICES", "")
-    if uuids := tuple(name for name in _names(given) if name.startswith(_UUIDS)):  # a container renumbers indexes
-        limits.append(DeviceLimit(NVIDIA, uuids))
-    elif not limits and _is_pod(environment) and (ray_gpus or _asks_for_no_gpu(environment)):
-        first = tuple(map(str, range(ray_gpus)))  # the cards that Ray itself uses
-        limits += [DeviceLimit(kind, first) for kind in dict.fromkeys(MASKS.values()) if kind[1] == "gpu"]
-    return tuple(limits)
+    return [DeviceLimit(MASKS[variable], names) for variable, names in masks.items() if names]
 
 
 def _is_pod(environment: Mapping[str, str]) -> bool:
@@ -67,12 +78,16 @@ def within_limits(groups: Iterable[DeviceGroup], limits: Sequence[DeviceLimit]) 
     kept = []
     for group in groups:
         masks = [limit.names for limit in limits if limit.kind == (group.vendor, group.type)]
-        allowed = [one for one in group.instances if all(any(is_named(one, name) for name in mask) for mask in masks)]
+        allowed = tuple(device for device in group.instances if _is_in_all(device, masks))
         if not masks:
             kept.append(group)
         elif allowed:
-            kept.append(replace(group, instances=tuple(allowed)))
+            kept.append(replace(group, instances=allowed))
     return tuple(kept)
+
+
+def _is_in_all(device: DeviceInstance, masks: Iterable[Sequence[str]]) -> bool:
+    return all(any(is_named(device, name) for name in mask) for mask in masks)
 
 
 def is_named(item: DeviceInstance, name: str) -> bool:

@@ -41,7 +41,8 @@ class DiskCapacity:
 
         Only an idle node lowers its capacity, because no scan sees the deleted files that tasks keep open.
         """
-        if self._bytes is None or not (is_idle or time.monotonic() - self._scanned_at >= BUSY_SECONDS):
+        is_due = is_idle or time.monotonic() - self._scanned_at >= BUSY_SECONDS
+        if self._bytes is None or not is_due:
             return False
         free = shutil.disk_usage(self._data_dir).free
         if self._free_at_scan is not None and abs(free - self._free_at_scan) < TOLERANCE:
@@ -49,7 +50,9 @@ class DiskCapacity:
         found, is_exact = self._scan(sys.maxsize)
         is_exact = is_exact and is_idle
         self._free_at_scan = free if is_exact else None
-        if found - self._bytes >= TOLERANCE or (is_exact and self._bytes - found >= TOLERANCE):
+        has_grown = found - self._bytes >= TOLERANCE
+        has_shrunk = is_exact and self._bytes - found >= TOLERANCE
+        if has_grown or has_shrunk:
             self._bytes = found
             return True
         return False
@@ -62,4 +65,5 @@ class DiskCapacity:
         after = shutil.disk_usage(self._data_dir)
         self._scanned_at = time.monotonic()
         is_exact = abs(after.free - before.free) < TOLERANCE and not any(use.is_partial for use in uses)
-        return min(min(before.free, after.free) + sum(use.bytes for use in uses), after.total), is_exact
+        capacity = min(before.free, after.free) + sum(use.bytes for use in uses)
+        return min(capacity, after.total), is_exact

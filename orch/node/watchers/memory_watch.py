@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, final
@@ -35,6 +35,13 @@ HOST_DRIVERS: Final = ("raw_exec", "python")
 KILLED: Final = ExitResult(exit_code=137, signal=9, oom_killed=True)
 
 
+class Use(NamedTuple):
+    """A task's memory and its limit, in bytes."""
+
+    used: int
+    limit: int
+
+
 class _Task(NamedTuple):
     runner: AllocRunner
     name: str
@@ -42,9 +49,29 @@ class _Task(NamedTuple):
     pids: tuple[int, ...]
 
 
+def lacks_memory_limits(node: Node) -> bool:
+    """Whether the node runs unisolated tasks, and has no cgroup that limits their memory."""
+    limits = node.attributes.get("driver.raw_exec.limits")
+    return limits is not None and "memory" not in limits.split(",")
+
+
+def pause_after_scan(spare: int) -> float:
+    """The seconds until the next scan, with this many bytes to spare."""
+    return min(max(spare, 0) / FASTEST_GROWTH, LONGEST_PAUSE)
+
+
+def choose_victim(uses: Sequence[Use], capacity: int) -> int | None:
+    """The index of the task that is furthest over its limit, if all tasks together exceed the node's capacity."""
+    if sum(use.used for use in uses) <= capacity:
+        return None
+    excess = [use.used - use.limit for use in uses]
+    largest = max(excess, default=0)
+    return excess.index(largest) if largest > 0 else None
+
+
 @final
 class MemoryWatch:
-    """Kills the allocation whose task is furthest over its limit, once all tasks together exceed the node's memory."""
+    """Scans the tasks' processes, and kills the allocation that `choose_victim` names."""
 
     def __init__(self, node: Callable[[], Node], runners: Callable[[], Iterable[AllocRunner]]) -> None:
         self._node = node
@@ -52,32 +79,38 @@ class MemoryWatch:
         self._scan_at = 0.0
 
     def check(self) -> None:
-        """Scan the tasks' processes, if a scan is due."""
+        """Scan, if a scan is due."""
         node = self._node()
-        limits = node.attributes.get("driver.raw_exec.limits")
-        if limits is None or "memory" in limits.split(",") or time.monotonic() < self._scan_at:
+        if not lacks_memory_limits(node) or time.monotonic() < self._scan_at:
             return
         capacity = (node.node_resources.memory.memory_mb - node.reserved_resources.memory.memory_mb) * MIB
         tasks = list(_tasks(self._runners()))
         spare = capacity - sum(_used(task.pids, is_exact=False) for task in tasks)
-        self._scan_at = time.monotonic() + min(spare / FASTEST_GROWTH, LONGEST_PAUSE)
-        if spare >= 0 or not tasks:
+        self._scan_at = time.monotonic() + pause_after_scan(spare)
+        if spare >= 0:
             return
-        use = [(_used(task.pids, is_exact=True), task) for task in tasks]
-        used, victim = max(use, key=lambda pair: pair[0] - pair[1].limit)
-        if sum(amount for amount, _ in use) > capacity and used > victim.limit:
-            text = f"The node ran out of memory: the task used {used // MIB} MiB, and has {victim.limit // MIB} MiB"
-            log.warning("allocation %s is killed: %s", victim.runner.alloc.id, text)
-            victim.runner.state.note(victim.name, events.driver_message(text))
-            giving_way.kill(victim.runner, replace(events.terminated(KILLED), fails_task=True))
+        uses = [Use(_used(task.pids, is_exact=True), task.limit) for task in tasks]
+        victim = choose_victim(uses, capacity)
+        if victim is not None:
+            _kill(tasks[victim], uses[victim])
+
+
+def _kill(task: _Task, use: Use) -> None:
+    text = f"The node ran out of memory: the task used {use.used // MIB} MiB, and has {use.limit // MIB} MiB"
+    log.warning("allocation %s is killed: %s", task.runner.alloc.id, text)
+    task.runner.state.note(task.name, events.driver_message(text))
+    giving_way.kill(task.runner, replace(events.terminated(KILLED), fails_task=True))
 
 
 def _tasks(runners: Iterable[AllocRunner]) -> Iterator[_Task]:
+    """The running tasks that are processes of the host."""
     for runner in runners:
         resources = runner.alloc.allocated_resources
-        for name in runner.running_tasks() if resources else ():
+        if resources is None:
+            continue
+        for name in runner.running_tasks():
             with suppress(OrchError):  # the task has just exited
-                if resources and runner.task_contexts[name].task.driver in HOST_DRIVERS:
+                if runner.task_contexts[name].task.driver in HOST_DRIVERS:
                     memory = resources.tasks[name].memory
                     limit = max(memory.memory_max_mb, memory.memory_mb) * MIB
                     yield _Task(runner, name, limit, TaskProcesses.of(*runner.running(name)).tree())

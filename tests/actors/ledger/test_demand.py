@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import aiohttp
+import pytest
 
 from orch.actors.ledger.demand import Demand, Need, blocked_needs
 from orch.actors.ledger.layout import MIB
@@ -55,8 +56,27 @@ def test_jobs_share_what_their_quota_leaves_and_a_gang_asks_for_all_or_nothing()
     assert demand_of(world) == [2, 1, 5]
 
 
-def test_a_quota_of_gpus_bounds_the_demand() -> None:
+@pytest.mark.parametrize(
+    ("limit", "task", "resources", "demand"),
+    [
+        ({"device": {"name": "gpu", "count": 8}}, {"GPUs": 4}, {}, [2]),
+        ({"device": {"name": "gpu", "count": 3}}, {"GPUs": 4}, {}, []),
+        ({"device": {"name": "gpu", "count": 1}}, {"GPUs": 0.5}, {"CPU": 5000}, [2]),
+        ({"device": {"name": "nvidia/gpu", "count": 8}}, {}, {"Devices": [{"Name": "nvidia/gpu", "Count": 4}]}, [2]),
+        ({"device": {"name": "gpu", "count": 8}}, {}, {"Devices": [{"Name": "nvidia/gpu/H100", "Count": 4}]}, [2]),
+        ({"device": {"name": "nvidia/gpu", "count": 8}}, {"GPUs": 4}, {}, [5]),  # another vendor's cards may come
+        ({"cores": 100}, {}, {"Cores": 40, "CPU": 0}, [2]),
+    ],
+)
+def test_a_quota_bounds_the_demand_of_five_allocations(limit, task, resources, demand) -> None:
     world = QuotaWorld(gpu_node(1))
-    world.limit("ml", device={"name": "gpu", "count": 8})
-    world.submit("ml", "train", 5, task={"Orch": {"GPUs": 4}}, job={"Type": "batch"})
-    assert demand_of(world) == [2]
+    world.limit("ml", **limit)
+    world.submit("ml", "train", 5, task={"Orch": task}, job={"Type": "batch"}, **resources)
+    assert demand_of(world) == demand
+
+
+def test_running_allocations_use_up_the_quota_first() -> None:
+    world = QuotaWorld(gpu_node(1))
+    world.limit("ml", cpu=10_000)
+    world.submit("ml", "array", 5, job={"Type": "batch"}, CPU=3000)
+    assert (len(world.live("array")), demand_of(world)) == (1, [2])

@@ -76,6 +76,22 @@ def test_known_actors_are_reachable_while_the_head_is_down(head: Head) -> None:
     asyncio.run(story())
 
 
+def test_a_call_to_an_unknown_agent_fails_soon_and_names_the_head(head: Head, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("orch.common.rpc.transport.STALLED_SECONDS", 0.02)
+
+    async def story() -> None:
+        peers = RayPeers(head.find)
+        head.here.clear()
+        with pytest.raises(Timeout, match=r"node-a within 0\.02 s: the head is down or busy"):
+            await peers.call("node-a", "ping", timeout=30)
+        with pytest.raises(Timeout, match=r"server-2 within 0\.05 s"):
+            await peers.call("server-2", "ping", timeout=0.05)
+        with pytest.raises(Timeout, match="node-b within 1 s"):  # the first lookup has stalled
+            await peers.call("node-b", "ping", timeout=30)
+
+    asyncio.run(story())
+
+
 def test_concurrent_lookups_of_an_actor_share_one_request_to_the_head(head: Head) -> None:
     async def story() -> None:
         peers = RayPeers(head.find)

@@ -3,6 +3,7 @@
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from orch.core.lifecycle.fake_nodes import fake_node
 from orch.core.scheduling.assignment.devices import OTHER_CARDS
@@ -164,6 +165,46 @@ def test_settings_without_an_effect_are_rejected(settings, error):
         World([H100]).train("j", **settings)
 
 
-def test_several_whole_cards_are_preferred_to_mig_instances_on_any_host():
-    assert models(World([cards("H100", 2), MIG]).train("j", 2)) == ["H100"]
-    assert models(World([MIG], [cards("H100", 2)], [cards("L4", 1), MIG]).train("j", 2)) == ["H100"]
+TWO, ONE = cards("H100", 2), cards("H100", 1)
+
+
+@pytest.mark.parametrize(
+    ("hosts", "expected"),
+    [
+        pytest.param([[TWO, MIG]], "H100", id="on the same host"),
+        pytest.param([[MIG], [TWO], [ONE, MIG]], "H100", id="on another host"),
+        pytest.param([[ONE, MIG], [MIG, TWO]], "H100", id="beside instances on another host"),
+        pytest.param([[ONE, MIG], [ONE]], "MIG 1g", id="instances are the only fit"),
+        pytest.param([[MIG], [cards("H100", 2, healthy=False)]], "MIG 1g", id="the whole cards are unhealthy"),
+    ],
+)
+@pytest.mark.parametrize("job", [{}, {"Type": "batch"}, {"Affinities": [{**pinned(1), "Weight": 100}]}])
+def test_several_whole_cards_are_preferred_to_mig_instances(hosts, expected, job):
+    assert models(World(*hosts).train("j", 2, job=job)) == [expected]
+
+
+@pytest.mark.parametrize(
+    ("hosts", "expected"),
+    [
+        ([[MIG], [TWO], [TWO]], ["H100", "H100"]),
+        ([[MIG], [MIG], [TWO], [cards("L4", 2)]], ["H100", "L4"]),
+        ([[MIG], [TWO], [cards("0x74a1", 2, "amd")], [cards("0x74a1", 2, "amd")]], ["0x74a1", "0x74a1"]),
+        ([[MIG], [MIG], [ONE]], ["MIG 1g", "MIG 1g"]),
+    ],
+)
+def test_a_gang_prefers_whole_cards_to_mig_instances(hosts, expected):
+    assert models(World(*hosts).gang("j", 2, 2)) == expected
+
+
+def test_an_affinity_that_mig_instances_do_not_meet_better_leaves_whole_cards_first():
+    affinity = {"LTarget": "${device.attr.memory}", "Operand": ">", "RTarget": "1 GiB", "Weight": 50}
+    resources = {"Devices": [{"Name": "gpu", "Count": 2, "Affinities": [affinity]}]}
+    assert models(World([MIG, TWO]).train("j", 2, resources=resources)) == ["H100"]
+
+
+def test_a_gang_stays_within_the_tpu_slice_of_rays_label():
+    world = World()
+    for number, name in enumerate("abb", 1):
+        world.add_node(replace(fake_node(number), meta={"ray.io/tpu-slice-name": name}))
+    world.gang("j", None, 2, within="${meta.ray.io/tpu-slice-name}")
+    assert {alloc.node_id for alloc in world.live("j")} == {fake_node(2).id, fake_node(3).id}

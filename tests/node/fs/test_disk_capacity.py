@@ -45,3 +45,36 @@ def test_files_of_other_programs_count_until_they_are_deleted(tmp_path):
     assert capacity.refresh(is_idle=True) and capacity.megabytes() in (91, 92)
     shutil.rmtree(tmp_path / "other")
     assert capacity.refresh(is_idle=True) and capacity.megabytes() == 100
+
+
+def test_a_busy_node_raises_its_capacity_at_its_next_scan_and_never_lowers_it(tmp_path, monkeypatch):
+    fill(tmp_path / "other")
+    capacity = DiskCapacity(tmp_path)
+    capacity.megabytes()
+    shutil.rmtree(tmp_path / "other")
+    assert not capacity.refresh(is_idle=False)
+    monkeypatch.setattr(disk_capacity, "BUSY_SECONDS", 0)
+    assert capacity.refresh(is_idle=False) and capacity.megabytes() == 100
+    fill(tmp_path / "other")
+    assert not capacity.refresh(is_idle=False)
+    assert capacity.refresh(is_idle=True)
+
+
+def test_an_idle_node_is_not_scanned_while_its_free_space_stays(tmp_path, monkeypatch):
+    capacity = DiskCapacity(tmp_path)
+    assert not capacity.refresh(is_idle=True)  # nothing has asked for the capacity yet
+    fill(tmp_path / "alloc")
+    capacity.megabytes()
+    capacity.refresh(is_idle=True)
+    monkeypatch.setattr(disk_capacity, "measure", lambda *_: pytest.fail("a scan"))
+    assert not capacity.refresh(is_idle=True)
+
+
+def test_a_first_scan_that_was_cut_short_is_corrected(tmp_path, monkeypatch):
+    (tmp_path / "alloc").mkdir()
+    for name in "abc":
+        fill(tmp_path / "alloc" / name)
+    monkeypatch.setattr(disk_capacity, "MAX_FILES", 1)
+    capacity = DiskCapacity(tmp_path)
+    assert capacity.megabytes() < 95
+    assert capacity.refresh(is_idle=True) and capacity.megabytes() in (99, 100)

@@ -110,7 +110,9 @@ def _is_own(hold: GangHold, job: Job) -> bool:
 def _usable(holds: Sequence[GangHold], job: Job) -> list[GangHold]:
     """The job's own hold, and if the job is blocked, the holds of the other blocked gangs."""
     own = [hold for hold in holds if _is_own(hold, job)]
-    return [hold for hold in holds if hold.is_blocked] if any(hold.is_blocked for hold in own) else own
+    if any(hold.is_blocked for hold in own):
+        return [hold for hold in holds if hold.is_blocked]
+    return own
 
 
 def _ahead_on_own_nodes(bundle: EvalBundle, own: Sequence[GangHold]) -> EvalBundle:
