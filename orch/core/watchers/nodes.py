@@ -47,6 +47,8 @@ STATUSES: Final = frozenset({states.INITIALIZING, states.READY, states.DOWN, sta
 LEAVING: Final = "the host is leaving the cluster"
 """The message of a drain that the node's own agent has requested."""
 LEAVING_IN_0_1: Final = "the host leaves"
+WAS_ELIGIBLE: Final = "was_eligible"
+"""The key in the meta of such a drain that keeps the node's eligibility from before the drain."""
 POOL_NAME: Final = "^[a-zA-Z0-9-_]{1,128}$"
 
 
@@ -229,6 +231,20 @@ def update_drain(
     )
     opened = drain is None and mark_eligible and node.scheduling_eligibility == states.INELIGIBLE
     return (change, *evaluate_if(opened, snapshot, node, now=now, ids=ids))
+
+
+def leave(
+    snapshot: Snapshot, node_id: str, drain: DrainStrategy, *, now: int, ids: Ids
+) -> tuple[tuple[Command, ...], bool]:
+    """Drain a node whose host is leaving. Also returns whether the node was eligible before it began to leave.
+
+    That result is the same for a repeated request, whose first response was lost. Raises: NotFound.
+    """
+    node = _known(snapshot, node_id)
+    is_repeat = awaits_return(node) and node.last_drain is not None and WAS_ELIGIBLE in node.last_drain.meta
+    was_eligible = is_repeat or node.scheduling_eligibility == states.ELIGIBLE
+    meta = {"message": LEAVING, WAS_ELIGIBLE: "true"} if was_eligible else {"message": LEAVING}
+    return update_drain(snapshot, node_id, drain, now=now, ids=ids, meta=meta), was_eligible
 
 
 def awaits_return(node: Node | None) -> bool:

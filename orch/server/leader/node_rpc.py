@@ -35,7 +35,7 @@ from orch.model.command import (
 from orch.model.command_base import Command
 from orch.model.errors import Conflict, Forbidden, NoLeader, NotFound, UserError
 from orch.model.jobs.job import Job
-from orch.model.nodes.node import ELIGIBLE, READY, DrainStrategy, Node
+from orch.model.nodes.node import READY, DrainStrategy, Node
 from orch.model.scheduling.bundle import NodeAllocs
 from orch.server.consensus.replica import Replica
 from orch.server.leader.change_feed import ChangeFeed
@@ -156,13 +156,10 @@ class NodeRPC:
         """Drain a node whose host is leaving; returns whether the node was eligible."""
         self.check(request.node_id, request.secret_id, request.epoch)
         snapshot = self._replica.store.snapshot()
-        node = snapshot.node(request.node_id)
         how = DrainStrategy(deadline=request.how.deadline, ignore_system_jobs=request.how.ignore_system_jobs)
-        meta = {"message": nodes.LEAVING}
-        await self._write(
-            nodes.update_drain(snapshot, request.node_id, how, now=self._clock.now(), ids=self._ids, meta=meta)
-        )
-        return node is not None and node.scheduling_eligibility == ELIGIBLE
+        commands, was_eligible = nodes.leave(snapshot, request.node_id, how, now=self._clock.now(), ids=self._ids)
+        await self._write(commands)
+        return was_eligible
 
     def expect_restart(self, node_id: str) -> None:
         """An operator is about to restart the node's agent, which may take longer than a heartbeat TTL."""

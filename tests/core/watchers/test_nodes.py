@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from orch.core.broker.apply import plan_command
 from orch.core.watchers import clients, nodes
 from orch.model.allocs.alloc import RUNNING, UNKNOWN, AllocDeploymentStatus, AllocState
-from orch.model.command import EvalDelete, EvalUpdate, JobRegister, NodeUpdateStatus
+from orch.model.command import BatchNodeUpdateDrain, EvalDelete, EvalUpdate, JobRegister, NodeUpdateStatus
 from orch.model.errors import Conflict, NotFound
-from orch.model.nodes.node import DISCONNECTED, DOWN, INITIALIZING, READY, DrainStrategy
+from orch.model.nodes.node import DISCONNECTED, DOWN, INITIALIZING, READY, DrainStrategy, NodeEvent
 from orch.model.scheduling.evaluation import Plan, PlanResult
 from orch.model.values import HOUR
 from tests.support.broker_cluster import Cluster, make_alloc, make_job, make_node
@@ -126,3 +126,32 @@ def test_reconnected_allocation_gets_a_new_lost_after_period() -> None:
         assert isinstance(change, NodeUpdateStatus)
         assert change.status == expected
         cluster.apply(EvalDelete(allocs=(status,)))
+
+
+@pytest.mark.parametrize(
+    ("history", "was_eligible"),
+    [
+        ((), True),
+        (("leave",), True),
+        (("leave", "leave"), True),
+        (("leave", "drained"), True),
+        (("exclude",), False),
+        (("exclude", "leave"), False),
+        (("exclude", "leave", "drained"), False),
+        (("leave", "drained", "return", "exclude"), False),
+        (("leave", "drained", "return", "exclude", "leave"), False),
+    ],
+)
+def test_a_repeated_request_to_leave_gets_the_first_response(history: tuple[str, ...], was_eligible: bool) -> None:
+    cluster = Cluster(make_node("n1"))
+    when = {"now": 1, "ids": cluster.next_id}
+    steps = {
+        "leave": lambda state: nodes.leave(state, "n1", DrainStrategy(), **when)[0],
+        "drained": lambda _: (BatchNodeUpdateDrain(node_events={"n1": NodeEvent(subsystem="Drain")}),),
+        "return": lambda state: nodes.update_drain(state, "n1", None, mark_eligible=True, **when),
+        "exclude": lambda state: nodes.update_eligibility(state, "n1", "ineligible", **when),
+    }
+    for step in history:
+        for command in steps[step](cluster.store.snapshot()):
+            cluster.apply(command)
+    assert nodes.leave(cluster.store.snapshot(), "n1", DrainStrategy(), **when)[1] == was_eligible
