@@ -191,6 +191,8 @@ def test_a_gang_an_array_and_an_endpoint_lose_nothing_in_ten_evictions(team: Tea
     allocations = team.get("allocations")
     team.orch("job", "stop", "hosts")
 
+    assert set(responses) - {pod.name for pod in pods.started} == set()
+
     model = json.loads((team.directory / "model.json").read_text())
     print(f"{model['step']} steps, {len(responses)} requests, {len(allocations)} allocations, {len(pods.started)} pods")
     assert model == undisturbed_model(tmp_path / "undisturbed", model["step"])
@@ -203,8 +205,6 @@ def test_a_gang_an_array_and_an_endpoint_lose_nothing_in_ten_evictions(team: Tea
     assert squares == {str(index): f"{index * index}\n" for index in range(ITEMS)}
     items = [line.split("\t")[:2] for line in team.orch("job", "items", array).splitlines()]
     assert sorted(items) == sorted([str(index), "0"] for index in range(ITEMS))
-
-    assert set(responses) - {pod.name for pod in pods.started} == set()
 
     assert [alloc["Name"] for alloc in allocations if has_used_an_attempt(alloc)] == []
     moved = {alloc["JobID"] for alloc in allocations if alloc["NodeName"] in {pod.name for pod in evicted}}

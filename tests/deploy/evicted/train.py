@@ -85,3 +85,4 @@ signal.signal(signal.SIGINT, lambda number, _: signals.append(number))
 with connect() as connection, (SHARED / f"steps-{RANK}").open("a") as notes:
     connection.settimeout(None)
     train(connection, notes)
+signal.signal(signal.SIGINT, signal.SIG_IGN)  # the other rank's stop may have come before this rank's signal

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import re
 import select
@@ -53,6 +54,8 @@ def run_all(command: Sequence[str], environments: Sequence[Mapping[str, str]], c
 
     for name in FORWARDED:
         signal.signal(getattr(signal, name), forward)
+        # An exiting interpreter drops its handlers, and a late signal would turn the program's clean exit into a kill.
+        atexit.register(signal.signal, getattr(signal, name), signal.SIG_IGN)
     try:
         for variables, stdin in zip(environments, inputs):  # noqa: B905  # an image may have Python 3.9
             pipe = subprocess.PIPE if variables.get("WORLD_SIZE", "1") != "1" else None

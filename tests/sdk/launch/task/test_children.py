@@ -2,6 +2,7 @@
 
 import io
 import os
+import signal
 import subprocess
 import sys
 
@@ -44,3 +45,22 @@ def test_prefixes_are_all_that_is_added_and_each_line_has_one(data):
     os.close(source)
     assert copied.getvalue().replace(b">", b"") == data
     assert all(line.startswith(b">") for line in copied.getvalue().splitlines() if b"a" in line)
+
+
+LATE_SIGNAL = """
+import os, signal, sys
+from orch.sdk.launch.task.children import run_all
+
+class Late:
+    def __del__(self, kill=os.kill, pid=os.getpid(), number=int(sys.argv[1])):
+        kill(pid, number)
+
+late = Late()  # deleted after the interpreter has removed its signal handlers
+sys.exit(run_all(["true"], [os.environ], lambda: ""))
+"""
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_stop_signal_after_the_programs_exit_does_not_change_the_exit_code(number):
+    """A rank that has heard of the stop from a peer may save and exit just before its own signal arrives."""
+    assert subprocess.run([sys.executable, "-c", LATE_SIGNAL, str(int(number))], check=False).returncode == 0
