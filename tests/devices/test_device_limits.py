@@ -78,7 +78,7 @@ def test_a_node_lists_only_the_cards_of_its_limit_and_hides_the_others_from_task
     node = TestNode(tmp_path, device_limits=(DeviceLimit(NVIDIA, ()),))
     try:
         assert [group for group in node.client.node.node_resources.devices if group.type == "gpu"] == []
-        alloc = node.submit(job({"script": 'echo "[${CUDA_VISIBLE_DEVICES-all}]"'}, type="batch"))
+        alloc = node.submit(job({"script": 'echo "[$(printenv CUDA_VISIBLE_DEVICES || echo all)]"'}, type="batch"))
         node.wait(alloc, "complete")
         assert node.log(alloc) == "[]\n"
     finally:
