@@ -51,6 +51,7 @@ class Pod:
     process: subprocess.Popen[bytes]
     """`unshare`, whose only child is the pod's process 1."""
     kill_at: float = inf
+    has_outlasted_notice: bool = False
 
     @property
     def is_running(self) -> bool:
@@ -149,7 +150,10 @@ class Pods:
             for pod in self.started:
                 if not pod.is_running:
                     pod.order.unlink(missing_ok=True)
-                elif not pod.order.exists() or time.monotonic() > pod.kill_at:
+                elif time.monotonic() > pod.kill_at:
+                    pod.has_outlasted_notice = True
+                    pod.process.kill()
+                elif not pod.order.exists():
                     pod.process.kill()
 
     def _start_pod(self, order: Path, node_type: str, *flags: str) -> None:

@@ -209,7 +209,7 @@ def test_a_gang_an_array_and_an_endpoint_lose_nothing_in_ten_evictions(team: Tea
     assert [alloc["Name"] for alloc in allocations if has_used_an_attempt(alloc)] == []
     moved = {alloc["JobID"] for alloc in allocations if alloc["NodeName"] in {pod.name for pod in evicted}}
     assert moved == {gang, array, "hosts"}
-    assert [pod.name for pod in evicted if "Local node finished draining" not in pods.log(pod)] == []
+    assert [pod.name for pod in evicted if pod.has_outlasted_notice] == []
 
     wait_for(lambda: not pods.workers(), "the autoscaler to remove all workers")
     count = len(pods.started)

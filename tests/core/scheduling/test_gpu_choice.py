@@ -11,6 +11,7 @@ from orch.model.errors import UserError
 from orch.model.nodes.node import DeviceAttribute
 from orch.model.scheduling.waiting import INFEASIBLE
 from tests.support.gpu_world import A100, GIB, H100, World, cards
+from tests.support.quota_world import QuotaWorld
 
 FOLLOWS = ["cpu", "memory"]
 
@@ -203,8 +204,8 @@ def test_an_affinity_that_mig_instances_do_not_meet_better_leaves_whole_cards_fi
 
 
 def test_a_gang_stays_within_the_tpu_slice_of_rays_label():
-    world = World()
-    for number, name in enumerate("abb", 1):
-        world.add_node(replace(fake_node(number), meta={"ray.io/tpu-slice-name": name}))
-    world.gang("j", None, 2, within="${meta.ray.io/tpu-slice-name}")
+    slices = [{"ray.io/tpu-slice-name": name} for name in "abb"]
+    world = QuotaWorld(*(replace(fake_node(number), meta=meta) for number, meta in enumerate(slices, 1)))
+    gang = {"Type": "batch", "Orch": {"Nodes": 2, "GangWithin": "${meta.ray.io/tpu-slice-name}"}}
+    world.submit("default", "j", 1, job=gang, CPU=3000)
     assert {alloc.node_id for alloc in world.live("j")} == {fake_node(2).id, fake_node(3).id}
