@@ -10,7 +10,7 @@ divided by the difference of the sizes; `instruction_load.py` has the work.
     call         a trivial call with reuse=True: pickled, claimed, made, reported, logged, read and unpickled
 
 Ray, HTTP, the kernel and real nodes are not counted. The counts depend on the Python, so `instructions.json` has a
-baseline for each Python: the counts of release 0.4.0, and the last recorded counts. `--release` counts a checkout of
+baseline for each Python: the counts of release 0.5.0, and the last recorded counts. `--release` counts a checkout of
 that release again, and `--record` writes the baseline. The exit status is 1 if a count is over 3 % above the
 release's.
 """
@@ -35,7 +35,7 @@ THIS: Final = Path(__file__).resolve().parents[1]
 LOAD: Final = Path(__file__).with_name("instruction_load.py")
 BASELINES: Final = Path(__file__).with_name("instructions.json")
 PYTHON: Final = f"Python {platform.python_version()}, {platform.python_compiler()}, {platform.machine()}"
-RELEASE: Final = "0.4.0"
+RELEASE: Final = "0.5.0"
 TOLERANCE: Final = 0.03
 RECORDED: Final = "recorded"
 
