@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Callable
+from itertools import takewhile
 from random import Random
 
 from orch.cluster.sim.checkers import Violation
@@ -62,11 +63,12 @@ class CheckedWorld(World):
         return [one for one in self.programs.values() if one.name == name and one.stopping_since is None]
 
     def is_releasing(self, name):
-        """A deployment that only scales the stable release has that release's environment."""
+        """A deployment that only scales the stable release is no release. A revert is, and needs a verdict again."""
         versions = self.state.job_versions("default", name)
         release = versions[0].task_groups[0].tasks[0].env
         deployment = self.state.latest_deployment("default", name)
-        is_stable = any(one.stable and one.task_groups[0].tasks[0].env == release for one in versions)
+        own_versions = takewhile(lambda version: version.task_groups[0].tasks[0].env == release, versions)
+        is_stable = any(version.stable for version in own_versions)
         return deployment is not None and deployment.is_active and not is_stable
 
     def _check(self, spec, calls):
