@@ -75,8 +75,8 @@ class _History:
     searched_at: int | None = None
     draining_since: dict[str, int] = field(default_factory=dict)
     """By stopped replica whose own drain timeout is longer than the newest release's."""
-    loading_time: int = 0
-    """How long the last replica took to become healthy."""
+    loading_time: int | None = None
+    """How long the last replica took to become healthy; None if this server has seen no healthy replica."""
     trial_since: dict[str, int] = field(default_factory=dict)
     """By replica of a trial: since when that replica has been all that the endpoint has."""
     interrupted_since: int | None = None
@@ -88,8 +88,9 @@ def _note_turns(live: Sequence[Allocation], now: int, *, into: _History) -> None
     for alloc in filter(is_healthy, live):
         since = into.loading_since[alloc.id]
         if since is not None:
-            into.loading_time = now - since
-            into.turn_end = max(into.turn_end, now + turn_length(into.loading_time))
+            # A server that has restarted did not see the whole loading.
+            into.loading_time = max(now - since, trials.recorded_loading_time([alloc]) or 0)
+            into.turn_end = max(into.turn_end, now + turn_length(now - since))
             into.loading_since[alloc.id] = None
 
 
@@ -203,7 +204,7 @@ class Control:
             return ScaleJob(**_scaling(job, replicas.wanted, "the stable release serves until the new one is ready"))
         deployment = state.latest_deployment(job.namespace, job.id) if replicas.is_unproven else None
         if deployment is not None and trials.is_interrupted(deployment):
-            return self._resume_trial(state, job, deployment, now)
+            return self._resume_trial(state, job, deployment, replicas, now)
         history.interrupted_since = None
         blocking = trials.blocking_replicas(state, job, deployment) if deployment else []
         history.trial_since = {alloc.id: history.trial_since.get(alloc.id, now) for alloc in blocking}
@@ -214,12 +215,15 @@ class Control:
         stuck = roomless_canary(state, job)
         return PromoteDeployment(deployment_id=stuck.id, all=True) if stuck else None
 
-    def _resume_trial(self, state: Snapshot, job: Job, deployment: Deployment, now: int) -> PauseDeployment | None:
+    def _resume_trial(
+        self, state: Snapshot, job: Job, deployment: Deployment, replicas: Replicas, now: int
+    ) -> PauseDeployment | None:
         history = self._history(path_of(job))
         if history.interrupted_since is None:
             history.interrupted_since = now
         paused_for, idle_for = now - history.interrupted_since, now - history.requested_at
-        if self._trial(state, job, deployment).may_begin(paused_for=paused_for, idle_for=idle_for):
+        trial = self._trial(state, job, deployment)
+        if trial.may_begin(paused_for=paused_for, idle_for=idle_for, is_served=replicas.healthy > 0):
             return PauseDeployment(deployment_id=deployment.id, pause=False)
         return None
 
@@ -227,6 +231,9 @@ class Control:
         """The deployment's present trial, or its next trial during an interruption."""
         assert job.endpoint is not None, "the caller has found an endpoint"
         loading_time = self._history(path_of(job)).loading_time
+        if loading_time is None:
+            allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False)
+            loading_time = trials.recorded_loading_time(allocs)
         interruptions = trials.interruptions_of(state, deployment)
         return trials.Trial(trials.trial_length(loading_time, job.endpoint.start_timeout, interruptions), job.endpoint)
 

@@ -14,6 +14,7 @@ the first trial ends after 30 s, the stable release serves for 120 s, and the se
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from orch.core.serving.yielding import QUIET, live_replicas
@@ -37,8 +38,21 @@ FROM_LEVEL: Final = 6
 """A leader of an earlier level would never resume the deployment."""
 
 
-def trial_length(stable_loading_time: int, start_timeout: int, interruptions: int) -> int:
+def recorded_loading_time(allocs: Iterable[Allocation]) -> int | None:
+    """How long the newest healthy allocation took to become so, by the state; None without such an allocation.
+
+    A scaling has the health reported again, so the result can be too long, which only spares a trial.
+    """
+    newest = max(filter(is_healthy, allocs), key=lambda alloc: alloc.create_index, default=None)
+    if newest is None or newest.deployment_status is None:
+        return None
+    return max(newest.deployment_status.timestamp - newest.create_time, 0)
+
+
+def trial_length(stable_loading_time: int | None, start_timeout: int, interruptions: int) -> int:
     """How long a trial may keep requests waiting. A release that loads like the stable release is never interrupted."""
+    if stable_loading_time is None:  # the stable release might keep the requests waiting for even longer
+        return start_timeout
     shortest = min(SHORTEST_TRIAL, start_timeout // 2)  # a waiting request must outlast the first trial
     first = max(shortest, 2 * stable_loading_time)
     factor: int = GROWTH**interruptions
@@ -55,9 +69,13 @@ class Trial(NamedTuple):
         """Whether a waiting request interrupts the trial. A trial that reaches `start_timeout` gives the verdict."""
         return self.length < self.endpoint.start_timeout and lasted >= self.length
 
-    def may_begin(self, *, paused_for: int, idle_for: int) -> bool:
-        """Whether the stable release has served for as long as this trial may last, or has nothing to serve."""
-        has_had_its_turn = paused_for >= min(self.length, self.endpoint.start_timeout)
+    def may_begin(self, *, paused_for: int, idle_for: int, is_served: bool) -> bool:
+        """Whether the stable release has served for as long as this trial may last, or has nothing to serve.
+
+        The stable release may be the broken release, so it gets only the last trial's length to become ready.
+        """
+        turn = self.length if is_served else self.length // GROWTH
+        has_had_its_turn = paused_for >= min(turn, self.endpoint.start_timeout)
         return has_had_its_turn or idle_for >= min(QUIET, self.endpoint.idle_timeout)
 
 
