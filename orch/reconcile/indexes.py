@@ -10,7 +10,8 @@ For example, a release fails in slot 0 of three, and the group is scaled to 2. T
 places the stable version in slot 0. When that allocation runs, a second pass stops slot 2. If slot 0 finds no node,
 slots 1 and 2 stay, and the next release replaces the allocation of slot 2 with an allocation in slot 0.
 
-A batch job's index names a piece of work, so no batch allocation moves.
+A batch job's index names a piece of work, so no batch allocation moves. An endpoint's stray stays until the next
+release, because requests would wait while the repair loads.
 """
 
 from __future__ import annotations

@@ -79,7 +79,9 @@ def stop_surplus(
     into.stop(stopped, because=descriptions.NOT_NEEDED)
 
     # A bad copy's slot is repaired if a further good copy is left to cover for that slot.
-    spare = AllocSet(strays) - covers - stopped
+    # An endpoint keeps the good copy instead: its repair would run long before it could take the requests.
+    is_interchangeable = history.job.endpoint is not None and not slots_differ(history.group)
+    spare = NOTHING if is_interchangeable else AllocSet(strays) - covers - stopped
     staying = (holders | classified.awaited) - unpromoted - stopped
     to_repair = emptied_slots(bad & stopped.ids, staying, count)[: len(spare)]
     return Kept(
