@@ -24,7 +24,7 @@ from orch.model.scheduling.deployment import (
     GroupDeployment,
 )
 from orch.model.scheduling.evaluation import Evaluation
-from orch.model.spec.intake.endpoints import with_count
+from orch.model.spec.intake.endpoints import differ_only_in_range, with_count
 from orch.model.spec.intake.policy import admitted
 
 Ids = Callable[[], str]
@@ -174,6 +174,8 @@ def rollback(snapshot: Snapshot, deployment: Deployment, because: str) -> tuple[
     problem = f"{because} - not rolling back to stable job version {stable.version}"
     if current is not None and not differ_only_in_counts(current, versions[0]):  # no scheduler has seen the change yet
         return None, f"{problem} as the job has changed since"
+    if differ_only_in_range(stable, versions[0]):  # a range makes no replica sick, and may allow its substitute
+        return None, f"{problem} as only the number of replicas differs"
     if stable.endpoint is not None:  # the count follows the load, and is never reverted
         back = with_count(stable, versions[0].task_groups[0].count)
     else:

@@ -3,16 +3,18 @@
 import math
 
 import pytest
+from msgspec.structs import replace
 
 from orch.core.operations.endpoints import InterruptTrial
 from orch.core.serving import reasons, trials
 from orch.core.serving.autoscale import Replicas
+from orch.core.serving.control import Control
 from orch.core.serving.releases import served_releases
 from orch.core.serving.routes import Routes
 from orch.model.allocs.alloc import FAILED
 from orch.model.jobs.options import Endpoint
 from orch.model.values import SECOND
-from tests.core.serving.simulation.world import Spec, World
+from tests.core.serving.simulation.world import START_TIMEOUT, Spec, World
 
 DIGEST = "a" * 64
 
@@ -123,7 +125,45 @@ def test_when_a_trial_is_interrupted(length, lasted, is_over):
 )
 def test_when_the_next_trial_begins(length, idle_timeout, paused_for, idle_for, may_begin):
     trial = trial_of(length, idle_timeout)
-    assert trial.may_begin(paused_for=paused_for * SECOND, idle_for=idle_for * SECOND) == may_begin
+    assert trial.may_begin(paused_for=paused_for * SECOND, idle_for=idle_for * SECOND, is_served=True) == may_begin
+
+
+@pytest.mark.parametrize(("paused_for", "may_begin"), [(29, False), (30, True)])
+def test_a_stable_release_that_does_not_serve_gets_as_long_as_the_last_trial(paused_for, may_begin):
+    assert trial_of(120).may_begin(paused_for=paused_for * SECOND, idle_for=0, is_served=False) == may_begin
+
+
+def test_a_repair_does_not_wait_long_for_a_stable_release_that_has_broken():
+    world, spec = serving(least=1)
+    spec.load_seconds = 50
+    release(world, spec, is_bad=False)
+    call = world.call("chat")
+    while not trials.is_interrupted(deployment(world)):
+        world.step()
+    world.run(2)
+    (stable,) = world.programs.values()
+    stable.loaded_at = math.inf
+    world.run(30 + 50 + 10)
+    assert call.status == 200
+
+
+@pytest.mark.parametrize("least", [0, 1])
+@pytest.mark.parametrize(("loading", "interruptions"), [(2, 1), (40, 0)])
+def test_a_restarted_server_knows_how_long_the_stable_release_loads(least, loading, interruptions):
+    world, spec = serving(least=least, load_seconds=loading, idle_timeout=2)
+    world.control = Control()
+    world.run(2)
+    release(world, spec)
+    world.call("chat")
+    world.run(41)
+    assert trials.interruptions_of(world.state, deployment(world)) == interruptions
+
+
+def test_without_a_record_of_the_stable_releases_loading_a_trial_is_not_interrupted():
+    world, _ = serving()
+    (alloc,) = world.state.allocs()
+    assert trials.recorded_loading_time([replace(alloc, deployment_status=None)]) is None
+    assert trials.trial_length(None, 1800 * SECOND, 0) == 1800 * SECOND
 
 
 @pytest.mark.parametrize(
@@ -293,6 +333,37 @@ def test_a_sick_replica_gets_a_substitute_only_within_the_maximum(most, replicas
     world, spec = serving(2, least=1, most=most)
     freeze(world, spec)
     assert len(live(world)) == replicas
+
+
+def test_a_substitute_keeps_serving_when_the_replica_that_was_sick_goes():
+    world, spec = serving(2, least=1, most=2, load_seconds=20, idle_timeout=15)
+    (sick,) = world.programs.values()
+    sick.fall_ill("frozen", world.second, START_TIMEOUT + 10)
+    world.run(START_TIMEOUT)
+    (substitute,) = world.programs.keys() - {sick.id}
+    world.run(50)
+    assert list(world.programs) == [substitute]
+
+
+def test_a_range_that_was_raised_for_a_sick_replica_is_not_reverted():
+    world, spec = serving(3, least=1, concurrency=1, idle_timeout=15)
+    freeze(world, spec)
+    spec.most = 3
+    world.serve(spec)
+    world.run(START_TIMEOUT + 60)
+    assert world.job("chat").endpoint.max_replicas == 3
+    for _ in range(3):
+        world.call("chat", work=100)
+    world.run(30)
+    assert sum(program.is_ready for program in world.programs.values()) == 3
+
+
+def test_a_failed_release_is_reverted_with_its_range():
+    world, spec = serving(2, least=1)
+    spec.most = 3
+    release(world, spec)
+    world.run(START_TIMEOUT + 10)
+    assert (live(world), world.job("chat").endpoint.max_replicas) == (["0"], 1)
 
 
 @pytest.mark.parametrize(
