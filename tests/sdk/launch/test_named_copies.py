@@ -2,7 +2,7 @@
 
 import pytest
 
-from orch.sdk.launch.uploads.named_copies import named_copies
+from orch.sdk.launch.uploads.named_copies import NEAR, named_copies
 
 MIB = 1 << 20
 VERSIONS = {3 * MIB: "corpus@1", 5: "tiny@1"}
@@ -19,3 +19,9 @@ VERSIONS = {3 * MIB: "corpus@1", 5: "tiny@1"}
 )
 def test_copies_count_only_if_they_are_most_of_the_upload(sizes, copies):
     assert named_copies(sizes, VERSIONS) == copies
+
+
+@pytest.mark.parametrize(("added", "copies"), [(60_000, {"data": "corpus@1"}), (70_000, {})])
+def test_a_copy_may_have_changed_a_little(added, copies):
+    sizes = {"train.py": 5, "data/x": MIB, "data/y": 2 * MIB, "data/new": added}
+    assert named_copies(sizes, VERSIONS, margin=NEAR) == copies

@@ -18,6 +18,8 @@ log: Final = logging.getLogger("orch.sdk")
 
 MIN_BYTES: Final = 1 << 20
 """A smaller upload costs little, and an equal size could be chance."""
+NEAR: Final = 0.02
+"""The share of its size by which a local copy may have changed. A wider margin would match unrelated data."""
 
 
 def warn_of_named_copies(client: Client, namespace: str, tree: Tree) -> None:
@@ -27,15 +29,18 @@ def warn_of_named_copies(client: Client, namespace: str, tree: Tree) -> None:
     with suppress(OrchError):  # a token or a server without named data
         names = api.get_data(namespace=namespace).send(client)
         versions = {one["Size"]: one["Ref"] for name in names for one in name["Versions"] or ()}
-        if copies := named_copies(sizes, versions):
-            found = ", ".join(f"{path} has exactly the size of {ref}" for path, ref in copies.items())
+        exact = named_copies(sizes, versions)
+        copies = exact or named_copies(sizes, versions, margin=NEAR)
+        if copies:
+            how = "exactly" if exact else "about"
+            found = ", ".join(f"{path} has {how} the size of {ref}" for path, ref in copies.items())
             log.warning(
                 "most of the upload looks like named data: %s. Use -exclude for these paths, and -input to read them",
                 found,
             )
 
 
-def named_copies(sizes: Mapping[str, int], versions: Mapping[int, str]) -> dict[str, str]:
+def named_copies(sizes: Mapping[str, int], versions: Mapping[int, str], *, margin: float = 0) -> dict[str, str]:
     """The files and directories whose size is that of a version, if they make up most of the upload.
 
     Only sizes are compared, since the lists of the versions' files may be larger than the upload.
@@ -46,6 +51,9 @@ def named_copies(sizes: Mapping[str, int], versions: Mapping[int, str]) -> dict[
             totals[path] += size
     copies: dict[str, str] = {}
     for path in sorted(totals, key=len):
-        if totals[path] >= MIN_BYTES and totals[path] in versions and copies.keys().isdisjoint(parents(path)):
-            copies[path] = versions[totals[path]]
+        if totals[path] < MIN_BYTES or not copies.keys().isdisjoint(parents(path)):
+            continue
+        near = [size for size in versions if abs(size - totals[path]) <= margin * size]
+        if near:
+            copies[path] = versions[near[0]]
     return copies if 2 * sum(totals[path] for path in copies) > sum(sizes.values()) else {}
