@@ -41,6 +41,12 @@ class Health:
         self._passed_at: float | None = None
         self._failures = 0
         self._closes_empty_connections = False
+        self._is_silent = False
+
+    @property
+    def may_be_busy(self) -> bool:
+        """Whether only silence speaks against a program that was ready, which is no reason to restart the program."""
+        return not self._has_check and self._passed_at is not None and self._is_silent
 
     def is_ready(self, now: float) -> bool:
         if self._passed_at is None or self._failures >= FAILURES:
@@ -63,8 +69,9 @@ class Health:
             return Probe.OPTIONS
         return Probe.EMPTY_CONNECTION
 
-    def checked(self, now: float, probe: Probe, *, has_passed: bool) -> None:
-        """Note the result of a probe."""
+    def checked(self, now: float, probe: Probe, *, has_passed: bool, is_silent: bool = False) -> None:
+        """Note the result of a probe. `is_silent` means that its connection was accepted, and then got no reaction."""
+        self._is_silent = is_silent
         if not has_passed:
             self._failures += 1
             return

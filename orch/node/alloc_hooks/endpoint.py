@@ -166,7 +166,7 @@ class EndpointHook(AllocHook):
             self.add_event("The replica's relay had exited, and was started again")
 
     def _restart_if_stuck(self, *, is_stuck: bool) -> None:
-        """A program with open requests may only be too busy for its check."""
+        """A program that its relay calls busy is not stuck, however long that lasts."""
         now, limit = time.monotonic_ns(), self._endpoint.start_timeout
         self._unready_since = (self._unready_since or now) if is_stuck else None
         if self._unready_since is not None and now - self._unready_since > limit:

@@ -39,6 +39,26 @@ def test_readiness(has_check, events, now, is_ready):
 
 
 @pytest.mark.parametrize(
+    ("has_check", "events", "may_be_busy"),
+    [
+        (False, ["pass", "silence"], True),
+        (False, ["silence"], False),
+        (True, ["pass", "silence"], False),
+        (False, ["pass", "silence", "fail"], False),
+        (False, ["pass", "silence", "reset"], False),
+    ],
+)
+def test_which_silent_program_may_only_be_busy(has_check, events, may_be_busy):
+    health = Health(has_check=has_check)
+    for event in events:
+        if event == "reset":
+            health.reset()
+        else:
+            health.checked(0, health.next_probe(), has_passed=event == "pass", is_silent=event == "silence")
+    assert health.may_be_busy == may_be_busy
+
+
+@pytest.mark.parametrize(
     ("held", "granted"),
     [({}, 50), ({"/other/x": 50}, 25), ({"/team/x": 50, "/team/y": 20}, 5), ({"/team/x": 50, "/team/y": 25}, 0)],
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import socket
+import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
@@ -33,6 +34,10 @@ class Program:
         self._on_change = on_change
         self._connecting = asyncio.Lock()
         self._checking: asyncio.Task[None] | None = None
+
+    @property
+    def may_be_busy(self) -> bool:
+        return self._health.may_be_busy
 
     def open(self) -> None:
         """Check the program from now on."""
@@ -80,13 +85,16 @@ class Program:
 
     async def _attempt(self, address: str) -> socket.socket | None:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
-        with socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP) as connection, suppress(TimeoutError):
-            connection.setblocking(False)
-            async with asyncio.timeout(CONNECT_RETRY):
-                await asyncio.get_running_loop().sock_connect(connection, (address, self._port))
-            if connection.getsockname() != connection.getpeername():  # a socket can connect to itself on a free port
-                return connection.dup()
-        return None
+        connection = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        is_open = False
+        try:
+            with suppress(TimeoutError):
+                await _connect(connection, (address, self._port))
+                is_open = connection.getsockname() != connection.getpeername()  # on a free port, it can reach itself
+        finally:
+            if not is_open:
+                connection.close()
+        return connection if is_open else None
 
     async def _keep_checking(self) -> None:
         began = time.monotonic()
@@ -94,30 +102,62 @@ class Program:
             has_passed = True
             if self._health.needs_check(time.monotonic()):
                 probe = self._health.next_probe()
-                has_passed = await self._passes(probe)
-                self._health.checked(time.monotonic(), probe, has_passed=has_passed)
+                has_passed, is_silent = await self._check_with(probe)
+                self._health.checked(time.monotonic(), probe, has_passed=has_passed, is_silent=is_silent)
             self.refresh()
             poll = min(max((time.monotonic() - began) / 50, FASTEST_POLL), SLOWEST_POLL)
             await asyncio.sleep(CHECK_INTERVAL if has_passed else poll)
 
-    async def _passes(self, probe: Probe) -> bool:
-        """A redirect within the program is followed, since frameworks answer `/health` with one to `/health/`."""
-        path = self._check.encode()
-        with suppress(OSError, EOFError, asyncio.LimitOverrunError):
+    async def _check_with(self, probe: Probe) -> tuple[bool, bool]:
+        """Whether the probe passes, and whether its connection was accepted but got no reaction in time."""
+        connection = None
+        try:
             async with asyncio.timeout(CHECK_TIMEOUT):
-                for _ in range(MAX_REDIRECTS):
-                    if (connection := await self._dial()) is None:
-                        return False
-                    if probe is Probe.EMPTY_CONNECTION:
-                        await _wait_for_close(connection)
-                        return True
-                    if probe is Probe.OPTIONS:
-                        return (await _response_head(connection, b"OPTIONS", b"/")).startswith(b"HTTP/")
-                    head = await _response_head(connection, b"GET", path)
-                    if not (redirect := _REDIRECT.match(head)):
-                        return bool(_PASSING.match(head))
-                    path = redirect[1]
+                connection = await self._dial()
+                return connection is not None and await self._passes(probe, connection), False
+        except TimeoutError:
+            return False, connection is not None
+        except (OSError, EOFError, asyncio.LimitOverrunError):
+            return False, False
+
+    async def _passes(self, probe: Probe, connection: socket.socket) -> bool:
+        """A redirect within the program is followed, since frameworks answer `/health` with one to `/health/`."""
+        if probe is Probe.EMPTY_CONNECTION:
+            await _wait_for_close(connection)
+            return True
+        if probe is Probe.OPTIONS:
+            return (await _response_head(connection, b"OPTIONS", b"/")).startswith(b"HTTP/")
+        head = await _response_head(connection, b"GET", self._check.encode())
+        for _ in range(MAX_REDIRECTS - 1):
+            redirect = _REDIRECT.match(head)
+            following = await self._dial() if redirect else None
+            if redirect is None or following is None:
+                break
+            head = await _response_head(following, b"GET", redirect[1])
+        return bool(_PASSING.match(head)) and not _REDIRECT.match(head)
+
+
+async def _connect(connection: socket.socket, address: tuple[str, int]) -> None:
+    """Connect without blocking. Raises: OSError, which is TimeoutError at a full backlog."""
+    connection.setblocking(False)
+    if sys.platform == "linux" and _connects_at_once(connection, address):
+        return
+    async with asyncio.timeout(CONNECT_RETRY):
+        await asyncio.get_running_loop().sock_connect(connection, address)
+
+
+def _connects_at_once(connection: socket.socket, address: tuple[str, int]) -> bool:
+    """Begin the handshake, and tell whether it is over, which saves a timer and two turns of the loop. Raises: OSError.
+
+    Within one host, Linux usually finishes the handshake during `connect`. Otherwise a second `connect` follows it.
+    """
+    with suppress(BlockingIOError):
+        connection.connect(address)
+    try:
+        connection.getpeername()
+    except OSError:
         return False
+    return True
 
 
 async def _wait_for_close(connection: socket.socket) -> None:

@@ -63,7 +63,9 @@ class Relay:
         return Path(self._settings["directory"]).exists()
 
     def _state(self) -> State:
-        return State.READY if self._program.is_ready else State.BUSY if self._connections else State.IDLE
+        if self._program.is_ready:
+            return State.READY
+        return State.BUSY if self._connections or self._program.may_be_busy else State.IDLE
 
     def _announce(self) -> None:
         for watcher in self._watchers:

@@ -29,7 +29,7 @@ class Order(IntEnum):
 
 
 class State(IntEnum):
-    """`BUSY` and `IDLE` are not ready: with open connections, and without."""
+    """`BUSY` and `IDLE` are not ready. A `BUSY` program has open connections, or may be at work without any."""
 
     READY = 1
     BUSY = 2

@@ -101,6 +101,19 @@ async def test_a_frozen_program_gets_no_new_request_and_its_late_response_arrive
     await until(lambda: endpoint.dispatcher.ready)
 
 
+async def test_a_silent_program_without_a_check_counts_as_busy_so_its_node_does_not_restart_it(
+    rig, quick_checks, monkeypatch
+):
+    endpoint = await served(rig, program := OneThread())
+    await until(lambda: "" in program.methods)
+    monkeypatch.setattr("orch.node.serving.relay.program.CHECK_TIMEOUT", 0.2)
+    program.is_running.clear()
+    await until(lambda: not endpoint.dispatcher.ready)
+    (target,) = endpoint.replicas
+    assert await rig.order(target, Order.OPEN) is State.BUSY
+    assert await rig.order(target, Order.PAUSE) is State.IDLE, "a drain waits only for requests"
+
+
 async def test_a_ready_program_without_a_check_sees_no_further_request(rig, quick_checks):
     await served(rig, program := OneThread())
     await until(lambda: len(program.methods) > 5)
