@@ -336,7 +336,7 @@ def test_a_sick_replica_gets_a_substitute_only_within_the_maximum(most, replicas
 
 
 def test_a_substitute_keeps_serving_when_the_replica_that_was_sick_goes():
-    world, spec = serving(2, least=1, most=2, load_seconds=20, idle_timeout=15)
+    world, _ = serving(2, least=1, most=2, load_seconds=20, idle_timeout=15)
     (sick,) = world.programs.values()
     sick.fall_ill("frozen", world.second, START_TIMEOUT + 10)
     world.run(START_TIMEOUT)
