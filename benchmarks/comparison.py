@@ -98,6 +98,10 @@ BENCHMARKS: Final = {
     "functions": Benchmark(
         "functions reuse", (Row("Python calls a second", "ray.remote", ("reuse.orch",), "reuse.ray"),)
     ),
+    "kept": Benchmark(
+        "functions kept",
+        (Row("ms for a call of a kept worker", "ray.remote", ("kept.orch.p50",), "kept.ray.p50", is_time=True),),
+    ),
     "short_tasks": Benchmark(
         "short_tasks --runs=1 --tasks=5000 --only=array --hyperqueue={peers}",
         (Row("short commands a second", "HyperQueue", ("short_tasks.rate:array",), "short_tasks.rate:hyperqueue"),),

@@ -1,6 +1,7 @@
 """Python functions on orch, beside Ray and a local process pool. Each figure is one JSON line.
 
     python -m benchmarks.functions [latency] [--runs 20]    a warm call, beside Ray's Jobs API
+    python -m benchmarks.functions kept [--runs 20]         a call of a kept worker, beside a Ray task; 50 calls a run
     python -m benchmarks.functions reuse                    trivial calls a second with reuse=True, beside ray.remote
     python -m benchmarks.functions numpy                    calls a second that import numpy, each in its own process
     python -m benchmarks.functions embedding                2,000 texts with setup=, beside a local process pool
@@ -43,20 +44,23 @@ POLL_SECONDS: Final = 0.01
 MAP_TIMEOUT: Final = 600.0
 WORKERS: Final = 2
 CALLS: Final = 5000
+KEPT_CALLS: Final = 50
+KEPT_WARM_UP: Final = 500
+"""Calls of a few milliseconds would otherwise be timed while the cluster's processes are still starting."""
 MODEL: Final = "sentence-transformers/all-MiniLM-L6-v2"
 
 _model: list[Any] = []
 
 
-def measure(name: str, double: Callable[[int], int], runs: int) -> None:
+def measure(name: str, double: Callable[[int], int], runs: int, warm_up: int = WARM_UP) -> None:
     """Time calls one after the other, and check their results."""
     seconds = []
-    for number in range(WARM_UP + runs):
+    for number in range(warm_up + runs):
         began = time.monotonic()
         result = double(number)
         seconds.append(time.monotonic() - began)
         assert result == 2 * number, f"{name} returned {result!r} for {number}"
-    spread(name, seconds[WARM_UP:], runs=runs)
+    spread(name, seconds[warm_up:], runs=runs)
 
 
 @contextmanager
@@ -106,6 +110,22 @@ def latency_on_ray(runs: int) -> None:
 
         client = JobSubmissionClient(f"http://127.0.0.1:{port}")
         measure("function.ray_jobs", double, runs)
+
+
+def kept_on_orch(runs: int) -> None:
+    """`submit` and `result` with `keep_warm`, which includes the staleness check and two durable writes."""
+    double = orch.function(lambda number: 2 * number, keep_warm="60s")
+    with orch_cluster():
+        measure(
+            "kept.orch", lambda n: double.submit(n).result(TIMEOUT, progress=False), runs * KEPT_CALLS, KEPT_WARM_UP
+        )
+
+
+def kept_on_ray(runs: int) -> None:
+    """The same call as a Ray task, on a worker that is already running."""
+    with ray_cluster(include_dashboard=False, num_cpus=WORKERS) as ray:
+        double = ray.remote(lambda number: 2 * number)
+        measure("kept.ray", lambda number: ray.get(double.remote(number)), runs * KEPT_CALLS, KEPT_WARM_UP)
 
 
 def rate(name: str, run: Callable[[], list[Any]], expected: list[Any]) -> None:
@@ -230,6 +250,7 @@ def embedding_in_pool(_: int) -> None:
 
 BENCHMARKS: Final = {
     "latency": (latency_on_orch, latency_on_ray),
+    "kept": (kept_on_orch, kept_on_ray),
     "reuse": (reuse_on_orch, reuse_on_ray),
     "numpy": (numpy_on_orch, None),
     "embedding": (embedding_on_orch, embedding_in_pool),

@@ -55,9 +55,15 @@ class Cluster:
             )
         return handle
 
-    def job(self, job_id: str, namespace: str = "") -> JobHandle:
-        """An existing job. Raises: NotFound."""
-        handle = JobHandle(self.client, job_id, namespace, home=self.client)
+    def job(self, job_id: str, namespace: str = "", *, call: int | None = None) -> JobHandle:
+        """An existing job, or with `call` the call at that position of a kept worker's job. Raises: NotFound."""
+        handle: JobHandle
+        if call is None:
+            handle = JobHandle(self.client, job_id, namespace, home=self.client)
+        else:
+            from orch.sdk.kept_call import KeptCall  # most programs do without
+
+            handle = KeptCall(self.client, job_id, namespace, position=call)
         handle.status()
         return handle
 
@@ -192,6 +198,6 @@ async def submit_async(source: Any, variables: Mapping[str, object] | None = Non
     return await asyncio.to_thread(submit, source, variables)
 
 
-def job(job_id: str, namespace: str = "") -> JobHandle:
-    """An existing job. Raises: NotFound."""
-    return current().job(job_id, namespace)
+def job(job_id: str, namespace: str = "", *, call: int | None = None) -> JobHandle:
+    """An existing job, or with `call` the call at that position of a kept worker's job. Raises: NotFound."""
+    return current().job(job_id, namespace, call=call)

@@ -66,7 +66,7 @@ class Function(_Recognizable, Generic[P, R]):
     @overload
     def submit(self, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]: ...
     def submit(self, *args: P.args, **kwargs: P.kwargs) -> JobHandle:
-        """Start one call; `result()` of the job returns its value."""
+        """Start one call; `result()` of the job returns its value. With `keep_warm`, calls share a job and a worker."""
         from orch.sdk.function_runs import start_call
 
         return start_call(self._function, self._settings, (args, kwargs))

@@ -93,6 +93,8 @@ class JobHandle(CallResults[R]):
     """The job's modify index after this program submitted it; 0 for a job that was looked up."""
     home: Client | None = field(default=None, kw_only=True, compare=False)
     """For a job that may span regions: the client of the region that received it. `client` follows the job."""
+    position: int | None = field(default=None, kw_only=True)
+    """For a call of a function with `keep_warm`: the call's number in the job, from 0."""
 
     def __post_init__(self) -> None:
         self.namespace = self.namespace or self.client.namespace

@@ -13,10 +13,14 @@ from orch.sdk.job_text import Identified, command_for
 def continues(job: Identified, method: str) -> str:
     """`method` is the call that waits for the job again, such as `result()`."""
     names = [job.id] if job.namespace in ("", "*", "default") else [job.id, job.namespace]
+    arguments = list(map(repr, names))
+    position = getattr(job, "position", None)
+    if position is not None:  # a call of a kept worker
+        arguments.append(f"call={position}")
     return (
         f"job {job.id} continues on the cluster.\n"
         f"  To stop the job: {command_for(job, 'cancel')}\n"
-        f"  To rejoin the job: orch.job({', '.join(map(repr, names))}).{method}"
+        f"  To rejoin the job: orch.job({', '.join(arguments)}).{method}"
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import itertools
 import json
+import math
 from collections.abc import Iterable
 from typing import Final
 
@@ -14,7 +15,7 @@ from orch.common.run_data.packing import unpack
 from orch.common.run_data.transfer import read_manifest
 from orch.model import responses
 from orch.model.errors import BadRequest, Forbidden
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, MAX_BATCH, MAX_ITEMS, Exchange, Outcome
+from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, KEEP_WARM_KEY, MAX_BATCH, MAX_ITEMS, Exchange, Outcome
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.retries import RETRY_SECONDS, patiently
 from orch.sdk.launch.settings.array_items import parse_range
@@ -22,6 +23,7 @@ from orch.sdk.launch.task import heads
 from orch.sdk.launch.task.entry import PLAN
 from orch.sdk.launch.task.item_record import Head
 from orch.sdk.launch.transfers import open_store
+from orch.sdk.results import OutcomeReader
 
 CANCELLED: Final = 130
 """The exit code that a shell reports after Ctrl-C."""
@@ -34,7 +36,7 @@ def cancel(client: Client, job: responses.Job, items: int | str | Iterable[int])
     is_array = ARRAY_KEY in meta
     if not is_array and meta.get(CALLS_KEY, "1") == "1":
         raise BadRequest(f"job {job['ID']!r} is neither an array nor a map of several calls: stop the job instead")
-    indexes = _array_indexes(client, job) if is_array else range(int(meta[CALLS_KEY]))
+    indexes = _array_indexes(client, job) if is_array else range(_call_count(client, job))
     by_call = {call: index for call, index in enumerate(indexes) if index in wanted}
     if unknown := wanted.difference(by_call.values()):
         raise BadRequest(f"job {job['ID']!r} has no item {min(unknown)}, so nothing was cancelled")
@@ -51,6 +53,13 @@ def cancel(client: Client, job: responses.Job, items: int | str | Iterable[int])
         for call in patiently(request).data["Finished"] or ():
             del by_call[call]
     return sorted(by_call.values())
+
+
+def _call_count(client: Client, job: responses.Job) -> int:
+    meta = job["Meta"] or {}
+    if KEEP_WARM_KEY not in meta:
+        return int(meta[CALLS_KEY])
+    return patiently(OutcomeReader(client, job["Namespace"], job["ID"], math.inf).counts).total
 
 
 def _indexes(items: int | str | Iterable[int]) -> set[int]:

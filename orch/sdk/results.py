@@ -76,6 +76,11 @@ class OutcomeReader:
         self.page = page
         return outcomes
 
+    def read_call(self, call: int, seconds: float) -> OutcomePage:
+        """The state of one call of a kept worker, waiting for the call's outcome."""
+        wait = {"wait": f"{int(seconds * 1000)}ms"} if seconds >= 0.001 else {}
+        return msgspec.convert(self._get("/v1/calls", call=call, **wait), OutcomePage)
+
     def finished(self) -> Iterator[Item]:
         """The items of an array that have finished, in that order. This method retries through an outage."""
         seen = set()

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from orch.model import responses
 from orch.model.errors import BadRequest, SystemFailure, Timeout
-from orch.model.runs.calls import CALLS_KEY, ROUND_KEY, Outcome
+from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, ROUND_KEY, Outcome
 from orch.sdk.client.sync_client import Client
 from orch.sdk.item_results import Item
 from orch.sdk.job_text import evidence
@@ -72,6 +72,10 @@ class Sweep:
             )
         self.total = int(calls)
         self._reader = OutcomeReader(handle.client, self.job["Namespace"], handle.id, self._begun + self._timeout)
+        if KEEP_WARM_KEY in (self.job["Meta"] or {}):  # the calls that the job has now
+            self.total = self._patiently(self._reader.counts).total
+        self._first = 0
+        """The job's number for the call at position 0."""
         self._seen: set[int] = set()
         self._provisional: list[Outcome] = []
 
@@ -88,7 +92,7 @@ class Sweep:
             for outcome in self._patiently(functools.partial(self._reader.read, wait)):
                 if outcome.attempt:
                     self._provisional.append(outcome)
-                elif outcome.call not in self._seen:
+                elif outcome.call not in self._seen and outcome.call < self.total:
                     self._seen.add(outcome.call)
                     yield outcome
             if (wait := until - time.monotonic()) <= 0 and not self._reader.page.has_more:
@@ -117,7 +121,7 @@ class Sweep:
                 return
             if reason:
                 reason += evidence(self._handle.client, state, reason)
-                for call in range(self.total):
+                for call in range(self._first, self._first + self.total):
                     if call not in self._seen:
                         yield RemoteError(f"call {call} of job {self._handle.id!r} did not finish: {reason}", "", call)
                 return
@@ -125,7 +129,7 @@ class Sweep:
     def completed(self, *, return_errors: bool) -> Iterator[tuple[int, Any]]:
         """Each call's position and value, as the calls finish."""
         for outcome in self._outcomes():
-            yield outcome.call, self._value(outcome, return_errors=return_errors)
+            yield outcome.call - self._first, self._value(outcome, return_errors=return_errors)
 
     def _value(self, outcome: Outcome | RemoteError, *, return_errors: bool) -> Any:
         if isinstance(outcome, Outcome) and not outcome.is_error:
@@ -157,7 +161,7 @@ class Sweep:
     def in_order(self) -> Iterator[Any]:
         """Each value once the calls before it have finished. A call's error is raised at the call's position."""
         early: dict[int, Outcome | RemoteError] = {}
-        position = 0
+        position = self._first
         for outcome in self._outcomes():
             early[outcome.call] = outcome
             while position in early:

@@ -56,12 +56,14 @@ REJECTED_BY = {
     "requeue_at_time_limit": "shell endpoint array",
     "yield_to_endpoints": "shell endpoint",
 }
+NOT_WITH_KEEP_WARM = {"outputs", "publish", "checkpoint", "resume", "generation", "nodes", "ray", "regions"}
+NOT_WITH_KEEP_WARM |= {"gang_within", "restore_own_files", "stall_timeout"}
 
 
 @pytest.mark.parametrize("name", described(RunSettings))
 def test_a_setting_is_taken_by_its_kinds_of_run(name):
     about = described(RunSettings)[name]
-    kinds = REJECTED_BY.get(name, "").split()
+    kinds = REJECTED_BY.get(name, "").split() + ["kept worker"] * (name in NOT_WITH_KEEP_WARM)
     assert list(about.not_for) == kinds
     assert bool(about.array_advice) == ("array" in kinds)
     for kind in ("script", "shell", "endpoint"):
@@ -69,6 +71,9 @@ def test_a_setting_is_taken_by_its_kinds_of_run(name):
     if "endpoint" in kinds:
         with pytest.raises(TypeError, match=f'an endpoint has no setting "{name}"'):
             ServeOptions({"name": "chat", name: None})
+    if "kept worker" in kinds:
+        with pytest.raises(TypeError, match=f"{name} cannot be combined with keep_warm"):
+            orch.function(abs, keep_warm="1s", **{name: 1})
     if "array" in kinds:
         value = {"nodes": 2, "ports": [80], "resume": "earlier"}.get(name, True)
         with pytest.raises(TypeError) as caught:

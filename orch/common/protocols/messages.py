@@ -12,7 +12,7 @@ from orch.model.nodes.node import Node
 from orch.model.record import Record
 from orch.model.run_data.names import NodeCache
 from orch.model.run_data.stored import JobKey
-from orch.model.runs.calls import Exchange
+from orch.model.runs.calls import Exchange, Submission
 from orch.model.scheduling.bundle import EvalBundle, NodeAllocs, ViewDelta
 from orch.model.scheduling.evaluation import Evaluation, Plan, PlanResult
 from orch.model.tenants.shares import Owner
@@ -374,13 +374,18 @@ class SnapshotChunk(Record):
 
 
 class CallRequest(Record):
-    """A worker's exchange, or else a read: the outcomes after `cursor`, waiting up to `wait` seconds for some."""
+    """A worker's exchange, a submission, or else a read.
+
+    A read asks for the outcomes after `cursor`, or for that of one `call`, and waits up to `wait` seconds for some.
+    """
 
     job: JobKey = ("", "")
     exchange: Exchange | None = None
     cursor: str = ""
     wait: float = 0.0
     counts_only: bool = False
+    submission: Submission | None = None
+    call: int | None = None
 
 
 class LeaderStatus(Record):

@@ -87,6 +87,11 @@ class CallQueue:
         """Whether the call has no outcome that counts in this round."""
         return 0 <= call < self.total and self._states[call] == _OPEN
 
+    @property
+    def open_calls(self) -> int:
+        """How many calls have no outcome that counts in this round."""
+        return self.total - self.succeeded - self.failed
+
     def _open_from(self, start: int) -> Iterator[int]:
         call = self._states.find(_OPEN, start)
         while call >= 0:
@@ -120,12 +125,13 @@ class CallQueue:
         claims = (*kept, *islice(offered, count))
         if not outcomes and claims == earlier_claims:
             return None
-        return LogEntry(round=self.round, worker=request.worker, holding=claims, outcomes=tuple(outcomes.values()))
+        accepted = tuple(outcomes.values())
+        output = request.output if accepted else None
+        return LogEntry(round=self.round, worker=request.worker, holding=claims, outcomes=accepted, output=output)
 
     def _batch_size(self, want: int, workers: int) -> int:
         """How many new claims a worker gets. Batches shrink towards the end, so that all workers finish together."""
-        open_calls = self.total - self.succeeded - self.failed
-        half_share = open_calls // (2 * max(workers, 1)) + 1
+        half_share = self.open_calls // (2 * max(workers, 1)) + 1
         limit = max(half_share, want // MAX_SHRINK)
         return max(min(want, limit, MAX_BATCH), 0)
 
@@ -144,6 +150,9 @@ class CallQueue:
     def apply(self, entry: LogEntry) -> None:
         """Take the next entry of the log."""
         self.begin(entry.round)
+        if entry.submission is not None:
+            self.total += 1
+            self._states.append(_OPEN)
         is_error = {outcome.call: outcome.is_error for outcome in entry.outcomes if not outcome.attempt}
         for call in filter(self.is_open, is_error):
             if is_error[call]:

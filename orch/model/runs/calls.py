@@ -17,8 +17,13 @@ ITEM_OUTPUTS_KEY: Final = "orch_item_outputs"
 """Job metadata: the paths that an array's items may write as outputs, as a JSON list."""
 ITEM_DIRECTORIES_KEY: Final = "orch_item_directories"
 """Job metadata: a download puts the outputs of each item into a directory of its own."""
+KEEP_WARM_KEY: Final = "orch_keep_warm"
+"""Job metadata: the milliseconds for which the worker waits for a further call. The job starts with 0 calls."""
+KEPT_FROM_LEVEL: Final = 6
+INLINE_ARGUMENT_BYTES: Final = 64 << 10
+"""Larger arguments of a kept worker's call are blobs, which do not pass through the leader's event loop."""
 MAX_CALLS: Final = 100_000
-"""Of a map, whose caller pickles the arguments of every call."""
+"""Of a map, whose caller pickles the arguments of every call, and of a kept worker, whose log a leader replays."""
 MAX_ITEMS: Final = 4_000_000
 MAX_BATCH: Final = 4096
 """The most calls that a worker claims in one exchange."""
@@ -52,6 +57,25 @@ class Outcome(Record):
         return None if match is None else int(match[1])
 
 
+class Submission(Record):
+    """A call that is added to the job of a kept worker. A repeated `key` adds no call.
+
+    `arguments` is a head, as in an outcome: the pickled arguments, or the names of their blobs.
+    """
+
+    key: str = ""
+    arguments: bytes = b""
+
+
+class PrintedOutput(Record):
+    """What a kept worker's call has printed: the end of each stream, and the size of the whole stream."""
+
+    stdout: bytes = b""
+    stdout_size: int = 0
+    stderr: bytes = b""
+    stderr_size: int = 0
+
+
 class Exchange(Record):
     """A worker reports outcomes, keeps the claims in `holding`, gives up its other claims, and wants more calls."""
 
@@ -64,6 +88,10 @@ class Exchange(Record):
     """The exchange changes nothing: the worker wants to know whether its running call was cancelled."""
     skips_checkpoints: bool = False
     """The worker's calls have no checkpoints, so the leader need not look for any."""
+    wait: float = 0.0
+    """The seconds for which the leader may hold a kept worker's exchange, until there is a call."""
+    output: PrintedOutput | None = None
+    """Of a kept worker's running call, or of the call that it reports."""
 
 
 class Grant(Record):
@@ -79,16 +107,24 @@ class Grant(Record):
     """Those of `calls` that have a stored checkpoint."""
     level: int = 0
     """The cluster's feature level."""
+    arguments: bytes = b""
+    """For a kept worker: those of its one call, as in `Submission`."""
 
 
 class LogEntry(Record):
-    """One accepted exchange; `previous` names the blob of the entry before it."""
+    """One accepted exchange or submission; `previous` names the blob of the entry before it.
+
+    The fields after `outcomes` are only in the log of a kept worker. `closes`: the job takes no further call.
+    """
 
     previous: str = ""
     round: int = 0
     worker: str = ""
     holding: tuple[int, ...] = ()
     outcomes: tuple[Outcome, ...] = ()
+    submission: Submission | None = None
+    output: PrintedOutput | None = None
+    closes: bool = False
 
 
 class OutcomePage(Record):
@@ -104,6 +140,12 @@ class OutcomePage(Record):
     claimed: int = 0
     trouble: str = ""
     """Why the last exchange could not be stored."""
+    total: int = 0
+    """The calls of a kept worker's job so far. Any other job has its number of calls in its metadata."""
+    is_idle: bool = False
+    """The job's kept worker waits for a further call."""
+    output: PrintedOutput | None = None
+    """In the page of a single call, which has at most that call's outcome, and is `claimed` while the call runs."""
 
 
 def entry_name(head: str, term: int, count: int) -> str:

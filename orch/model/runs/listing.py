@@ -14,6 +14,8 @@ from orch.model.record import Record
 
 SUCCEEDED: Final = "succeeded"
 FAILED: Final = "failed"
+IDLE: Final = "idle"
+"""The state of a running job whose kept worker waits for a further call."""
 PLAIN_STATES: Final[Mapping[str, str]] = {
     "complete": SUCCEEDED,
     "waiting": "queued",

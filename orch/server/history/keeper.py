@@ -352,7 +352,9 @@ class HistoryKeeper:
                 size = sum(len(one.head) for one in failures.values())
         except (UserError, DataLost):  # the job is no function run, or its call log is gone
             return None
-        return replace(page, outcomes=tuple(failures.values()), cursor="", has_more=False, claimed=0, trouble="")
+        return replace(
+            page, outcomes=tuple(failures.values()), cursor="", has_more=False, claimed=0, trouble="", is_idle=False
+        )
 
     def _output_bytes(self, key: HistoryKey) -> int:
         """The size of what history keeps of the job's run data."""

@@ -3,6 +3,8 @@
 An entry's name (`entry_name`) is higher than every stored name, and is never written twice. Each entry names its
 predecessor, because an entry whose write timed out may still be committed. A new leader follows the chain from the
 highest name.
+
+The job of a kept worker has the same log, to which its caller adds calls (`core/watchers/kept_calls.py`).
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from orch.core.run_data.chunks import INLINE_BYTES
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.core.watchers.calls import CallQueue, Standing, standing
+from orch.core.watchers.kept_calls import KeptCalls
 from orch.model.allocs.alloc import DesiredTransition
 from orch.model.allocs.termination import Reason
 from orch.model.command import AllocUpdateDesiredTransition
@@ -37,6 +40,7 @@ from orch.model.run_data.stored import JobKey, Owner
 from orch.model.runs.arrays import has_items
 from orch.model.runs.calls import (
     CALLS_KEY,
+    KEEP_WARM_KEY,
     LOG_PREFIX,
     MAX_ITEMS,
     ROUND_KEY,
@@ -45,6 +49,7 @@ from orch.model.runs.calls import (
     LogEntry,
     Outcome,
     OutcomePage,
+    Submission,
     entry_name,
     item_slot,
 )
@@ -52,9 +57,12 @@ from orch.model.scheduling.evaluation import ALLOC_STOP
 from orch.server.consensus.replica import Replica
 from orch.server.rpc.router import Router
 from orch.server.run_data import item_publishing
+from orch.server.run_data.idle_workers import IdleWorker
 from orch.server.run_data.store import RunDataStore
 
 CALL_SECONDS: Final = 45.0
+MAX_WAIT_SECONDS: Final = 10.0
+"""The longest time for which the leader holds a request, well below `CALL_SECONDS`."""
 PAGE_BYTES: Final = 4 << 20
 INLINE_CALL_BYTES: Final = 256
 """An entry whose outcomes are no larger on average is a part of its record in the Raft log."""
@@ -80,22 +88,34 @@ class _Log:
     """The worker that was told to fail, because calls have failed."""
     publishing: asyncio.Task[None] | None = None
     """Outlasts the request that started it, which may time out first."""
+    kept: IdleWorker | None = None
+    """Only for the job of a kept worker."""
     used: float = 0.0
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     grown: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def reset(self) -> None:
+    def reset(self, total: int) -> None:
         """Discard what an interrupted load has replayed."""
-        self.queue, self.head, self.reports, self.positions = CallQueue(self.queue.total), "", [], {}
+        self.queue, self.head, self.reports, self.positions = CallQueue(total), "", [], {}
 
     def add(self, name: str, entry: LogEntry) -> None:
         self.queue.apply(entry)
         self.head = name
+        if self.kept is not None:
+            self.kept.calls.apply(name, entry, time.monotonic())
+            self.kept.wake()
         if entry.outcomes:
             self.reports.append(name)
             self.positions[name] = len(self.reports)
             self.grown.set()
             self.grown = asyncio.Event()
+
+
+def _without_contents(entry: LogEntry) -> LogEntry:
+    """All that a replay needs of an entry."""
+    outcomes = tuple(replace(outcome, head=b"") for outcome in entry.outcomes)
+    submission = entry.submission and replace(entry.submission, arguments=b"")
+    return replace(entry, outcomes=outcomes, submission=submission, output=None)
 
 
 def _number(job: Job, key: str) -> int | None:
@@ -136,12 +156,27 @@ class CallLogs:
 
     async def serve(self, request: CallRequest) -> Grant | OutcomePage:
         """On the leader."""
-        if request.exchange is None and (log := await self._collected(request.job)) is not None:
+        is_read = request.exchange is None and request.submission is None
+        if is_read and (log := await self._collected(request.job)) is not None:
             return await self._page(log, request)
         log, job = await self._open(request.job)
-        if request.exchange is None:
-            return await self._page(log, request)
+        if request.submission is not None:
+            return await self._submit(log, job, request.submission)
         exchange = request.exchange
+        if exchange is None:
+            return await self._page(log, request)
+        grant = await self._exchange(log, job, exchange)
+        if log.kept is not None and exchange.wait > 0 and exchange.want and grant.should_wait and not grant.calls:
+            await log.kept.wait(exchange.worker, min(exchange.wait, MAX_WAIT_SECONDS))
+            return await self.serve(replace(request, exchange=replace(exchange, outcomes=(), output=None, wait=0.0)))
+        if log.queue.succeeded == log.queue.total and item_publishing.lacks_candidates(self._store, job):
+            await self._publish(log, job)
+        await self._replica.read_barrier()
+        if self._term() != log.term:
+            raise NoLeader
+        return grant
+
+    async def _exchange(self, log: _Log, job: Job, exchange: Exchange) -> Grant:
         async with log.lock:
             finished = tuple(call for call in exchange.holding if not log.queue.is_open(call))
             if not exchange.only_asks:
@@ -149,14 +184,44 @@ class CallLogs:
                 workers = self._replica.store.snapshot().live_alloc_count(job.namespace, job.id)  # others may never fit
                 if (entry := log.queue.decide(exchange, workers, self._standing)) is not None:
                     await self._append(log, replace(entry, previous=log.head))
-                await self._record_dismissal(log, job, exchange)
-            grant = replace(self._grant(log, job, exchange), finished=finished)
-        if log.queue.succeeded == log.queue.total and item_publishing.lacks_candidates(self._store, job):
-            await self._publish(log, job)
-        await self._replica.read_barrier()
+                if log.kept is None:
+                    await self._record_dismissal(log, job, exchange)
+            if log.kept is None:
+                return replace(self._grant(log, job, exchange), finished=finished)
+            return replace(await self._kept_grant(log, log.kept, exchange), finished=finished)
+
+    async def _kept_grant(self, log: _Log, kept: IdleWorker, exchange: Exchange) -> Grant:
+        """The response to a kept worker, after closing the log if the worker's time is over.
+
+        A failed call does not fail this job, whose other calls have nothing to do with that call.
+        """
+        if exchange.only_asks:
+            kept.live_output = dict.fromkeys(exchange.holding[:1], exchange.output) if exchange.output else {}
+            return Grant()
+        if exchange.want and kept.calls.is_idle and not kept.seconds_left(exchange.worker):
+            await self._append(log, LogEntry(previous=log.head, round=log.queue.round, closes=True))
+        grant = log.queue.grant(exchange.worker, self._standing)
+        if not (exchange.want and grant.calls):
+            return Grant(should_wait=grant.should_wait or not kept.calls.is_closed)
+        submission = (await self._entry(log, kept.calls.submissions[grant.calls[0]])).submission
+        assert submission is not None
+        return Grant(calls=grant.calls[:1], arguments=submission.arguments)
+
+    async def _submit(self, log: _Log, job: Job, submission: Submission) -> Grant:
+        """Add a call to the job of a kept worker. The response has the call, unless the job takes no more calls."""
+        kept = log.kept
+        if kept is None:
+            raise BadRequest(f"job {job.id!r} does not run a function with keep_warm, so it takes no further calls")
+        async with log.lock:
+            if submission.key not in kept.calls.calls_by_key:
+                waiting_worker = kept.waiting if self._standing(kept.waiting) == "live" else ""
+                entry = kept.calls.decide_submission(submission, job, waiting_worker)
+                if entry is None:
+                    return Grant()
+                await self._append(log, replace(entry, previous=log.head))
         if self._term() != log.term:
             raise NoLeader
-        return grant
+        return Grant(calls=(kept.calls.calls_by_key[submission.key],))
 
     async def _publish(self, log: _Log, job: Job) -> None:
         """No worker gets a response, and so none succeeds, until the array's manifests are committed."""
@@ -266,7 +331,7 @@ class CallLogs:
             raise NotFound("job not found")
         if (total := _number(job, CALLS_KEY)) is None or total > MAX_ITEMS:
             raise BadRequest(f"job {job.id!r} does not run an @orch.function, so it has no calls")
-        log = await self._loaded(owner, total)
+        log = await self._loaded(owner, total, _number(job, KEEP_WARM_KEY))
         log.queue.begin(_number(job, ROUND_KEY) or 0)
         return log, job
 
@@ -280,7 +345,7 @@ class CallLogs:
             return None
         return await self._loaded(row.key, MAX_ITEMS)
 
-    async def _loaded(self, owner: Owner, total: int) -> _Log:
+    async def _loaded(self, owner: Owner, total: int, keep_ms: int | None = None) -> _Log:
         term = self._term()
         key = owner, term, self._replica.store.restored  # a restore replaces the stored log within a term
         if (log := self._logs.get(key)) is None:
@@ -289,7 +354,9 @@ class CallLogs:
         if not log.is_loaded:
             async with log.lock:
                 if not log.is_loaded:
-                    log.reset()
+                    log.reset(total if keep_ms is None else 0)
+                    if keep_ms is not None:
+                        log.kept = IdleWorker(self._replica, KeptCalls(log.queue, keep_ms / 1000, time.monotonic()))
                     await self._load(log)
         return log
 
@@ -299,7 +366,7 @@ class CallLogs:
         chain = []
         while name:
             entry = await self._entry(log, name)
-            chain.append((name, replace(entry, outcomes=tuple(replace(one, head=b"") for one in entry.outcomes))))
+            chain.append((name, _without_contents(entry)))
             name = entry.previous
             if len(chain) % LOAD_AT_ONCE == 0:
                 await asyncio.sleep(0)
@@ -318,7 +385,9 @@ class CallLogs:
         name = entry_name(log.head, log.term, next(self._counter))
         try:
             inline_bytes = INLINE_BYTES + INLINE_CALL_BYTES * len(entry.outcomes) + 5 * len(entry.holding)
-            await self._store.contents.write(log.owner, {name: pack(entry)}, inline_bytes=inline_bytes)
+            has_arguments = entry.submission is not None  # which only the readers of an upload may see
+            blobs = {name: pack(entry)}
+            await self._store.contents.write(log.owner, blobs, inline_bytes=inline_bytes, is_upload=has_arguments)
         except OrchError as error:
             log.trouble = str(error) if isinstance(error, DiskFull | Unavailable) else ""
             raise
@@ -327,6 +396,8 @@ class CallLogs:
 
     async def _page(self, log: _Log, request: CallRequest) -> OutcomePage:
         """A cursor that is not in this leader's chain starts over; the reader skips what it has."""
+        if request.call is not None:
+            return await self._call_page(log, request.call, request.wait)
         position, size, queue = log.positions.get(request.cursor, 0), 0, log.queue
         if request.wait and position == len(log.reports):
             with suppress(TimeoutError):
@@ -345,4 +416,24 @@ class CallLogs:
             failed=queue.failed,
             claimed=queue.claimed(self._standing),
             trouble=log.trouble,
+            total=queue.total if log.kept else 0,
+            is_idle=log.kept is not None and log.kept.calls.is_idle and queue.total > 0,
         )
+
+    async def _call_page(self, log: _Log, call: int, seconds: float) -> OutcomePage:
+        """The state of one call of a kept worker, once the call has an outcome or the time has passed."""
+        kept = log.kept
+        if kept is None or not 0 <= call < log.queue.total:
+            raise BadRequest(f"job {log.owner[1]!r} has no call {call} of a function with keep_warm")
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while log.queue.is_open(call):
+                    await log.grown.wait()
+        if log.queue.is_open(call):
+            claims = (log.queue.grant(worker, self._standing).calls for worker in log.queue.claimants)
+            is_claimed = any(call in calls for calls in claims)
+            output = kept.live_output.get(call)
+            return OutcomePage(is_logged=True, claimed=int(is_claimed), output=output, trouble=log.trouble)
+        entry = await self._entry(log, kept.calls.reports[call])
+        outcomes = tuple(outcome for outcome in entry.outcomes if outcome.call == call)
+        return OutcomePage(is_logged=True, outcomes=outcomes, output=entry.output or kept.live_output.get(call))

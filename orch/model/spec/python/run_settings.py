@@ -23,8 +23,8 @@ Block = Mapping[str, Any]
 Blocks = Block | Sequence[Block]
 Syntax = Literal["text", "integer", "number", "switch", "texts", "pairs", "exit codes"]
 """How a flag's value is read. The last three are repeatable."""
-RunKind = Literal["script", "array", "shell", "endpoint"]
-"""What a program is started as. `script` is a single run of a script or a command."""
+RunKind = Literal["script", "array", "shell", "endpoint", "kept worker"]
+"""What a program is started as. `script` is a single run of a script or a command. A kept worker has `keep_warm`."""
 _ONE_NODE = "each item runs on one node; start a run for each gang"
 
 
@@ -85,7 +85,13 @@ class OwnSettings(TypedDict, total=False):
         Sequence[str], About("Host volume or CSI volume to mount; add :ro for read-only.", "volume name:/path", "texts")
     ]
     outputs: Annotated[
-        Paths, About("File or directory to download when the run ends.", "output path", "texts", not_for=("endpoint",))
+        Paths,
+        About(
+            "File or directory to download when the run ends.",
+            "output path",
+            "texts",
+            not_for=("endpoint", "kept worker"),
+        ),
     ]
     inputs: Annotated[
         Sequence[str],
@@ -98,7 +104,7 @@ class OwnSettings(TypedDict, total=False):
             "without a checkpoint gets no uploaded or earlier files there.",
             "publish name:dir",
             "texts",
-            not_for=("shell", "endpoint"),
+            not_for=("shell", "endpoint", "kept worker"),
         ),
     ]
     checkpoint: Annotated[
@@ -106,7 +112,7 @@ class OwnSettings(TypedDict, total=False):
         About(
             "Directory that the next attempt finds. Default: $ORCH_CHECKPOINT_DIR.",
             "checkpoint directory",
-            not_for=("endpoint",),
+            not_for=("endpoint", "kept worker"),
         ),
     ]
     resume: Annotated[
@@ -114,7 +120,7 @@ class OwnSettings(TypedDict, total=False):
         About(
             "Earlier run whose checkpoint this run starts from.",
             "resume job",
-            not_for=("endpoint", "array"),
+            not_for=("endpoint", "array", "kept worker"),
             array_advice="`orch job retry` or retry_failed() continues an array",
         ),
     ]
@@ -123,7 +129,7 @@ class OwnSettings(TypedDict, total=False):
         About(
             "With resume: the generation to start from, as `orch job generations` lists it.",
             "generation id",
-            not_for=("endpoint",),
+            not_for=("endpoint", "kept worker"),
         ),
     ]
     retries: Annotated[
@@ -157,7 +163,7 @@ class OwnSettings(TypedDict, total=False):
             "Run as a gang on this many nodes. Resources are for each node.",
             "nodes n",
             "integer",
-            not_for=("endpoint", "array"),
+            not_for=("endpoint", "array", "kept worker"),
             array_advice=_ONE_NODE,
         ),
     ]
@@ -170,7 +176,7 @@ class OwnSettings(TypedDict, total=False):
             "Start a private Ray cluster on the job's nodes, which ray.init() joins.",
             "ray",
             "switch",
-            not_for=("endpoint", "array"),
+            not_for=("endpoint", "array", "kept worker"),
             array_advice="the items would share a Ray cluster; start a run for each program",
         ),
     ]
@@ -205,7 +211,8 @@ class JobSettings(TypedDict, total=False):
     node_pool: Annotated[str | None, About("Node pool to run in.", "node-pool name")]
     datacenters: Annotated[Sequence[str], About("Datacenters to run in. Default: all.")]
     regions: Annotated[
-        Sequence[str] | None, About("Regions that may run the job, in order of preference.", not_for=("endpoint",))
+        Sequence[str] | None,
+        About("Regions that may run the job, in order of preference.", not_for=("endpoint", "kept worker")),
     ]
     after: Annotated[
         "JobHandle | Sequence[str | JobHandle] | None", About("Job that must succeed first.", "after job", "texts")
@@ -219,7 +226,7 @@ class JobSettings(TypedDict, total=False):
         About(
             "Node attribute that all nodes of a gang must share, such as meta.rack.",
             "gang-within attribute",
-            not_for=("endpoint", "array"),
+            not_for=("endpoint", "array", "kept worker"),
             array_advice=_ONE_NODE,
         ),
     ]
@@ -229,7 +236,7 @@ class JobSettings(TypedDict, total=False):
             "Give each node of a gang only the checkpoint files that its rank wrote.",
             "restore-own-files",
             "switch",
-            not_for=("shell", "endpoint", "array"),
+            not_for=("shell", "endpoint", "array", "kept worker"),
             array_advice=_ONE_NODE,
         ),
     ]
@@ -238,7 +245,7 @@ class JobSettings(TypedDict, total=False):
         About(
             "Save the stacks and use a retry when all ranks have been quiet for this long, such as 10m.",
             "stall-timeout duration",
-            not_for=("shell", "endpoint"),
+            not_for=("shell", "endpoint", "kept worker"),
         ),
     ]
     min_run_duration: Annotated[
@@ -392,6 +399,10 @@ class CallSettings(RunSettings, total=False):
         About("Whose values calls see in your modules' globals: `caller`, `node`, or a side for each name."),
     ]
     reuse: Annotated[bool | None, About("Keep a worker's process between calls, as `setup` does.")]
+    keep_warm: Annotated[
+        float | Duration | None,
+        About("Let `submit` use one worker, which stays for this long after its last call; a number is in seconds."),
+    ]
     timeout: Annotated[
         float | Duration | None, About("Longest time for one attempt of a call; a number is in seconds.")
     ]

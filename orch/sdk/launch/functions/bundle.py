@@ -171,16 +171,21 @@ def _dump(pickler: _Pickler, value: object, what: str) -> None:
         raise BadRequest(f"{what} cannot be pickled: {error}. Create such objects inside the function") from error
 
 
+def _unpicklable(call: Call, number: int, error: Exception, uses: _Uses) -> BadRequest:
+    """The error for a call that cannot be pickled. Raises: BadRequest, if a single argument is the cause."""
+    for name, value in (*enumerate(call[0], 1), *call[1].items()):
+        pickler = _Pickler(io.BytesIO(), uses, defines=False)
+        _dump(pickler, value, f"argument {name} of call {number} ({type(value).__name__})")
+    return BadRequest(f"the arguments of call {number} cannot be pickled: {error}")
+
+
 def _pickled_calls(calls: Sequence[Call], uses: _Uses) -> dict[str, bytes]:
     arguments = Arguments(calls, lambda file: _Pickler(file, uses, defines=False))
     for number, call in enumerate(calls):
         try:
             arguments.add(call)
         except Exception as error:  # any class may raise anything while it is pickled
-            for name, value in (*enumerate(call[0], 1), *call[1].items()):
-                pickler = _Pickler(io.BytesIO(), uses, defines=False)
-                _dump(pickler, value, f"argument {name} of call {number} ({type(value).__name__})")
-            raise BadRequest(f"the arguments of call {number} cannot be pickled: {error}") from error
+            raise _unpicklable(call, number, error, uses) from error
     return arguments.files()
 
 
@@ -219,8 +224,47 @@ def pickle_calls(
     environment: TaskEnvironment | None = None,
 ) -> Bundle:
     """The input of a function run, apart from the files of `working_dir`. Raises: BadRequest."""
-    uses, own, buffer, base = _Uses(), modules.OwnModules(), io.BytesIO(), (working_dir or Path.cwd()).resolve()
+    uses = _Uses()
     arguments = _pickled_calls(calls, uses)
+    bundle = _bundle(function, setup, arguments, working_dir, environment, uses)
+    if uses.generators and len(calls) > 1:
+        log.warning(
+            "the function uses a random generator (%s) that was created outside it, so its calls draw the same "
+            "numbers; create the generator inside the function, or pass a seed to each call",
+            ", ".join(sorted(uses.generators)),
+        )
+    return bundle
+
+
+def pickle_kept_call(
+    function: Callable[..., Any],
+    call: Call,
+    *,
+    setup: Callable[[], Any] | None,
+    working_dir: Path | None,
+    environment: TaskEnvironment,
+) -> tuple[Bundle, bytes]:
+    """The input of a kept worker that can make this call, and the call's pickled arguments. Raises: BadRequest."""
+    uses = _Uses()
+    buffer = io.BytesIO()
+    try:
+        _Pickler(buffer, uses, defines=False).dump(call)
+    except Exception as error:  # any class may raise anything while it is pickled
+        raise _unpicklable(call, 0, error, uses) from error
+    no_arguments = {"arguments": b"", "offsets": b""}  # the worker writes each call's arguments to these files
+    return _bundle(function, setup, no_arguments, working_dir, environment, uses), buffer.getvalue()
+
+
+def _bundle(
+    function: Callable[..., Any],
+    setup: Callable[[], Any] | None,
+    arguments: dict[str, bytes],
+    working_dir: Path | None,
+    environment: TaskEnvironment | None,
+    uses: _Uses,
+) -> Bundle:
+    """`uses` has what the pickles in the files `arguments` refer to."""
+    own, buffer, base = modules.OwnModules(), io.BytesIO(), (working_dir or Path.cwd()).resolve()
     pickler, what = _Pickler(buffer, uses, defines=True), "the function, or a global variable that it uses,"
     _dump(pickler, (function, setup, dict(uses.definitions)), what)
     try:
@@ -232,13 +276,7 @@ def pickle_calls(
         entries, paths = own.entries(base)
     except OSError as error:
         raise BadRequest(f"cannot upload the function's modules: {error}; list the file in .gitignore") from error
-    if uses.generators and len(calls) > 1:
-        log.warning(
-            "the function uses a random generator (%s) that was created outside it, so its calls draw the same "
-            "numbers; create the generator inside the function, or pass a seed to each call",
-            ", ".join(sorted(uses.generators)),
-        )
-    sources = {name: linecache.getlines(name) for name in uses.files if not modules.is_installed(Path(name))}
+    sources = {name: linecache.getlines(name) for name in sorted(uses.files) if not modules.is_installed(Path(name))}
     data = {
         "function": buffer.getvalue(),
         "variables": state,

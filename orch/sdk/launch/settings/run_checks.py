@@ -105,8 +105,8 @@ def item_stop(settings: RunSettings) -> tuple[str, float]:
     return "SIG" + name.upper().removeprefix("SIG"), seconds
 
 
-def timeout_seconds(timeout: float | str | timedelta | None) -> float | None:
-    """The limit for one attempt of a call or an item. Raises: TypeError."""
+def timeout_seconds(timeout: float | str | timedelta | None, name: str = "timeout") -> float | None:
+    """The limit for one attempt of a call or an item, or the value of another such setting. Raises: TypeError."""
     if timeout is None:
         return None
     try:
@@ -117,7 +117,7 @@ def timeout_seconds(timeout: float | str | timedelta | None) -> float | None:
     except (TypeError, ValueError):
         seconds = 0
     if not 0 < seconds < math.inf:
-        raise TypeError(f'timeout is a positive number of seconds or a string such as "10m", not {timeout!r}')
+        raise TypeError(f'{name} is a positive number of seconds or a string such as "10m", not {timeout!r}')
     return seconds
 
 

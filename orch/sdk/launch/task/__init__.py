@@ -11,6 +11,7 @@ For the same reason a call imports cloudpickle only for more than plain data (`l
 
 `launch.py` prepares the environment (`interpreters.py`, `packages.py`) and starts the work that `plan.py` describes.
 `worker.py` makes the calls of a function run, which the worker claims from the leader (`claims.py`).
+`kept_worker.py` is such a worker that waits for further calls.
 
 An array is a `map` whose workers start a process for each call (`items.py`), so an item is no unit of scheduling. An
 item's outcome has its exit code, holds or names its logs, and names the manifest in which the node has stored the

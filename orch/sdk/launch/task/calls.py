@@ -29,6 +29,8 @@ def run_calls(plan: Plan, local: str) -> int:
             f"code needs the same version: submit from Python {here}, or pass image='python:{plan['python']}'"
         )
     space = None
+    if "keep_warm" in plan:
+        from .kept_worker import KeptWorker  # type: ignore[attr-defined, unused-ignore]
     if plan["calls"] > 1 and not plan["reuse"]:
         from .item_space import ItemSpace  # type: ignore[attr-defined, unused-ignore]
 
@@ -40,6 +42,6 @@ def run_calls(plan: Plan, local: str) -> int:
     sys.path[1:1] = directories
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*own, os.environ.get("PYTHONPATH")]))
     os.environ[IN_CALL] = "1"
-    worker = Worker(plan, space)
+    worker = KeptWorker(plan) if "keep_warm" in plan else Worker(plan, space)
     code: int = worker.run_member() if "nodes" in plan else worker.run()
     return code

@@ -171,7 +171,12 @@ class Claims(Generic["U"]):
         return time.monotonic() - self._exchanged_at > REPORT_SECONDS
 
     def _check_cancelled(self) -> None:
-        question = {"Worker": os.environ["NOMAD_ALLOC_ID"], "Holding": self._running, "OnlyAsks": True}
+        question: dict[str, object] = {
+            "Worker": os.environ["NOMAD_ALLOC_ID"],
+            "Holding": self._running,
+            "OnlyAsks": True,
+        }
+        question.update(self._more_fields())
         response = try_request("PUT", "/v1/calls", json.dumps(question).encode(), CHECK_TIMEOUT_SECONDS)
         if response is not None:
             self.is_cancelled = bool(json.loads(response).get("Finished"))
@@ -203,5 +208,10 @@ class Claims(Generic["U"]):
             "Holding": self._running,
             "Want": want,
             "SkipsCheckpoints": self._skips_checkpoints,
+            **self._more_fields(),
         }
         return json.dumps(exchange).encode()
+
+    def _more_fields(self) -> dict[str, object]:
+        """What a kept worker adds to each request."""
+        return {}

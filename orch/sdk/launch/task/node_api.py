@@ -40,15 +40,20 @@ def connect(connection: socket.socket, name: str) -> None:
         os.close(previous)
 
 
+def _encoded(method: str, target: str, body: bytes, more_headers: str = "") -> bytes:
+    """A request of HTTP/1.0, whose response is never chunked."""
+    headers = f"Host: localhost\r\nX-Nomad-Token: {os.environ['NOMAD_TOKEN']}\r\nContent-Length: {len(body)}\r\n"
+    return f"{method} {target} HTTP/1.0\r\n{headers}{more_headers}\r\n".encode() + body
+
+
 def exchange(method: str, target: str, body: bytes, seconds: float = 60) -> tuple[int, bytes]:
     """One HTTP/1.0 exchange, without the slow import of `http.client`. Raises: OSError, ValueError."""
     if sys.platform == "win32":
         raise NotImplementedError
-    headers = f"Host: localhost\r\nX-Nomad-Token: {os.environ['NOMAD_TOKEN']}\r\nContent-Length: {len(body)}\r\n"
     with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as response:
         connection.settimeout(seconds)
         connect(connection, "api.sock")
-        connection.sendall(f"{method} {target} HTTP/1.0\r\n{headers}\r\n".encode() + body)
+        connection.sendall(_encoded(method, target, body))
         return read_response(response)
 
 
@@ -60,7 +65,7 @@ def read_response(response: io.BufferedIOBase) -> tuple[int, bytes]:
             raise ValueError("the connection was closed before the response")
         lines.append(line.lower())
     sizes = [int(one.partition(b":")[2]) for one in lines if one.startswith(b"content-length:")]
-    data = response.read()
+    data = response.read(sizes[0]) if sizes else response.read()
     if sizes and len(data) != sizes[0]:
         raise ValueError("the connection was closed during the response")
     if b"x-orch-error-code: no_leader\r\n" in lines:  # the only temporary error with status 500
@@ -105,6 +110,59 @@ def _job_query() -> str:
 def request(method: str, path: str, body: bytes = b"") -> bytes:
     """Call the task API. Raises: Rejected."""
     return _until_accepted(f"{method} {path}", lambda: exchange(method, f"{path}?{_job_query()}", body))
+
+
+class Connection:
+    """A connection to the task API that stays open between requests."""
+
+    def __init__(self) -> None:
+        self._socket: socket.socket | None = None
+
+    def request(self, method: str, path: str, body: bytes, wait: Callable[[socket.socket], bool]) -> bytes | None:
+        """As the function `request`. `wait` returns when the response arrives, or False to give up: then None."""
+        is_abandoned = False
+
+        def attempt() -> tuple[int, bytes]:
+            nonlocal is_abandoned
+            connection = self._send(_encoded(method, f"{path}?{_job_query()}", body, "Connection: keep-alive\r\n"))
+            try:
+                is_abandoned = not wait(connection)
+                if is_abandoned:
+                    self._close()
+                    return 200, b""
+                with connection.makefile("rb") as response:
+                    return read_response(response)
+            except (OSError, ValueError):
+                self._close()
+                raise
+
+        def attempt_twice() -> tuple[int, bytes]:
+            if self._socket is not None:  # the server may have closed the connection during a long call
+                with suppress(OSError, ValueError):
+                    return attempt()
+            return attempt()
+
+        data = _until_accepted(f"{method} {path}", attempt_twice)
+        return None if is_abandoned else data
+
+    def _send(self, request: bytes) -> socket.socket:
+        if sys.platform == "win32":
+            raise NotImplementedError
+        try:
+            if self._socket is None:
+                self._socket = socket.socket(socket.AF_UNIX)
+                self._socket.settimeout(60)
+                connect(self._socket, "api.sock")
+            self._socket.sendall(request)
+        except OSError:
+            self._close()
+            raise
+        return self._socket
+
+    def _close(self) -> None:
+        if self._socket is not None:
+            self._socket.close()
+            self._socket = None
 
 
 def try_request(method: str, path: str, body: bytes, seconds: float = 60) -> bytes | None:

@@ -27,6 +27,8 @@ class Plan(TypedDict, total=False):
     stop: tuple[str, float]
     """The signal for an item that has timed out or is cancelled, and the seconds until the item is killed."""
     reuse: bool
+    keep_warm: bool
+    """The run starts with 0 `calls`, and its worker waits for the calls that the caller adds."""
     retries: int
     python: str
     pip: Sequence[str]

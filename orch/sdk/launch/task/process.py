@@ -214,6 +214,7 @@ class CallProcess:
         if not (pid := os.fork()):
             for unused in (ours, self._wakeup, self._waker):
                 unused.close()
+            self._enter_child()
             run_child(theirs, self._preloads)
         self._pid, self._is_ready, self._preloads, self._imported = pid, False, False, b""
         for number in self.stops[:1]:
@@ -222,6 +223,13 @@ class CallProcess:
         theirs.close()
         self._buffer.clear()
         return ours
+
+    def _enter_child(self) -> None:
+        """Runs in a new process, before any of the user's code."""
+
+    def _select(self, sources: list[socket.socket], seconds: float) -> list[socket.socket]:
+        """The sources that are readable within the time."""
+        return select.select(sources, [], [], seconds)[0]
 
     def call(self, number: int, timeout: float | None) -> tuple[bytes, bytes | bytearray]:
         """`RESULT` and the pickled value, or `ERROR` or `UNUSABLE` and the reason. The set-up is not timed."""
@@ -284,7 +292,7 @@ class CallProcess:
 
     def _wait(self, sources: list[socket.socket], deadline: float | None) -> list[socket.socket]:
         left = TICK_SECONDS if deadline is None else min(max(deadline - time.monotonic(), 0), TICK_SECONDS)
-        readable = select.select(sources, [], [], left if self._pid else 0)[0]
+        readable = self._select(sources, left if self._pid else 0)
         if self._wakeup in readable:
             self._wakeup.recv(4096)
         if self._pid and (not readable or self._wakeup in readable):

@@ -35,14 +35,21 @@ class Worker:
     pickled value, `ERROR` and the traceback, or `UNUSABLE` if the call has no outcome.
     """
 
-    def __init__(self, plan: Plan, space: ItemSpace | None) -> None:
+    def __init__(
+        self,
+        plan: Plan,
+        space: ItemSpace | None,
+        process: CallProcess | None = None,
+        claims: Claims[Outcomes] | None = None,
+    ) -> None:
         self._space = space
         self._retries = plan["retries"]
         self._timeout = plan["timeout"]
         self._reuses_process = plan["reuse"]
         self._is_single_call = plan["calls"] == 1
-        self._process = CallProcess(self._tick, preloads=space is not None, stop=plan.get("stop"))
-        self._claims = Claims(Outcomes, skips_checkpoints=space is None)
+        self._exit_seconds = self._timeout
+        self._process = process or CallProcess(self._tick, preloads=space is not None, stop=plan.get("stop"))
+        self._claims = claims or Claims(Outcomes, skips_checkpoints=space is None)
 
     def run(self) -> int:
         """Make calls until no call is left, or until the task is stopped. Returns the task's exit code."""
@@ -100,7 +107,7 @@ class Worker:
             self._claims.release_at_stop(holding=[last_call] if self._space else [])
             self._process.close(None)  # the node enforces `kill_timeout`
             return 128 + stops[0]
-        self._process.close(self._timeout)
+        self._process.close(self._exit_seconds)
         if not self._claims.has_errors:
             return 0
         logs = f"orch job logs -stderr {os.environ.get('NOMAD_JOB_ID')}"

@@ -14,7 +14,7 @@ from typing import Any, Final
 from orch.core.acl.acl import ACL
 from orch.core.state.snapshot import Snapshot
 from orch.model.nodes.isolation import is_isolated
-from orch.model.run_data.names import PRIVATE_PREFIX, STDIN_PREFIX
+from orch.model.run_data.names import ARGUMENTS_PREFIX, PRIVATE_PREFIX, STDIN_PREFIX
 from orch.server.api.http.query import Query
 
 Check = Callable[[ACL, Snapshot, Query], bool]
@@ -147,7 +147,7 @@ def _may_read_chunks(acl: ACL, state: Snapshot, query: Query) -> bool:
 
 def _may_write_blob(acl: ACL, state: Snapshot, query: Query) -> bool:
     """Submitters upload input. Only the job's own tasks write results, which the caller will unpickle."""
-    is_input = query.path["name"].startswith(("part-", STDIN_PREFIX))
+    is_input = query.path["name"].startswith(("part-", STDIN_PREFIX, ARGUMENTS_PREFIX))
     return _is_own_job(acl, query) or (is_input and acl.allows(query.namespace, "submit-job", "register-job"))
 
 

@@ -17,9 +17,10 @@ from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.state.run_data import stored
 from orch.model.errors import BadRequest, NotFound
 from orch.model.jobs.job_history import DIRECTORY
-from orch.model.run_data.names import ARCHIVE_PREFIXES, STDIN_PREFIX
+from orch.model.levels import FINALIZE
+from orch.model.run_data.names import ARCHIVE_PREFIXES, ARGUMENTS_PREFIX, STDIN_PREFIX
 from orch.model.run_data.stored import JobKey, Owner
-from orch.model.runs.calls import LOG_PREFIX, MAX_BATCH, Exchange
+from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, KEPT_FROM_LEVEL, LOG_PREFIX, MAX_BATCH, Exchange, Submission
 from orch.model.values import SECOND
 from orch.model.work import WorkClass
 from orch.server.api.http.downloads import BINARY, download_turn, send_blocks, send_bytes
@@ -35,11 +36,15 @@ from orch.server.api.http.query import Query
 from orch.server.api.http.request_body import MAX_BODY, TooLarge
 from orch.server.api.http.routes import call, raw
 from orch.server.api.routes.history import collected_blobs, collected_calls, collected_owner
+from orch.server.run_data.calls import MAX_WAIT_SECONDS
 from orch.server.server import Server
 
 JOB: Final = {"job": str}
 VALUE_RANGE: Final = re.compile(r"(values-[0-9a-f]{32})\.([0-9]{1,9})\.([0-9]{1,9})")
-MAX_WAIT_SECONDS: Final = 10.0
+MAX_SUBMISSION_BYTES: Final = 2 * INLINE_ARGUMENT_BYTES
+"""Base64 adds a third."""
+MAX_KEY_LENGTH: Final = 64
+"""The leader keeps the key of each call in memory."""
 MAX_EXCHANGE_VALUES: Final = 5 * MAX_BATCH
 """An outcome has four values."""
 
@@ -61,6 +66,13 @@ async def existing_job(server: Server, query: Query) -> Owner:
     return stored.owner_of(server.state(), job)
 
 
+async def _demand_submitter(server: Server, query: Query) -> None:
+    """Another member's input or call would act with the submitter's uid and secrets. Raises: NotFound, Forbidden."""
+    await existing_job(server, query)
+    job = server.state().job(*job_of(query))
+    query.demand(job is not None and job.nomad_token_id == query.principal.accessor)
+
+
 @call("/v1/blob/{name}", needs=WRITE_BLOB, is_json=False, gives=None, params=JOB, work=WorkClass.WAITING)
 async def put_blob(server: Server, query: Query) -> None:
     """Store the body durably. Its job may be registered afterwards.
@@ -72,10 +84,8 @@ async def put_blob(server: Server, query: Query) -> None:
         raise BadRequest(f"blob names that start with {LOG_PREFIX} are reserved for the servers")
     if query.path["name"].startswith(ARCHIVE_PREFIXES):
         raise BadRequest(f"blob names that start with {' or '.join(ARCHIVE_PREFIXES)} are reserved for the nodes")
-    if query.path["name"].startswith(STDIN_PREFIX):  # another member's input would act with the submitter's uid
-        await existing_job(server, query)
-        job = server.state().job(*job_of(query))
-        query.demand(job is not None and job.nomad_token_id == query.principal.accessor)
+    if query.path["name"].startswith((STDIN_PREFIX, ARGUMENTS_PREFIX)):
+        await _demand_submitter(server, query)
     await server.run_data.write(job_of(query), query.path["name"], query.body or b"")
 
 
@@ -149,6 +159,39 @@ async def exchange_calls(server: Server, query: Query) -> Any:
     return msgspec.to_builtins(await server.call_logs.ask(to_server.EXCHANGE_CALLS, request))
 
 
+@call("/v1/calls/submit", needs=DELETE_BLOBS, is_json=False, work=WorkClass.WAITING)
+async def submit_call(server: Server, query: Query) -> Any:
+    """Add a call to the job of a kept worker. `Call` in the response is null if the job takes no more calls.
+
+    Only the token that has registered the job may add calls. Without a `job`, only the feature level is checked.
+    """
+    if server.state().level < KEPT_FROM_LEVEL:
+        await server.run_data.catch_up()
+    if server.state().level < KEPT_FROM_LEVEL:
+        raise BadRequest(f"keep_warm needs feature level {KEPT_FROM_LEVEL}: upgrade all hosts, then run `{FINALIZE}`")
+    if not query.text("job"):
+        return {"Call": None}
+    request = CallRequest(job=job_of(query), submission=_submission_of(query.body or b""))
+    try:
+        await _demand_submitter(server, query)
+    except NotFound:  # the job was garbage-collected or purged
+        return {"Call": None}
+    grant = await server.call_logs.ask(to_server.EXCHANGE_CALLS, request)
+    return {"Call": grant.calls[0] if grant.calls else None}
+
+
+def _submission_of(body: bytes) -> Submission:
+    if len(body) > MAX_SUBMISSION_BYTES:
+        raise TooLarge(f"the call has more than {MAX_SUBMISSION_BYTES} bytes: store its arguments as blobs")
+    try:
+        submission = msgspec.json.decode(body, type=Submission)
+    except msgspec.DecodeError as error:
+        raise BadRequest(f"the body is not a call: {error}") from None
+    if not (0 < len(submission.key) <= MAX_KEY_LENGTH and submission.arguments):
+        raise BadRequest(f"a call needs Arguments, and a Key of 1 to {MAX_KEY_LENGTH} characters")
+    return submission
+
+
 @call("/v1/calls/cancel", needs=DELETE_BLOBS, is_json=False, work=WorkClass.WAITING)
 async def cancel_calls(server: Server, query: Query) -> Any:
     """Fail calls with the body's `Outcomes`. `Finished` in the response are the calls that had an outcome already."""
@@ -170,11 +213,19 @@ def _exchange_of(query: Query) -> Exchange:
         raise BadRequest(f"the body is not an exchange of calls: {error}") from None
 
 
+def _call_of(query: Query) -> int | None:
+    text = query.text("call")
+    if text and not (text.isascii() and text.isdecimal() and len(text) < 10):
+        raise BadRequest(f"call is the position of a call, from 0, not {text!r:.40}")
+    return int(text) if text else None
+
+
 @call("/v1/calls", methods=("GET",), needs=READ_BLOBS, work=WorkClass.WAITING)
 async def read_outcomes(server: Server, query: Query) -> Any:
     """The outcomes of a function run after `cursor`; `wait` blocks until there are some.
 
-    With `collected`, history responds for a garbage-collected run: with its counts, and only its failed calls.
+    With `call`, the outcome and the output of that one call of a kept worker. With `collected`, history responds for a
+    garbage-collected run: with its counts, and only its failed calls.
     """
     if query.flag("collected") and (page := await collected_calls(server, query)) is not None:
         return msgspec.to_builtins(replace(page, outcomes=()) if query.flag("counts_only") else page)
@@ -183,6 +234,7 @@ async def read_outcomes(server: Server, query: Query) -> Any:
         cursor=query.text("cursor"),
         wait=min(query.wait / SECOND, MAX_WAIT_SECONDS) if query.text("wait") else 0.0,
         counts_only=query.flag("counts_only"),
+        call=_call_of(query),
     )
     return msgspec.to_builtins(await server.call_logs.ask(to_server.READ_OUTCOMES, request))
 

@@ -102,7 +102,7 @@ def _calls(job: Job, page: OutcomePage, groups: FailureGroups, *, is_reading: bo
     if not page.is_logged:
         return None
     return Calls(
-        total=int(job.meta[CALLS_KEY]),
+        total=page.total or int(job.meta[CALLS_KEY]),
         succeeded=page.succeeded,
         failed=page.failed,
         groups=groups.largest(),

@@ -10,6 +10,7 @@ from orch.common.protocols.messages import CallRequest
 from orch.core.state.workloads.job_history import collected_job
 from orch.model.errors import OrchError
 from orch.model.jobs.job import Job
+from orch.model.runs.calls import OutcomePage
 from orch.server.api.encoding.wire import full
 from orch.server.api.summaries.health import ItemCounts
 from orch.server.server import Server
@@ -26,6 +27,12 @@ async def item_fields(job: Job, server: Server) -> dict[str, object]:
 
 async def count_items(job: Job, server: Server) -> ItemCounts | None:
     """None if the items cannot be counted now."""
+    page = await read_counts(job, server)
+    return None if page is None else ItemCounts(succeeded=page.succeeded, failed=page.failed)
+
+
+async def read_counts(job: Job, server: Server) -> OutcomePage | None:
+    """A page with the counts of the job's calls; None if the calls cannot be counted now."""
     try:
         async with asyncio.timeout(COUNT_SECONDS):
             if (row := collected_job(server.state(), job.namespace, job.id)) is not None:
@@ -36,4 +43,4 @@ async def count_items(job: Job, server: Server) -> ItemCounts | None:
                 page = await server.call_logs.ask(to_server.READ_OUTCOMES, request)
     except (OrchError, TimeoutError):
         return None
-    return None if page is None else ItemCounts(succeeded=page.succeeded, failed=page.failed)
+    return page

@@ -17,13 +17,13 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.errors import OrchError
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import JobHistory
-from orch.model.runs.arrays import has_items
-from orch.model.runs.listing import FAILED, JobListing, ListedJob, plain_state
+from orch.model.runs.arrays import has_items, keeps_worker
+from orch.model.runs.listing import FAILED, IDLE, JobListing, ListedJob, plain_state
 from orch.server.api.http.history import last_state
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.query import Query
 from orch.server.api.runs.causes import cause_of
-from orch.server.api.runs.item_counts import count_items
+from orch.server.api.runs.item_counts import read_counts
 from orch.server.api.runs.labels import is_run, label_of, may_read_command
 from orch.server.api.runs.selection import Wanted, select
 from orch.server.api.runs.summary import Run
@@ -54,7 +54,7 @@ async def list_jobs(server: Server, query: Query) -> JobListing:
         rows.append(row)
         runs.append(run)
     if query.flag("details"):
-        needy = [(at, run) for at, run in enumerate(runs) if run and _has_details(rows[at])][:MAX_DETAILED]
+        needy = [(at, run) for at, run in enumerate(runs) if run and _has_details(rows[at], run.job)][:MAX_DETAILED]
         detailed = await asyncio.gather(*(_with_details(server, query, rows[at], run) for at, run in needy))
         for (at, _), row in zip(needy, detailed, strict=True):
             rows[at] = row
@@ -116,13 +116,15 @@ async def _collected_run(server: Server, history: JobHistory) -> Run | None:
     return None
 
 
-def _has_details(row: ListedJob) -> bool:
-    return row.is_run and (row.state == FAILED or row.item_count > 0)
+def _has_details(row: ListedJob, job: Job) -> bool:
+    return row.is_run and (row.state == FAILED or row.item_count > 0 or keeps_worker(job))
 
 
 async def _with_details(server: Server, query: Query, row: ListedJob, run: Run) -> ListedJob:
     if row.state == FAILED:
         row = replace(row, cause=await cause_of(server, query, run) or row.cause)
-    if has_items(run.job) and (items := await count_items(run.job, server)) is not None:
-        row = replace(row, items_done=items.succeeded, items_failed=items.failed)
-    return row
+    page = await read_counts(run.job, server) if has_items(run.job) else None
+    if page is None:
+        return row
+    row = replace(row, item_count=page.total or row.item_count, items_done=page.succeeded, items_failed=page.failed)
+    return replace(row, state=IDLE) if page.is_idle and row.state == "running" else row

@@ -110,8 +110,15 @@ class Case:
         if self.option("work_in_module"):
             files["tasks.py"] = imports + work
             work = "from tasks import work\n"
-        files["main.py"] = imports + work + "".join(f"{line}\n" for line in [*self.all("changes"), *self._ending()])
+        lines = [*self._first_call(), *self.all("changes"), *self._ending()]
+        files["main.py"] = imports + work + "".join(f"{line}\n" for line in lines)
         return files
+
+    def _first_call(self):
+        if "keep_warm" not in self.settings:
+            return []
+        call = f"orch.function(work, **{self.settings!r}).submit(0).result(600)"
+        return ["if 'ORCH_ADDR' in os.environ:", "    import orch", f"    {call}"]
 
     def _ending(self):
         direct = ["item = int(os.environ.get('ORCH_ARRAY_INDEX', 0))", "probe.report(work(item))"]

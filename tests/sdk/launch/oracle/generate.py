@@ -34,12 +34,16 @@ KINDS = {
     "reuse": Kind(1, ("map",), (modules.state, process.environment, process.reuse), is_mixed=False),
     "pins": Kind(5, ANY_FORM, (pins.packages,)),
     "poetry": Kind(2, ("script",), (pins.poetry,)),
+    "kept": Kind(0, ("function",), (modules.state, modules.sharing, modules.code, process.kept), is_mixed=False),
 }
+KEPT_SEEDS = range(10_000, 1 << 64, 20)
+"""A weight would change the kinds of the regression seeds, which are all lower."""
 
 
 def generate(seed):
     random = Random(seed)
     (name,) = random.choices(list(KINDS), [kind.weight for kind in KINDS.values()])
+    name = "kept" if seed in KEPT_SEEDS else name
     form = random.choice(KINDS[name].forms)
     own = (process.start_and_exit, *KINDS[name].generators)
     features = []

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.sdk.launch.oracle.generate import generate
+from tests.sdk.launch.oracle.generate import KEPT_SEEDS, generate
 from tests.sdk.launch.oracle.report import check
 from tests.sdk.launch.oracle.testbed import open_testbed
 from tests.support.marks import needs_isolation
@@ -45,7 +45,7 @@ REGRESSIONS = {
     3224: "poetry: version ~1.0 || ~2.0",
 }
 """Seeds on which release 0.4.0 fails, each with the feature that shows the fault."""
-SAMPLE = range(33)
+SAMPLE = (*range(33), *KEPT_SEEDS[:6])
 
 
 def _parameter(seed):

@@ -2,19 +2,21 @@
 
 import json
 import os
+import pickle
 import shutil
 import socket
 import subprocess
 import sys
 import threading
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from contextlib import suppress
 from pathlib import Path
 
 from orch.core.watchers.calls import CallQueue
-from orch.model.runs.calls import Exchange, Outcome
+from orch.model.runs.calls import Exchange, LogEntry, Outcome, Submission
 from orch.model.runs.item_records import decode_head
 from orch.sdk.launch.functions import bundle
+from orch.sdk.launch.functions.module_state import TaskEnvironment
 from orch.sdk.launch.task import heads, pickling
 from orch.sdk.launch.uploads import libraries
 from tests.support.wait import wait_until
@@ -62,9 +64,14 @@ class Bench:
         self.environment = {}
         self.process = None
         self._listeners = []
-        self._lock = threading.Lock()
+        self.arguments = None
+        """For a kept worker, those of each call so far."""
+        self.is_closed = False
+        self.connections = 0
+        self._lock = threading.Condition()
 
     def close(self):
+        self.dismiss()
         if self.process is not None and self.process.poll() is None:
             self.process.kill()
             self.process.communicate()
@@ -87,6 +94,29 @@ class Bench:
         defaults = {"calls": count, "paths": paths, "timeout": None, "reuse": False, "retries": 0, "python": python}
         self.start({**defaults, **plan}, count)
         return self
+
+    def start_kept(self, function, *, setup=None, **plan):
+        environment = TaskEnvironment()
+        code, _ = bundle.pickle_kept_call(function, ((), {}), setup=setup, working_dir=None, environment=environment)
+        self._write(code.entries)
+        self.arguments = []
+        python = "{}.{}".format(*sys.version_info)
+        defaults = {"calls": 0, "paths": code.paths, "timeout": None, "reuse": True, "retries": 0, "python": python}
+        self.start({**defaults, "keep_warm": True, "stop": ("SIGINT", TIMEOUT), **plan}, 0)
+        return self
+
+    def submit(self, argument, head=None):
+        """Add a call for a kept worker, and return its number."""
+        with self._lock:
+            self.arguments.append(head or heads.inline(pickle.dumps(((argument,), {}))))
+            self.queue.apply(LogEntry(submission=Submission()))
+            self._lock.notify_all()
+            return len(self.arguments) - 1
+
+    def dismiss(self):
+        with self._lock:
+            self.is_closed = True
+            self._lock.notify_all()
 
     def start(self, plan, total):
         """A second start is a restart of the same allocation."""
@@ -146,12 +176,20 @@ class Bench:
         listener.listen()
         self._listeners.append(listener)
 
+        def respond(connection):
+            self.connections += 1
+            with connection, connection.makefile("rb") as stream, suppress(ConnectionError):
+                while stream.peek(1):
+                    response = serve(stream)
+                    connection.sendall(response)
+                    if b"Connection: keep-alive" not in response:
+                        return
+
         def accept():
             with suppress(OSError):
                 while True:
                     connection, _ = listener.accept()
-                    with connection, connection.makefile("rb") as stream, suppress(ConnectionError):
-                        connection.sendall(serve(stream))
+                    threading.Thread(target=respond, args=(connection,), daemon=True).start()
 
         threading.Thread(target=accept, daemon=True).start()
 
@@ -181,7 +219,17 @@ class Bench:
             want=body.get("Want", 0),
             only_asks=body.get("OnlyAsks", False),
         )
-        return b"HTTP/1.0 200 OK\r\n\r\n" + json.dumps(self._exchange(exchange)).encode()
+        grant = self._exchange(exchange)
+        if self.arguments is not None and exchange.want:
+            with self._lock:
+                self._lock.wait_for(lambda: self.queue.open_calls or self.is_closed)
+                grant = self._exchange(Exchange(worker="worker", want=1))
+                grant["HasErrors"] = False
+                for call in grant["Calls"]:
+                    grant["Arguments"] = b64encode(self.arguments[call]).decode()
+        data = json.dumps(grant).encode()
+        connection = headers.get(b"Connection", b"close\r\n")
+        return b"HTTP/1.0 200 OK\r\nContent-Length: %d\r\nConnection: %b\r\n%b" % (len(data), connection, data)
 
     def _serve_results(self, stream):
         content = stream.read(int.from_bytes(stream.read(8)))

@@ -189,3 +189,8 @@ def test_an_item_fails_if_its_outputs_are_rejected(bench):
 )
 def test_the_last_line_of_an_error_starts_with_the_reason(reason, stderr, error):
     assert item_rules.error_text(reason, stderr) == error
+
+
+def test_a_retry_keeps_a_checkpoint_that_lies_below_an_output(bench):
+    bench.start_array("ls out out/ckpt; touch out/a out/ckpt/step; exit 1", retries=1, checkpoint="out/ckpt").finish()
+    assert bench.log().split() == ["out:", "ckpt", "out/ckpt:"] * 2 + ["step"]

@@ -10,7 +10,7 @@ import { runLabel } from "./jobs.js";
 const PARAMS = { namespace: "*", mine: true, runs: true, details: true, unfinished: 10, finished: 5 };
 const POLL_MS = 2000;
 /** The status whose colour a state of this list has. */
-const STATUSES = { succeeded: "complete", queued: "waiting", "cannot fit": "infeasible" };
+const STATUSES = { succeeded: "complete", queued: "waiting", "cannot fit": "infeasible", idle: "running" };
 
 function result(run) {
   const items = run.ItemsDone !== undefined && `${number(run.ItemsDone)} of ${number(run.ItemCount)} items done`;

@@ -106,3 +106,16 @@ def leftovers(random, form):
 def reuse(random, form):
     """Calls that share a process equal calls that run alone only if they change nothing."""
     yield Feature("reuse", settings={"reuse": True})
+
+
+def kept(random, form):
+    """A call from before the program's changes has started a kept worker, which must not serve the changed program."""
+    yield Feature("kept worker", settings={"keep_warm": "2s"})
+    if random.random() < 0.4:
+        yield Feature(
+            "file written between two calls",
+            False,
+            settings={"working_dir": "."},
+            changes=["open('later.txt', 'w').close()"],
+            probes={"later file": "os.path.exists('later.txt')"},
+        )

@@ -1,0 +1,122 @@
+"""Tells whether a kept worker still has what a new run of the function would get.
+
+The fingerprint is a digest of all that such a run would upload or ask for, apart from the call's arguments: the pickled
+function with its globals, the own modules, the files, the settings, the secrets and the versions of named data. It is
+taken again for each call, from the same sources as the upload, so no kind of edit needs a rule of its own.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from orch.model.errors import BadRequest, NotFound
+from orch.model.run_data.data_refs import DataRef
+from orch.sdk.client import api
+from orch.sdk.client.sync_client import Client
+from orch.sdk.launch.functions.bundle import Bundle
+from orch.sdk.launch.pins.packages import packages_of
+from orch.sdk.launch.settings.run_data_settings import DataSettings
+from orch.sdk.launch.settings.run_inputs import secret_values
+from orch.sdk.launch.settings.run_options import RunOptions
+from orch.sdk.launch.uploads.git_state import git_text
+from orch.sdk.launch.uploads.project_files import Stamp, stamp_of, survey
+from orch.sdk.launch.uploads.upload_index import is_settled
+
+_CONSTANT: Final = "lib/cloudpickle/"
+"""These files of a bundle are read once by each program."""
+_WITH_FILES: Final = ("include", "pip", "requirements")
+"""The settings that can upload files without a working directory."""
+_digests: Final[dict[str, tuple[Stamp, str]]] = {}
+"""By path. An unchanged file costs one `stat` for each call."""
+
+
+def fingerprint(run: RunOptions, bundle: Bundle, client: Client) -> str:
+    """Equal for two calls only if one worker may make both. Raises: BadRequest, OrchError."""
+    # The bundle has the set-up, and the client stands for the cluster.
+    settings = {name: value for name, value in run.settings.items() if name not in ("setup", "cluster")}
+    try:
+        facts = [
+            (client.address, client.token, client.namespace, client.region),
+            settings,
+            secret_values(run.settings.get("secrets", ())),
+            bundle.paths,
+            list(_entries(bundle.entries)),
+            list(_project(run)),
+            list(_versions(run, client)),
+        ]
+    except OSError as error:
+        raise BadRequest(f"cannot upload {error.filename}: {error.strerror}; omit the file with exclude=") from None
+    return hashlib.sha256(json.dumps(facts, default=_plain).encode()).hexdigest()
+
+
+def _plain(value: object) -> object:
+    """A setting's value that JSON lacks. A job's handle counts by its ID, because its text shows the job's state."""
+    if isinstance(value, Mapping):
+        return dict(value)
+    return getattr(value, "id", None) or repr(value)
+
+
+def _entries(entries: Mapping[str, bytes | Path]) -> Iterator[tuple[str, str]]:
+    for name, content in sorted(entries.items()):
+        if isinstance(content, Path):
+            yield name, _file_digest(str(content), stamp_of(content.stat()))
+        elif not name.startswith(_CONSTANT):
+            yield name, hashlib.sha256(content).hexdigest()
+
+
+def _file_digest(path: str, stamp: Stamp) -> str:
+    """Of the file's mode and content, so that saving a file without a change keeps the worker."""
+    known_stamp, digest = _digests.get(path, (None, ""))
+    if known_stamp == stamp:
+        return digest
+    now = time.time_ns()
+    with Path(path).open("rb") as file:
+        digest = f"{os.fstat(file.fileno()).st_mode} {hashlib.file_digest(file, 'sha256').hexdigest()}"
+    if is_settled(stamp, now):  # or a second write within the file system's tick would go unnoticed
+        _digests[path] = (stamp, digest)
+    return digest
+
+
+def _project(run: RunOptions) -> Iterator[object]:
+    """The uploaded part of the working directory, its commit, and the packages to install."""
+    settings = run.settings
+    if not (run.uploads_directory or any(settings.get(name) for name in _WITH_FILES)):
+        return
+    root = run.root
+    env = {name: str(value) for name, value in (settings.get("env") or {}).items()}
+    packages = packages_of(root, settings, None, env)
+    yield packages.pip, packages.requirements, packages.project, packages.pins
+    yield from _entries(packages.outside)
+    inputs = [given.path for given in DataSettings.of(settings, root).inputs]
+    tree = survey(
+        root,
+        tuple(packages.paths),
+        whole=run.uploads_directory,
+        include=settings.get("include", ()),
+        exclude=[*settings.get("exclude", ()), *inputs],
+    )
+    for name, stamp in sorted(tree.files.items()):
+        with suppress(FileNotFoundError):  # such as an editor's temporary file
+            yield name, _file_digest(f"{tree.root}/{name}", stamp)
+    yield sorted(tree.directories), sorted(tree.links.items())
+    if run.uploads_directory:
+        yield git_text(root, "rev-parse", "--verify", "--quiet", "HEAD")
+
+
+def _versions(run: RunOptions, client: Client) -> Iterator[object]:
+    """The version that each input without a number means now. Each such input costs a request."""
+    if not run.settings.get("inputs"):
+        return
+    namespace = run.job.get("namespace") or client.namespace or "default"
+    for given in DataSettings.of(run.settings, run.root).inputs:
+        if isinstance(given.source, DataRef) and not given.source.is_pinned:
+            with suppress(NotFound):  # the start of the run reports an unknown name, with advice
+                versions = api.get_data_name(str(given.source), namespace=namespace).send(client)["Versions"] or []
+                yield [(version["Number"], version["Time"]) for version in versions[:1]]

@@ -1,0 +1,72 @@
+"""When the job of a kept worker takes a call, and how long its idle worker stays."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from orch.core.watchers.calls import CallQueue
+from orch.core.watchers.kept_calls import FIRST_CALL_SECONDS, KeptCalls
+from orch.model.runs.calls import MAX_CALLS, LogEntry, Outcome, Submission
+
+CALL = LogEntry(submission=Submission(key="first"))
+DONE = LogEntry(outcomes=(Outcome(call=0),))
+CLOSE = LogEntry(closes=True)
+
+
+def replayed(*entries, total=0):
+    """The entries come at 10 s, 20 s and so on. The worker is kept for 60 s."""
+    queue = CallQueue(total)
+    kept = KeptCalls(queue, 60.0, now=0.0)
+    for number, entry in enumerate(entries, 1):
+        queue.apply(entry)
+        kept.apply(f"entry {number}", entry, now=10.0 * number)
+    return kept
+
+
+def job(status="running", *, stop=False):
+    return SimpleNamespace(status=status, stop=stop)
+
+
+@pytest.mark.parametrize(
+    ("kept", "its_job", "waiting_worker", "claim"),
+    [
+        pytest.param(replayed(), job("pending"), "", ("", ()), id="before the worker has started"),
+        pytest.param(replayed(CALL, DONE), job(), "w", ("w", (1,)), id="a waiting worker gets the call at once"),
+        pytest.param(replayed(CALL), job(), "w", ("", ()), id="an earlier call goes first"),
+        pytest.param(replayed(), job("dead"), "", ("", ()), id="a failed start is the first call's error"),
+        pytest.param(replayed(CALL, DONE), job("dead"), "", None, id="the job has ended"),
+        pytest.param(replayed(), job(stop=True), "w", None, id="the job is stopped"),
+        pytest.param(replayed(CALL, DONE, CLOSE, LogEntry()), job(), "w", None, id="the log is closed"),
+        pytest.param(replayed(total=MAX_CALLS), job(), "", None, id="the log is full"),
+    ],
+)
+def test_whether_a_job_takes_a_call(kept, its_job, waiting_worker, claim):
+    submission = Submission(key="new")
+    entry = kept.decide_submission(submission, its_job, waiting_worker)
+    assert (entry and (entry.worker, entry.holding)) == claim
+    assert entry is None or entry.submission == submission
+
+
+@pytest.mark.parametrize(
+    ("entries", "now", "is_wanted", "seconds"),
+    [
+        ((CALL, DONE), 30, False, 50),
+        ((CALL, DONE), 81, False, 0),
+        ((CALL, DONE), 20, True, 0),
+        ((CALL, DONE, LogEntry(worker="w")), 30, False, 50),
+        ((), 1, True, FIRST_CALL_SECONDS - 1),
+    ],
+)
+def test_how_long_an_idle_worker_stays(entries, now, is_wanted, seconds):
+    assert replayed(*entries).seconds_left(now, is_wanted=is_wanted) == seconds
+
+
+@pytest.mark.parametrize(("entries", "is_idle"), [((CALL,), False), ((CALL, DONE), True), ((CALL, DONE, CLOSE), False)])
+def test_a_worker_is_idle_only_between_calls(entries, is_idle):
+    assert replayed(*entries).is_idle == is_idle
+
+
+def test_each_call_has_its_key_and_its_entries():
+    kept = replayed(CALL, LogEntry(submission=Submission(key="second")), DONE)
+    assert kept.calls_by_key == {"first": 0, "second": 1}
+    assert (kept.submissions, kept.reports) == (["entry 1", "entry 2"], {0: "entry 3"})

@@ -1,0 +1,27 @@
+"""Functions for a worker on the bench, each written as one expression."""
+
+SOURCE = """
+import os, signal, time
+def count(name):
+    with open(os.environ["NOMAD_ALLOC_DIR"] + "/" + name, "a") as file:
+        file.write("x")
+        return file.tell()
+def forever():
+    count("runs")
+    count("started")
+    while True:
+        time.sleep(0.02)
+def fail():
+    raise ValueError("diverged")
+"""
+
+
+def function(expression):
+    """A function of `number` that travels by value, as that of a script does."""
+    names = {"__name__": "__main__"}
+    exec(f"{SOURCE}\ndef made(number=None):\n    return {expression}", names)
+    return names["made"]
+
+
+def counted(bench, name):
+    return len((bench.shared / name).read_text())

@@ -1,0 +1,126 @@
+"""The caller's side of kept workers: the settings, the choice of a job, and a call's output."""
+
+from base64 import b64decode
+from types import SimpleNamespace
+
+import pytest
+
+import orch
+from orch.model.errors import BadRequest, NotFound, Unavailable
+from orch.model.runs.calls import PrintedOutput
+from orch.sdk import function_runs, kept_workers
+from orch.sdk.handle import JobHandle
+from orch.sdk.interrupts import continues
+from orch.sdk.kept_call import KeptCall, OutputCursor
+from orch.sdk.launch.task import heads
+
+CLIENT = orch.Client("http://127.0.0.1:1")
+
+
+@pytest.mark.parametrize(
+    ("settings", "error"),
+    [
+        ({"keep_warm": True}, 'a duration such as "60s"'),
+        ({"keep_warm": "soon"}, "keep_warm is a positive number of seconds"),
+        ({"keep_warm": 0}, "keep_warm is a positive number of seconds"),
+        ({"keep_warm": "25h"}, "at most 24h"),
+        ({"keep_warm": "1d", "reuse": False}, "cannot be combined with reuse=False"),
+    ],
+)
+def test_a_wrong_setting_gets_advice(settings, error):
+    with pytest.raises(TypeError, match=error):
+        orch.function(abs, **settings)
+
+
+def test_a_map_with_keep_warm_keeps_its_processes():
+    assert function_runs._plan({"keep_warm": 1}, [], calls=2, workers=1)["reuse"]
+
+
+class Servers:
+    """Each job takes two calls."""
+
+    region = namespace = ""
+
+    def __init__(self, calls_per_job=2):
+        self.calls_per_job = calls_per_job
+        self.jobs = {}
+        self.blobs = {}
+        self.has_route = True
+
+    def put(self, path, body, job="", namespace=""):
+        if not self.has_route:
+            raise NotFound("not found")
+        if not job or len(self.jobs[job]) == self.calls_per_job:
+            return SimpleNamespace(data={"Call": None})
+        self.jobs[job].append(heads.join(b64decode(body["Arguments"]), self.blobs.__getitem__))
+        return SimpleNamespace(data={"Call": len(self.jobs[job]) - 1})
+
+    def start(self):
+        job_id = f"job{len(self.jobs)}"
+        self.jobs[job_id] = []
+        return JobHandle(self, job_id, "default")
+
+    def submit(self, *fingerprints, arguments=b"a"):
+        """The fingerprint before the start of a job, and afterwards."""
+        identify = iter(fingerprints * 10).__next__
+        call = kept_workers.submit(self, arguments, identify, self.start)
+        return call.id, call.position
+
+
+@pytest.fixture
+def servers(monkeypatch):
+    monkeypatch.setattr(kept_workers, "_jobs", {})
+    return Servers()
+
+
+def test_a_call_goes_to_the_job_of_its_fingerprint_while_that_job_takes_calls(servers):
+    calls = [servers.submit(fingerprint) for fingerprint in "abaaa"]
+    assert calls == [("job0", 0), ("job1", 0), ("job0", 1), ("job2", 0), ("job2", 1)]
+
+
+def test_a_job_whose_files_changed_during_the_upload_gets_no_second_call(servers):
+    assert [servers.submit("a", "b"), servers.submit("a"), servers.submit("b")] == [(f"job{n}", 0) for n in range(3)]
+
+
+def test_jobs_that_take_no_call_are_not_started_forever(servers):
+    servers.calls_per_job = 0
+    with pytest.raises(Unavailable, match="stopped before it got the call"):
+        servers.submit("a")
+    assert len(servers.jobs) == kept_workers.STARTS
+
+
+def test_an_earlier_release_gives_advice_before_a_job_is_registered(servers):
+    servers.has_route = False
+    with pytest.raises(BadRequest, match="keep_warm needs feature level 6"):
+        servers.submit("a")
+    assert not servers.jobs
+
+
+def test_large_arguments_are_blobs(servers, monkeypatch):
+    def put_blob(name, part, **_):
+        return SimpleNamespace(send=lambda _: servers.blobs.update({name: part}))
+
+    monkeypatch.setattr(kept_workers.api, "put_blob", put_blob)
+    arguments = b"a" * (4 << 20) + b"b"
+    servers.submit("a", arguments=arguments)
+    assert (servers.jobs["job0"] == [arguments], len(servers.blobs)) == (True, 2)
+
+
+@pytest.mark.parametrize(
+    ("reports", "shown"),
+    [
+        ([(b"ab", 2), (b"ab", 2), (b"bcd", 4)], [b"ab", b"", b"cd"]),
+        ([(b"cd", 4)], [b"[2 bytes are only in `orch job logs -stderr job`]\ncd"]),
+        ([(b"abc", 3), (b"a", 1)], [b"abc", b"a"]),
+    ],
+)
+def test_each_byte_of_output_is_shown_once(reports, shown):
+    cursor = OutputCursor(JobHandle(CLIENT, "job"), stderr=True)
+    assert [cursor.advance(PrintedOutput(stderr=tail, stderr_size=size)) for tail, size in reports] == shown
+
+
+def test_an_interrupt_says_how_to_rejoin_the_call_and_a_call_purges_no_job():
+    call = KeptCall(CLIENT, "job", position=3)
+    assert continues(call, "result()").endswith("orch.job('job', call=3).result()")
+    with pytest.raises(BadRequest, match="results of other calls"):
+        call.stop(purge=True)

@@ -1,0 +1,154 @@
+"""On a cluster, the calls of a function with `keep_warm` share a worker, and each keeps what a call of its own has."""
+
+import importlib
+import os
+import sys
+import time
+
+import pytest
+
+import orch
+from orch.model.errors import BadRequest, Forbidden, Timeout
+from tests.support.projects import cli, write
+from tests.support.wait import wait_until
+
+pytestmark = pytest.mark.slow
+TIMEOUT = 60
+
+
+@pytest.fixture
+def kept(running):
+    jobs = []
+
+    def decorate(function, **settings):
+        settings = {"cluster": running.cluster, "cpu": 100, "memory": "200MiB", "keep_warm": "60s", **settings}
+        remote = orch.function(function, **settings)
+
+        def submit(*args):
+            jobs.append(remote.submit(*args))
+            return jobs[-1]
+
+        return submit
+
+    yield decorate
+    for job_id in {job.id for job in jobs}:
+        running.cluster.job(job_id).stop()
+
+
+def test_calls_share_a_worker_and_their_results_outlive_the_caller(running, kept, capsys, tmp_path):
+    def work(state, value):
+        state.append(None)
+        print("call", len(state))
+        print("note", file=sys.stderr)
+        return os.getpid(), len(state), 1 / value if isinstance(value, int) else value
+
+    submit = kept(work, setup=list)
+    large = os.urandom(5 << 20)
+    calls = [submit(value) for value in (2, 0, large, 4)]
+    assert [(call.id, call.position) for call in calls] == [(calls[0].id, position) for position in range(4)]
+    pid = calls[0].result(TIMEOUT)[0]
+    with pytest.raises(orch.RemoteError, match=r"(?s)call 1 of job.*ZeroDivisionError"):
+        calls[1].result(TIMEOUT)
+    assert calls[2].results(TIMEOUT) == [(pid, 3, large)]
+    capsys.readouterr()
+    assert calls[3].result(TIMEOUT, progress=True) == calls[3].result(progress=True) == (pid, 4, 0.25)
+    assert capsys.readouterr().err.endswith("call 4\nnote\n")
+
+    job = running.cluster.job(calls[0].id)
+    rejoined = [running.cluster.job(job.id, call=position) for position in range(4)]
+    assert rejoined[3].result() == job.results(return_errors=True)[3] == (pid, 4, 0.25)
+    assert (list(rejoined[1].logs()), list(rejoined[0].logs(stderr=True, follow=True))) == (["call 2"], ["note"])
+    assert (job.progress()[:3], calls[1].progress()[:3], calls[3].status()) == ((4, 3, 1), (1, 0, 1), "dead")
+    wait_until(lambda: list(job.logs()) == [f"call {number}" for number in range(1, 5)])
+    with pytest.raises(BadRequest, match="has no call 4"):
+        running.cluster.job(job.id, call=4)
+    row = next(line for line in cli(running, tmp_path, "ls").stdout.splitlines() if job.id in line)
+    assert "idle" in row.split()
+
+
+def test_a_call_is_retried_timed_out_and_cancelled_alone(kept):
+    def work(action):
+        if action == "flaky" and not os.access("tried", os.F_OK):
+            open("tried", "w").close()
+            os._exit(3)
+        if action == "sleep":
+            print("sleeping")
+            time.sleep(600)
+        return action
+
+    assert kept(work, retries=1)("flaky").result(TIMEOUT) == "flaky"
+    submit = kept(work, timeout=0.5)
+    with pytest.raises(orch.RemoteError, match="exceeded its timeout"):
+        submit("sleep").result(TIMEOUT)
+    assert submit("next").result(TIMEOUT) == "next"
+
+    submit = kept(work)
+    sleeping, queued, last = submit("sleep"), submit("sleep"), submit("last")
+    assert next(sleeping.logs(follow=True)) == "sleeping"
+    assert (sleeping.status(), queued.status()) == ("running", "pending")
+    with pytest.raises(Timeout):
+        queued.result(0.1)
+    queued.stop()
+    sleeping.stop()
+    assert last.result(TIMEOUT) == "last"
+    for call in (sleeping, queued):
+        with pytest.raises(orch.RemoteError, match="cancelled"):
+            call.result()
+
+
+@pytest.mark.usefixtures("cache")
+def test_an_edit_gets_a_new_worker(kept, tmp_path, monkeypatch):
+    source = "RATE = 1\ndef work():\n    return RATE, open('data').read(), 'first'\n"
+    write(tmp_path, {"kept_module.py": source, "data": "a"})
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.delitem(sys.modules, "kept_module", raising=False)
+    module = importlib.import_module("kept_module")
+    submit = kept(module.work, working_dir=tmp_path)
+    calls = [submit(), submit()]
+    module.RATE = 2
+    calls.append(submit())
+    (tmp_path / "data").write_text("b")
+    calls.append(submit())
+    (tmp_path / "kept_module.py").write_text(source.replace("first", "later"))
+    calls.append(submit())
+    values = [(1, "a", "first"), (1, "a", "first"), (2, "a", "first"), (2, "b", "first"), (2, "b", "later")]
+    assert [call.result(TIMEOUT) for call in calls] == values
+    assert [call.position for call in calls] == [0, 1, 0, 0, 0]
+
+
+def test_a_worker_leaves_after_its_time_and_the_next_call_starts_another(running, kept):
+    submit = kept(lambda value: 1 / value, keep_warm=0.2)
+    failed = submit(0)
+    running.cluster.job(failed.id).wait("complete", TIMEOUT)
+    second = submit(2)
+    assert second.id != failed.id and second.result(TIMEOUT) == 0.5
+    assert isinstance(failed.results(return_errors=True)[0], orch.RemoteError)
+
+
+def test_an_idle_worker_gives_way_to_a_job_of_lower_priority(running, kept):
+    call = kept(abs, cpu=15000, keep_warm="1h", priority=60)(-1)
+    assert call.result(TIMEOUT) == 1
+    other = orch.function(abs, cluster=running.cluster, cpu=15000, memory="200MiB", priority=10)
+    assert other.submit(-2).result(TIMEOUT) == 2
+    assert call.outcome()["Status"] == "complete"
+
+
+def test_a_set_up_that_fails_is_the_calls_error_and_a_stopped_worker_is_replaced(running, kept):
+    with pytest.raises(orch.RemoteError, match=r"(?s)did not finish.*ZeroDivisionError"):
+        kept(abs, setup=lambda: 1 / 0)().result(TIMEOUT)
+    submit = kept(abs)
+    first = submit(-1)
+    first.wait("complete", TIMEOUT)
+    running.cluster.job(first.id).stop()
+    assert submit(-2).result(TIMEOUT) == 2
+
+
+def test_only_the_submitter_adds_calls(running, kept):
+    call = kept(abs)(-1)
+    client = running.cluster.client
+    token = client.put("/v1/acl/token", {"Name": "other", "Type": "management"}).data["SecretID"]
+    other = orch.Client(running.address, token=token)
+    with pytest.raises(Forbidden):
+        other.put("/v1/calls/submit", {"Key": "k", "Arguments": "YQ=="}, job=call.id)
+    with pytest.raises(Forbidden):
+        other.put("/v1/blob/private-arguments-1", b"a", job=call.id)

@@ -1,0 +1,185 @@
+"""The leader's side of a kept worker: calls, waits and the end of the job, also through a change of leader."""
+
+import asyncio
+import pickle
+from types import SimpleNamespace
+
+import pytest
+
+import orch
+from orch.common.protocols.messages import CallRequest
+from orch.core.state.snapshot import Snapshot
+from orch.model.errors import BadRequest, Forbidden, OrchError, Timeout
+from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, Exchange, Outcome, PrintedOutput, Submission
+from orch.model.runs.listing import ListedJob
+from orch.sdk.launch.task import heads
+from orch.server.api.runs import listing
+from orch.server.api.runs.summary import Run
+from orch.server.run_data import idle_workers
+from orch.server.run_data.calls import CallLogs
+from tests.support.wait import wait_until
+
+JOB = ("default", "kept")
+PRINTED = PrintedOutput(stdout=b"hi\n", stdout_size=3)
+
+
+class Kept:
+    def __init__(self, world, milliseconds=3_600_000):
+        self.world = world
+        world.register("kept", Meta={CALLS_KEY: "0", KEEP_WARM_KEY: str(milliseconds)})
+
+    @property
+    def logs(self):
+        return self.world.parts.server.call_logs
+
+    def start(self, **request):
+        return asyncio.run_coroutine_threadsafe(
+            self.logs.serve(CallRequest(job=JOB, **request)), self.world.cluster.loop
+        )
+
+    def serve(self, **request):
+        return self.start(**request).result(8)  # less than the longest wait, which must not be what ends a wait
+
+    def submit(self, key):
+        return self.serve(submission=Submission(key=key, arguments=key.encode())).calls
+
+    def exchange(self, *finished, is_error=False, **fields):
+        outcomes = tuple(Outcome(call=call, head=b"value", is_error=is_error) for call in finished)
+        return self.start(exchange=Exchange(**{"worker": "w", "outcomes": outcomes, "want": 1, **fields}))
+
+    def await_waiting_worker(self):
+        wait_until(lambda: any(log.kept and log.kept.waiting for log in tuple(self.logs._logs.values())))
+
+    def entries(self):
+        state = self.world.parts.server.state()
+        return state.data_records((*JOB, state.job(*JOB).create_index))
+
+
+@pytest.fixture(autouse=True)
+def running_workers(monkeypatch):
+    monkeypatch.setattr(CallLogs, "_standing", lambda _, worker: "live" if worker else "gone")
+
+
+def test_a_call_reaches_a_waiting_worker_and_its_reader_with_two_writes(single):
+    kept = Kept(single)
+    waiting = kept.exchange(wait=10)
+    kept.await_waiting_worker()
+    assert kept.submit("a") == kept.submit("a") == (0,)
+    assert (waiting.result(8).calls, waiting.result().arguments) == ((0,), b"a")
+    assert not kept.serve(counts_only=True).is_idle
+    kept.exchange(holding=(0,), only_asks=True, output=PRINTED).result()
+    page = kept.serve(call=0)
+    assert (page.outcomes, page.claimed, page.output) == ((), 1, PRINTED)
+
+    reader = kept.start(call=0, wait=10)
+    grant = kept.exchange(0, is_error=True, output=PrintedOutput(stderr_size=1)).result()
+    assert grant.should_wait and not grant.has_errors
+    assert (reader.result(8).outcomes[0].head, reader.result().output.stderr_size) == (b"value", 1)
+    page = kept.serve(counts_only=True)
+    assert (page.total, page.failed, page.is_idle) == (1, 1, True)
+    assert sorted(record.is_upload for record in kept.entries()) == [False, True]
+
+
+def test_the_worker_is_dismissed_after_its_time_and_then_no_call_is_taken(single):
+    kept = Kept(single, milliseconds=50)
+    kept.submit("a")
+    kept.submit("b")
+    assert [kept.exchange().result().calls, kept.exchange(0).result().calls] == [(0,), (1,)]
+    grant = kept.exchange(1, wait=10).result(8)
+    assert not (grant.calls or grant.should_wait)
+    assert (kept.submit("c"), kept.submit("b")) == ((), (1,))
+
+
+def test_a_waiting_worker_is_dismissed_when_a_job_wants_its_place(single, monkeypatch):
+    kept = Kept(single)
+    kept.submit("a")
+    kept.exchange().result()
+    waiting = kept.exchange(0, wait=10)
+    kept.await_waiting_worker()
+    monkeypatch.setattr(Snapshot, "alloc", lambda _, alloc_id: object() if alloc_id == "w" else None)
+    monkeypatch.setattr(idle_workers, "is_wanted", lambda *_: True)
+    single.register("other")
+    assert not waiting.result(8).should_wait
+
+
+def test_a_new_leader_knows_the_calls_their_keys_and_the_end(three):
+    kept = Kept(three, milliseconds=1)
+    assert [kept.submit("a"), kept.submit("b"), kept.exchange().result().calls] == [(0,), (1,), (0,)]
+    kept.exchange(0, want=0, output=PRINTED).result()
+    three.elect(2)
+    assert (kept.submit("b"), kept.serve(call=0).output, kept.exchange().result().arguments) == ((1,), PRINTED, b"b")
+    assert not kept.exchange(1, wait=10).result(8).should_wait
+    three.elect(3)
+    assert (kept.submit("c"), kept.serve(counts_only=True).succeeded) == ((), 2)
+
+
+def test_what_the_routes_reject(single, monkeypatch):
+    Kept(single)
+    single.register("map", Meta={CALLS_KEY: "2"})
+    call = {"Key": "k", "Arguments": "YQ=="}
+    put = single.client.put
+    assert [put("/v1/calls/submit", call, job=job).data["Call"] for job in ("kept", "gone", "")] == [0, None, None]
+    for job, body, error in [
+        ("map", call, "does not run a function with keep_warm"),
+        ("kept", b"[", "is not a call"),
+        ("kept", {"Key": "k"}, "needs Arguments"),
+        ("kept", {**call, "Key": "k" * 65}, "1 to 64"),
+        ("kept", {**call, "Arguments": "YWFh" * 40_000}, "store its arguments as blobs"),
+    ]:
+        with pytest.raises(OrchError, match=error):
+            put("/v1/calls/submit", body, job=job)
+    for job, position, error in [("kept", 1, "no call 1"), ("kept", -1, "from 0"), ("map", 0, "no call 0")]:
+        with pytest.raises(BadRequest, match=error):
+            single.client.get("/v1/calls", job=job, call=position)
+    monkeypatch.setattr(Snapshot, "level", 5)
+    with pytest.raises(BadRequest, match="keep_warm needs feature level 6"):
+        put("/v1/calls/submit", {})
+
+
+def test_the_handle_of_a_call_concerns_that_call(single, capsys):
+    kept = Kept(single)
+    for key in "abc":
+        kept.submit(key)
+    cluster = orch.Cluster(single.client)
+    job = cluster.job("kept")
+    cancelled, finished, waiting = (cluster.job("kept", call=position) for position in range(3))
+    cancelled.stop()
+    assert kept.exchange().result().calls == (1,)
+    assert [call.status() for call in (cancelled, finished, waiting)] == ["dead", "running", "pending"]
+    value = Outcome(call=1, head=heads.inline(pickle.dumps(7)))
+    kept.exchange(outcomes=(value,), want=0, output=PRINTED).result()
+
+    assert finished.result(progress=False) == 7 and capsys.readouterr().err == ""
+    assert finished.results(progress=True) == list(finished) == [finished.result(progress=True)] == [7]
+    assert capsys.readouterr().err == "hi\n"
+    assert (list(finished.logs()), list(finished.logs(stderr=True)), list(finished.output())) == (["hi"], [], [b"hi\n"])
+    assert finished.wait("complete") is finished
+    with pytest.raises(orch.RemoteError, match=r"(?s)call 0 of job.*cancelled"):
+        cancelled.wait("complete")
+    with pytest.raises(Timeout):
+        waiting.result(0.01, progress=True)
+    assert capsys.readouterr().err == "Waiting for call 2 of job kept\n"
+    assert (job.progress(), waiting.progress()) == ((3, 1, 1, 0, 1), (1, 0, 0, 0, 1))
+
+
+@pytest.mark.parametrize(
+    ("finished", "state", "shown"), [((), "running", "running"), ((0,), "running", "idle"), ((0,), "queued", "queued")]
+)
+def test_a_list_shows_a_running_job_without_open_calls_as_idle(single, finished, state, shown):
+    kept = Kept(single)
+    kept.submit("a")
+    kept.exchange(*finished).result()
+    server = single.parts.server
+    run = Run(server.state().job(*JOB), server.state)
+    row = ListedJob(id="kept", namespace="default", state=state, index=1, is_run=True)
+    assert listing._has_details(row, run.job)
+    row = single.do(listing._with_details(server, None, row, run))
+    assert (row.state, row.item_count, row.items_done) == (shown, 1, len(finished))
+
+
+@pytest.mark.parametrize("path", ["/v1/calls/submit", "/v1/blob/private-arguments-1"])
+def test_only_the_submitter_sends_calls_and_arguments(single, monkeypatch, path):
+    Kept(single)
+    monkeypatch.setattr(Snapshot, "job", lambda *_: SimpleNamespace(nomad_token_id="other", create_index=1))
+    with pytest.raises(Forbidden):
+        single.client.put(path, {"Key": "k", "Arguments": "YQ=="}, job="kept")
