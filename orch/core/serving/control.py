@@ -202,6 +202,9 @@ class Control:
         if is_starved and trials.must_wake_stable(state, job):
             # A count that scaling has set applies to the stable release at once, even if the number is the same.
             return ScaleJob(**_scaling(job, replicas.wanted, "the stable release serves until the new one is ready"))
+        stop = self._end_superseded_trial(state, job, now) if is_starved else None
+        if stop is not None:
+            return stop
         deployment = state.latest_deployment(job.namespace, job.id) if replicas.is_unproven else None
         if deployment is not None and trials.is_interrupted(deployment):
             return self._resume_trial(state, job, deployment, replicas, now)
@@ -215,6 +218,15 @@ class Control:
         stuck = roomless_canary(state, job)
         return PromoteDeployment(deployment_id=stuck.id, all=True) if stuck else None
 
+    def _end_superseded_trial(self, state: Snapshot, job: Job, now: int) -> StopAlloc | None:
+        """Stop a superseded release's replica that has loaded for as long as a first trial."""
+        loading_since = self._history(path_of(job)).loading_since
+        loading = {alloc_id: now - since for alloc_id, since in loading_since.items() if since is not None}
+        for alloc in trials.superseded_replicas(state, job, loading):
+            if loading[alloc.id] >= self._trial(state, job, None).length:
+                return StopAlloc(alloc_id=alloc.id, no_shutdown_delay=True)
+        return None
+
     def _resume_trial(
         self, state: Snapshot, job: Job, deployment: Deployment, replicas: Replicas, now: int
     ) -> PauseDeployment | None:
@@ -227,14 +239,14 @@ class Control:
             return PauseDeployment(deployment_id=deployment.id, pause=False)
         return None
 
-    def _trial(self, state: Snapshot, job: Job, deployment: Deployment) -> trials.Trial:
-        """The deployment's present trial, or its next trial during an interruption."""
+    def _trial(self, state: Snapshot, job: Job, deployment: Deployment | None) -> trials.Trial:
+        """The deployment's present trial, or its next trial during an interruption. Without one, a first trial."""
         assert job.endpoint is not None, "the caller has found an endpoint"
         loading_time = self._history(path_of(job)).loading_time
         if loading_time is None:
             allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False)
             loading_time = trials.recorded_loading_time(allocs)
-        interruptions = trials.interruptions_of(state, deployment)
+        interruptions = trials.interruptions_of(state, deployment) if deployment else 0
         return trials.Trial(trials.trial_length(loading_time, job.endpoint.start_timeout, interruptions), job.endpoint)
 
     # --- between endpoints -------------------------------------------------------------------------------------------

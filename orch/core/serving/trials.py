@@ -14,7 +14,7 @@ the first trial ends after 30 s, the stable release serves for 120 s, and the se
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
 from orch.core.serving.yielding import QUIET, live_replicas
@@ -108,6 +108,18 @@ def blocking_replicas(state: Snapshot, job: Job, deployment: Deployment) -> list
     if any(alloc.is_canary for alloc in live) and not state.blocked_evals_by_job(job.namespace, job.id):
         return []  # a canary holds no slot, so it is in the way only if the stable release lacks room
     return live if _history_with_stable(state, job) else []
+
+
+def superseded_replicas(state: Snapshot, job: Job, loading: Collection[str]) -> list[Allocation]:
+    """The `loading` replicas of releases between the stable and the current release. Nothing else ends their trials.
+
+    Such a replica keeps its slot while the current release is tried as a canary, and so keeps the stable release out.
+    """
+    older = [alloc for alloc in live_replicas(state, job) if alloc.id in loading and alloc.job_version < job.version]
+    history = _history_with_stable(state, job) if older else None
+    if history is None or history.stable is None:
+        return []
+    return [alloc for alloc in older if alloc.job_version > history.stable.version and not history.is_current(alloc)]
 
 
 def _history_with_stable(state: Snapshot, job: Job) -> GroupHistory | None:

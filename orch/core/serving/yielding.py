@@ -18,7 +18,6 @@ from orch.core.scheduling.evaluate import Evaluator, Finish
 from orch.core.scheduling.preemption.needed import needed_among
 from orch.core.scheduling.views.view import ClusterView
 from orch.core.state.snapshot import Snapshot
-from orch.core.watchers.rollout import is_healthy
 from orch.model.allocs.alloc import EVICT, Allocation
 from orch.model.jobs.job import Job
 from orch.model.nodes.node import is_unreachable
@@ -49,10 +48,13 @@ def live_replicas(state: Snapshot, job: Job) -> list[Allocation]:
 
 
 def spare_replicas(state: Snapshot, job: Job, busy: Collection[str]) -> list[Allocation]:
-    """The replicas without an open request, as far as they exceed the minimum. `busy` has the IDs of the others."""
+    """The replicas without an open request, as far as they exceed the minimum. `busy` has the IDs of the others.
+
+    No replica may be loading. Health plays no part, since a scaling can leave a working replica marked unhealthy.
+    """
     assert job.endpoint is not None, "only an endpoint has replicas"
     live = live_replicas(state, job)
-    idle = [alloc for alloc in reversed(live) if is_healthy(alloc) and alloc.id not in busy]
+    idle = [alloc for alloc in reversed(live) if alloc.id not in busy]
     stoppable = [alloc for alloc in idle if not is_unreachable(state.node(alloc.node_id))]
     above_minimum = max(len(live) - job.endpoint.min_replicas, 0)
     return stoppable[:above_minimum]

@@ -7,7 +7,7 @@ from tests.core.serving.simulation.promises import violation_of
 from tests.core.serving.simulation.world import START_TIMEOUT, Spec, World
 
 
-@pytest.mark.parametrize("seed", [*range(5), 608838595])
+@pytest.mark.parametrize("seed", [*range(5), 608838595, 472547115, 472547162, 472547574])
 def test_the_promises_hold(seed):
     assert violation_of(seed) is None
 
