@@ -8,13 +8,15 @@ from msgspec.structs import replace
 from orch.core.operations.endpoints import InterruptTrial
 from orch.core.serving import reasons, trials
 from orch.core.serving.autoscale import Replicas
-from orch.core.serving.control import Control
+from orch.core.serving.control import HANDOVER_LIMIT, Control
+from orch.core.serving.dispatch import Dispatcher
 from orch.core.serving.releases import served_releases
 from orch.core.serving.routes import Routes
 from orch.model.allocs.alloc import FAILED
 from orch.model.jobs.options import Endpoint
+from orch.model.serving.endpoint_load import Load, LoadReport
 from orch.model.values import SECOND
-from tests.core.serving.simulation.world import START_TIMEOUT, Spec, World
+from tests.core.serving.simulation.world import SERVERS, START_TIMEOUT, Spec, World
 
 DIGEST = "a" * 64
 
@@ -204,6 +206,15 @@ def test_a_first_release_is_never_interrupted():
     assert deployment(world).status == "running"
 
 
+def test_no_trial_is_interrupted_while_a_server_of_an_earlier_level_may_lead(monkeypatch):
+    monkeypatch.setattr("tests.core.serving.simulation.world.FORMAT_VERSION", 5)
+    world, spec = serving(least=1)
+    release(world, spec)
+    world.call("chat")
+    world.run(41)
+    assert (deployment(world).status, live(world)) == ("running", ["1"])
+
+
 def test_a_users_pause_is_not_resumed():
     world, spec = serving(least=1)
     release(world, spec)
@@ -269,6 +280,46 @@ def test_an_endpoint_that_serves_takes_room_only_from_a_quiet_endpoint(quiet_sec
         world.call("chat", work=100)
     world.run(14)
     assert (live(world, "holder") == []) == has_yielded
+
+
+def sleeper_beside_holder():
+    """A world in which `chat` sleeps, and `holder` has the only GPU and has had its turn."""
+    holder, sleeper = Spec("holder"), Spec("chat", idle_timeout=2)
+    world = World([1], [holder, sleeper])
+    for spec in (sleeper, holder):
+        world.serve(spec)
+        world.run(17)
+    return world
+
+
+@pytest.mark.parametrize(("later", "grows"), [(0, False), (HANDOVER_LIMIT + 1, True)])
+def test_an_endpoint_that_has_yielded_does_not_take_the_room_back_during_the_handover(later, grows):
+    world = sleeper_beside_holder()
+    world.call("chat")
+    while live(world, "holder"):
+        world.step()
+    control, now = world.control, world.now + later
+    control.hear(LoadReport(1, 0, 1.0, {"/default/holder": Load(waiting=1)}), now=now)
+    writes = {}
+    for name in ("chat", "holder"):
+        job = world.job(name)
+        writes[name] = control.follow(world.state, job, control.replicas(world.state, job, now=now), SERVERS, now=now)
+    assert (writes["holder"] is not None) == grows
+
+
+def test_no_replica_yields_while_an_earlier_releases_ingress_has_requests_for_its_endpoint(monkeypatch):
+    take_load = Dispatcher.take_load
+
+    def without_replicas(dispatcher, now):
+        load = take_load(dispatcher, now)
+        return load and replace(load, busy_replicas=())
+
+    monkeypatch.setattr(Dispatcher, "take_load", without_replicas)
+    world = sleeper_beside_holder()
+    world.call("holder", work=1000)
+    world.call("chat")
+    world.run(8)
+    assert live(world, "holder") == ["0"]
 
 
 # --- the status ------------------------------------------------------------------------------------------------------

@@ -241,6 +241,13 @@ async def test_a_response_arrives_unchanged(rig, response):
     assert await asyncio.wait_for(reader.readexactly(len(response)), 20) == response
 
 
+async def test_a_redirect_tells_a_program_nothing_of_another_namespace(rig):
+    await rig.serve(sends(b"HTTP/1.1 307 Moved\r\nLocation: /rival/secret/v1\r\nContent-Length: 0\r\n\r\n"))
+    rig.route(path="/rival/secret")
+    async with rig.client.get("/team/chat/", allow_redirects=False) as response:
+        assert response.headers["Location"] == "/team/chat/rival/secret/v1"
+
+
 async def test_a_request_keeps_its_bytes_and_may_have_an_absolute_target(rig):
     async def program(request):
         return web.Response(
