@@ -10,13 +10,14 @@ import os
 import platform
 import socket
 from collections.abc import Iterator
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final
 
 import psutil
 
 from orch.common.interfaces import Host
 from orch.common.platform import LINUX, host, processes
+from orch.common.platform.own_cgroups import own_cgroups
 from orch.devices.pci_kinds import read
 from orch.model.jobs.resources import AllocatedNetwork
 from orch.model.nodes.cpuset import parse_cores
@@ -117,13 +118,13 @@ def _cpus(root: Path, total_mhz: int) -> tuple[NodeCPU, Processors, dict[str, st
 def memory_limit(root: Path = Path("/")) -> int:
     """Bytes of memory that this process may use: physical memory, or a lower limit of its cgroup or an ancestor."""
     names = ("memory.max", "memory.limit_in_bytes")
-    limits = (read(cgroup / name) for cgroup in _cgroups(root, "memory") for name in names)
+    limits = (read(cgroup / name) for cgroup in own_cgroups(root, "memory") for name in names)
     return min([psutil.virtual_memory().total, *(int(limit) for limit in limits if limit.isdecimal())])
 
 
 def _cpu_quotas(root: Path) -> Iterator[float]:
     """The CPU bandwidth limits of this process's cgroup and its ancestors, in cores."""
-    for cgroup in _cgroups(root, "cpu"):
+    for cgroup in own_cgroups(root, "cpu"):
         v1 = f"{read(cgroup / 'cpu.cfs_quota_us')} {read(cgroup / 'cpu.cfs_period_us')}"
         quota, _, period = (read(cgroup / "cpu.max") or v1).partition(" ")
         if quota.isdecimal() and period.isdecimal():
@@ -132,26 +133,10 @@ def _cpu_quotas(root: Path) -> Iterator[float]:
 
 def allowed_cores(root: Path) -> tuple[int, ...]:
     """The cores of this process's cpuset, whatever its affinity mask."""
-    for cgroup in _cgroups(root, "cpuset"):
+    for cgroup in own_cgroups(root, "cpuset"):
         if cores := parse_cores(read(cgroup / "cpuset.cpus.effective") or read(cgroup / "cpuset.effective_cpus")):
             return tuple(sorted(cores))
     return tuple(range(os.cpu_count() or 1))
-
-
-def _cgroups(root: Path, controller: str) -> Iterator[Path]:
-    """Directories of this process's cgroup and its ancestors, innermost first.
-
-    A container without a cgroup namespace sees its own cgroup as the mount point, so inner directories may be missing.
-    """
-    if not LINUX:
-        return
-    mount = root / "sys/fs/cgroup"
-    is_v2 = (mount / "cgroup.controllers").exists()
-    for line in read(root / "proc/self/cgroup").splitlines():
-        _, controllers, path = line.split(":", 2)
-        if ("" if is_v2 else controller) in controllers.split(","):
-            own = PurePosixPath(path.lstrip("/"))
-            yield from ((mount if is_v2 else mount / controller) / part for part in (own, *own.parents))
 
 
 def _numa_nodes(root: Path) -> dict[int, int]:

@@ -1,6 +1,7 @@
-"""Keeps the tasks within the node's memory where no cgroup limits them, as in a pod without privileges.
+"""Stops a task before the host's memory runs out, where no cgroup limits the task, as in a pod without privileges.
 
-There the kernel would kill the whole pod. While the node has memory to spare, a task may exceed its own limit.
+There the kernel would kill the whole pod. While the pod or the host has memory to spare, a task may exceed its own
+limit, and also the memory that the node offers.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import Final, NamedTuple, final
 import psutil
 from msgspec.structs import replace
 
+from orch.common.platform.own_cgroups import Memory, cgroup_memory
 from orch.core.lifecycle import events
 from orch.core.lifecycle.restart import ExitResult
 from orch.model.errors import OrchError
@@ -31,6 +33,10 @@ PERIOD: Final = 200 * MILLISECOND
 FASTEST_GROWTH: Final = 2048 * MIB
 """Bytes per second. The next scan comes before growth at this rate could use up the spare memory."""
 LONGEST_PAUSE: Final = 5.0
+RESERVE: Final = 512 * MIB
+"""What the fastest growth adds between two checks and during a kill."""
+RAY_PART: Final = 20
+"""Ray's memory monitor kills actors when less than one in so many parts of the memory is left."""
 HOST_DRIVERS: Final = ("raw_exec", "python")
 KILLED: Final = ExitResult(exit_code=137, signal=9, oom_killed=True)
 
@@ -60,13 +66,27 @@ def pause_after_scan(spare: int) -> float:
     return min(max(spare, 0) / FASTEST_GROWTH, LONGEST_PAUSE)
 
 
+def headroom(memories: Iterable[Memory]) -> int:
+    """The bytes by which tasks may still grow under the tightest of these limits."""
+    return min(memory.available - memory.limit // RAY_PART for memory in memories) - RESERVE
+
+
 def choose_victim(uses: Sequence[Use], capacity: int) -> int | None:
-    """The index of the task that is furthest over its limit, if all tasks together exceed the node's capacity."""
-    if sum(use.used for use in uses) <= capacity:
-        return None
+    """When no headroom is left: the index of the task that is furthest over its limit, unless tasks are not the cause.
+
+    Tasks are the cause if they exceed the node's capacity together, or if one task is a whole reserve over its limit.
+    """
     excess = [use.used - use.limit for use in uses]
     largest = max(excess, default=0)
-    return excess.index(largest) if largest > 0 else None
+    tolerated = RESERVE if sum(use.used for use in uses) <= capacity else 0
+    return excess.index(largest) if largest > tolerated else None
+
+
+def _memories() -> list[Memory]:
+    """The host's memory with its free swap, and the memory of the agent's cgroups."""
+    host = psutil.virtual_memory()
+    swap = psutil.swap_memory().free
+    return [Memory(host.total, host.available + swap), *cgroup_memory()]
 
 
 @final
@@ -83,11 +103,14 @@ class MemoryWatch:
         node = self._node()
         if not lacks_memory_limits(node) or time.monotonic() < self._scan_at:
             return
-        capacity = (node.node_resources.memory.memory_mb - node.reserved_resources.memory.memory_mb) * MIB
-        tasks = list(_tasks(self._runners()))
-        spare = capacity - sum(_used(task.pids, is_exact=False) for task in tasks)
+        spare = headroom(_memories())
         self._scan_at = time.monotonic() + pause_after_scan(spare)
         if spare >= 0:
+            return
+        capacity = (node.node_resources.memory.memory_mb - node.reserved_resources.memory.memory_mb) * MIB
+        tasks = list(_tasks(self._runners()))
+        upper_bounds = [Use(_used(task.pids, is_exact=False), task.limit) for task in tasks]
+        if choose_victim(upper_bounds, capacity) is None:
             return
         uses = [Use(_used(task.pids, is_exact=True), task.limit) for task in tasks]
         victim = choose_victim(uses, capacity)
