@@ -12,6 +12,7 @@ program would be the cause, and nothing would be stopped.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
+from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from orch.model.tenants.shares import Pool, furthest_over, overdrawn
@@ -48,6 +49,13 @@ class Pressure(NamedTuple):
     """Whether some files of an allocation could not be measured."""
 
 
+class MountedInput(NamedTuple):
+    """The node's copy of an input, and the IDs of the allocations that have mounted that copy."""
+
+    size: int
+    readers: frozenset[str]
+
+
 def choose_victim(
     pressure: Pressure, use: Mapping[K, int], requests: Mapping[K, int], has_larger_volume: Callable[[int], bool]
 ) -> tuple[K, int] | None:
@@ -69,6 +77,33 @@ def choose_victim(
         shares = requests
     victim = furthest_over({alloc: use[alloc] for alloc in shares}, shares)
     return victim, shares[victim]
+
+
+def choose_input(
+    pressure: Pressure, victim: str, inputs: Sequence[MountedInput], unused: Mapping[str, int]
+) -> MountedInput | None:
+    """The input whose readers are evicted instead of a `victim` that has kept to its request. None: the victim goes.
+
+    `unused` is what each allocation's own files leave of its request, and is negative after an overrun. An input
+    beyond its readers' requests has taken space that the scheduler promised to others. Readers pay only then.
+    """
+    own_inputs = sum(mounted.size for mounted in inputs if victim in mounted.readers)
+    is_too_late = pressure.free < pressure.margin // MINOR_PART  # a reader first stores its checkpoint
+    if unused[victim] < own_inputs or is_too_late:
+        return None
+    left = {alloc: max(amount, 0) for alloc, amount in unused.items()}
+    uncovered = []
+    for mounted in sorted(inputs, key=lambda mounted: mounted.size):
+        rest = mounted.size
+        for reader in sorted(mounted.readers & left.keys()):
+            covered = min(left[reader], rest)
+            left[reader] -= covered
+            rest -= covered
+        uncovered.append((rest, mounted))
+    if sum(rest for rest, _ in uncovered) <= pressure.margin // 2:
+        return None
+    _, furthest = max(uncovered, key=lambda pair: pair[0])
+    return furthest
 
 
 def _are_allocations_the_cause(pressure: Pressure, change: Change) -> bool:
@@ -98,10 +133,7 @@ def main_writers(written: Mapping[K, int], added: int) -> list[K]:
 
 def eviction_message(pool: Pool, used: int, requested: int, share: int, volumes: Sequence[tuple[str, int]]) -> str:
     """Tell a user why the allocation was evicted. `volumes` are the names and sizes of the volumes that it filled."""
-
-    def amount(number: int) -> str:
-        return f"{number} files" if pool is Pool.INODES else f"{number // MIB} MiB"
-
+    amount = partial(_amount, pool)
     if pool is Pool.INODES:
         amounts = f"{amount(used)}, and the request covers {requested}"
     else:
@@ -117,3 +149,15 @@ def eviction_message(pool: Pool, used: int, requested: int, share: int, volumes:
         advice = f"That includes {sizes}, whose files are kept. Delete files there, or use a volume on another disk"
     kept = "Of its own files, only logs, checkpoint, outputs and a sticky disk are kept"
     return f"The node was running out of {pool}, and {cause}. {kept}. {advice}"
+
+
+def reader_message(pool: Pool, size: int) -> str:
+    """Tell a user why the reader of an input of this size was evicted."""
+    return (
+        f"The node was running out of {pool} that another allocation had requested, and this allocation's request does "
+        f"not cover its input of {_amount(pool, size)}. Add the input's size to -disk, disk= or ephemeral_disk"
+    )
+
+
+def _amount(pool: Pool, number: int) -> str:
+    return f"{number} files" if pool is Pool.INODES else f"{number // MIB} MiB"

@@ -25,7 +25,7 @@ from orch.model.run_data.data_refs import NODE_ATTRIBUTE
 from orch.model.run_data.names import NodeCache
 from orch.model.tenants.shares import furthest_over
 from orch.node.fs.confined import Confined
-from orch.node.fs.disk_space import measure
+from orch.node.fs.disk_space import Use, measure
 from orch.node.run_data.host.donors import Donor
 
 PREFIX: Final = "inputs."
@@ -155,11 +155,9 @@ class InputTrees:
     def mounted(self) -> tuple[NodeCache, ...]:
         """Each mounted tree, once for each namespace that reads the tree. A shared file counts in one tree."""
         mounts: set[tuple[str, str]] = set()
-        for lease in self._allocs.glob(f"*/.*.{LEASE}"):
-            with suppress(FileNotFoundError):
-                reader, *trees = lease.read_text().split() or [""]
-                if reader.startswith(READER):
-                    mounts.update((reader.removeprefix(READER), tree) for tree in trees)
+        for _, lines in self._leases():
+            if lines and lines[0].startswith(READER):
+                mounts.update((lines[0].removeprefix(READER), tree) for tree in lines[1:])
         families: dict[tuple[str, str], tuple[str, ...]] = {}
         for reader, tree in sorted(mounts):
             family = next((listing.suffix for listing in self._listings_of(self._path_of(tree))), tree)
@@ -170,6 +168,19 @@ class InputTrees:
             for (reader, _), trees in families.items()
             for tree, size in zip(trees, self._sizes[trees], strict=True)
         )
+
+    def measure_mounted(self) -> list[tuple[Use, frozenset[str]]]:
+        """What each mounted tree takes of the disk, and the IDs of its allocations. A shared file counts once."""
+        readers: dict[str, set[str]] = {}
+        for alloc_id, lines in self._leases():
+            for tree in lines:
+                if tree.startswith(PREFIX):
+                    readers.setdefault(tree, set()).add(alloc_id)
+        counted: set[int] = set()
+        return [
+            (measure(str(self._path_of(tree)), sys.maxsize, into=counted), frozenset(readers[tree]))
+            for tree in sorted(readers)
+        ]
 
     def _sizes_of(self, trees: tuple[str, ...]) -> list[int]:
         """What each tree adds to the trees before. A complete tree never changes, so one scan is enough."""
@@ -230,11 +241,15 @@ class InputTrees:
         return bool(deleted)
 
     def _leased(self) -> set[str]:
-        leased: set[str] = set()
+        return {line for _, lines in self._leases() for line in lines}
+
+    def _leases(self) -> list[tuple[str, list[str]]]:
+        """The allocation's ID and the lines of each lease. Raises: OSError."""
+        leases = []
         for lease in self._allocs.glob(f"*/.*.{LEASE}"):
             with suppress(FileNotFoundError):
-                leased.update(lease.read_text().split())
-        return leased
+                leases.append((lease.parent.name, lease.read_text().split()))
+        return leases
 
 
 def _listing_stem(tree: Path) -> str:

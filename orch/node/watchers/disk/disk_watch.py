@@ -4,7 +4,8 @@ While a disk has space, an allocation over its request only gets an event. On a 
 
 1. the caches of uploads, inputs and drivers;
 2. the files of finished allocations (`leftovers.py`);
-3. the allocation that `core/lifecycle/disk_pressure.py` chooses. That module has an example.
+3. the allocation that `core/lifecycle/disk_pressure.py` chooses. That module has an example. An allocation that has
+   kept to its request is spared if the readers of a mounted input have taken its space.
 
 An allocation's use has only what that allocation is known to have written to.
 """
@@ -239,9 +240,22 @@ class DiskWatch:
         filled = [(grown.volume, grown.size) for grown in growing if grown.volume and victim in grown.writers]
         # The files of the last victim are still to go. A volume's files never go, so its writer gets no such delay.
         last_may_suffice = disk in self._evicted.values() and space.free > space.margin // 2 and not filled
-        if STOP_UNDER_PRESSURE.of(self._shared.config.options) and not last_may_suffice:
+        if not STOP_UNDER_PRESSURE.of(self._shared.config.options) or last_may_suffice:
+            return
+        unused = {runner.alloc.id: requests[runner] - use[runner] for runner in use}
+        inputs = self._inputs_on(disk) if unused[victim.alloc.id] >= 0 else []  # else a scan would only delay the kill
+        mounted = disk_pressure.choose_input(pressure, victim.alloc.id, inputs, unused)
+        if mounted is None:
             message = disk_pressure.eviction_message(disk.pool, use[victim], requests[victim], share, filled)
             self._evict(victim, disk, message)
+            return
+        for reader in self._active():  # none while the readers of an earlier check are still stopping
+            if reader.alloc.id in mounted.readers:
+                self._evict(reader, disk, disk_pressure.reader_message(disk.pool, mounted.size))
+
+    def _inputs_on(self, disk: Disk) -> list[disk_pressure.MountedInput]:
+        mounted = self._shared.inputs.measure_mounted() if disk.directory == self._data_dir else ()
+        return [disk_pressure.MountedInput(disk.amount(use), readers) for use, readers in mounted]
 
     def _may_have_written(self, runner: AllocRunner, since: int) -> bool:
         """Whether an allocation may explain a loss since this time, and has not been evicted for that already."""

@@ -96,3 +96,14 @@ def test_a_mounted_tree_counts_once_for_each_namespace_that_reads_it(tmp_path):
         (tmp_path / "alloc" / alloc_id / ".main.inputs").write_text(f"reader={reader}\n{TREE}")
     found = [(one.namespace, one.namespace_index, one.size) for one in trees.mounted()]
     assert found == [("team", 7, 100_000), ("my-team", 9, 100_000)]
+
+
+def test_a_mounted_tree_is_measured_once_with_all_its_allocations(tmp_path):
+    trees = trees_at(tmp_path)
+    obtain(trees, lambda draft: (draft / "file").write_bytes(b"x" * 100_000))
+    assert trees.measure_mounted() == []
+    for alloc_id, lease in (("a", f"reader=9-team\n{TREE}"), ("of-release-0.5.0", str(TREE))):
+        (tmp_path / "alloc" / alloc_id).mkdir(parents=True)
+        (tmp_path / "alloc" / alloc_id / ".main.inputs").write_text(lease)
+    found = [(use.apparent_bytes, readers) for use, readers in trees.measure_mounted()]
+    assert found == [(100_000, {"a", "of-release-0.5.0"})]

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from orch.core.lifecycle import disk_pressure
-from orch.core.lifecycle.disk_pressure import Change, Pressure
+from orch.core.lifecycle.disk_pressure import Change, MountedInput, Pressure
 from orch.model.jobs.policies import EphemeralDisk
 from orch.model.tenants.shares import Pool
 from orch.model.util.sizes import MIB
@@ -44,6 +44,27 @@ def test_victim(allocs, measured, volume, choice):
     pressure = Pressure(free=90, margin=100, recently=Change(80, 80), since_low=Change(80, 80))._replace(**measured)
     use, requests = ({name: pair[at] for name, pair in allocs.items()} for at in (0, 1))
     assert disk_pressure.choose_victim(pressure, use, requests, lambda size: volume > size) == choice
+
+
+@cases(
+    "inputs, unused, free, choice",
+    beyond_its_readers_request=([(61, "a")], {"a": 10}, 49, 0),
+    half_a_margin_beyond=([(60, "a")], {"a": 10}, 49, None),
+    requests_of_two_readers_add_up=([(300, "ab")], {"a": 150, "b": 150}, 49, None),
+    one_request_covers_only_one_input=([(200, "a"), (100, "a")], {"a": 200}, 49, 0),
+    small_inputs_add_up=([(30, "a"), (31, "b")], {"a": 0, "b": 0}, 49, 1),
+    furthest_over_and_not_the_largest=([(500, "a"), (90, "b")], {"a": 440, "b": 0}, 49, 1),
+    overrun_is_not_the_inputs=([(50, "a")], {"a": -20}, 49, None),
+    victim_over_its_request=([(500, "a")], {"a": 0, "v": -1}, 49, None),
+    victim_over_with_its_own_input=([(500, "a"), (21, "v")], {"a": 0}, 49, None),
+    victim_within_with_its_own_input=([(500, "a"), (20, "v")], {"a": 0}, 49, 0),
+    disk_all_but_full=([(500, "a")], {"a": 0}, 5, None),
+)
+def test_input_that_gives_way(inputs, unused, free, choice):
+    pressure = Pressure(free=free, margin=100, recently=Change(80, 80), since_low=Change(80, 80))
+    mounted = [MountedInput(size, frozenset(readers)) for size, readers in inputs]
+    chosen = disk_pressure.choose_input(pressure, "v", mounted, {"v": 20} | unused)
+    assert chosen == (None if choice is None else mounted[choice])
 
 
 @cases(
@@ -114,7 +135,12 @@ class Node:
 
     @property
     def free(self):
-        return 1000 - self.cache - self.foreign - sum(map(self.size, self.runners.values()))
+        inputs = sum(use.bytes for use, _ in self.measure_mounted()) // MIB
+        return 1000 - self.cache - self.foreign - inputs - sum(map(self.size, self.runners.values()))
+
+    def measure_mounted(self):
+        sizes = {name: runner.marks.get("input") for name, runner in self.runners.items()}
+        return [(Use(size * MIB), frozenset({name})) for name, size in sizes.items() if size]
 
     def free_space(self, is_low):
         if self.cache and is_low():
@@ -162,6 +188,22 @@ DONE = {"is_finished": True}
 def test_order_of_relief(monkeypatch, tmp_path, cache, others, free, effects):
     runners = [Runner(*fields, **marks) for *fields, marks in others]
     assert Node(monkeypatch, tmp_path, [Runner("w"), *runners], cache).fill("w", free) == effects
+
+
+@cases(
+    "writer_request, reader_request, effects",
+    writer_within_its_request=(500, 10, "kill reader"),
+    writer_over_its_request=(10, 10, "kill w"),
+    reader_that_requested_its_input=(500, 600, "kill w"),
+)
+def test_reader_gives_way_only_to_a_request(monkeypatch, tmp_path, writer_request, reader_request, effects):
+    runners = [Runner("w", request=writer_request), Runner("reader", request=reader_request, input=600)]
+    assert Node(monkeypatch, tmp_path, runners).fill("w", 40) == effects
+
+
+def test_reader_stays_until_a_request_is_cut_and_the_writer_then_waits_for_its_exit(monkeypatch, tmp_path):
+    node = Node(monkeypatch, tmp_path, [Runner("w", request=500), Runner("reader", input=600)])
+    assert [node.fill("w", free) for free in (60, 40, 20, 5)] == ["", "kill reader", "", "kill w"]
 
 
 def test_nothing_is_killed_for_another_program_or_against_the_option(monkeypatch, tmp_path):
