@@ -23,6 +23,8 @@ _WRITTEN: Final = re.compile(r"NCCL_DEBUG_FILE|NCCL_\w+_DUMP_FILE")
 def host_setup(environment: Mapping[str, str], *, has_host_network: bool, root: Path = Path("/")) -> DeviceReservation:
     """What a task with a GPU gets of the agent's `environment`. The mounts are for an isolated task."""
     env = {name: value for name, value in environment.items() if name.startswith("NCCL_")}
+    if "NCCL_CONF_FILE" not in env and environment.get("HOME"):  # NCCL reads this file, but a task has another home
+        env = _settings_in(root, f"{environment['HOME']}/.nccl.conf") | env
     if not has_host_network:  # the host's interfaces do not exist there
         env = {name: value for name, value in env.items() if name not in NETWORK_VARIABLES}
     searched = dict.fromkeys(filter(os.path.isabs, environment.get(LIBRARY_PATH, "").split(os.pathsep)))
@@ -47,12 +49,15 @@ def _has_library(directory: Path) -> bool:
 
 def _configured(root: Path, own_file: str) -> dict[str, str]:
     """The settings of NCCL's files. The file that `NCCL_CONF_FILE` names goes first."""
-    settings: dict[str, str] = {}
-    for name in filter(None, ("/etc/nccl.conf", own_file)):
-        with suppress(OSError):
-            text = (root / name.lstrip("/")).read_text("utf-8", errors="replace")
-            settings |= dict(re.findall(r"^(NCCL_\w+)=([^\0\n]*)", text, re.MULTILINE))
-    return settings
+    return _settings_in(root, "/etc/nccl.conf") | _settings_in(root, own_file)
+
+
+def _settings_in(root: Path, path: str) -> dict[str, str]:
+    """Empty if the path names no readable file."""
+    with suppress(OSError):
+        text = (root / path.lstrip("/")).read_text("utf-8", errors="replace")
+        return dict(re.findall(r"^(NCCL_\w+)=([^\0\n]*)", text, re.MULTILINE))
+    return {}
 
 
 def _mounts(root: Path, paths: Iterable[str]) -> Iterator[Mount]:

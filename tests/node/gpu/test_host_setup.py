@@ -31,6 +31,20 @@ def test_a_task_gets_the_drivers_directories_nccls_variables_and_the_files_that_
     assert [one.task_path for one in given.mounts] == ["/opt/driver", "/opt/topology.xml", "/opt/tuner.conf"]
 
 
+@pytest.mark.parametrize(
+    ("variables", "env", "mounts"),
+    [
+        ({}, {"NCCL_TOPO_FILE": "/opt/topology.xml"}, ["/opt/topology.xml"]),
+        ({"NCCL_TOPO_FILE": "/missing"}, {}, []),
+        ({"NCCL_CONF_FILE": "/missing"}, {}, []),
+    ],
+)
+def test_a_task_gets_the_settings_in_the_home_of_rays_user(tmp_path, variables, env, mounts):
+    write(tmp_path, {"home/ray/.nccl.conf": "NCCL_TOPO_FILE=/opt/topology.xml\n", "opt/topology.xml": ""})
+    given = host_setup({"HOME": "/home/ray", **variables}, has_host_network=True, root=tmp_path)
+    assert (given.env, [mount.task_path for mount in given.mounts]) == (env | variables, mounts)
+
+
 def test_a_bridged_task_is_not_told_of_the_hosts_interface(tmp_path):
     assert "NCCL_SOCKET_IFNAME" not in host_setup(NCCL, has_host_network=False, root=tmp_path).env
 
