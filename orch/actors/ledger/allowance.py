@@ -25,8 +25,11 @@ class Allowance:
         self._snapshot = snapshot
         self._left: dict[str, dict[str, int]] = {}
 
-    def take(self, job: Job, queued: Mapping[str, int]) -> dict[str, int]:
-        """The part of `queued`, by task group, that fits into the job's quota. A gang fits whole or not at all."""
+    def take(self, job: Job, queued: Mapping[str, int], *, is_stalled: bool = False) -> dict[str, int]:
+        """The part of `queued`, by task group, that fits into the job's quota. A gang fits whole or not at all.
+
+        A stalled job uses nothing up: no host may ever fit that job, and the jobs behind it would get no host either.
+        """
         quota = namespace_quota(self._snapshot, job.namespace)
         if quota is None:
             return dict(queued)
@@ -43,7 +46,8 @@ class Allowance:
         is_whole = all(admitted.get(group.name, 0) == queued.get(group.name, 0) for group in job.task_groups)
         if job.is_gang and not is_whole:
             return {}
-        self._left[quota.name] = left
+        if not is_stalled:
+            self._left[quota.name] = left
         return admitted
 
 

@@ -50,7 +50,7 @@ async def watch_ray(
         cluster = cluster or _RayCluster(start_agent, asks_for_parking)
         try:
             if await asyncio.to_thread(cluster.refresh):
-                needs, awake = blocked_needs(state()), _unparked_agents(state())
+                needs, awake = blocked_needs(state(), cluster.stalled_needs()), _unparked_agents(state())
                 await asyncio.to_thread(cluster.scale, needs, awake)
             problem = ""
         except Exception as error:  # Ray's errors have no common base class
@@ -84,6 +84,10 @@ class _RayCluster:
     def size(self) -> int:
         """The live nodes of the last listing."""
         return len(self._nodes or ())
+
+    def stalled_needs(self) -> set[str]:
+        """The keys of the needs that make no progress."""
+        return self._demand.stalled(time.monotonic())
 
     def refresh(self) -> bool:
         """Clean up after earlier leaders and dead nodes. Returns whether the cluster may have an autoscaler."""

@@ -6,7 +6,7 @@ the job stays blocked, more capacity may not be what it lacks, so its demand ret
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field
 from hashlib import blake2b
 from math import ceil
@@ -27,6 +27,10 @@ MAX_TOTAL: Final = 1000
 FIRST_BACKOFF: Final = 30.0
 MAX_BACKOFF: Final = 3600.0
 DEFAULT_CORE_MHZ: Final = 2500
+STALLED_SECONDS: Final = 900.0
+"""Demand is stalled after this time without progress, in which even a GPU host would have started."""
+STALLED_RETRIES: Final = 2
+"""Demand is also stalled once Ray has granted it this often in vain."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +55,11 @@ class Need:
         return (self.bundle, *self.others)
 
 
-def blocked_needs(snapshot: Snapshot) -> dict[str, Need]:
-    """The needs of blocked task groups within their quotas, highest priority first, under keys for group names."""
+def blocked_needs(snapshot: Snapshot, stalled: Container[str] = ()) -> dict[str, Need]:
+    """The needs of blocked task groups within their quotas, highest priority first, under keys for group names.
+
+    The jobs with a `stalled` key leave their part of the quota to the jobs behind them.
+    """
     jobs = [job for job in snapshot.jobs() if snapshot.blocked_evals_by_job(job.namespace, job.id)]
     speeds = (core_speed(node) for node in snapshot.nodes() if node.node_resources.cpu.total_cpu_cores)
     core_mhz = next(speeds, DEFAULT_CORE_MHZ)
@@ -63,10 +70,14 @@ def blocked_needs(snapshot: Snapshot) -> dict[str, Need]:
         if job.stop or job.type in (SYSTEM, SYSBATCH) or summary is None:
             continue
         queued = {name: counts.queued for name, counts in summary.summary.items() if counts.queued > 0}
-        for name, need in job_needs(job, allowance.take(job, queued), core_mhz).items():
-            key = blake2b(repr((job.namespace, job.id, job.version, name)).encode(), digest_size=8)
-            needs[key.hexdigest()] = need
+        is_stalled = any(_key(job, name) in stalled for name in ("", *queued))
+        for name, need in job_needs(job, allowance.take(job, queued, is_stalled=is_stalled), core_mhz).items():
+            needs[_key(job, name)] = need
     return needs
+
+
+def _key(job: Job, group: str) -> str:
+    return blake2b(repr((job.namespace, job.id, job.version, group)).encode(), digest_size=8).hexdigest()
 
 
 def job_needs(job: Job, queued: Mapping[str, int], core_mhz: float) -> dict[str, Need]:
@@ -107,6 +118,7 @@ def _accelerators(requests: tuple[RequestedDevice, ...]) -> Iterator[tuple[str, 
 @dataclass(slots=True)
 class _Attempt:
     queued: int
+    since: float
     retries: int = 0
     retry_at: float | None = None
     granted: set[int] = field(default_factory=set)
@@ -126,13 +138,21 @@ class Demand:
         for key, need in needs.items():
             attempt = known.get(key)
             if attempt is None or attempt.queued != need.queued:
-                attempt = _Attempt(need.queued)
+                attempt = _Attempt(need.queued, now)
             elif attempt.retry_at is not None and now >= attempt.retry_at:
-                attempt = _Attempt(need.queued, attempt.retries + 1)
+                attempt = _Attempt(need.queued, attempt.since, attempt.retries + 1)
             self._attempts[key] = attempt
             numbers = [number for number in range(need.count) if number not in attempt.granted]
             groups |= {f"{key}/{number}": need for number in numbers[: MAX_TOTAL - len(groups)]}
         return groups
+
+    def stalled(self, now: float) -> set[str]:
+        """The keys of the needs for which no host has come, or which new hosts did not help."""
+        return {
+            key
+            for key, attempt in self._attempts.items()
+            if attempt.retries >= STALLED_RETRIES or now - attempt.since >= STALLED_SECONDS
+        }
 
     def granted(self, name: str, now: float) -> None:
         """Ray has found capacity for a group."""

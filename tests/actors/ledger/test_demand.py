@@ -80,3 +80,22 @@ def test_running_allocations_use_up_the_quota_first() -> None:
     world.limit("ml", cpu=10_000)
     world.submit("ml", "array", 5, job={"Type": "batch"}, CPU=3000)
     assert (len(world.live("array")), demand_of(world)) == (1, [2])
+
+
+@pytest.mark.parametrize(
+    ("is_granted", "seconds", "demand"),
+    [(False, 890, [1]), (False, 900, [1, 2]), (True, 90, [1]), (True, 100, [1, 2])],
+)
+@pytest.mark.parametrize("options", [{}, {"Gang": True}])
+def test_a_job_that_no_host_helps_leaves_the_quota_to_the_next_job(options, is_granted, seconds, demand) -> None:
+    world = QuotaWorld(gpu_node(1))
+    world.limit("ml", cpu=90_000)
+    world.submit("ml", "too-large", 1, job={"Type": "batch", "Priority": 90, "Orch": options}, CPU=90_000)
+    world.submit("ml", "small", 2, job={"Type": "batch"}, CPU=5000)
+    tracker = Demand()
+    for now in range(0, seconds + 1, 10):
+        needs = blocked_needs(world.state, tracker.stalled(now))
+        for name in tracker.groups(needs, now):
+            if is_granted:
+                tracker.granted(name, now)
+    assert [need.queued for need in needs.values()] == demand
