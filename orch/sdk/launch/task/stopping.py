@@ -157,11 +157,22 @@ class Stop:
             if child.words != parent.words and not any(word.startswith("from multiprocessing.") for word in child.words)
         ]
 
+    def _add_new_children(self, shell: Process) -> None:
+        """A shell may have started its next command during the scan of all processes, and would wait for its end."""
+        with suppress(OSError):
+            listed = Path(f"/proc/{shell.pid}/task/{shell.pid}/children").read_text().split()
+            for pid in set(map(int, listed)) - self._processes.keys():
+                with suppress(OSError, IndexError):
+                    self._processes[pid] = _describe(pid)
+                    self._written |= self._processes[pid].pipes_out
+
     def _reach(self, process: Process, *, is_launched: bool = False) -> None:
         """`is_launched`: a launcher above would take the death of a shell for the end of the program."""
         self._reached.add(process.pid)
-        children = self._children(process)
         is_shell = process.name in SHELLS
+        if is_shell:
+            self._add_new_children(process)
+        children = self._children(process)
         is_launcher = bool(children) and (process.name in LAUNCHERS or (is_shell and is_launched))
         catches = process.catches(self._number)
         is_filter = bool(process.pipes_in & self._written) and (is_shell or not catches)

@@ -5,12 +5,13 @@ import os
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 
 import psutil
 import pytest
 from uv import find_uv_bin
 
-from orch.sdk.launch.task import entry
+from orch.sdk.launch.task import entry, stopping
 from orch.sdk.launch.task.stopping import KILL_SIGNAL, kill_tree
 from tests.support.projects import write
 from tests.support.stopped_runs import TRAINER
@@ -83,3 +84,30 @@ def test_a_killed_tree_loses_its_parents_first(monkeypatch):
         monkeypatch.setattr(os, "kill", lambda pid, number: (killed.append(pid), kill(pid, number)))
         kill_tree(shell.pid)
     assert killed[0] == shell.pid and len(killed) == 41
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+def test_a_command_that_a_shell_starts_during_the_scan_gets_the_signal(shell, monkeypatch):
+    scan = stopping._trees
+    commands = []
+
+    def slow_scan(roots):
+        found = scan(roots)
+        process.stdin.close()
+        commands.extend(wait_until(lambda: [child for child in process.children() if child.name() == "sleep"], "sleep"))
+        return found
+
+    monkeypatch.setattr(stopping, "_trees", slow_scan)
+    with psutil.Popen([shell, "-c", "read line; sleep 60; exit"], stdin=subprocess.PIPE) as process:
+        try:
+            stopping.Stop(signal.SIGTERM, [process.pid])
+            wait_until(lambda: not is_running(commands[0]), "the end of the command", 10)
+        finally:
+            for command in filter(is_running, commands):
+                command.kill()
+
+
+def is_running(process):
+    with suppress(psutil.NoSuchProcess):
+        return process.status() != psutil.STATUS_ZOMBIE
+    return False
