@@ -19,6 +19,11 @@ from orch.sdk.launch.task.local_workers import count_workers
         ("vllm serve model", 1, False),
         ("accelerate launch train.py", 4, False),
         ("python train.py -n 8", 1, False),
+        ("python -u -m torch.distributed.run train.py", 1, True),
+        ("uv run --with deepspeed torchrun --nproc-per-node 2 train.py", 2, False),
+        ("conda run -n ml torchrun --nproc-per-node 2 train.py", 2, False),
+        ("python train.py deepspeed", 1, False),
+        ("torchrun --nproc-per-node cpu train.py", os.cpu_count(), False),
     ],
 )
 def test_workers(command, workers, warns, monkeypatch, capsys):

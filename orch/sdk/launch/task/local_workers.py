@@ -21,6 +21,8 @@ COUNT_FLAGS = {
 }
 USE_ALL_GPUS = ("accelerate", "deepspeed")
 """The launchers that start a process for each GPU by default."""
+WRAPPERS = ("python", "uv", "conda", "mamba", "micromamba", "pixi", "env")
+"""These programs take any number of options before the launcher."""
 MASKS = ("NVIDIA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK")
 ONE_PROCESS = (
     "warning: the run has {} GPUs, but torchrun starts one process, as it does locally. "
@@ -30,18 +32,33 @@ ONE_PROCESS = (
 
 def count_workers(command: Sequence[str]) -> int:
     """For a run that is no gang; 1 for any other program. Warns of a `torchrun` that would leave GPUs idle."""
-    names = (os.path.basename(word) for word in command[:3])  # also after `python -m` and `uv run`
-    launcher = next((name for name in names if name in COUNT_FLAGS), "")
-    if not launcher:
+    start = _launcher_position(command)
+    if start is None:
         return 1
+    command = command[start:]
+    launcher = os.path.basename(command[0])
     is_torch = launcher.startswith("torch")
     given = _value(command, COUNT_FLAGS[launcher]) or (os.environ.get("PET_NPROC_PER_NODE", "") if is_torch else "")
     if given.isdecimal():
         return max(int(given), 1)
     gpus = _gpus()
+    if given == "cpu" or (given == "auto" and not gpus):
+        return os.cpu_count() or 1
     if is_torch and not given and gpus > 1:
         print(ONE_PROCESS.format(gpus), file=sys.stderr)
     return max(gpus, 1) if given or launcher in USE_ALL_GPUS else 1
+
+
+def _launcher_position(command: Sequence[str]) -> int | None:
+    """Where the command names a launcher, also after `python -u -m` or `uv run --with torch`."""
+    is_wrapped = os.path.basename(command[0]).startswith(WRAPPERS)
+    for position, word in enumerate(command if is_wrapped else command[:3]):
+        if word.endswith((".py", ".sh")):  # the rest are the script's arguments
+            break
+        is_package = position > 0 and command[position - 1] in ("--with", "--extra", "--group")
+        if os.path.basename(word) in COUNT_FLAGS and not is_package:
+            return position
+    return None
 
 
 def _value(command: Sequence[str], flags: Sequence[str]) -> str:
