@@ -18,6 +18,7 @@ from pathlib import Path
 
 from orch.cluster.sim.worlds import WORLDS
 from tests.core.serving.simulation import promises
+from tests.guarantees import holds
 from tests.guarantees.search import Result, draw_actions, explore, wander
 from tests.support.checker.scopes import SCOPES
 
@@ -68,10 +69,11 @@ def simulate(name: str, seed: int, seconds: float) -> Round:
     return Round({"simulations": 1}, {replay: f"{violation}\n  {replay}"} if violation else {})
 
 
-def serve(seed: int, seconds: float) -> Round:
-    replay = f"python -m tests.core.serving.simulation --seed {seed}"
+def try_seed(violation_of: Callable[[int], object], command: str, seed: int, seconds: float) -> Round:
+    """`command`, followed by the seed, repeats the search."""
+    replay = f"{command} {seed}"
     try:
-        violation: object = promises.violation_of(seed)
+        violation = violation_of(seed)
     except Exception as error:  # a crash is a finding, and the hunt goes on
         violation = repr(error)
     return Round({"simulations": 1}, {replay: f"{violation}\n  {replay}"} if violation else {})
@@ -88,7 +90,8 @@ TARGETS: Mapping[str, Callable[[int, float], Round]] = {
     "walks": walk,
     "exhaustive": exhaust,
     **{name: partial(simulate, name) for name in WORLDS},
-    "serving": serve,
+    "serving": partial(try_seed, promises.violation_of, "python -m tests.core.serving.simulation --seed"),
+    "holds": partial(try_seed, holds.violation_of, "python -m tests.guarantees.holds"),
     "runs": partial(run_oracle, "tests.sdk.launch.oracle"),
     "crashes": partial(run_oracle, "tests.node.run_data.crashes"),
 }
