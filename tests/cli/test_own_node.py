@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from orch.cli.commands.node import status
+from orch.model.errors import Forbidden
 
 
 def test_self_names_this_hosts_node_or_fails(run, address, monkeypatch):
@@ -27,6 +28,7 @@ def node(node_id, hostname="here", address="127.0.0.1", status="ready"):
         pytest.param([node("a"), node("b", address="192.0.2.1")], "b", "http://x", "a", id="hosts share a name"),
         pytest.param([node("a"), node("b", "server")], "b", "unix://x", "b", id="a task's socket"),
         pytest.param([node("a", status="down"), node("b")], "", "http://x", "b", id="a node was left behind"),
+        pytest.param([node("a"), node("b", "server")], None, "http://x", "a", id="the token may not read agents"),
         pytest.param([node("a", status="down")], "", "http://x", "a", id="the only node is down"),
         pytest.param([{**node("a"), "Name": "named"}], "", "http://x", "a", id="the node has its own name"),
         pytest.param([node("a"), node("b")], "", "http://x", "2 nodes run on here", id="two nodes"),
@@ -35,9 +37,15 @@ def node(node_id, hostname="here", address="127.0.0.1", status="ready"):
 def test_which_node_is_this_hosts(monkeypatch, nodes, responding, url, expected):
     monkeypatch.setattr(status, "socket", SimpleNamespace(gethostname=lambda: "here"))
     responses = {"/v1/nodes": nodes, **{f"/v1/node/{row['ID']}": row for row in nodes}}
+
+    def about_agent(_):
+        if responding is None:
+            raise Forbidden("Permission denied")
+        return {"stats": {"client": {"node_id": responding}}}
+
     call = SimpleNamespace(
         client=SimpleNamespace(address=url),
-        send=lambda _: {"stats": {"client": {"node_id": responding}}},
+        send=about_agent,
         read=lambda request: responses[request.path],
     )
     if len(expected) == 1:

@@ -18,7 +18,7 @@ from orch.cli.failure import Failure
 from orch.cli.lookup import find_node
 from orch.cli.task_choice import group_of
 from orch.model import responses
-from orch.model.errors import OrchError
+from orch.model.errors import Forbidden, OrchError
 from orch.sdk.client import api
 
 MIB = 1 << 20
@@ -93,7 +93,10 @@ def _one(call: Call) -> None:
 
 def _responding_node(call: Call) -> str:
     """The ID of the node on the host that the API's address names; empty if that host has none."""
-    about = call.send(api.get_agent_self())
+    try:
+        about = call.send(api.get_agent_self())
+    except Forbidden:  # a team's member may read nodes, but not agents
+        return ""
     return str(((about.get("stats") or {}).get("client") or {}).get("node_id") or "")
 
 
