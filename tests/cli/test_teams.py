@@ -92,6 +92,13 @@ def test_unisolated_runs_are_allowed_until_the_guards_return(team: Run, root: Cl
     team("create", "pods", "-unisolated")
     assert guards() == ([], "host")
 
+    namespace = root.get("/v1/namespace/pods").data
+    root.put("/v1/namespace", {**namespace, "Capabilities": {"EnabledTaskDrivers": ["python"]}})
+    team("create", "pods", "-unisolated")
+    assert root.get("/v1/namespace/pods").data["Capabilities"]["EnabledTaskDrivers"] == ["python", "raw_exec"]
+    team("create", "pods", "-unisolated=false")
+    assert guards() == (["raw_exec"], "bridge")
+
 
 @pytest.mark.parametrize(
     ("line", "error"),

@@ -210,3 +210,11 @@ def test_a_contained_memory_error_stops_no_task_on_the_cards_other_instances(nvm
         nvml.set("xid.0", code)
         assert [fault.evicts for fault in events.poll(["GPU-0"])] == [evicts]
     events.poll([])
+
+
+def test_a_memory_error_on_a_whole_card_moves_its_task(nvml):
+    events = XidEvents(FATAL_XIDS)
+    events.poll(["GPU-0"])
+    nvml.set("xid.0", 48)
+    assert [fault.evicts for fault in events.poll(["GPU-0"])] == [True]
+    events.poll([])
