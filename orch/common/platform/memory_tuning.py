@@ -20,8 +20,8 @@ import logging
 import os
 import sys
 import time
-from collections.abc import Awaitable, Callable, Set
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Set
+from contextlib import contextmanager, suppress
 from functools import cache
 from typing import Final, final
 
@@ -57,6 +57,8 @@ READ_BUFFERS_ON_HEAP: Final = {"MALLOC_MMAP_THRESHOLD_": str(1 << 20), "MALLOC_T
 """asyncio allocates 256 KiB for each read, which glibc would map and unmap every time."""
 _M_TRIM_THRESHOLD: Final = -1
 _M_MMAP_THRESHOLD: Final = -3
+_kept_size: Final[list[int]] = []
+"""The last argument of `keep_buffers`, if any, because glibc does not tell its thresholds."""
 
 
 @cache
@@ -207,8 +209,24 @@ async def release_large_buffers() -> None:
 
 def keep_buffers(size: int) -> None:
     """Let glibc reuse the pages of freed buffers up to this size."""
+    _kept_size[:] = [size]
     _call_glibc("mallopt", _M_MMAP_THRESHOLD, size)
     _call_glibc("mallopt", _M_TRIM_THRESHOLD, 2 * size)
+
+
+@contextmanager
+def unkept_buffers() -> Iterator[None]:
+    """Large buffers that are made in this short block return to the kernel when freed, even during a transfer.
+
+    Slow work that makes a large buffer now and then, on any thread, would otherwise grow the heap of every thread.
+    """
+    if _kept_size:
+        _call_glibc("mallopt", _M_MMAP_THRESHOLD, LARGE_BUFFER)
+    try:
+        yield
+    finally:
+        if _kept_size:
+            _call_glibc("mallopt", _M_MMAP_THRESHOLD, _kept_size[0])
 
 
 def _page_faults() -> int:

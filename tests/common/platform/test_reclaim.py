@@ -15,9 +15,11 @@ from orch.common.platform.memory_tuning import (
     MIN_REMOVED,
     TRANSFER_FAULTS,
     TRIM_GROWTH,
+    keep_buffers,
     reclaim,
     release_large_buffers,
     shrink_server,
+    unkept_buffers,
 )
 from tests.support.cluster import until
 
@@ -94,3 +96,15 @@ async def test_garbage_that_outlived_a_collection_is_freed_before_the_node_fills
     with pytest.raises(IndexError):
         await reclaim(alloc_ids, period=0)
     assert collected_at == [0, 200, 400, 800]
+
+
+def test_unkept_buffers_suspend_the_threshold_of_a_transfer_only_for_their_block(monkeypatch):
+    sizes = []
+    monkeypatch.setattr("orch.common.platform.memory_tuning._kept_size", [])
+    monkeypatch.setattr("orch.common.platform.memory_tuning._call_glibc", lambda _, __, size: sizes.append(size))
+    with unkept_buffers():
+        assert sizes == [], "a process that has set no threshold keeps glibc's own"
+    keep_buffers(LARGEST_KEPT)
+    with unkept_buffers():
+        assert sizes[-1] == LARGE_BUFFER
+    assert sizes[-1] == LARGEST_KEPT

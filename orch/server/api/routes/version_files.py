@@ -14,6 +14,7 @@ from typing import Final, final
 import msgspec
 from aiohttp import web
 
+from orch.common.platform.memory_tuning import unkept_buffers
 from orch.common.run_data.transfer import Source
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data.chunks import CHUNK_BYTES
@@ -98,7 +99,12 @@ def _parts_of(source: Source, content: Content) -> Iterator[bytes]:
     """Unlike `read_content`, this holds one chunk at a time. The stated size bounds the number of chunks."""
     yield content.inline
     for digest in split_digests(content.chunks)[: -(-content.size // CHUNK_BYTES)]:
-        yield bytes(source.get(digest))
+        yield _chunk_of(source, digest)
+
+
+def _chunk_of(source: Source, digest: bytes) -> bytes:
+    with unkept_buffers():
+        return bytes(source.get(digest))
 
 
 def _listing_lines(pages: Iterator[Sequence[Entry]], listing: Listing) -> Iterator[bytes]:
