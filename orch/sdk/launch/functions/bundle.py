@@ -12,6 +12,7 @@ import itertools
 import json
 import linecache
 import logging
+import marshal
 import random
 import sys
 import types
@@ -82,6 +83,17 @@ def _names(code: types.CodeType) -> set[str]:
     return set(code.co_names).union(*(_names(inner) for inner in code.co_consts if isinstance(inner, types.CodeType)))
 
 
+def _marshalled(code: types.CodeType) -> bytes:
+    """The same bytes each time, because a kept worker is replaced when the function's pickle changes.
+
+    The formats after version 2 record which strings are interned and which objects have further references.
+    """
+    try:
+        return marshal.dumps(code, 2)
+    except ValueError:  # a slice among the constants, from Python 3.14; nothing else refers to the parts of a copy
+        return marshal.dumps(marshal.loads(marshal.dumps(code)))
+
+
 class _Pickler(picklers.Pickler):
     """Notes what it refers to. Only the function's pickler `defines` the names of `__main__`."""
 
@@ -92,7 +104,8 @@ class _Pickler(picklers.Pickler):
     def reducer_override(self, value: Any) -> Any:
         if isinstance(value, types.CodeType):
             self._uses.names.update(_names(value))
-        elif callable(value) and isinstance(qualname := getattr(value, "__qualname__", None), str):
+            return marshal.loads, (_marshalled(value),)
+        if callable(value) and isinstance(qualname := getattr(value, "__qualname__", None), str):
             self._uses.names.add(qualname.partition(".")[0])
         is_defined = callable(value) and getattr(value, "__module__", None) == "__main__" and is_named(value)
         if is_defined:

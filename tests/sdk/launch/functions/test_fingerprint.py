@@ -103,3 +103,11 @@ def test_a_file_whose_digest_is_remembered_is_read_again_after_an_edit(project, 
     before = project.fingerprint()
     project.write("data/a", "longer")
     assert project.fingerprint() != before
+
+
+def test_what_else_refers_to_a_functions_constants_does_not_matter(project):
+    exec(compile("def work(value):\n    return (1.5, 'a constant')[:value]", "a new cell", "exec"), project.names)
+    before = project.fingerprint()
+    constants = project.names["work"](2)
+    assert constants == (1.5, "a constant")
+    assert project.fingerprint() == before
