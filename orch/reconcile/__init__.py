@@ -14,9 +14,8 @@ if the slot is admitted and the deployment has not failed, and otherwise with th
 A count is no release: versions that differ only in counts share one deployment and its verdict (`continuation.py`).
 A group whose content has failed is left out of later deployments until that content changes (`history.py`).
 
-Requests wait for an endpoint's slots, so two rules favour its stable version. The release of a sleeping endpoint starts
-as a canary, and the stable version fills the slots that scaling adds (`GroupHistory.follows_sleep`). A paused release
-keeps only the slots in which it was healthy (`admission.py`).
+Requests wait for an endpoint's slots, so the release of a sleeping endpoint starts as a canary, and the stable version
+fills the slots that scaling adds (`GroupHistory.follows_sleep`).
 
 Writes are visible
 ------------------

@@ -98,14 +98,10 @@ class Admission(GroupHistory):
         if self.status == FAILED:
             return False
         if holder is not None and self.is_current(holder):
-            return not self._has_lost_trial(holder)
+            return True
         running = (alloc for alloc in self.holders.values() if not alloc.is_terminal)
         is_held_back = self._is_stalled(running) and self.restarts_stable  # a stall holds back no update in place
         return self.status != PAUSED and not is_held_back
-
-    def _has_lost_trial(self, holder: Allocation) -> bool:
-        """Whether an endpoint's release was paused before it was healthy in the slot, for which requests may wait."""
-        return self.job.endpoint is not None and self.status == PAUSED and not health_of(holder)
 
     def _is_stalled(self, allocs: Iterable[Allocation]) -> bool:
         """Whether the release was unhealthy more often than healthy, and has not recovered in `allocs` since.

@@ -185,16 +185,14 @@ def test_without_room_the_newest_drain_timeout_ends_an_old_stream(cluster):
         assert facts(endpoint.url)["env"]["RELEASE"] == "2"
 
 
-@pytest.mark.parametrize("least", [0, 1])
-def test_a_bad_release_gives_the_only_room_back_to_the_stable_release(cluster, monkeypatch, least):
+def test_a_bad_release_gives_the_only_room_back_to_a_sleeping_stable_release(cluster, monkeypatch):
     monkeypatch.setattr("orch.core.serving.trials.trial_length", lambda *_: 3 * SECOND)
-    fields = {"MinReplicas": least, **filling_the_room()}
-    endpoint = start(cluster, f"tried{least}", env={"RELEASE": "1"}, **fields)
-    if not least:
-        wait_for_sleep(endpoint)
+    fields = {"MinReplicas": 0, **filling_the_room()}
+    endpoint = start(cluster, "tried", env={"RELEASE": "1"}, **fields)
+    wait_for_sleep(endpoint)
     stable_version = endpoint.job.describe()["Version"]
     fields["task"]["Config"] = {"command": "/bin/sleep", "args": ["600"]}
-    cluster.submit(endpoint_job(f"tried{least}", **fields))
+    cluster.submit(endpoint_job("tried", **fields))
     wait_until(lambda: [alloc["JobVersion"] > stable_version for alloc in running(endpoint)] == [True], interval=0.1)
     monkeypatch.setattr("orch.core.serving.trials.is_interrupted", lambda _: False)  # the pause must last for the check
     assert facts(endpoint.url)["env"]["RELEASE"] == "1"

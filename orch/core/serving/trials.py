@@ -4,12 +4,15 @@ A *trial* is the time in which a new release has a replica, but no healthy one. 
 stable replicas run beside it. Otherwise two rules bring the stable release back:
 
 - A sleeping endpoint tries its release as a canary (`reconcile/history.py`), and a request wakes the stable release.
-- If the trial holds the only room, and a request waits, the trial is *interrupted* once it has lasted `trial_length`.
-  The deployment pauses, the replica stops, and the stable release serves. A bad release cannot be told from a slow
-  release, so the deployment resumes later, with a longer trial. Only `start_timeout` fails a release.
+- If that canary holds the only room, and a request waits, the trial is *interrupted* once it has lasted
+  `trial_length`. The deployment pauses, the canary stops, and the stable release serves. A bad release cannot be told
+  from a slow release, so the deployment resumes later. Only `start_timeout` fails a release.
 
-For example, the stable release loads in 5 s, a new release needs 100 s, and there is one GPU. Under steady requests,
-the first trial ends after 30 s, the stable release serves for 120 s, and the second trial, of up to 120 s, succeeds.
+A release that has replaced a running replica for lack of room is never interrupted. The command has announced that
+pause, and a slow model would otherwise need several times its loading time.
+
+For example, an endpoint sleeps on one GPU, its stable release loads in 5 s, and a new release needs 100 s. Under steady
+requests, the canary stops after 30 s, the stable release serves for 120 s, and the new release then replaces it.
 """
 
 from __future__ import annotations
@@ -97,15 +100,15 @@ def must_wake_stable(state: Snapshot, job: Job) -> bool:
 
 
 def blocking_replicas(state: Snapshot, job: Job, deployment: Deployment) -> list[Allocation]:
-    """The replicas of a trial, if their stop would let the stable release serve."""
+    """The canaries of a trial, if their stop would let the stable release serve."""
     if state.level < FROM_LEVEL or deployment.status != RUNNING or state.stopping(job.namespace, job.id):
         return []
     if any(group.healthy_allocs for group in deployment.task_groups.values()):
         return []
     live = live_replicas(state, job)
-    if not all(alloc.deployment_id == deployment.id and lacks_health(alloc) for alloc in live):
+    if not all(alloc.is_canary and alloc.deployment_id == deployment.id and lacks_health(alloc) for alloc in live):
         return []
-    if any(alloc.is_canary for alloc in live) and not state.blocked_evals_by_job(job.namespace, job.id):
+    if not state.blocked_evals_by_job(job.namespace, job.id):
         return []  # a canary holds no slot, so it is in the way only if the stable release lacks room
     return live if _history_with_stable(state, job) else []
 

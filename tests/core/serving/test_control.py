@@ -136,7 +136,7 @@ def test_a_stable_release_that_does_not_serve_gets_as_long_as_the_last_trial(pau
 
 
 def test_a_repair_does_not_wait_long_for_a_stable_release_that_has_broken():
-    world, spec = serving(least=1)
+    world, spec = serving(idle_timeout=2)
     spec.load_seconds = 50
     release(world, spec, is_bad=False)
     call = world.call("chat")
@@ -149,10 +149,9 @@ def test_a_repair_does_not_wait_long_for_a_stable_release_that_has_broken():
     assert call.status == 200
 
 
-@pytest.mark.parametrize("least", [0, 1])
 @pytest.mark.parametrize(("loading", "interruptions"), [(2, 1), (40, 0)])
-def test_a_restarted_server_knows_how_long_the_stable_release_loads(least, loading, interruptions):
-    world, spec = serving(least=least, load_seconds=loading, idle_timeout=2)
+def test_a_restarted_server_knows_how_long_the_stable_release_loads(loading, interruptions):
+    world, spec = serving(load_seconds=loading, idle_timeout=2)
     world.control = Control()
     world.run(2)
     release(world, spec)
@@ -179,16 +178,17 @@ def test_a_sleeping_endpoints_release_is_a_canary_only_if_that_needs_no_user_and
 
 
 @pytest.mark.parametrize(
-    ("gpus", "loading", "has_request", "replicas"),
+    ("gpus", "least", "loading", "has_request", "replicas"),
     [
-        pytest.param(1, 2, True, ["0"], id="a waiting request interrupts the trial"),
-        pytest.param(1, 2, False, ["1"], id="no request waits"),
-        pytest.param(1, 40, True, ["1"], id="the stable release was slow too"),
-        pytest.param(2, 2, True, ["0", "1c"], id="the stable release serves beside the trial"),
+        pytest.param(1, 0, 2, True, ["0"], id="a waiting request interrupts a sleeping endpoint's trial"),
+        pytest.param(1, 0, 2, False, ["1c"], id="no request waits"),
+        pytest.param(1, 0, 40, True, ["1c"], id="the stable release was slow too"),
+        pytest.param(1, 1, 2, True, ["1"], id="the release has replaced the last replica"),
+        pytest.param(2, 1, 2, True, ["0", "1c"], id="the stable release serves beside the trial"),
     ],
 )
-def test_what_runs_after_45_seconds_of_a_bad_release(gpus, loading, has_request, replicas):
-    world, spec = serving(gpus, least=1, load_seconds=loading)
+def test_what_runs_after_45_seconds_of_a_bad_release(gpus, least, loading, has_request, replicas):
+    world, spec = serving(gpus, least=least, load_seconds=loading, idle_timeout=8)
     release(world, spec)
     if has_request:
         world.call("chat")
@@ -208,11 +208,11 @@ def test_a_first_release_is_never_interrupted():
 
 def test_no_trial_is_interrupted_while_a_server_of_an_earlier_level_may_lead(monkeypatch):
     monkeypatch.setattr("tests.core.serving.simulation.world.FORMAT_VERSION", 5)
-    world, spec = serving(least=1)
+    world, spec = serving(idle_timeout=2)
     release(world, spec)
     world.call("chat")
     world.run(41)
-    assert (deployment(world).status, live(world)) == ("running", ["1"])
+    assert (deployment(world).status, live(world)) == ("running", ["1c"])
 
 
 def test_a_users_pause_is_not_resumed():

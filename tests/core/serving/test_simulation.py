@@ -67,7 +67,6 @@ def seconds_until_served(world):
         pytest.param(2, 0, "run", 6, id="a sleeping endpoint wakes its stable release"),
         pytest.param(2, 0, "revert", 6, id="also after a revert to a bad release"),
         pytest.param(1, 0, "run", 40, id="a canary gives the last GPU back"),
-        pytest.param(1, 1, "run", 40, id="a promoted release gives the last GPU back"),
     ],
 )
 def test_a_request_does_not_wait_for_a_bad_release(gpus, least, command, longest_wait):
@@ -97,6 +96,16 @@ def test_a_slow_release_gets_the_last_gpu_despite_steady_requests(least):
     world.run(5)
     assert world.state.latest_deployment("default", "chat").status == "successful"
     assert {call.status for call in calls} == {200}
+
+
+def test_a_slow_release_that_replaces_the_last_replica_loads_only_once():
+    world, spec = endpoint_after_first_release(1, least=1)
+    spec.release, spec.load_seconds = 1, 100
+    world.serve(spec)
+    world.run(4)
+    assert seconds_until_served(world) <= 105
+    world.run(3)
+    assert world.state.latest_deployment("default", "chat").status == "successful"
 
 
 @pytest.mark.parametrize("gpus", [1, 2])

@@ -8,7 +8,7 @@ from random import Random
 from orch.cluster.sim.checkers import Violation
 from orch.core.serving import reasons
 from orch.model.allocs.alloc import FAILED
-from tests.core.serving.simulation.world import Spec, World
+from tests.core.serving.simulation.world import START_TIMEOUT, Spec, World
 
 SECONDS = 600
 REACTION = 20
@@ -103,15 +103,21 @@ class CheckedWorld(World):
             self._check_reason(job, is_blocked=is_starved and not programs and not draining and not free)
 
     def _check_bad_release(self, spec, program, *, has_free_gpu):
-        """A canary may keep only the last GPU, and a release that has a slot any GPU, for the length of its trial."""
+        """A canary may keep only the last GPU, for the length of its trial. A release with a slot gets its verdict."""
         versions = self.state.job_versions("default", spec.name)
         if not any(version.stable for version in versions):
             return
         alloc = self.state.alloc(program.id)
+        release = versions[0].task_groups[0].tasks[0].env
         allocs = self.state.allocs_by_job("default", spec.name)
         awaits_reschedule = any(other.client_status == FAILED and not other.next_allocation for other in allocs)
         if has_free_gpu and alloc.is_canary and not awaits_reschedule:
             self.limit(4, f"{spec.name} waits for a bad canary beside a free GPU", REACTION)
+        has_slot = not alloc.is_canary and self.state.job_of(alloc).task_groups[0].tasks[0].env == release
+        if has_slot:
+            text = f"{spec.name} waits for the verdict on {program.id[:8]}"
+            self.limit(4, text, START_TIMEOUT + REACTION)
+            return
         earlier_trials = len(self.state.allocs_by_deployment(alloc.deployment_id)) - 1
         trial = max(30, 2 * (spec.load_seconds + REACTION)) * 4**earlier_trials
         self.limit(4, f"{spec.name} waits for the bad replica {program.id[:8]}", trial + REACTION)
