@@ -46,7 +46,7 @@ def test_a_version_has_a_note_and_metadata(team):
     assert (version.note, version.meta) == ("", {"loss": "0.5", "rate": "3e-4"})
 
 
-def test_the_uis_list_of_files_follows_the_sharing_and_is_bounded(team, world, tmp_path, monkeypatch):
+def test_the_uis_list_of_files_follows_the_sharing(team, world, tmp_path):
     def listed(reader):
         return reader.cluster.client.get(f"/v1/ui/data-files/{team.name}/set@1").data["Items"]
 
@@ -56,6 +56,3 @@ def test_the_uis_list_of_files_follows_the_sharing_and_is_bounded(team, world, t
         listed(other)
     team.data.share("set", other.name)
     assert listed(team) == listed(other) == [{"Path": "d/a", "Size": 2, "IsLink": False}]
-    monkeypatch.setattr("orch.server.api.routes.ui_data_files.MAX_LISTED_BYTES", 1)
-    with pytest.raises(orch.OrchError, match="too many files"):
-        listed(team)

@@ -3,57 +3,55 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from typing import Final, final
+from collections import Counter
+from contextlib import nullcontext
+from itertools import chain
+from typing import final
 
-from orch.core.run_data import manifest as manifests
-from orch.core.run_data.data_trees import tree_entries
-from orch.core.run_data.manifest import Kind
-from orch.core.state.run_data import named_data
-from orch.model.errors import BadRequest
-from orch.model.run_data.data_refs import DataRef
+from orch.core.run_data.manifest import Entry, Kind
+from orch.core.run_data.manifest_pages import file_page
+from orch.model.run_data.stored import Owner
 from orch.server.api.http.callers import on_thread
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import call
 from orch.server.api.routes.named_data import READ
-from orch.server.api.summaries.paging import ListPage, page_of
+from orch.server.api.routes.version_files import find_records, stored_pages
+from orch.server.api.runs.recent import Recent
+from orch.server.api.summaries.paging import PAGE_SIZE, ListPage, page_number
 from orch.server.server import Server
-
-MAX_LISTED_BYTES: Final = 8 << 20
-"""Of a version's manifests, which the server decodes for each page. That is about 60,000 files."""
 
 
 @final
 class _Listings:
-    """Requests take turns, so that the server holds the files of only one version."""
+    """What the requests for pages share."""
 
     def __init__(self) -> None:
         self.turn = asyncio.Lock()
+        """For versions with several ranks, whose manifests the server merges in memory."""
+        self.totals: Recent[tuple[Owner, int], int] = Recent()
+        """The number of files of each version that was listed lately. Counting reads the whole manifest."""
 
 
 @call("/v1/ui/data-files/{ref:.*}", methods=("GET",), needs=READ, params={"page": int})
 async def data_files(server: Server, query: Query) -> ListPage:
-    """One page of a version's files and links, by path."""
-    await server.replica.read_barrier()
-    state, ref = server.state(), DataRef.parse(query.path["ref"])
-    records = named_data.records_of(state, named_data.find_version(state, query.namespace, ref))
-    if sum(record.content.size for record in records) > MAX_LISTED_BYTES:
-        raise BadRequest(f"{ref} has too many files for this page: list them with `orch data show -files {ref}`")
-    async with server.api_state.of(_Listings).turn:
-        parts = [await server.run_data.contents.read(record) for record in records]
-        return await on_thread(lambda: _page(parts, query))
+    """One page of a version's files and links, in the order of its manifest."""
+    version, records = await find_records(server, query)
+    entries = chain.from_iterable(stored_pages(server, version, records))
+    number, key = page_number(query), (version.records_owner, version.create_index)
+    listings = server.api_state.of(_Listings)
+    async with listings.turn if len(records) > 1 else nullcontext():
+        total = listings.totals.get(key)
+        page = await on_thread(lambda: file_page(entries, number, PAGE_SIZE, total))
+        listings.totals.put(key, page.total)
+    return {
+        "Items": list(map(_row, page.files)),
+        "Total": page.total,
+        "Page": page.number,
+        "Pages": max(-(-page.total // PAGE_SIZE), 1),
+        "Statuses": Counter(),
+    }
 
 
-def _page(parts: Sequence[bytes], query: Query) -> ListPage:
-    entries = tree_entries([manifests.decode(part) for part in parts])
-    return page_of(
-        [entry for entry in entries if entry.kind is not Kind.DIRECTORY],
-        query,
-        status=lambda entry: entry.kind.name.lower(),
-        orders={"path": lambda entry: entry.path},
-        show=lambda entry: {
-            "Path": entry.path.decode(errors="backslashreplace"),
-            "Size": entry.size,
-            "IsLink": entry.kind is Kind.SYMLINK,
-        },
-    )
+def _row(entry: Entry) -> object:
+    path = entry.path.decode(errors="backslashreplace")
+    return {"Path": path, "Size": entry.size, "IsLink": entry.kind is Kind.SYMLINK}

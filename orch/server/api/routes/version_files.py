@@ -14,10 +14,8 @@ from typing import Final, final
 import msgspec
 from aiohttp import web
 
-from orch.common.platform.memory_tuning import unkept_buffers
-from orch.common.run_data.transfer import Source
+from orch.common.run_data.transfer import stream_content
 from orch.core.run_data import manifest as manifests
-from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import MAX_MANIFEST_BYTES, Entry, Manifest
 from orch.core.run_data.manifest_pages import PAGE_ENTRIES, read_pages
@@ -26,7 +24,7 @@ from orch.core.state.run_data import named_data
 from orch.model.errors import BadRequest, NotFound
 from orch.model.run_data.data_refs import DataRef
 from orch.model.run_data.named_data import DataVersion
-from orch.model.run_data.stored import Content, DataRecord, Owner, split_digests
+from orch.model.run_data.stored import Content, DataRecord, Owner
 from orch.server.api.http.callers import on_thread
 from orch.server.api.http.downloads import Part, download_turn, send_bytes, send_parts
 from orch.server.api.http.query import Query
@@ -44,10 +42,10 @@ _JSON: Final = {"Content-Type": "application/json"}
 @raw("GET", "/v1/run-data/version/{ref:.*}", needs=READ)
 async def version_manifests(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """The manifests of a version, by rank. Another team gets the pages of a listing, each on a line of its own."""
-    version, records = await _find(server, query)
+    version, records = await find_records(server, query)
     if version.namespace == query.namespace:
         return web.Response(body=msgspec.json.encode([record.content for record in records]), headers=_JSON)
-    lines = _listing_lines(_stored_pages(server, version, records), Listing(joins_files=query.flag("joined")))
+    lines = _listing_lines(stored_pages(server, version, records), Listing(joins_files=query.flag("joined")))
 
     async def parts() -> AsyncGenerator[Part]:
         while line := await on_thread(lambda: next(lines, b"")):
@@ -60,8 +58,8 @@ async def version_manifests(server: Server, query: Query, request: web.Request) 
 @raw("GET", "/v1/run-data/shared/{ref:.*}", needs=READ)
 async def shared_block(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """The content of a block of the listing that another team gets."""
-    version, records = await _find(server, query)
-    pages = _stored_pages(server, version, records)
+    version, records = await find_records(server, query)
+    pages = stored_pages(server, version, records)
     blocks = await server.api_state.of(_RecentBlocks).of(version, pages, joins_files=query.flag("joined"))
     try:
         block = blocks[bytes.fromhex(query.text("digest"))]
@@ -72,8 +70,8 @@ async def shared_block(server: Server, query: Query, request: web.Request) -> we
         return await send_bytes(request, await on_thread(lambda: block.cut_from(content)))
 
 
-async def _find(server: Server, query: Query) -> tuple[DataVersion, Sequence[DataRecord]]:
-    """Every request checks that the name is still shared. Raises: NotFound."""
+async def find_records(server: Server, query: Query) -> tuple[DataVersion, Sequence[DataRecord]]:
+    """The request's version and its manifests. Each request checks that the name is shared. Raises: NotFound."""
     state = await state_with_names(server)
     version = named_data.find_version(state, query.namespace, DataRef.parse(query.path["ref"]))
     if not (records := named_data.records_of(state, version)):
@@ -81,30 +79,18 @@ async def _find(server: Server, query: Query) -> tuple[DataVersion, Sequence[Dat
     return version, records
 
 
-def _stored_pages(server: Server, version: DataVersion, records: Sequence[DataRecord]) -> Iterator[Sequence[Entry]]:
+def stored_pages(server: Server, version: DataVersion, records: Sequence[DataRecord]) -> Iterator[Sequence[Entry]]:
     """The version's entries, for a thread. Nothing is read before the first page is taken. Raises: OrchError."""
     limit = MAX_MANIFEST_BYTES if len(records) == 1 else MAX_SHARED_MANIFEST_BYTES
     if sum(record.content.size for record in records) > limit:
-        raise BadRequest(f"{version.label} has too many files to download from another namespace")
+        raise BadRequest(f"{version.label} has too many files for a server to list: use the version as an input")
     source = server.run_data.contents.blocking(records[0].space)
     if len(records) == 1:
-        yield from (page.stored_entries for page in read_pages(_parts_of(source, records[0].content)))
+        yield from (page.stored_entries for page in read_pages(stream_content(source, records[0].content)))
         return
-    entries = tree_entries([manifests.decode(b"".join(_parts_of(source, record.content))) for record in records])
+    entries = tree_entries([manifests.decode(b"".join(stream_content(source, record.content))) for record in records])
     for start in range(0, len(entries), PAGE_ENTRIES):
         yield entries[start : start + PAGE_ENTRIES]
-
-
-def _parts_of(source: Source, content: Content) -> Iterator[bytes]:
-    """Unlike `read_content`, this holds one chunk at a time. The stated size bounds the number of chunks."""
-    yield content.inline
-    for digest in split_digests(content.chunks)[: -(-content.size // CHUNK_BYTES)]:
-        yield _chunk_of(source, digest)
-
-
-def _chunk_of(source: Source, digest: bytes) -> bytes:
-    with unkept_buffers():
-        return bytes(source.get(digest))
 
 
 def _listing_lines(pages: Iterator[Sequence[Entry]], listing: Listing) -> Iterator[bytes]:
