@@ -15,10 +15,10 @@ from typing import Any, Final, final
 
 import msgspec
 
-from orch.common.run_data.transfer import Source, read_files, read_ranks
+from orch.common.run_data.transfer import Source, read_files, read_generation
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data.data_trees import contest_warning, tree_entries
-from orch.core.run_data.leftovers import origins
+from orch.core.run_data.leftovers import named_afterwards, origins
 from orch.core.run_data.manifest import Entry, Kind
 from orch.model.errors import BadRequest, Forbidden, NotFound, OrchError, UserError
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo
@@ -61,9 +61,26 @@ class NamedData:
         """
         check_name(name)
         if isinstance(path, str) and path.startswith(("s3://", "gs://")) and not os.path.lexists(path):
-            return self._import(name, path, base=base, anonymous=anonymous, disk=disk)
-        if anonymous or disk is not None:
+            version = self._import(name, path, base=base, anonymous=anonymous, disk=disk)
+        elif anonymous or disk is not None:
             raise BadRequest("anonymous and disk apply only to an import from s3:// or gs://")
+        else:
+            version = self._upload(name, path, base)
+        for warning in version.warnings:
+            log.warning("Warning: %s", warning)
+        if base and DataRef.parse(base)._replace(namespace="") == DataRef(name):  # the user means the newest version
+            self._warn_if_overtaken(name, version)
+        return version
+
+    def _warn_if_overtaken(self, name: str, version: DataVersionInfo) -> None:
+        """Of two additions at once, the later would otherwise drop the files of the earlier without a word."""
+        base = DataRef.parse(version.inputs[0])
+        between = [other.ref for other in self.show(name).versions if base.number < other.number < version.number]
+        if between:
+            loss = f"{version.ref} builds on {base}, and lacks the changes of {listed(between)}"
+            log.warning("Warning: %s. To have both, put the files again with -base %s", loss, between[0])
+
+    def _upload(self, name: str, path: str | Path, base: str) -> DataVersionInfo:
         output = (
             parse_source(path)
             if isinstance(path, str) and path.startswith("job:") and not os.path.lexists(path)
@@ -74,7 +91,7 @@ class NamedData:
         origin = {}
         if isinstance(output, OutputRef):
             origin["Job"] = output.job_id
-            files.add_stored(_output_entries(client, output))
+            files.add_output(*_output_files(client, name, output))
         if base:
             origin["Base"] = self._pinned_base(base)
             with self._open(origin["Base"]) as (_, ranks):
@@ -110,7 +127,7 @@ class NamedData:
             log.warning("If you stop waiting, finish with `orch data put -base %s %s %s`", base, name, output)
         bucket_import.follow_import(run)
         if base:
-            return self.put(name, output, base=base)
+            return self._upload(name, output, base)
         return self.list(job=run.id)[0].versions[0]
 
     def list(self, *, job: str = "") -> builtins.list[DataInfo]:
@@ -197,17 +214,20 @@ class NamedData:
             yield remote, ranks
 
 
-def _output_entries(client: Client, output: OutputRef) -> list[Entry]:
-    """Of the job's newest generation. The servers check that the job has succeeded. Raises: OrchError."""
+def _output_files(client: Client, name: str, output: OutputRef) -> tuple[manifests.Manifest, str]:
+    """The output's files in the job's newest generation, and the version's warning. Raises: OrchError.
+
+    The servers check that the job has succeeded.
+    """
     if output.is_pinned:
         raise BadRequest(f"name the job's last output, without @{output.commit_index}")
     with open_store(client, (client.namespace or "default", output.job_id), OUTAGE_SECONDS) as remote:
         if not (generations := remote.describe().generations):
             raise NotFound(f'job "{output.job_id}" has stored no outputs: see `orch job outputs -list {output.job_id}`')
-        entries = tree_entries(read_ranks(remote, generations[0]), output.output)
-    if not any(entry.size for entry in entries):
+        files, warning = named_afterwards(name, read_generation(remote, generations[0]), output.output)
+    if not any(entry.size for entry in files.stored_entries):
         raise BadRequest(f"{output} has no data")
-    return list(map(_as_new, entries))
+    return files, warning
 
 
 def _as_new(entry: Entry) -> Entry:

@@ -1,12 +1,10 @@
 """Files of several origins meet in one directory: those of two ranks, of an upload and a run, or of two versions."""
 
-import os
 import subprocess
 
 import pytest
 
 import orch
-from orch.common.run_data.packing import Packer
 from orch.common.run_data.transfer import Sender
 from orch.model.run_data.stored import INPUT_NAME, DataRecord
 from orch.sdk.launch.transfers import open_store
@@ -40,25 +38,6 @@ def test_local_files_in_the_published_directory_are_named_and_are_not_enough(tea
     assert [(version.ref, version.size) for version in team.data.show("model").versions] == [("model@1", 7)]
 
 
-def test_an_untouched_download_becomes_the_new_version_and_edits_move_beside_it(team, monkeypatch, tmp_path):
-    def tree(top):
-        return {path.relative_to(top).as_posix(): path.is_file() and path.read_text() for path in top.rglob("*")}
-
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    team.put("model", {"config": "1", "old/whole": "1", "a": "file", "b/c": "below"})
-    team.put("model", {"config": "2", "sub/shard": "2", "a/c": "below", "b": "file"})
-    target = team.directory / "model"
-    for number in (1, 2):
-        team.data.get(f"model@{number}", target)
-    assert tree(target) == {"config": "2", "sub": False, "sub/shard": "2", "a": False, "a/c": "below", "b": "file"}
-    assert list(team.directory.iterdir()) == [target]
-
-    team.write({"config": "edited", "sub/shard": "edited too", "notes": "mine"}, "model")
-    assert "model also has files that are not in model@1: notes\n" in team.cli("data", "get", "model@1")
-    assert sorted(path.name for path in target.iterdir()) == ["a", "b", "config", "notes", "old"]
-    assert tree(team.directory / ".orch-kept/model-1") == {"config": "edited", "sub": False, "sub/shard": "edited too"}
-
-
 def test_an_input_names_the_projects_files_that_it_hides(team, caplog):
     team.put("corpus", {"rows": "1"})
     team.write({"data/loader.py": "pass", "data/rows.csv": "local data"})
@@ -74,22 +53,6 @@ def test_an_input_cannot_replace_the_script(team):
     script = team.write({"model/train.py": "pass"}) / "model/train.py"
     with pytest.raises(orch.BadRequest, match=r"would replace model/train\.py"):
         orch.run_script(script, inputs=["model:model"], cluster=team.cluster, working_dir=team.directory)
-
-
-@pytest.mark.parametrize("content", [b"new save", b"cut"])
-def test_a_file_that_changes_while_it_is_read_makes_no_version(team, monkeypatch, content):
-    path = team.write({"model.bin": "old save"}) / "model.bin"
-    os.utime(path, (1, 1))
-    add_file = Packer.add_file
-
-    def save_meanwhile(packer, entry, read):
-        path.write_bytes(content)
-        add_file(packer, entry, read)
-
-    monkeypatch.setattr(Packer, "add_file", save_meanwhile)
-    with pytest.raises(orch.BadRequest, match=r"model\.bin changed while it was read"):
-        team.data.put("model", team.directory)
-    assert team.data.list() == []
 
 
 def test_repeated_digests_of_an_upload_are_stored_once(team, world):

@@ -176,6 +176,10 @@ def test_a_stated_size_of_0_passes_neither_the_quota_nor_the_check_of_a_nodes_di
         copies = (Entry(b"%d" % number, size=2**40, digest=bytes(32), chunks=chunks) for number in range(2))
         return understate(sender, Manifest(entries=tuple(copies)), *arguments)
 
+    monkeypatch.setattr(Sender, "finish", understate)
+    with pytest.raises(orch.BadRequest, match="states 0 bytes, but its files have 1:"):
+        team.put("small", {"file": "x"})
+    monkeypatch.setattr("orch.server.api.routes.named_data.MAX_CHECKED_BYTES", 0)  # as for a very long manifest
     monkeypatch.setattr(Sender, "finish", enlarge)
     assert team.data.show(team.put("huge", {"file": "x"})).versions[0].size == 0
     reader = team.submit("reader", "true", {"Inputs": ["huge:local/in"]}, **PINNED)

@@ -47,16 +47,20 @@ def _target(manifest: Manifest, link: Entry, root: bytes) -> bytes:
     return posixpath.relpath(b"/" + path, b"/" + directory)
 
 
+def root_of_output(generation: Manifest, output: str) -> bytes:
+    """The path from the task directory of an output that a user names from the working directory. Raises: NotFound."""
+    for top in (b"local/code/", b"local/"):
+        root = top + output.encode(errors="surrogateescape")
+        if generation.tree_below([root]):  # a directory that came with the upload has no entry of its own
+            return root
+    raise NotFound(f"the job has stored nothing at {output}")
+
+
 def tree_entries(ranks: Sequence[Manifest], output: str = "") -> list[Entry]:
     """What a reader gets, by path. With an `output`, the manifests are a job's generation. Raises: UserError."""
     manifest = merge(ranks)
     if output:
-        entries = (*manifest.entries, *manifest.unchanged)
-        roots = [top + output.encode(errors="surrogateescape") for top in (b"local/code/", b"local/")]
-        # A directory that came with the upload has no entry of its own.
-        if (root := next((root for root in roots if entries_below(entries, [root])), None)) is None:
-            raise NotFound(f"the job has stored nothing at {output}")
-        manifest = subtree(manifest, root)
+        manifest = subtree(manifest, root_of_output(manifest, output))
     by_path = {entry.path: entry for entry in (*manifest.unchanged, *manifest.entries)}
     return [by_path[path] for path in sorted(by_path)]
 

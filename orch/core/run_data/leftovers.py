@@ -15,6 +15,7 @@ from collections.abc import Sequence
 import msgspec
 from msgspec.structs import replace
 
+from orch.core.run_data.data_trees import root_of_output, subtree
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.core.run_data.tree import Baseline, Listing, Paths, Status, ancestors, is_within, listed, shown
 from orch.model.run_data.data_refs import FRESH
@@ -98,3 +99,13 @@ def warning_of(name: str, root: bytes, version: Manifest, *, has_checkpoint: boo
     else:
         advice = f'add fresh = ["{shown(root)}"] beside publish'
     return f"{name} also gets {'; and '.join(findings)}. To leave them out, {advice}"
+
+
+def named_afterwards(name: str, generation: Manifest, output: str) -> tuple[Manifest, str]:
+    """The files of a finished run's output, and the warning of a version with those files. Raises: UserError.
+
+    Only the node knew whether the last attempt found a checkpoint, so a run with a checkpoint counts as continued.
+    """
+    root = root_of_output(generation, output)
+    files = subtree(generation, root)
+    return files, warning_of(name, root, files, has_checkpoint=bool(generation.checkpoint))

@@ -79,6 +79,7 @@ def create_version(command: DataVersionCreate, view: Snapshot, *, into: Tables) 
         job_id=command.job_id,
         commit=command.commit,
         inputs=command.inputs,
+        warnings=(upload.warning,) if upload.warning else (),
     )
     _add_version(version, _Files([upload], upload.file_bytes), view, into=into)
     drop_records([upload], view, into=into)

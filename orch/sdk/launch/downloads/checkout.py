@@ -69,6 +69,7 @@ class Checkout:
         self._kept_directory = ""
         self._kept: list[str] = []
         self._deleted: list[str] = []
+        self._outdated: list[str] = []
         self._spared: list[str] = []
         self._different: list[str] = []
         self._lost: list[str] = []
@@ -147,6 +148,7 @@ class Checkout:
         for text, names in (
             ("Not downloaded (further links)", links[MAX_NAMED:]),
             ("Deleted, as the run did", self._deleted),
+            ("Removed from the earlier download", self._outdated),
             ("Unchanged by the run, but different here and so not replaced", self._different),
             ("Deleted by the run, but changed here and so not deleted", self._spared),
             (f"{what} are in {kept}", self._kept),
@@ -271,6 +273,7 @@ class Checkout:
         elif self._digest(name, status) in (entry.uploaded_digest, entry.digest, digest_of_entry(entry)):
             if self._is_mirror:
                 os.unlink(self._prefix + name)
+                self._outdated.append(name)
             else:
                 self._keep(name, into=self._deleted)
         elif self._is_mirror:

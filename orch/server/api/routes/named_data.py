@@ -10,8 +10,10 @@ from typing import Any, Final
 
 import msgspec
 
+from orch.common.run_data.transfer import stream_content
 from orch.core.operations.base import Operation, R
 from orch.core.operations.named_data import CreateDataVersion, DeleteData, NoteData, ShareData, TagData
+from orch.core.run_data.manifest_pages import read_pages
 from orch.core.state.rows.steps import in_steps
 from orch.core.state.run_data import explanations, named_data, stored
 from orch.core.state.run_data.input_pins import next_pin
@@ -24,7 +26,8 @@ from orch.model.record import Record
 from orch.model.responses.write_responses import WriteResponse
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo, InputInfo
 from orch.model.run_data.data_refs import DataRef, parse_source
-from orch.model.run_data.named_data import NAMES_FROM_LEVEL, ORIGINS_FROM_LEVEL, DataName, DataVersion
+from orch.model.run_data.named_data import NAMES_FROM_LEVEL, ORIGINS_FROM_LEVEL, UPLOAD_PREFIX, DataName, DataVersion
+from orch.model.run_data.stored import INPUT_NAME
 from orch.server.api.http import permissions
 from orch.server.api.http.callers import on_thread
 from orch.server.api.http.idempotency import name_of
@@ -38,6 +41,8 @@ LIST: Final = permissions.READ_JOB
 READ: Final = permissions.spaces("read-fs")
 WRITE: Final = permissions.spaces("submit-job")
 MAX_LINEAGE: Final = 100
+MAX_CHECKED_BYTES: Final = 32 << 20
+"""Of an upload's manifest, which then has about 250,000 files. A longer check could outlast the client's timeout."""
 
 
 class DataUpload(Record):
@@ -226,9 +231,22 @@ async def create_data_version(server: Server, query: Query) -> Any:
     )
     if given.job or given.base:
         _check_origins(await state_with_names(server))
+    await _check_size(server, query.namespace, given.upload)
     version = unpack((await _execute(server, request))["Result"], DataVersion)
     name = DataName(namespace=version.namespace, name=version.name)
     return msgspec.to_builtins(_version_info(name, version, query.namespace))
+
+
+async def _check_size(server: Server, namespace: str, upload: str) -> None:
+    """Other teams see the size that an upload states, so its files must have that size. Raises: OrchError."""
+    await server.replica.read_barrier()
+    record = stored.records(server.state()).get((namespace, UPLOAD_PREFIX + upload, 0, INPUT_NAME))
+    if record is None or record.content.size > MAX_CHECKED_BYTES:  # the operation reports a missing upload
+        return
+    pages = read_pages(stream_content(server.run_data.contents.blocking(record.space), record.content))
+    size = await on_thread(lambda: sum(entry.size for page in pages for entry in page.stored_entries))
+    if size != record.file_bytes:
+        raise BadRequest(f"the upload states {record.file_bytes} bytes, but its files have {size}: put the files again")
 
 
 @call("/v1/data/name/{ref:.*}", methods=("DELETE",), needs=WRITE, params={"all": bool})

@@ -220,6 +220,7 @@ async def commit(server: Server, query: Query) -> None:
         file_bytes=given.file_bytes,
         is_upload=True,
         command=shortened_command(given.command),
+        warning=given.warning,
     )
     await server.run_data.ask(protocol.COMMIT, protocol.Commit(job=job, records=(record,)))
 

@@ -1,0 +1,106 @@
+"""Which files `put` and `get` take, keep and remove, and what the user learns about those files."""
+
+import inspect
+import os
+import sys
+
+import pytest
+
+import orch
+from orch.common.run_data.packing import Packer
+from orch.core.run_data.leftovers import named_afterwards
+from orch.core.run_data.manifest import Entry, Manifest
+from orch.sdk.launch.uploads import data_upload
+from orch.sdk.launch.uploads.data_upload import DataUpload
+
+
+def test_an_output_that_is_named_afterwards_keeps_which_files_were_uploaded(team, caplog):
+    team.write({"out/old": "stale"})
+    run = team.run("echo new > out/new", outputs=["out"]).wait("complete", 60)
+    version = team.data.put("model", f"job:{run.id}:out")
+    warning = "model also gets uploaded files that the run did not write: old."
+    assert warning in caplog.text and warning in team.data.show("model").versions[0].warnings[0]
+    assert (version.size, team.data.inherited_files("model")) == (9, {"old": "upload"})
+    assert team.read("model") == {"old": b"stale", "new": b"new\n"}
+
+
+@pytest.mark.parametrize(("checkpoint", "warns"), [(b"", True), (b"local/state", False)])
+def test_an_earlier_attempts_file_gets_a_warning_afterwards_unless_the_run_has_a_checkpoint(checkpoint, warns):
+    generation = Manifest(entries=(Entry(b"local/out/part", is_restored=True),), checkpoint=checkpoint)
+    files, warning = named_afterwards("model", generation, "out")
+    assert (files.entries, "earlier attempt" in warning) == ((Entry(b"part", is_restored=True),), warns)
+
+
+@pytest.mark.parametrize(("base", "warns"), [("corpus", True), ("corpus@1", False)])
+def test_an_addition_names_the_version_that_was_made_meanwhile(team, monkeypatch, caplog, base, warns):
+    def let_a_colleague_finish_first(*arguments):
+        monkeypatch.undo()
+        team.data.put("corpus", team.write({"b": "2"}, "theirs"), base="corpus")
+        assert "lacks" not in caplog.text
+        DataUpload.store(*arguments)
+
+    team.put("corpus", {"a": "1"})
+    monkeypatch.setattr(DataUpload, "store", let_a_colleague_finish_first)
+    team.data.put("corpus", team.write({"c": "3"}, "mine"), base=base)
+    assert ("corpus@3 builds on corpus@1, and lacks the changes of corpus@2" in caplog.text) == warns
+    team.data.put("corpus", team.directory / "mine", base="corpus@2")
+    assert team.read("corpus").keys() == {"a", "b", "c"}
+
+
+@pytest.mark.parametrize("content", [b"new save", b"cut"])
+def test_a_file_that_changes_while_it_is_read_makes_no_version(team, monkeypatch, content):
+    path = team.write({"model.bin": "old save"}) / "model.bin"
+    os.utime(path, (1, 1))
+    add_file = Packer.add_file
+
+    def save_meanwhile(packer, entry, read):
+        path.write_bytes(content)
+        add_file(packer, entry, read)
+
+    monkeypatch.setattr(Packer, "add_file", save_meanwhile)
+    with pytest.raises(orch.BadRequest, match=r"model\.bin changed while it was read"):
+        team.data.put("model", team.directory)
+    assert team.data.list() == []
+
+
+def test_an_untouched_download_becomes_the_new_version_and_edits_move_beside_it(team, monkeypatch, tmp_path):
+    def tree(top):
+        return {path.relative_to(top).as_posix(): path.is_file() and path.read_text() for path in top.rglob("*")}
+
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    team.put("model", {"config": "1", "old/whole": "1", "a": "file", "b/c": "below"})
+    team.put("model", {"config": "2", "sub/shard": "2", "a/c": "below", "b": "file"})
+    target = team.directory / "model"
+    for number in (1, 2):
+        team.data.get(f"model@{number}", target)
+    assert tree(target) == {"config": "2", "sub": False, "sub/shard": "2", "a": False, "a/c": "below", "b": "file"}
+    assert list(team.directory.iterdir()) == [target]
+
+    team.write({"config": "edited", "sub/shard": "edited too", "notes": "mine"}, "model")
+    assert "model also has files that are not in model@1: notes\n" in team.cli("data", "get", "model@1")
+    assert sorted(path.name for path in target.iterdir()) == ["a", "b", "config", "notes", "old"]
+    assert tree(team.directory / ".orch-kept/model-1") == {"config": "edited", "sub": False, "sub/shard": "edited too"}
+
+
+def test_a_download_names_the_files_that_it_removes(team, monkeypatch, tmp_path, caplog):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    for files in ({"a": "1", "old": "1"}, {"a": "2"}):
+        team.data.get(team.put("model", files), team.directory)
+    assert caplog.messages == ["Removed from the earlier download: old"]
+    assert [(path.name, path.read_text()) for path in team.directory.iterdir()] == [("a", "2")]
+
+
+def test_the_work_of_listing_a_directory_grows_only_with_its_depth(tmp_path):
+    def calls_at(depth):
+        bottom = tmp_path.joinpath(str(depth), *"d" * depth)
+        bottom.mkdir(parents=True)
+        (bottom / "file").write_text("x")
+        callers = []
+        sys.setprofile(lambda frame, event, _: event == "call" and callers.append(frame.f_back.f_code.co_filename))
+        try:
+            DataUpload(tmp_path / str(depth))
+        finally:
+            sys.setprofile(None)
+        return callers.count(inspect.getfile(data_upload))
+
+    assert calls_at(100) < 5 * calls_at(25)
