@@ -1,8 +1,12 @@
 """The rules of named data, one row each: what is pinned, what is published, and what may be deleted."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
+from orch.core.state.apply.named_data import keep_numbers
+from orch.core.state.rows.tables import Tables
 from orch.core.state.run_data import explanations, named_data, stored
 from orch.model.allocs.alloc import TaskState
 from orch.model.command import (
@@ -16,6 +20,7 @@ from orch.model.command import (
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.run_data.data_refs import DataRef
 from orch.model.run_data.named_data import (
+    DataName,
     DataNoteUpdate,
     DataShareUpdate,
     DataVersionCreate,
@@ -388,6 +393,26 @@ def test_tag_moves_and_is_removed_alone():
 def test_command_is_rejected_for_a(step, message):
     with pytest.raises(NotFound, match=message):
         World().play(step)
+
+
+@cases(
+    "restored, cluster_id, has_namespace, kept",
+    earlier_snapshot=(1, "c", True, (3, (1,))),
+    snapshot_before_the_name=(0, "c", True, (3, ())),
+    later_snapshot=(5, "c", True, (5, (5,))),
+    snapshot_of_another_cluster=(1, "other", True, (1, (1,))),
+    snapshot_without_the_namespace=(0, "c", False, None),
+)
+def test_last_number_after_the_restore_of_a(restored, cluster_id, has_namespace, kept):
+    tables = Tables()
+    if restored:
+        tables.data_names.put(DataName(namespace="default", name="model", last_number=restored, numbers=(restored,)))
+    view = SimpleNamespace(
+        cluster_id=cluster_id, namespace=lambda name: Namespace(name=name) if has_namespace else None
+    )
+    keep_numbers(World().state, view, into=tables)
+    name = tables.data_names.rows.get(("default", "model"))
+    assert (name and (name.last_number, name.numbers)) == kept
 
 
 def test_note_belongs_to_one_version():
