@@ -176,7 +176,7 @@ class Copier:
     def __init__(self, store: ObjectStore, files: Mapping[str, Listed], directory: Path) -> None:
         self._store = store
         self._directory = directory
-        self._waiting = list(reversed(files.items()))
+        self._waiting = list(files.items())[::-1]
         self._total = sum(entry.size for entry in files.values())
         self._done = 0
         self._lock = threading.Lock()

@@ -41,8 +41,8 @@ LIST: Final = permissions.READ_JOB
 READ: Final = permissions.spaces("read-fs")
 WRITE: Final = permissions.spaces("submit-job")
 MAX_LINEAGE: Final = 100
-MAX_CHECKED_BYTES: Final = 32 << 20
-"""Of an upload's manifest, which then has about 250,000 files. A longer check could outlast the client's timeout."""
+MAX_CHECKED_BYTES: Final = 256 << 20
+"""Of an upload's manifest, which then has about 2 million files. A longer check could outlast the client's timeout."""
 
 
 class DataUpload(Record):

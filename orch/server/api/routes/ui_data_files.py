@@ -6,7 +6,7 @@ import asyncio
 from collections import Counter
 from contextlib import nullcontext
 from itertools import chain
-from typing import final
+from typing import Any, final
 
 from orch.core.run_data.manifest import Entry, Kind
 from orch.core.run_data.manifest_pages import file_page
@@ -33,7 +33,7 @@ class _Listings:
 
 
 @call("/v1/ui/data-files/{ref:.*}", methods=("GET",), needs=READ, params={"page": int})
-async def data_files(server: Server, query: Query) -> ListPage:
+async def data_files(server: Server, query: Query) -> Any:
     """One page of a version's files and links, in the order of its manifest."""
     version, records = await find_records(server, query)
     entries = chain.from_iterable(stored_pages(server, version, records))
@@ -43,13 +43,14 @@ async def data_files(server: Server, query: Query) -> ListPage:
         total = listings.totals.get(key)
         page = await on_thread(lambda: file_page(entries, number, PAGE_SIZE, total))
         listings.totals.put(key, page.total)
-    return {
+    listed: ListPage = {
         "Items": list(map(_row, page.files)),
         "Total": page.total,
         "Page": page.number,
         "Pages": max(-(-page.total // PAGE_SIZE), 1),
         "Statuses": Counter(),
     }
+    return listed
 
 
 def _row(entry: Entry) -> object:
