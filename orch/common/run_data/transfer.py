@@ -8,7 +8,6 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from typing import Final, Protocol, Self, final
 
-from orch.common.platform.memory_tuning import unkept_buffers
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data.chunks import CHUNK_BYTES, INLINE_BYTES, Buffer, digest_of
 from orch.core.run_data.manifest import Manifest
@@ -165,18 +164,6 @@ def read_content(source: Source, content: Content) -> Iterator[bytes]:
             if size > content.size:
                 raise BadRequest(f"the chunks of a stored record have more than its {content.size} bytes")
             yield bytes(part)
-
-
-def stream_content(source: Source, content: Content) -> Iterator[bytes]:
-    """As `read_content`, but with one chunk in memory at a time. The stated size bounds the number of chunks."""
-    yield content.inline
-    for digest in split_digests(content.chunks)[: -(-content.size // CHUNK_BYTES)]:
-        yield _chunk_of(source, digest)
-
-
-def _chunk_of(source: Source, digest: bytes) -> bytes:
-    with unkept_buffers():
-        return bytes(source.get(digest))
 
 
 def read_manifest(source: Source, record: DataRecord) -> Manifest:

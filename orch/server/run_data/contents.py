@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+from collections.abc import AsyncGenerator, Collection, Iterator, Mapping, Sequence
 from typing import final
 
+from orch.common.platform.memory_tuning import unkept_buffers
 from orch.core.run_data import chunks, protocol
 from orch.core.run_data.chunks import CHUNK_BYTES, INLINE_BYTES
 from orch.core.run_data.protocol import Reserve, Scope
@@ -106,6 +107,18 @@ class BlockingChunks:
 
     def put(self, digest: bytes, content: bytes) -> None:
         self._workers.on_loop(self._copies.put((self._space, digest), chunks.encode(content)))
+
+
+def stream_content(source: BlockingChunks, content: Content) -> Iterator[bytes]:
+    """A record's content, with one chunk in memory at a time. The stated size bounds the number of chunks."""
+    yield content.inline
+    for digest in split_digests(content.chunks)[: -(-content.size // CHUNK_BYTES)]:
+        yield _chunk_of(source, digest)
+
+
+def _chunk_of(source: BlockingChunks, digest: bytes) -> bytes:
+    with unkept_buffers():
+        return bytes(source.get(digest))
 
 
 def _split_all(blobs: Mapping[str, bytes]) -> dict[str, list[tuple[bytes, bytes]]]:

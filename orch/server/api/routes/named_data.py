@@ -10,7 +10,6 @@ from typing import Any, Final
 
 import msgspec
 
-from orch.common.run_data.transfer import stream_content
 from orch.core.operations.base import Operation, R
 from orch.core.operations.named_data import CreateDataVersion, DeleteData, NoteData, ShareData, TagData
 from orch.core.run_data.manifest_pages import read_pages
@@ -34,6 +33,7 @@ from orch.server.api.http.idempotency import name_of
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import call
+from orch.server.run_data.contents import stream_content
 from orch.server.server import Server
 
 LIST: Final = permissions.READ_JOB

@@ -14,7 +14,6 @@ from typing import Final, final
 import msgspec
 from aiohttp import web
 
-from orch.common.run_data.transfer import stream_content
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import MAX_MANIFEST_BYTES, Entry, Manifest
@@ -30,6 +29,7 @@ from orch.server.api.http.downloads import Part, download_turn, send_bytes, send
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import raw
 from orch.server.api.routes.named_data import READ, state_with_names
+from orch.server.run_data.contents import stream_content
 from orch.server.server import Server
 
 MAX_SHARED_MANIFEST_BYTES: Final = 128 << 20
