@@ -15,7 +15,7 @@ from orch.model.levels import FINALIZE
 from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL
 from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.client.sync_client import Client
-from orch.sdk.cluster import Cluster
+from orch.sdk.connection import Connection
 from orch.sdk.handle import JobHandle
 from orch.sdk.launch.imports import copy_objects
 from orch.sdk.launch.imports.source import location_of, secrets_of
@@ -31,7 +31,7 @@ def submit_import(client: Client, url: str, *, publish_as: str, anonymous: bool,
     """Start the run. Without a name to `publish_as`, the files are the run's output. Raises: OrchError."""
     location = location_of(url, os.environ)
     settings: ProgramSettings = {
-        "cluster": Cluster(client),
+        "cluster": Connection(client),
         "name": "import",
         "secrets": {} if anonymous else secrets_of(location.scheme, os.environ),
         "disk": disk,

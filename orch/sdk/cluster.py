@@ -4,20 +4,18 @@ from __future__ import annotations
 
 import logging
 import os
-import sys
 import warnings
 from collections.abc import Mapping
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from orch.model.errors import BadRequest, JobFileError, OrchError, UserError
-from orch.sdk.client import api
-from orch.sdk.client.base import NEEDS_TLS, TLS
+from orch.model.errors import BadRequest, JobFileError
+from orch.sdk.client.base import TLS
 from orch.sdk.client.environment import variable
-from orch.sdk.client.settings import Settings, resolve
+from orch.sdk.client.settings import Settings
 from orch.sdk.client.sync_client import Client
+from orch.sdk.connection import Connection, chosen, current_connection, open_client
 from orch.sdk.handle import JobHandle, register
 from orch.sdk.jobfiles import host_at, read_text
 
@@ -26,11 +24,9 @@ if TYPE_CHECKING:
 
 log: Final = logging.getLogger("orch.sdk")
 
-API_PORT: Final = 4646
-
 
 @dataclass
-class Cluster:
+class Cluster(Connection):
     """A cluster to run jobs on; `client` covers the whole HTTP API."""
 
     client: Client
@@ -131,8 +127,6 @@ def _warn_of(job: Mapping[str, Any]) -> tuple[str, ...]:
 
 # --- the default cluster of the module-level functions ---------------------------------------------------------------
 
-_chosen: list[Cluster] = []
-
 
 def connect(
     address: str = "", token: str = "", namespace: str = "", *, region: str = "", tls: TLS | None = None
@@ -144,44 +138,22 @@ def connect(
     The current context (`orch context`) fills in what arguments and variables omit, unless they name another address.
     Raises: OrchError when no server responds there.
     """
-    settings = resolve(Settings(address=address, token=token, namespace=namespace, region=region, tls=tls), os.environ)
-    cluster = Cluster(replace(settings, address=settings.address or _through_ray()).client())
-    _greet(cluster.client)
-    _chosen[:] = [cluster]
+    cluster = Cluster(open_client(Settings(address=address, token=token, namespace=namespace, region=region, tls=tls)))
+    chosen[:] = [cluster]
     return cluster
-
-
-def _greet(client: Client) -> None:
-    """Raises: SystemFailure when no server responds."""
-    with suppress(UserError):  # a denial is a response too
-        api.get_status_leader().send(client)
-
-
-def _through_ray() -> str:
-    """The API address of a server on a host of this program's Ray cluster; empty if there is none."""
-    ray = sys.modules.get("ray")
-    if ray is None or not ray.is_initialized():
-        return ""
-    hosts = {node["NodeManagerAddress"] for node in ray.nodes() if node["Alive"]}
-    for host in ("127.0.0.1", *sorted(hosts)):
-        try:
-            _greet(Client(f"http://{host}:{API_PORT}", timeout=2))
-        except OrchError as error:
-            if error.status == NEEDS_TLS:
-                return f"https://{host}:{API_PORT}"
-            continue
-        return f"http://{host}:{API_PORT}"
-    return ""
 
 
 def is_named() -> bool:
     """Whether the program or its environment has named a cluster."""
-    return bool(_chosen or variable(os.environ, "ADDR"))
+    return bool(chosen or variable(os.environ, "ADDR"))
 
 
 def current() -> Cluster:
     """The cluster that the functions of `orch` use."""
-    return _chosen[0] if _chosen else connect()
+    connection = current_connection()
+    if not isinstance(connection, Cluster):
+        connection = chosen[0] = Cluster(connection.client)
+    return connection
 
 
 def submit(source: str | Path | Mapping[str, object] | Any, variables: Mapping[str, object] | None = None) -> JobHandle:

@@ -14,7 +14,7 @@ from orch.model.spec.python import builders
 from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.client import api, run_data
 from orch.sdk.client.sync_client import Client
-from orch.sdk.cluster import current
+from orch.sdk.connection import current_connection
 from orch.sdk.handle import JobHandle, register
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings import arrays
@@ -36,7 +36,9 @@ def start(
 ) -> JobHandle:
     """Upload the input, and register the job that runs it. `needed`: files to upload even if they are ignored."""
     cluster = options.settings.get("cluster")
-    run = options.prepare(name, plan, entries, needed, shown_as=shown_as, connect=lambda: (cluster or current()).client)
+    run = options.prepare(
+        name, plan, entries, needed, shown_as=shown_as, connect=lambda: (cluster or current_connection()).client
+    )
     with _validating(run.job, is_early=run.files.is_large):
         return submit_run(run)
 
