@@ -15,7 +15,7 @@ from orch.core.state.run_data import named_data
 from orch.model.errors import BadRequest, NotFound
 from orch.model.run_data.names import COMMIT_KEY
 from orch.model.run_data.stored import INPUT_NAME
-from tests.core.state.run_data.test_version_rules import World
+from tests.core.state.run_data.name_world import World
 from tests.support.cases import cases
 
 OWN = "default"
