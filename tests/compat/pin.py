@@ -148,7 +148,7 @@ async def purge_a_running_job(cluster, client):
 
 
 def run_python(address, token):
-    """Run a function, a map with a failing call, and a script. Returns their job IDs."""
+    """Run a function, a map with a failing call, a script, and two calls of a kept worker. Returns their job IDs."""
     cluster = orch.connect(address, token)
     small = {"cpu": 10, "memory": "200MiB"}
 
@@ -164,6 +164,15 @@ def run_python(address, token):
     runs["function"].result(TIMEOUT)
     runs["map"].results(TIMEOUT, return_errors=True)
     runs["script"].wait("complete", timeout=TIMEOUT)
+
+    @orch.function(cluster=cluster, keep_warm="5s", **small)
+    def double(number):
+        print("doubling", number)
+        return 2 * number
+
+    calls = [double.submit(number) for number in (1, 2)]
+    assert [(call.id, call.result(TIMEOUT)) for call in calls] == [(calls[0].id, 2), (calls[0].id, 4)]
+    runs["kept"] = calls[0]
     return {kind: run.id for kind, run in runs.items()}
 
 

@@ -113,6 +113,9 @@ async def test_a_server_and_a_node_start_on_their_old_directories(fixtures, expe
 def check_runs(cluster, runs):
     """The results of `pin.run_python`."""
     assert cluster.job(runs["function"]).result(60) == {"inverse": 0.25, "text": "Größe", "raw": b"\x00\xff"}
+    if "kept" in runs:  # from format version 6
+        call = cluster.job(runs["kept"], call=1)
+        assert (call.result(60), list(call.logs())) == (4, ["doubling 2"])
     first, failed, last = cluster.job(runs["map"]).results(60, return_errors=True)
     assert (first["inverse"], last["inverse"]) == (1, 0.5)
     assert isinstance(failed, RemoteError) and "ZeroDivisionError" in str(failed)
