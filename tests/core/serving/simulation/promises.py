@@ -62,6 +62,11 @@ class CheckedWorld(World):
     def _programs(self, name):
         return [one for one in self.programs.values() if one.name == name and one.stopping_since is None]
 
+    def _free_gpus(self):
+        """A replica that waits for its draining predecessor has no program yet, but has its GPU."""
+        placed = {alloc.id for alloc in self.state.allocs() if not alloc.is_terminal}
+        return max(self.gpus - len(placed | self.programs.keys()), 0)
+
     def is_releasing(self, name):
         """A deployment that only scales the stable release is no release. A revert is, and needs a verdict again."""
         versions = self.state.job_versions("default", name)
@@ -73,8 +78,9 @@ class CheckedWorld(World):
 
     def _check(self, spec, calls):
         name, job, programs = spec.name, self.job(spec.name), self._programs(spec.name)
-        count, free = job.task_groups[0].count, self.gpus - len(self.programs)
+        count = job.task_groups[0].count
         waiting = [call for call in calls if call.backend is None]
+        free = self._free_gpus() if waiting else 0
         well = [one for one in programs if not one.ailment and one.loaded_at < math.inf]
         is_served = any(one.is_ready for one in programs)
         is_starved = waiting and not is_served
