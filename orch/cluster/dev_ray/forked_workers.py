@@ -56,6 +56,8 @@ def fork_server(directory: Path, modules: Sequence[str] = ACTOR_MODULES) -> Iter
 
 def _start(socket_path: Path, modules: Sequence[str]) -> subprocess.Popen[bytes]:
     """The socket listens at once, so a request waits until the server has its modules. Raises: OSError."""
+    if sys.platform != "linux":
+        raise NotImplementedError
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(socket_path))
         listener.listen()
