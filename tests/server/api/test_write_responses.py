@@ -19,6 +19,7 @@ from urllib.parse import parse_qs, urlsplit
 import aiohttp
 import pytest
 
+from orch.core.run_data.manifest import Entry, Kind, Manifest, encode
 from orch.core.run_data.protocol import COMMIT, Commit
 from orch.model.command import CSIVolumeClaim, DeploymentStatusUpdateRequest, NodeRegister
 from orch.model.nodes.node import Node
@@ -174,7 +175,10 @@ async def write_settings(writers: Writers) -> None:
 
 async def write_named_data(writers: Writers) -> None:
     for n in WRITERS:
-        record = DataRecord(name=INPUT_NAME, kind="input", content=Content(size=1, inline=b"m"), file_bytes=n)
+        file = Entry(b"file", Kind.FILE, 0o644, 0, n, chunks=bytes(32) if n else b"")
+        listing = encode(Manifest(entries=(file,)))
+        content = Content(size=len(listing), inline=listing)
+        record = DataRecord(name=INPUT_NAME, kind="input", content=content, file_bytes=n)
         await writers.api.cluster.server.run_data.ask(COMMIT, Commit(job=("default", f"upload {n}"), records=(record,)))
     made = await writers.all("PUT", "data/name/d", lambda n: {"Upload": str(n)})
     assert own(f"w{one['Size']}" for one in made) and len({one["Number"] for one in made}) == len(WRITERS)
