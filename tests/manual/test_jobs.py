@@ -67,6 +67,8 @@ def test_every_job_is_planned(shell: Shell, capfd: pytest.CaptureFixture[str]) -
             if name not in ("default", "all"):
                 shell.client.put(f"/v1/{kind.replace('_', '/')}/{name}", {"Name": name})
         (shell.directory / "planned.hcl").write_text(source)
+        for name in re.findall(r'^ +inputs *= \["([\w-]+):', source, re.MULTILINE):  # a plan pins its inputs
+            shell.run(f"orch data put {name} planned.hcl")
         code = main(("job", "plan", "-address", shell.cluster.address, str(shell.directory / "planned.hcl")))
         assert code in (0, 1), f"{place}: {capfd.readouterr()}"
 
