@@ -7,8 +7,5 @@
 | `threads.py` | work on threads | the same |
 | `deadlines.py` | work on a path that may hang | the caller gives up its seat and the lock of `prepare_lock.py` |
 
-`seats.py` protects a server from overload. Each route and each `Method` declares its class of work, and `model/work.py`
-gives each class its seats and its deadline. `seats.py` decides which requests start and which are rejected, and
-`common/rpc/admission.py` applies those decisions. A user's request is admitted once, by the server that receives the
-request, so a rejection never follows an effect.
+`core/limits/` decides the order of waiting work, and which requests an overloaded server rejects.
 """

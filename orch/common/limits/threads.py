@@ -11,7 +11,7 @@ from copy import copy
 from functools import partial
 from typing import Any, Final, NamedTuple, Self
 
-from orch.common.limits.turns import Backlog
+from orch.core.limits.backlog import Backlog
 from orch.model.tenants.shares import NO_NAMESPACE
 
 

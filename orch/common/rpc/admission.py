@@ -1,6 +1,6 @@
 """Makes a server's requests and messages wait for a seat of their class, and remembers whose work was rejected.
 
-`common/limits/seats.py` decides who starts and who is rejected. This module supplies the clock, and wakes the waiters.
+`core/limits/seats.py` decides who starts and who is rejected. This module supplies the clock, and wakes the waiters.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import Final, final
 
-from orch.common.limits.seats import Seats, Ticket
 from orch.common.protocols.status import RejectedWork
 from orch.common.telemetry import Telemetry
+from orch.core.limits.seats import Seats, Ticket
 from orch.model.errors import Overloaded
 from orch.model.tenants.shares import Owner
 from orch.model.work import LIMITS, WorkClass

@@ -12,7 +12,7 @@ import pytest
 
 from orch.common.limits.slots import Slots
 from orch.common.limits.threads import SharedThreads, release_seat
-from orch.common.limits.turns import Backlog, Turns
+from orch.common.limits.turns import Turns
 from orch.model.tenants.shares import (
     OverShare,
     Owner,
@@ -110,14 +110,6 @@ def test_namespaces_take_turns_on_a_thread():
     released.set()
     threads.shutdown()
     assert "".join(order) == "babaa"
-
-
-def test_the_namespace_with_the_least_running_work_starts_first():
-    backlog = Backlog(3, spare=0)
-    started = [backlog.add(work[0], work) for work in ("a1", "a2", "c1", "a3", "b1")]
-    assert started == [["a1"], ["a2"], ["c1"], [], []]
-    assert backlog.finish("c") == ["b1"]
-    assert backlog.finish("b") == ["a3"]
 
 
 def test_the_larger_owner_loses_its_newest_slot():

@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from orch.common.limits.threads import SharedThreads
-from orch.common.limits.turns import Backlog, Turns
+from orch.common.limits.turns import Turns
 from tests.support.wait import wait_until
 
 
@@ -36,14 +36,6 @@ def test_a_namespace_within_its_share_runs_on_a_spare_thread():
     with SharedThreads(2, "test", spare=1) as pool:
         futures = [pool.of(namespace).submit(together.wait) for namespace in "aab"]
         assert {future.result() for future in futures} == {0, 1, 2}
-
-
-def test_only_waiting_work_can_be_withdrawn():
-    backlog = Backlog(1, 0)
-    assert [backlog.add("a", work) for work in (1, 2, 3, 4)] == [[1], [], [], []]
-    assert [backlog.withdraw("a", work) for work in (1, 2, 2)] == [False, True, False]
-    assert [backlog.finish("a") for _ in range(3)] == [[3], [4], []]
-    assert not backlog.running and not backlog.waiting
 
 
 async def test_the_count_of_a_namespace_includes_its_running_work():

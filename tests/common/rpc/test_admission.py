@@ -125,7 +125,7 @@ async def test_seat_of_an(server, has_run, keeps_seat):
 
 async def test_full_queue_rejects_at_once(server, monkeypatch):
     for name in ("MAX_WAITING", "SPARE_WAITING"):
-        monkeypatch.setattr(f"orch.common.limits.seats.{name}", 0)
+        monkeypatch.setattr(f"orch.core.limits.seats.{name}", 0)
     await server.occupy()
     assert isinstance((await server.send()).exception(), Overloaded)
 

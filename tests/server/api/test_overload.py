@@ -60,8 +60,8 @@ async def test_a_rejected_write_has_no_effect_and_other_work_goes_on(tmp_path, s
 
 @pytest.mark.parametrize("is_audited", [False, True])
 async def test_a_shed_repetition_is_routed_only_for_the_audit_log(tmp_path, monkeypatch, is_audited):
-    monkeypatch.setattr("orch.common.limits.seats.SHED_SECONDS", 600.0)
-    monkeypatch.setattr("orch.common.limits.seats.PATIENT_REQUESTS", 0)
+    monkeypatch.setattr("orch.core.limits.seats.SHED_SECONDS", 600.0)
+    monkeypatch.setattr("orch.core.limits.seats.PATIENT_REQUESTS", 0)
     monkeypatch.setitem(LIMITS, WorkClass.WRITE, LIMITS[WorkClass.WRITE]._replace(seats=1, target=0))
     async with secured(tmp_path, **{"audit.enabled": str(int(is_audited))}) as api:
 
@@ -286,8 +286,8 @@ async def test_an_encrypted_message_keeps_its_class(tmp_path):
 
 @pytest.mark.parametrize("is_shed", [False, True])
 async def test_a_blocking_query_that_arrives_at_a_busy_server_keeps_its_wait(tmp_path, monkeypatch, is_shed):
-    monkeypatch.setattr("orch.common.limits.seats.SHED_SECONDS", 600.0 if is_shed else -1.0)
-    monkeypatch.setattr("orch.common.limits.seats.PATIENT_REQUESTS", 0)
+    monkeypatch.setattr("orch.core.limits.seats.SHED_SECONDS", 600.0 if is_shed else -1.0)
+    monkeypatch.setattr("orch.core.limits.seats.PATIENT_REQUESTS", 0)
     monkeypatch.setitem(LIMITS, WorkClass.READ, LIMITS[WorkClass.READ]._replace(seats=1))
     async with secured(tmp_path) as api:
         await api.ok("PUT", "/v1/var/a", ITEMS)
@@ -331,7 +331,7 @@ async def test_the_queue_for_a_callers_turn_has_a_bound(tmp_path, monkeypatch):
     paused = []
     async with secured(tmp_path) as api:
         with monkeypatch.context() as patch:
-            patch.setattr("orch.common.limits.seats.MAX_WAITING", 2)
+            patch.setattr("orch.core.limits.seats.MAX_WAITING", 2)
             patch.setattr(callers, "TURN_SECONDS", 600.0)
             patch.setattr(callers.Caller, "_plan_turn", lambda *_: None)
             patch.setattr(callers.Caller, "charge", lambda caller, _: paused.append(caller))

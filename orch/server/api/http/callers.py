@@ -22,10 +22,10 @@ from functools import cached_property, partial
 from typing import Any, Final, TypeVar, final
 from weakref import WeakValueDictionary
 
-from orch.common.limits import seats
 from orch.common.limits.turns import Turns
 from orch.common.rpc.admission import Admission, Seat
 from orch.common.stalls import metered, note_stall
+from orch.core.limits import seats
 from orch.model.errors import UserError
 from orch.model.options.server import BODY_MEMORY_MB, MAX_WAITING
 from orch.model.tenants.shares import (

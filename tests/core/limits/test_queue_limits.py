@@ -2,8 +2,8 @@
 
 import pytest
 
-from orch.common.limits import seats
-from orch.common.limits.seats import Seats, Ticket
+from orch.core.limits import seats
+from orch.core.limits.seats import Seats, Ticket
 from orch.model.tenants.shares import Owner
 from orch.model.work import Limits
 

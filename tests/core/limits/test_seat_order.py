@@ -2,7 +2,7 @@
 
 import pytest
 
-from orch.common.limits.seats import SEATS_STEP, Seats, Ticket
+from orch.core.limits.seats import SEATS_STEP, Seats, Ticket
 from orch.model.tenants.shares import Owner
 from orch.model.work import Limits
 

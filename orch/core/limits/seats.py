@@ -56,6 +56,14 @@ class Ticket:
     active: float = 0.0
     """When the request last ran."""
 
+    def note_queued(self, now: float, caller_delay: float) -> None:
+        self.arrived = now
+        self.delay_before = caller_delay
+
+    def note_started(self, now: float) -> None:
+        self.started = now
+        self.active = now
+
 
 @dataclass(slots=True)
 class _Caller:
@@ -128,15 +136,14 @@ class Seats:
         may_start = not caller.waiting and caller.running < self.limits.per_caller
         if may_start and self._has_seat(owner.namespace):
             self._callers[owner] = caller
-            self._seat(ticket, caller, now)
+            self._seat(ticket, now)
             return True
         if not self._has_room(owner.namespace, caller):
             return False
         if not self.waiting:
             self._ticked = now  # nobody ticks while the queue is empty, and that time is no waiting
         self._callers[owner] = caller
-        ticket.arrived = now
-        ticket.delay_before = caller.delay
+        ticket.note_queued(now, caller.delay)
         caller.waiting[ticket] = None
         self.waiting[owner.namespace] += 1
         if len(caller.waiting) == 1:
@@ -168,9 +175,9 @@ class Seats:
             return []
         caller.has_given_up |= has_given_up
         if ticket in caller.waiting:
-            self._unqueue(ticket, caller)
+            self._unqueue(ticket)
         elif ticket in self._seated:
-            self._unseat(ticket, caller, now)
+            self._unseat(ticket, now)
         return self._start(now) if self._lines else []
 
     def tick(self, *, now: float) -> tuple[list[Ticket], list[Ticket]]:
@@ -181,7 +188,7 @@ class Seats:
         # A request that has not run for a while waits for another party, such as a slow client, and costs nothing.
         idle = [ticket for ticket in self._seated if now - ticket.active > self.limits.idle]
         for ticket in idle:
-            self._unseat(ticket, self._callers[ticket.owner], now)
+            self._unseat(ticket, now)
         self._note_missed(rejected, now)
         return self._start(now), rejected
 
@@ -197,7 +204,7 @@ class Seats:
             for ticket in overdue:
                 is_still_awaited = now < ticket.awaited_until and not caller.has_given_up
                 if not is_still_awaited:
-                    self._unqueue(ticket, caller)
+                    self._unqueue(ticket)
                     rejected.append(ticket)
         return rejected
 
@@ -259,8 +266,8 @@ class Seats:
             owner = line.pop()
             caller = self._callers[owner]
             ticket = next(iter(caller.waiting))
-            self._seat(ticket, caller, now)
-            self._unqueue(ticket, caller)
+            self._seat(ticket, now)
+            self._unqueue(ticket)
             self._line_up(owner, caller)
             if not line:
                 self._lines.pop(namespace, None)
@@ -283,17 +290,17 @@ class Seats:
         else:
             line.new[owner] = None
 
-    def _seat(self, ticket: Ticket, caller: _Caller, now: float) -> None:
-        ticket.started = now
-        ticket.active = now
+    def _seat(self, ticket: Ticket, now: float) -> None:
+        ticket.note_started(now)
         self._seated[ticket] = None
-        caller.running += 1
+        self._callers[ticket.owner].running += 1
         self.running[ticket.owner.namespace] += 1
 
-    def _unseat(self, ticket: Ticket, caller: _Caller, now: float) -> None:
+    def _unseat(self, ticket: Ticket, now: float) -> None:
+        caller = self._callers[ticket.owner]
         del self._seated[ticket]
         caller.running -= 1
-        _decrease(self.running, ticket.owner.namespace)
+        _decrease(ticket.owner.namespace, into=self.running)
         assert ticket.started is not None
         seconds = now - ticket.started
         if self.limits.target:
@@ -333,10 +340,11 @@ class Seats:
         else:
             self.capacity = min(self.capacity + SEATS_STEP, usual)
 
-    def _unqueue(self, ticket: Ticket, caller: _Caller) -> None:
+    def _unqueue(self, ticket: Ticket) -> None:
         owner = ticket.owner
+        caller = self._callers[owner]
         del caller.waiting[ticket]
-        _decrease(self.waiting, owner.namespace)
+        _decrease(owner.namespace, into=self.waiting)
         line = self._lines.get(owner.namespace)
         if not caller.waiting and line is not None:
             line.new.pop(owner, None)
@@ -350,7 +358,7 @@ class Seats:
             del self._callers[owner]
 
 
-def _decrease(counts: Counter[str], namespace: str) -> None:
-    counts[namespace] -= 1
-    if not counts[namespace]:
-        del counts[namespace]
+def _decrease(namespace: str, *, into: Counter[str]) -> None:
+    into[namespace] -= 1
+    if not into[namespace]:
+        del into[namespace]

@@ -7,8 +7,8 @@ from random import Random
 
 import pytest
 
-from orch.common.limits import seats as module
-from orch.common.limits.seats import Seats, Ticket
+from orch.core.limits import seats as module
+from orch.core.limits.seats import Seats, Ticket
 from orch.model.tenants.shares import Owner
 from orch.model.work import LIMITS, Limits, WorkClass
 
