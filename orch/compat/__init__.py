@@ -102,7 +102,10 @@ def _pickle_under_old_path(module: ModuleType) -> None:
     _add_old_names(module, old_path)
     for value in vars(module).values():
         if isinstance(value, type | FunctionType) and value.__module__ == module.__name__:
+            first_line = vars(value).get("__firstlineno__")
             value.__module__ = old_path
+            if first_line is not None:  # since Python 3.13 a new module deletes the line, which `inspect` needs
+                type.__setattr__(value, "__firstlineno__", first_line)
 
 
 class _ChangedModule(SourceFileLoader):
