@@ -1,8 +1,9 @@
 """Collects the caller's values of the globals that a function uses, and proposes whose value the calls should see.
 
 A task imports the user's modules again, so each global has two values: the caller's and the node's. This module reads
-the source, and proposes a *side*. `sdk/launch/task/variables.py` then compares the values, and names those that differ.
-So the word lists here, which stand for the rows of the table in docs/reference/functions.md, never decide in silence.
+the source, and proposes a *side*: whose value to use. The word lists here stand for the rows of the table in
+docs/reference/functions.md. Such a list can be wrong, so `sdk/launch/task/variables.py` compares the two values on the
+node, and names each variable that differs.
 
 Example: a function uses these globals of `config.py`.
 
@@ -60,7 +61,7 @@ PLACE: Final = re.compile(
 REFLECTION: Final = frozenset({"globals", "eval", "exec", "import_module", "__import__"})
 """Names through which code can reach any global, so that the source does not show which globals the code uses."""
 FILE_TESTS: Final = frozenset({"exists", "isdir", "is_dir", "isfile", "is_file", "ismount"})
-"""Without a read, these usually ask which machine this is."""
+"""Names that test a path. Code that tests a path and reads no input usually asks which machine this is."""
 PER_PROCESS: Final = ("_thread", "threading", "logging", "concurrent", "multiprocessing", "asyncio", "_contextvars")
 """The packages whose objects, such as locks and loggers, belong to one process."""
 SCALARS: Final = (str, bytes, int, float, type(None), PurePath, tuple, frozenset, CodeType)
@@ -107,6 +108,7 @@ class ModuleState:
         self._assigned = {(module, path[0]) for module, path in self._assignments}
         """The globals at the start of those paths."""
         self._own_targets = functools.cache(lambda module: list(_targets(vars(modules[module]))))
+        """Gives the attributes and items that a module's own source assigns to."""
         self._importers: dict[Key, list[Key]] = {}
         """For each global, the names that `from ... import` has bound to that global in other modules."""
         for key in self._graph.imports:
@@ -118,8 +120,8 @@ class ModuleState:
         `names` are the names that the run's pickles mention. Pickling a value adds to them.
         """
         run = self._environment
-        watched = (set(self._graph.modules), [*run.names, *run.secrets], run.volumes)
-        return self._graph.implicit_submodules(), self._variables(names), self._inputs(), watched
+        import_reads_arguments = (set(self._graph.modules), [*run.names, *run.secrets], run.volumes)
+        return self._graph.implicit_submodules(), self._variables(names), self._inputs(), import_reads_arguments
 
     def _variables(self, names: set[str]) -> list[Variable]:
         """The variables to send. Raises: BadRequest if the user has chosen a value that cannot travel."""
@@ -234,6 +236,7 @@ class ModuleState:
                 path = tuple(dotted(node)[:2])
                 if path[0] == name and _is_plain_attribute(module, path):
                     code.setdefault(path, []).append(statement)
+        # An attribute that a function or another module assigns is a slot too, without code that the import runs.
         targets = [path for owner, path in self._assignments if owner == module and path[0] == name]
         own_names = (name, "cls") if isinstance(definition, ast.ClassDef) else (name,)
         targets += [(name, *rest) for root, *rest in self._own_targets(module) if root in own_names]
@@ -432,36 +435,53 @@ def _literal(code: Sequence[ast.AST]) -> object:
 
 
 def _inner_slots(module: str, path: tuple[str, ...], definition: ast.AST) -> Iterator[_Slot]:
-    """The computed defaults of a function; the data attributes of a class, and the slots of its members."""
+    """The slots inside the definition of a function or a class."""
     value = look_up(module, path)
     if isinstance(definition, FUNCTIONS):
-        while look_up(module, (*path, "__wrapped__")) is not ABSENT:
-            path = (*path, "__wrapped__")
-        arguments = definition.args
-        for name, defaults in (("__defaults__", arguments.defaults), ("__kwdefaults__", arguments.kw_defaults)):
-            computed = [node for node in defaults if node and not isinstance(node, ast.Constant)]
-            if computed:
-                yield _Slot(module, (*path, name), computed)
-    if not (isinstance(definition, ast.ClassDef) and isinstance(value, type) and is_named(value)):
-        return
+        yield from _default_slots(module, path, definition.args)
+    elif isinstance(definition, ast.ClassDef) and isinstance(value, type) and is_named(value):
+        yield from _class_slots(module, path, definition, value)
+        yield from _field_slots(module, path, definition)
+
+
+def _default_slots(module: str, path: tuple[str, ...], arguments: ast.arguments) -> Iterator[_Slot]:
+    """The defaults of a function, if any default is computed."""
+    while look_up(module, (*path, "__wrapped__")) is not ABSENT:  # the defaults are those of the undecorated function
+        path = (*path, "__wrapped__")
+    for name, defaults in (("__defaults__", arguments.defaults), ("__kwdefaults__", arguments.kw_defaults)):
+        computed = [node for node in defaults if node and not isinstance(node, ast.Constant)]
+        if computed:
+            yield _Slot(module, (*path, name), computed)
+
+
+def _class_slots(module: str, path: tuple[str, ...], definition: ast.ClassDef, owner: type) -> Iterator[_Slot]:
+    """The data attributes of the class `owner`, and the slots of its methods and inner classes."""
     code: dict[str, list[ast.AST]] = {}
     for statement in definition.body:
         if isinstance(statement, (*FUNCTIONS, ast.ClassDef)):
             yield from _inner_slots(module, (*path, statement.name), statement)
         for node in filter(is_store, in_scope(statement)):
-            code.setdefault(_mangled(value, dotted(node)[0]), []).append(statement)
-    for name, member in tuple(vars(value).items()):
+            code.setdefault(_mangled(owner, dotted(node)[0]), []).append(statement)
+    for name, member in tuple(vars(owner).items()):
         is_definition = callable(member) and name not in code
-        is_data = not (is_definition or hasattr(member, "__get__") or type(member) is value)
-        if is_data and not name.startswith("__") and (name in code or not name.startswith("_")):
+        is_own_instance = type(member) is owner  # such as the member of an enumeration
+        is_data = not (is_definition or hasattr(member, "__get__") or is_own_instance)
+        # A private attribute counts only if the class's body assigns that attribute.
+        is_internal = name.startswith("__") or (name.startswith("_") and name not in code)
+        if is_data and not is_internal:
             yield _Slot(module, (*path, name), code.get(name, []))
+
+
+def _field_slots(module: str, path: tuple[str, ...], definition: ast.ClassDef) -> Iterator[_Slot]:
+    """The defaults of a constructor, into which a dataclass or a named tuple copies its fields' computed defaults."""
     fields = [node for node in definition.body if isinstance(node, ast.AnnAssign) and node.value]
     computed_fields = [node for node in fields if _literal([node]) is ABSENT]
-    if computed_fields:
-        for method in ("__init__", "__new__"):  # generated for a dataclass and a named tuple
-            if isinstance(look_up(module, (*path, method)), FunctionType):
-                yield _Slot(module, (*path, method, "__defaults__"), computed_fields)
-                yield _Slot(module, (*path, method, "__kwdefaults__"), computed_fields)
+    if not computed_fields:
+        return
+    for method in ("__init__", "__new__"):
+        if isinstance(look_up(module, (*path, method)), FunctionType):
+            yield _Slot(module, (*path, method, "__defaults__"), computed_fields)
+            yield _Slot(module, (*path, method, "__kwdefaults__"), computed_fields)
 
 
 def _assigned_by_program(modules: Mapping[str, ModuleType]) -> Iterator[tuple[str, tuple[str, ...]]]:
@@ -470,11 +490,13 @@ def _assigned_by_program(modules: Mapping[str, ModuleType]) -> Iterator[tuple[st
         others = modules.keys() - {namespace.get("__name__")}
         for root, *path in _targets(namespace):
             owner = namespace.get(root, modules.get(root))
+            # In `project.config.RATE = 1`, the owner is the innermost module.
             while isinstance(owner, ModuleType) and path[1:] and isinstance(vars(owner).get(path[0]), ModuleType):
                 owner = vars(owner)[path.pop(0)]
             if isinstance(owner, ModuleType) and owner.__name__ in modules:
                 yield owner.__name__, tuple(path)
             elif isinstance(owner, type | FunctionType) and owner.__module__ in others:
+                # As in `Config.rate = 1`, after `from config import Config`.
                 yield owner.__module__, (*owner.__qualname__.split("."), *path)
 
 

@@ -1,4 +1,11 @@
-"""Compares the node's value of a global with the caller's, and merges the caller's value into the node's object."""
+"""Compares the node's value of a global with the caller's, and merges the caller's value into the node's object.
+
+The caller's value arrives as a copy, but other modules may already refer to the node's object. So a container is
+changed in place, and keeps each of its items that equals the caller's item.
+
+Example: the node's import makes `CONFIG = {"rate": 1, "model": Model()}`, and the caller has set `CONFIG["rate"] = 2`.
+After `merged`, the node's dict has the rate 2, and still has the node's `Model` object.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +22,10 @@ if TYPE_CHECKING:
     from typing import Any
 
 ABSENT: Any = object()
+"""Stands for a variable that does not exist, since None is a value."""
 ENVIRONMENT: Any = type(os.environ)
+_ATOMS = (str, bytes, bytearray, int, bool, float, complex, types.CodeType)
+"""The types that are compared with `==`, and not taken apart."""
 
 
 def look_up(module: str, path: Sequence[str]) -> Any:
@@ -29,7 +39,7 @@ def look_up(module: str, path: Sequence[str]) -> Any:
 def is_same(left: object, right: object, is_equivalent: Callable[[object, object], bool] | None = None) -> bool:
     """Whether two values have equal content. `==` does not do for arrays, or for classes that do not define it.
 
-    `is_equivalent` accepts parts that differ.
+    The values are taken apart, and their parts are compared in pairs. A pair that `is_equivalent` counts as equal.
     """
     compared: dict[tuple[int, int], object] = {}
     pending: list[tuple[Any, Any]] = [(left, right)]
@@ -40,9 +50,12 @@ def is_same(left: object, right: object, is_equivalent: Callable[[object, object
             is_known = first is second or (id(first), id(second)) in compared  # a value may contain itself
             if is_known or (is_equivalent and is_equivalent(first, second)):
                 continue
-            if type(first) is not type(second) or first is ABSENT or isinstance(first, (type, types.ModuleType)):
+            if type(first) is not type(second):
                 return False
-            if type(first) in (str, bytes, bytearray, int, bool, float, complex, types.CodeType):
+            equals_only_itself = first is ABSENT or isinstance(first, (type, types.ModuleType))
+            if equals_only_itself:
+                return False
+            if type(first) in _ATOMS:
                 if first != second and repr(first) != repr(second):  # NaN differs from itself
                     return False
                 continue
@@ -98,7 +111,9 @@ def merged(present: Any, value: Any) -> Any:
         present.clear()
         present.update(items)
     elif kind is list:
-        present[:] = [*map(_kept, present, value), *value[len(present) :]]
+        common_items = list(map(_kept, present, value))
+        further_items = value[len(present) :]
+        present[:] = common_items + further_items
     elif kind is set:
         members = _kept_keys(present, value)
         present.clear()
@@ -122,13 +137,15 @@ def _kept(present: Any, value: Any) -> Any:
 
 def _kept_keys(present: Any, value: Any) -> list[Any]:
     """The keys of `value`. A key that is hashed by its address is replaced with the node's equal object."""
+    # The node's keys that `value` lacks, by outline. Each list is reversed, so that `pop` takes the first key.
     unmatched: dict[str, list[object]] = {}
     for key in reversed(list(present)):
         if key not in value:
             unmatched.setdefault(_outline(key), []).append(key)
     keys = []
     for key in value:
-        candidates = unmatched.get(_outline(key)) if unmatched and key not in present else None
+        may_have_counterpart = unmatched and key not in present
+        candidates = unmatched.get(_outline(key)) if may_have_counterpart else None
         keys.append(_kept(candidates.pop(), key) if candidates else key)
     return keys
 
@@ -142,7 +159,10 @@ def has_only_attributes(value: Any) -> bool:
 
 
 def scalars(value: object) -> list[object]:
-    """The texts and numbers in a value, each in a form that is equal for `"1"`, `"true"`, `1` and `True`."""
+    """The strings, paths and numbers in a value, among which to look for the value of an environment variable.
+
+    A program may have parsed that variable, so the results are equal for `"1"`, `"true"`, `1` and `True`.
+    """
     found: list[object] = []
     visited: dict[int, object] = {}
     pending = [value]
