@@ -3,6 +3,9 @@
 A disk is *low* when less than its *margin* is free. Amounts are bytes or inodes. `node/watchers/disk/` measures them,
 and acts on the decisions. A kill cannot be undone, so an allocation is evicted only if allocations are the cause.
 
+An allocation's *share* is its disk request. If the disk cannot hold the requests in use, the largest requests are *cut*
+to smaller shares, but none to less than the margin. The *victim* is the allocation that is furthest over its share.
+
 Example: the margin is 2 GiB. The disk has lost 3 GiB since its last measurement, and 1.5 GiB are free. Allocation A has
 grown by 2.5 GiB, to 3 GiB, and requested 1 GiB. B uses 10 GiB, as requested. Allocations explain more than half of the
 loss, and A is more than half of the margin over its request, so A is evicted. Had A grown by only 1 GiB, another
@@ -22,6 +25,8 @@ K = TypeVar("K", bound=Hashable)
 
 MINOR_PART: Final = 16
 """Less than one in this many parts of a change is not its cause: a log line does not make a volume grow."""
+_LAST_PART: Final = 16
+"""With less than one in this many parts of the margin free, there is no time to wait for the readers of an input."""
 
 
 class Change(NamedTuple):
@@ -43,8 +48,9 @@ class Pressure(NamedTuple):
     since_low: Change
     """Since the last measurement before the disk was low."""
     shared_growth: int = 0
-    """What allocations have added to volumes and caches. These are measured over the last margin only."""
+    """What allocations have added to volumes and caches, which the node observes only once the disk is nearly low."""
     has_growing_volume: bool = False
+    """Whether some of `shared_growth` is in a volume, whose files no eviction deletes."""
     has_unmeasured: bool = False
     """Whether some files of an allocation could not be measured."""
 
@@ -65,7 +71,8 @@ def choose_victim(
     """
     if not _are_allocations_the_cause(pressure, pressure.recently):
         return None
-    shares: Mapping[K, int] = overdrawn(use, requests, _lacking(pressure), pressure.margin)
+    # The candidates are over their requests by more than half of the margin, or use a part of a request that is cut.
+    shares: Mapping[K, int] = overdrawn(use, requests, _shortfall(pressure), pressure.margin)
     if not shares:
         # No single overrun is large, but modest overruns may add up.
         excesses = [max(use[alloc] - requests[alloc], 0) for alloc in use]
@@ -88,9 +95,23 @@ def choose_input(
     beyond its readers' requests has taken space that the scheduler promised to others. Readers pay only then.
     """
     own_inputs = sum(mounted.size for mounted in inputs if victim in mounted.readers)
-    is_too_late = pressure.free < pressure.margin // MINOR_PART  # a reader first stores its checkpoint
-    if unused[victim] < own_inputs or is_too_late:
+    is_victim_over_request = own_inputs > unused[victim]
+    # An evicted reader first stores its checkpoint, so its input's space is not free at once.
+    is_too_late = pressure.free < pressure.margin // _LAST_PART
+    if is_victim_over_request or is_too_late:
         return None
+    uncovered = _uncovered(inputs, unused)
+    if sum(amount for amount, _ in uncovered) <= pressure.margin // 2:
+        return None
+    _, furthest = max(uncovered, key=lambda pair: pair[0])
+    return furthest
+
+
+def _uncovered(inputs: Sequence[MountedInput], unused: Mapping[str, int]) -> list[tuple[int, MountedInput]]:
+    """Charge the inputs, smallest first, to their readers' `unused` requests. Returns what is left of each input.
+
+    For example, a reader with 3 GiB unused covers its input of 1 GiB, and leaves 2 GiB of its input of 4 GiB uncovered.
+    """
     left = {alloc: max(amount, 0) for alloc, amount in unused.items()}
     uncovered = []
     for mounted in sorted(inputs, key=lambda mounted: mounted.size):
@@ -100,34 +121,39 @@ def choose_input(
             left[reader] -= covered
             rest -= covered
         uncovered.append((rest, mounted))
-    if sum(rest for rest, _ in uncovered) <= pressure.margin // 2:
-        return None
-    _, furthest = max(uncovered, key=lambda pair: pair[0])
-    return furthest
+    return uncovered
 
 
 def _are_allocations_the_cause(pressure: Pressure, change: Change) -> bool:
     """Whether allocations explain half of the loss, or have written a whole margin."""
     if pressure.shared_growth > pressure.margin // 2:
-        return True  # the loss may span more time than the measurement of the volumes does
+        # The loss may have begun before the node observed the volumes, so their growth need not explain half of it.
+        return True
     written = change.growth + pressure.shared_growth
     return written >= min(change.lost // 2, pressure.margin)
 
 
-def _lacking(pressure: Pressure) -> int:
-    """By how much the requests are cut, because the disk cannot honour them."""
-    # Requests are cut late, which lets an overrun show first. What a volume takes meanwhile would never come back.
-    is_late = pressure.free < pressure.margin // 2 and _are_allocations_the_cause(pressure, pressure.since_low)
-    if is_late or pressure.has_growing_volume:
+def _shortfall(pressure: Pressure) -> int:
+    """The amount that cuts of requests must win back to restore the margin; 0 while no request may be cut."""
+    # A cut can evict an allocation that has kept to its request. So cuts wait until half of the margin is gone, which
+    # gives an allocation that overruns its request the time to show.
+    is_half_gone = pressure.free < pressure.margin // 2
+    has_waited = is_half_gone and _are_allocations_the_cause(pressure, pressure.since_low)
+    # A growing volume gets no such time, because no eviction frees what the volume takes meanwhile.
+    if has_waited or pressure.has_growing_volume:
         return pressure.margin - pressure.free
     return 0
 
 
 def main_writers(written: Mapping[K, int], added: int) -> list[K]:
-    """Those who have written more than a minor part of their equal share of what a shared directory has `added`."""
+    """The writers that are charged for a shared directory that has grown by `added`.
+
+    A writer is spared if the writer has added only a minor part of an equal share of that growth.
+    """
     if not written:
         return []
-    negligible = added // MINOR_PART // len(written)
+    equal_share = added // len(written)
+    negligible = equal_share // MINOR_PART
     return [writer for writer, amount in written.items() if amount > negligible]
 
 

@@ -1,8 +1,11 @@
-"""Decides which requests of one class a server starts, and which it rejects. Has no clock and no I/O.
+"""Decides which requests a server starts, and which it rejects, so that an overloaded server keeps its throughput.
 
-A *seat* is the permission to run. Namespaces share the seats by the rule of `model/tenants/shares.py`, and the callers
-of a namespace take turns. A request is rejected when it has waited for the class's deadline, or at once if the queue is
-full. Three rules refine that:
+Each *class* of work, such as reads or writes, has its own `Seats` and `Limits` (`model/work.py`). A *seat* is the
+permission to run. A *caller* is one *client* (`Owner.member`), such as a token or an address, in one namespace.
+
+Namespaces share the seats by the rule of `model/tenants/shares.py`, and the callers of a namespace take turns. A
+request is rejected when it has waited for the class's deadline, or at once if the queue is full. Three rules
+refine that:
 
 - A *patient* client waits for each of its responses, and so only slows itself down. The time for which it waits behind
   its own requests does not count towards the deadline.
@@ -28,7 +31,10 @@ from orch.model.tenants.shares import Owner, admits
 from orch.model.work import Limits
 
 PATIENT_REQUESTS: Final = 64
-"""A caller with more waiting requests, or one that has given up on a request, may not be waiting for its responses."""
+"""A client counts as patient with up to so many waiting requests, unless the client has abandoned a request.
+
+docs/reference/limits.md promises this number of connections to a client that waits for its responses.
+"""
 MAX_WAITING: Final = 4096
 """The length of a class's queue."""
 SPARE_WAITING: Final = 1024
@@ -39,6 +45,11 @@ SEATS_STEP: Final = 0.5
 """The change of the seats for each request that was quicker, or slower, than the class's target."""
 LONE_FACTOR: Final = 2.5
 """The target is this much longer for a patient caller without competitors, whose writes then share larger batches."""
+_FEWEST_SEATS: Final = 0.5
+_MOST_SEATS: Final = 8
+"""A class with a target has between `_FEWEST_SEATS` and `_MOST_SEATS` times its usual seats."""
+_CROWD_PER_SEAT: Final = 2
+"""More callers than this for each usual seat are a *crowd*."""
 
 
 @dataclass(slots=True, eq=False)
@@ -54,7 +65,7 @@ class Ticket:
     started: float | None = None
     """When the request got its seat; None while it waits."""
     active: float = 0.0
-    """When the request last ran."""
+    """When the request last ran. The server updates this time, and `tick` takes the seat of an idle request."""
 
     def note_queued(self, now: float, caller_delay: float) -> None:
         self.arrived = now
@@ -82,7 +93,8 @@ class _Caller:
 class _Line:
     """The order in which the waiting callers of one namespace get their next seat.
 
-    Callers that have just arrived alternate with those that have a backlog, so neither kind starves the other.
+    The `new` callers have just arrived with a single request. The `old` callers have a backlog, or have waited before.
+    The two kinds alternate, so neither kind starves the other.
     """
 
     def __init__(self) -> None:
@@ -158,10 +170,11 @@ class Seats:
             return False
         own_backlog = len(caller.waiting)
         colleagues_backlog = self.waiting[owner.namespace] - own_backlog
-        # A patient client's backlog is no flood, and a queue that is shorter than the seats could not fill the seats.
-        if max(own_backlog, colleagues_backlog) > max(PATIENT_REQUESTS, self.capacity):
+        # A backlog is no flood while a patient client could have sent it, or while the seats could take it all at once.
+        longest_harmless_backlog = max(PATIENT_REQUESTS, self.capacity)
+        if max(own_backlog, colleagues_backlog) > longest_harmless_backlog:
             return True
-        # Callers take turns, so their number decides the wait.
+        # Callers take turns, so even a short backlog waits long once the other callers can fill all seats.
         line = self._lines.get(owner.namespace)
         return line is not None and line.count_others(owner) >= int(self.capacity)
 
@@ -198,6 +211,7 @@ class Seats:
         seats_by_client = self._seats_of_patient_clients()
         waiting_callers = [(owner, caller) for owner, caller in self._callers.items() if caller.waiting]
         for owner, caller in waiting_callers:
+            # A patient client's seats in all namespaces are its own load. For other clients, only this caller's count.
             own_seats = seats_by_client.get(owner.member, caller.running)
             caller.delay += elapsed * self._counted_part(caller, own_seats)
             overdue = list(takewhile(partial(self._is_overdue, caller=caller), caller.waiting))
@@ -243,21 +257,24 @@ class Seats:
 
     def _has_seat(self, namespace: str) -> bool:
         """Whether a seat is free for the namespace: a regular seat, or a spare seat within the namespace's share."""
-        # Each request in a line has found no seat, so a new request that finds a seat takes nobody else's.
+        # `_start` hands out each freed seat at once, so a new request takes no seat that a waiting request could use.
         capacity = int(self.capacity)
-        return len(self._seated) < capacity or admits(self.running, namespace, 1, capacity, self.limits.spare)
+        if len(self._seated) < capacity:
+            return True
+        return admits(self.running, namespace, amount=1, capacity=capacity, spare=self.limits.spare)
 
     def _has_room(self, namespace: str, caller: _Caller) -> bool:
         """Whether the queue has a place for another request of this caller."""
         if not caller.waiting and self.waiting.total() < MAX_WAITING + SPARE_WAITING:
             return True
-        return admits(self.waiting, namespace, 1, MAX_WAITING, SPARE_WAITING)
+        return admits(self.waiting, namespace, amount=1, capacity=MAX_WAITING, spare=SPARE_WAITING)
 
     def _start(self, now: float) -> list[Ticket]:
         """Give the free seats to waiting requests, and return those requests."""
         started = []
         while self._lines:
-            # The namespace with the least running work goes first. If it finds no seat, no other namespace would.
+            # The namespace with the least running work goes first. If even that namespace is beyond its share of the
+            # spare seats, all others are too.
             namespace = min(self._lines, key=self.running.__getitem__)
             if not self._has_seat(namespace):
                 break
@@ -314,24 +331,24 @@ class Seats:
     def _is_alone(self, owner: Owner, now: float) -> bool:
         """Whether the caller is patient, and has the class to itself. Fewer seats would then help nobody."""
         caller = self._callers[owner]
-        open_requests = caller.running + len(caller.waiting)
-        is_patient = open_requests < PATIENT_REQUESTS and not caller.has_given_up
+        open_requests = caller.running + len(caller.waiting) + 1  # with the request that has just ended
+        is_patient = open_requests <= PATIENT_REQUESTS and not caller.has_given_up
         return len(self._callers) == 1 and is_patient and not self._has_missed_lately(owner, now)
 
     def _adapt_to_target(self, seconds: float) -> None:
-        """Adjust the seats after a request that took this long, between a half and eight times the usual seats."""
+        """Adjust the seats so that requests take about `Limits.target`, after a request that took this long."""
         usual = self.limits.seats
         if seconds > self.limits.target:
             # More requests in progress than the servers can finish only delay the other classes.
-            self.capacity = max(self.capacity - SEATS_STEP, usual / 2)
+            self.capacity = max(self.capacity - SEATS_STEP, usual * _FEWEST_SEATS)
         elif self.waiting or self.capacity < usual:
             # Without a queue, a quick request does not show that the servers could take more than the usual seats.
-            self.capacity = min(self.capacity + SEATS_STEP, usual * 8)
+            self.capacity = min(self.capacity + SEATS_STEP, usual * _MOST_SEATS)
 
     def _adapt_to_crowd(self, seconds: float) -> None:
         """Adjust the seats of a class whose requests slow each other down, after a request that took this long."""
         usual = self.limits.seats
-        is_crowd = len(self._callers) > 2 * usual
+        is_crowd = len(self._callers) > _CROWD_PER_SEAT * usual
         if not is_crowd:
             self.capacity = usual
         elif seconds > self.limits.deadline:

@@ -29,9 +29,12 @@ from orch.model.values import SECOND
 WINDOW: Final = 10 * SECOND
 """The time over which concurrency is averaged, so that a short burst starts no replica."""
 TOLERANCE: Final = 0.1
-"""Of a request. Without a tolerance, a load of exactly `concurrency` would add a replica by a rounding error."""
+"""The part of one request that is ignored, or a load of exactly `concurrency` could add a replica by rounding."""
 SICK_AFTER: Final = 5 * SECOND
-"""A healthy replica is also missing from a report while an ingress restarts, or has yet to get the replica's route."""
+"""How long a replica must be sick before it gets a substitute.
+
+A healthy replica is also missing from a report while an ingress restarts, or has yet to get the replica's route.
+"""
 
 
 class Replicas(NamedTuple):
@@ -44,7 +47,7 @@ class Replicas(NamedTuple):
     is_starting: bool = False
     """A placed replica may yet become ready, so a scale-down might stop the wrong replica."""
     is_unproven: bool = False
-    """A new release has no verdict yet, and needs a replica to get one."""
+    """A new release has not yet proved healthy, and needs a replica for that even without requests."""
     sick: int = 0
     """The replicas that were healthy once, but take no ingress's requests now."""
 
@@ -58,32 +61,44 @@ def replicas_of(state: Snapshot, job: Job, ready: int | None, known_healthy: Col
     wanted = 0 if job.stop else job.task_groups[0].count
     live = live_replicas(state, job)
     routed = [alloc for alloc in live if not alloc.is_canary]
-    healthy = sum(map(is_healthy, live)) if ready is None else min(ready, len(live))
-    only_some_are_ready = 0 < healthy < len(routed)
-    once_healthy = sum(is_healthy(alloc) or alloc.id in known_healthy for alloc in routed)
+    if ready is None:
+        healthy = sum(map(is_healthy, live))
+        sick = 0
+    else:
+        healthy = min(ready, len(live))
+        once_healthy = sum(is_healthy(alloc) or alloc.id in known_healthy for alloc in routed)
+        sick = max(once_healthy - healthy, 0)
+    only_some_are_ready = 0 < healthy < len(routed)  # a scale-down might then stop the ready replicas
     return Replicas(
         wanted=wanted,
         healthy=healthy,
         is_starting=only_some_are_ready or any(map(lacks_health, live)),
         is_unproven=_is_unproven(state, job, wanted),
-        sick=0 if ready is None else max(once_healthy - healthy, 0),
+        sick=sick,
     )
 
 
 def _is_unproven(state: Snapshot, job: Job, wanted: int) -> bool:
-    """A wake has a deployment too, but of a stable release. A held job has yet to get its deployment."""
+    """Whether the endpoint's current release has yet to prove healthy in a deployment."""
     key = job.namespace, job.id
     deployment = state.latest_deployment(*key) if wanted else None
     if deployment is None or not deployment.is_active:
+        # A job that is held, as for a dependency, has yet to get its deployment.
         return state.job_hold(*key) is not None
+    # Waking a sleeping endpoint makes a deployment too, but of a release that is already stable.
     current_release = releases_of(job, state.job_versions(*key))[0]
     return not current_release.is_stable
 
 
 class _Sample(NamedTuple):
+    """One endpoint's load in one report."""
+
     time: int
+    """When the report arrived."""
     seconds: float
+    """The time that the report covers."""
     busy_seconds: float
+    """The sum of the times for which requests were open or waiting."""
 
 
 @dataclass
@@ -91,26 +106,31 @@ class _Demand:
     """One endpoint's recent load, and the counts that its load has needed."""
 
     samples: dict[int, deque[_Sample]] = field(default_factory=dict)
-    """By server."""
+    """The samples of the last `WINDOW`, by the server whose ingress has reported them."""
     needed_at: dict[int, int] = field(default_factory=dict)
     """The last time at which each count was needed."""
     previous: Replicas = field(default_factory=lambda: Replicas(0))
+    """The replicas at the last decision."""
     sick_since: list[int] = field(default_factory=list)
     """Since when at least one replica has been sick, at least two, and so on."""
 
     def lasting_sick(self, sick: int, now: int) -> int:
         """Note how many replicas are sick, and return how many have been so for `SICK_AFTER`."""
-        self.sick_since = (self.sick_since + [now] * sick)[:sick]
+        still_sick = self.sick_since[:sick]
+        newly_sick = [now] * (sick - len(still_sick))
+        self.sick_since = still_sick + newly_sick
         return sum(now - since >= SICK_AFTER for since in self.sick_since)
 
     def concurrency(self, window: int, now: int) -> float | None:
-        """The sum of each ingress's average; None without any request."""
+        """The average number of requests in progress during the window, at all ingresses; None without any request."""
         averages = []
         for samples in self.samples.values():
             recent = [sample for sample in samples if sample.time > now - window]
             if recent:
-                seconds = max(sum(sample.seconds for sample in recent), window / SECOND)
-                averages.append(sum(sample.busy_seconds for sample in recent) / seconds)
+                busy_seconds = sum(sample.busy_seconds for sample in recent)
+                reported_seconds = sum(sample.seconds for sample in recent)
+                # A report without requests leaves no sample, so the rest of the window counts as idle.
+                averages.append(busy_seconds / max(reported_seconds, window / SECOND))
         return sum(averages) if averages else None
 
 
@@ -123,19 +143,22 @@ class Autoscaler:
 
     def __init__(self) -> None:
         self._demands: dict[str, _Demand] = {}
+        """By the endpoint's path."""
         self._numbers: dict[int, int] = {}
+        """The sequence number of each server's last report."""
         self._heard_at: dict[int, int] = {}
         self._gap_at = 0
         """When a report last showed that an earlier report is missing."""
 
     def hear(self, report: LoadReport, *, now: int) -> None:
-        """Take one ingress's report. An endpoint with any request needs a replica, however short the request."""
+        """Record the load in one ingress's report."""
         if self._numbers.get(report.server) != report.number - 1:
             self._gap_at = now
-        self._numbers[report.server], self._heard_at[report.server] = report.number, now
+        self._numbers[report.server] = report.number
+        self._heard_at[report.server] = now
         for path, load in report.loads.items():
             demand = self._demands.setdefault(path, _Demand())
-            demand.needed_at[1] = now
+            demand.needed_at[1] = now  # any request needs one replica, however short the request
             samples = demand.samples.setdefault(report.server, deque())
             samples.append(_Sample(now, report.seconds, load.busy_seconds))
             while samples[0].time <= now - WINDOW:
@@ -146,7 +169,7 @@ class Autoscaler:
         return self._heard_at.get(server, 0)
 
     def forget_load(self, path: str) -> None:
-        """Drop the load of an endpoint that has yielded a replica, so that only new requests ask the replica back."""
+        """Drop the load of an endpoint that has yielded a replica to another, so only new requests grow it again."""
         if demand := self._demands.get(path):
             demand.samples.clear()
 
@@ -156,7 +179,7 @@ class Autoscaler:
 
     def count(self, path: str, endpoint: Endpoint, replicas: Replicas, servers: Iterable[int], *, now: int) -> int:
         """The count that the endpoint should have. `servers` are all those that may have an ingress."""
-        demand = self._demands.get(path) or self._demands.setdefault(path, _Demand())
+        demand = self._demands.setdefault(path, _Demand())
         sick = demand.lasting_sick(replicas.sick, now)
         concurrency = demand.concurrency(min(WINDOW, endpoint.idle_timeout), now)
         needed = _needed_count(endpoint, concurrency, sick, is_unproven=replicas.is_unproven)
@@ -169,8 +192,9 @@ class Autoscaler:
             return needed
 
         # An ingress that does not report may have requests, so the idle time ends at the oldest of the last reports.
-        idle_since = min(map(self.heard_at, servers)) - endpoint.idle_timeout
-        if self._gap_at > idle_since:
+        reported_until = min(map(self.heard_at, servers))
+        idle_since = reported_until - endpoint.idle_timeout
+        if self._gap_at > idle_since:  # the missing report may have had requests
             return replicas.wanted
         recently_needed = max(count for count, time in demand.needed_at.items() if time > idle_since)
         is_idle_and_sick = sick > 0 and recently_needed == 0  # a sick replica keeps no idle endpoint awake
@@ -184,7 +208,8 @@ def _needed_count(endpoint: Endpoint, concurrency: float | None, sick: int, *, i
     for_load = 0
     if concurrency is not None:
         for_load = max(math.ceil((concurrency - TOLERANCE) / endpoint.concurrency), 1)
-    working = endpoint.nearest_count(max(for_load, int(is_unproven)))
+    for_release = 1 if is_unproven else 0
+    working = endpoint.nearest_count(max(for_load, for_release))
     # Behind a closed firewall all replicas look sick, so without requests the count at most doubles.
     substitutes = min(sick, working) if concurrency is None else sick
     return endpoint.nearest_count(working + substitutes)

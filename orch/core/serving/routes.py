@@ -1,9 +1,13 @@
-"""Derives from the state what an ingress must know: each endpoint's limits, tokens and replicas."""
+"""Derives from the state what an ingress must know: each endpoint's limits, tokens and replicas.
+
+An ingress reaches a replica through its *relay*, a proxy on the replica's node. A route names every relay that may get
+requests, ready or not, because each relay reports its own readiness to the ingress.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import final
+from typing import Final, NamedTuple, final
 
 from orch.core.state.snapshot import Snapshot
 from orch.model.jobs.job import Job
@@ -13,6 +17,17 @@ from orch.model.spec.intake.endpoints import port_of
 from orch.model.util.sizes import parse_bytes
 from orch.model.values import SECOND
 
+_MAX_REQUEST_BYTES: Final = 1 << 62
+"""Caps `max_request_size` at a number that fits the 64-bit integers of MessagePack, in which a route travels."""
+
+
+class _Indexes(NamedTuple):
+    """The state indexes of what a route is made from. While these indexes stay, the route is not rebuilt."""
+
+    job: int
+    allocs: int
+    tokens: int
+
 
 @final
 class Routes:
@@ -20,9 +35,10 @@ class Routes:
 
     def __init__(self) -> None:
         self._sent: dict[str, Route] = {}
-        self._indexes: dict[str, tuple[int, int, int]] = {}
-        """By endpoint: the indexes of all that its route is made from. While they stay, the route is not rebuilt."""
+        """The routes that the ingress has, by the endpoint's path."""
+        self._indexes: dict[str, _Indexes] = {}
         self._state_index: int | None = None
+        """The last change of any job, allocation or token that `changes` has seen; None before the first call."""
 
     def changes(self, state: Snapshot) -> Update | None:
         """The update to send; None if nothing has changed. The first call returns all routes."""
@@ -32,10 +48,12 @@ class Routes:
         is_first = self._state_index is None
         self._state_index = state_index
         tokens_index = state.table_index(TOKENS)
-        indexes, changed = {}, []
+        indexes: dict[str, _Indexes] = {}
+        changed: list[Route] = []
         for job in state.endpoints():
             path = endpoint_path(job.namespace, job.id)
-            indexes[path] = (job.modify_index, state.job_allocs_index(job.namespace, job.id), tokens_index)
+            allocs_index = state.job_allocs_index(job.namespace, job.id)
+            indexes[path] = _Indexes(job.modify_index, allocs_index, tokens_index)
             if indexes[path] == self._indexes.get(path):
                 continue
             route = _route(state, job)
@@ -52,28 +70,34 @@ class Routes:
 
 
 def _route(state: Snapshot, job: Job) -> Route:
+    """An endpoint's route. A stopped endpoint keeps its route, without targets."""
     assert job.endpoint is not None, "the state lists only endpoints"
+    # With `localhost`, the program gets the `Host` header of a local caller instead of the real caller's.
+    host_header = f"localhost:{job.endpoint.port or DEFAULT_PORT}" if job.endpoint.localhost else ""
+    tokens = state.endpoint_tokens(job.namespace, job.id)
     return Route(
         path=endpoint_path(job.namespace, job.id),
         max_queue=job.endpoint.max_queue,
-        max_request_bytes=min(parse_bytes(job.endpoint.max_request_size), 1 << 62),
+        max_request_bytes=min(parse_bytes(job.endpoint.max_request_size), _MAX_REQUEST_BYTES),
         wait_seconds=job.endpoint.start_timeout / SECOND,
         concurrency=job.endpoint.concurrency,
         max_replicas=job.endpoint.max_replicas,
         allowed_origins=tuple(job.endpoint.allowed_origins),
         has_affinity=job.endpoint.sticky,
-        host_header=f"localhost:{job.endpoint.port or DEFAULT_PORT}" if job.endpoint.localhost else "",
+        host_header=host_header,
         is_stopped=job.stop,
         targets=() if job.stop else tuple(_targets(state, job)),
-        digests=frozenset(token.digest for token in state.endpoint_tokens(job.namespace, job.id)),
+        digests=frozenset(token.digest for token in tokens),
     )
 
 
 def _targets(state: Snapshot, job: Job) -> Iterator[Target]:
-    """The relays that may get requests. A canary must be promoted first; each relay reports its own readiness."""
+    """The relays that may get requests. A canary must be promoted first."""
+    # The allocations of a purged job with the same ID are no replicas of this job.
     for alloc in state.allocs_by_job(job.namespace, job.id, any_create_index=False):
         if alloc.is_terminal or alloc.is_canary:
             continue
-        port, node = port_of(alloc, RELAY_PORT), state.node(alloc.node_id)
+        port = port_of(alloc, RELAY_PORT)
+        node = state.node(alloc.node_id)
         if port is not None and node is not None:
             yield Target(port.host_ip, port.value, relay_key(node.secret_id, alloc.id), alloc.id)

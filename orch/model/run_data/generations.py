@@ -1,5 +1,8 @@
 """Chooses the generation that an attempt starts from, and the generations that stay in the store.
 
+A *generation* is a stored copy of a run's checkpoint and outputs at one instant. An *attempt* is one allocation, and
+has a further *start* for each restart of its task. The attempts of one task, or of one gang, share a *slot*.
+
 A generation has one `Part` for each rank, in which the node has recorded how far the files can be trusted
 (`core/run_data/lineage.py`). From the parts, a generation is:
 
@@ -7,9 +10,12 @@ A generation has one `Part` for each rank, in which the node has recorded how fa
 - *suspect* if files changed before a failure, and the program has not saved since;
 - *unsafe to restore* if a save was cut off or not declared, or if the ranks' files may be of different steps.
 
+An exit that finds the files unchanged is recorded too, as a generation that *repeats* the generation with those files.
+
 Example, oldest first: A was taken while the program ran, and B after a failure, so B is suspect. The next attempt gets
-B, as it would on the user's own machine. That attempt fails without a new save, which is recorded as C. Now the order
-of preference is A, C, B. A stays at any limit, as the last good generation.
+B, as it would on the user's own machine. That attempt writes a log line and fails without a new save, which makes C.
+Now the order of preference is A, C, B. Without the log line, C would repeat B, and the order would be A, B. A stays at
+any limit, as the last good generation.
 
 A sequence of generations is of one slot, and newest first. docs/reference/generations.md has the rules for users.
 """
@@ -29,23 +35,24 @@ from orch.model.run_data.stored import Generation, Origin, Part, is_restorable
 from orch.model.values import HOUR, MINUTE
 
 FROM_LEVEL: Final = 5
-"""Below this level, a part does not say where it comes from."""
+"""The feature level from which a part records its origin and its suspicion."""
 KEPT_AGES: Final = (10 * MINUTE, HOUR, 24 * HOUR)
-"""The oldest good generation within each of these times before the newest generation stays."""
+"""The oldest good generation within each of these times before the newest good generation stays."""
 KEPT_STARTS: Final = 2
 """The last good generation of so many earlier starts stays, and so do the files with which those starts failed."""
 KEPT_WORKS: Final = 2
-"""The same for earlier versions of the task, which a revert brings back."""
+"""So many earlier versions of the task (`Part.work`) keep the generations that they would need after a revert."""
 
 
 class Room(IntEnum):
-    """How many generations a namespace's limit leaves room for."""
+    """How much space there is for old generations. A commit uses the most room that its namespace's limit allows."""
 
     LEAST = 0
-    """The run's next generation needs the room."""
+    """Only the generations of `_needed` stay, because the run's next generation would not fit otherwise."""
     SOME = 1
-    """The namespace or the store needs the room."""
+    """Those of `_fallbacks` stay too. The namespace or the store is short of space."""
     PLENTY = 2
+    """Those of `_past`, and those of earlier versions of the task, stay too."""
 
 
 class StoredGeneration(Record):
@@ -84,6 +91,7 @@ def id_of(part: Part) -> str:
 
 
 def generation_id(generation: Generation) -> str:
+    """The name by which users choose the generation. All parts give the same name."""
     return id_of(parts_of(generation)[0])
 
 
@@ -100,7 +108,7 @@ def unknown_generation(wanted: str, job_id: str) -> NotFound:
 
 
 def as_complete(generation: Generation) -> list[Part]:
-    """The parts, numbered without the gaps that a gang's lost ranks have left."""
+    """The parts, renumbered so that the last files of a gang that has lost ranks count as a complete generation."""
     return [replace(part, rank=rank, ranks=len(generation)) for rank, part in enumerate(parts_of(generation))]
 
 
@@ -120,7 +128,8 @@ def time_of(generation: Generation) -> int:
 def origin_of(generation: Generation) -> Origin:
     """When the generation's files were taken, for all ranks together."""
     origins = {part.origin or _earlier_origin(part) for part in parts_of(generation)}
-    # One failed rank makes a failure. `exit` comes last, because a round repeats the part of a rank that has exited.
+    # One failed rank makes a failure. `exit` comes last, because a rank that has exited contributes its last files to
+    # each generation that the running ranks still take.
     precedence: tuple[Origin, ...] = ("failure", "running", "declared")
     for origin in precedence:
         if origin in origins:
@@ -155,15 +164,15 @@ def warning_of(generation: Generation) -> str:
 
 
 def repeated_id(generation: Generation, generations: Iterable[Generation]) -> str:
-    """The ID of the generation whose files this exit left unchanged, if that still exists; otherwise empty."""
-    repeated, *differing = {part.repeats for part in parts_of(generation)}
-    if not repeated or differing:  # some rank has new files
+    """The ID of the earlier generation that has the same files; empty if `generations` has no such generation."""
+    repeated, *other_ids = {part.repeats for part in parts_of(generation)}
+    if not repeated or other_ids:  # some rank has new files
         return ""
     return repeated if repeated in map(generation_id, generations) else ""
 
 
 def distinct(generations: Sequence[Generation]) -> list[Generation]:
-    """The generations without the records of exits that changed nothing."""
+    """The generations that have files of their own, and so repeat no other generation."""
     return [generation for generation in generations if not repeated_id(generation, generations)]
 
 
@@ -178,20 +187,26 @@ def _has_failed_again(generation: Generation) -> bool:
 
 
 def _ranks_may_differ(part: Part) -> bool:
-    """Whether a gang has failed with its ranks at different steps, for all that this rank can tell.
+    """Whether this rank of a failed gang may have files of another step than its peers have.
 
-    Only a save on the stop signal brings the ranks to the same step.
+    A failure catches each rank wherever that rank is. Only ranks that save on the stop signal end at the same step.
     """
     return part.ranks > 1 and part.origin == "failure" and not part.has_answered_stop
 
 
 def is_good(generation: Generation) -> bool:
-    """Whether nothing speaks against the generation's checkpoint."""
+    """Whether no rank had failed, and the checkpoint is not suspect."""
     return origin_of(generation) != "failure" and not suspicion_of(generation)
 
 
 def by_preference(generations: Sequence[Generation], inherited: Generation = ()) -> list[Generation]:
-    """The order in which an attempt tries the generations. `inherited` is what the run resumed from."""
+    """The order in which an attempt tries the generations. Within each step, the newest comes first.
+
+    1. Good generations, and suspect generations after which no start has failed without a new save.
+    2. `inherited`, which is what the run resumed from.
+    3. The other suspect generations. A start has failed again, so the program probably cannot load those files.
+    4. Generations that are unsafe to restore.
+    """
     preferred: list[Generation] = []
     failed_to_load: list[Generation] = []
     unsafe: list[Generation] = []
@@ -224,9 +239,10 @@ def torn_first_save(generations: Sequence[Generation], inherited: Generation = (
         return ""
     if not all(map(_is_known_to_be_torn, choices)):
         return ""
+    newest = choices[0]
     return (
-        f"The newest files are not restored, because {suspicion_of(choices[0])}. No earlier save is stored, so the "
-        f"task starts from its upload; `orch job generations {choices[0][0].job_id}` lists the stored files"
+        f"The newest files are not restored, because {suspicion_of(newest)}. No earlier save is stored, so the "
+        f"task starts from its upload; `orch job generations {newest[0].job_id}` lists the stored files"
     )
 
 
@@ -247,12 +263,12 @@ def notes_on_choice(generations: Sequence[Generation], chosen: Generation) -> li
 
 
 def _doubt_about(generation: Generation) -> str:
-    """What speaks against the generation's own files, whatever has happened since; empty without a reason."""
+    """Why to doubt the generation's own files, whatever later starts have done; empty without a reason."""
     return warning_of(generation) or reason_to_avoid(generation, ())
 
 
 def passed_over(generations: Sequence[Generation], chosen: Generation) -> list[str]:
-    """Says why the chosen generation is not the newest; empty if there is nothing to say."""
+    """A note on why the chosen generation is not the newest, or no note if there is nothing to say."""
     newest = next(iter(distinct(generations)), chosen)
     if newest == chosen:
         return []
@@ -304,7 +320,7 @@ def listed(
 
 
 def with_same_files(generation: Generation, generations: Sequence[Generation]) -> Generation:
-    """The first generation with this generation's files, which says how far those can be trusted."""
+    """The generation that this generation repeats, or else itself. Its parts say how far the files can be trusted."""
     repeated = repeated_id(generation, generations)
     return next((other for other in generations if generation_id(other) == repeated), generation)
 
@@ -346,13 +362,16 @@ def _fallbacks(generations: Sequence[Generation]) -> list[Generation]:
     """What a user can go back to if the last good generation only looks good."""
     good = _good(generations)
     if not good:
-        # A gang may fail twice before its first common generation. Its second start has loaded the first failure.
+        # A gang may fail twice before its ranks take a generation together. The second start has continued from the
+        # files of the first failure, so those files are a whole save, and must outlast the second failure.
         with_new_save = [generation for generation in distinct(generations) if not _has_failed_again(generation)]
         return with_new_save[:2]
     declared = [generation for generation in good if origin_of(generation) == "declared"]
     with_all_files = [generation for generation in good if not warning_of(generation)]
     before_present_start = _last_of_starts(good, generations)
-    return [*good[:2], *declared[:1], *with_all_files[:1], *before_present_start[:1]]
+    last_two = good[:2]
+    newest_of_each_kind = [*declared[:1], *with_all_files[:1], *before_present_start[:1]]
+    return last_two + newest_of_each_kind
 
 
 def _past(generations: Sequence[Generation]) -> list[Generation]:

@@ -1,5 +1,7 @@
 """Serves the run data of items to the worker of an array or a map, which cannot reach the store itself.
 
+An *item* is one index of an array, or one call of a map. A worker is a task that runs many items in turn.
+
 The hook learns of an item in two ways. The worker sends *requests*, for example to restore a checkpoint. And the
 worker's *mark*, a file, names the running item, so that a short item costs the node nothing. From the mark the hook
 knows whose checkpoint to store at each poll, and whose files to store when the worker exits during an item.
@@ -50,26 +52,42 @@ from orch.node.task_hooks.run_data import ending_of, gives_up_storing
 T = TypeVar("T")
 
 MAX_REQUEST_BYTES: Final = 8 << 20
-"""Bounds the agent's memory. The largest request has 2,000 paths."""
+"""Bounds the agent's memory. The worker splits longer lists of paths (`FETCHED_FILES` in `item_space.py`)."""
 MARK_FILE: Final = b"local/items/running"
-# The first byte of the mark. Only the node writes `KILLED`.
+"""The mark. Its first line has a state, the item's position and index, and the worker's count of that item's kills."""
+_MAX_MARK_LINE: Final = 100
+"""The bytes of the first line that are parsed. The worker pads that line to a fixed, smaller width."""
+# The states. Only the node writes `KILLED`, which tells the restarted worker to blame the item.
 IDLE: Final = b"-"
 RUNNING: Final = b"R"
 KILLED: Final = b"K"
 
 
 class _Request(msgspec.Struct, frozen=True):
-    """What a worker asks of the node. The fields after `paths` are for the actions on a checkpoint."""
+    """What a worker asks of the node. The fields after `paths` are for the actions on a checkpoint.
+
+    | Action | When the worker asks |
+    |---|---|
+    | `describe` | at its start, to learn which files are the upload's |
+    | `restore_upload` | an item has changed uploaded files, which the next item needs as they were |
+    | `restore_checkpoint` | before an item that has a stored checkpoint |
+    | `retry_checkpoint` | between two attempts of an item |
+    | `store_checkpoint` | after an item's last attempt |
+    | `store_outputs` | a directory has the outputs of a batch of items |
+    """
 
     action: Literal[
         "describe", "restore_upload", "restore_checkpoint", "retry_checkpoint", "store_checkpoint", "store_outputs"
     ]
     paths: tuple[str, ...] = ()
     position: int = 0
+    """The item's place in the call log."""
     index: int = 0
+    """The item's number for the user, as in `Item.number`."""
     ending: Ending = "deliberate"
+    """How the item's attempt has ended."""
     is_optional: bool = False
-    """The checkpoint is stored only to replace a generation from the time when the item ran."""
+    """The item needs no stored checkpoint. But if a poll has stored a save, the final files must replace that save."""
 
 
 class _ItemPaths(msgspec.Struct, frozen=True):
@@ -112,7 +130,7 @@ class ItemsHook(WorkerSocketHook):
         self._finished: Item | None = None
         """The item whose final checkpoint was stored last. The worker's mark still names that item for a moment."""
         self._uploaded: dict[bytes, tuple[int, int]] = {}
-        """The size and the modification time of each uploaded file."""
+        """The size and the modification time of each uploaded file, which tell that file from an item's save."""
 
     @cached_property
     def _notices(self) -> Notices:
@@ -120,27 +138,32 @@ class ItemsHook(WorkerSocketHook):
 
     @cached_property
     def _inputs(self) -> LinkedInputs:
-        """Kept for all items, so that an input's manifest is read once."""
+        """Resolves the outputs' links into inputs. All items share the object, so an input's manifest is read once."""
 
         def connect(namespace: str) -> Transfer:
             waiting_text = "The outputs of the items wait for the files of an input"
-            return Transfer(self.context, self._notices, waiting_text, lambda _: True, namespace=namespace)
+            # The transfer gives up at its first failure, because the worker asks again.
+            return Transfer(self.context, self._notices, waiting_text, gives_up=lambda _: True, namespace=namespace)
 
-        return LinkedInputs(self.context, connect)  # a transfer gives up at once, because the worker asks again
+        return LinkedInputs(self.context, connect)
 
     @property
     def is_needed(self) -> bool:
-        """Whether the task is such a worker."""
+        """Whether the task is the worker of an array or a map."""
         return has_items(self.context.alloc.job)
 
     def prestart(self) -> None:
-        """Listen, and write the script with which an item declares a save."""
-        self.restore()
+        """Before each start: listen, and provide the script with which an item declares a save."""
+        self._listen()
         if self.is_needed:
             declarations.Declarations(self.context.files).prepare()
 
     def restore(self) -> None:
-        """Listen, and put the path of the script that declares a save into the task's environment."""
+        """After an agent restart: listen again, for the worker that still runs."""
+        self._listen()
+
+    def _listen(self) -> None:
+        """Open the socket, and put the path of the script that declares a save into the task's environment."""
         super().prestart()
         if self.is_needed:
             self.context.hook_env[declarations.VARIABLE] = declarations.SCRIPT_PATH
@@ -193,6 +216,7 @@ class ItemsHook(WorkerSocketHook):
         }
 
     def _restore_checkpoint(self, item: Item, data: ItemData) -> None:
+        """Write the item's preferred generation into the checkpoint directory, and watch for saves from there on."""
         with self._lock:
             lineage = data.restore_checkpoint(item, self._notices.tell)
             restored = dict(walk(self.context.directory, [item.checkpoint]))
@@ -203,7 +227,7 @@ class ItemsHook(WorkerSocketHook):
         exited_at = time.monotonic()
         with self._lock:
             saves = self._saves_of(item)
-            lineage = saves.note_exit(ending, (), exited_at, was_stopped=False)
+            lineage = saves.note_exit(ending, open_at_end=(), exited_at=exited_at, was_stopped=False)
             if items.must_store_before_retry(lineage):
                 lineage = data.store_checkpoint(item, lineage)
             saves.note_retry(lineage)
@@ -217,7 +241,7 @@ class ItemsHook(WorkerSocketHook):
             saves = self._saves_of(item)
             self._finished = item
             if saves.has_stored or not request.is_optional:
-                lineage = saves.note_exit(request.ending, (), exited_at, was_stopped=False)
+                lineage = saves.note_exit(request.ending, open_at_end=(), exited_at=exited_at, was_stopped=False)
                 data.store_checkpoint(item, lineage)
 
     def poststart(self, control: TaskControl, *, is_restored: bool) -> Watch | None:
@@ -247,16 +271,19 @@ class ItemsHook(WorkerSocketHook):
         return self._polls.freezer() if self._polls else None
 
     def _running(self) -> tuple[Item | None, list[bytes]]:
-        """The item that the worker has marked as running, with the paths of its outputs."""
+        """The item that the worker has marked as running, with the paths of its outputs.
+
+        There is no such item if the worker is idle, or if its mark is missing or malformed.
+        """
         with (
             suppress(OSError, ValueError, BadRequest),
             Cursor(self.context.directory) as cursor,
             cursor.open(MARK_FILE) as file,
         ):
-            line, _, rest = file.read(MAX_REQUEST_BYTES).partition(b"\n")
-            state, position, index, _ = line[:100].split()
+            first_line, _, second_line = file.read(MAX_REQUEST_BYTES).partition(b"\n")
+            state, position, index, _kills = first_line[:_MAX_MARK_LINE].split()
             if state == RUNNING:
-                paths = _decoded(rest, _ItemPaths)
+                paths = _decoded(second_line, _ItemPaths)
                 checkpoint, *outputs = map(checked_path, (paths.checkpoint, *paths.outputs))
                 return Item(int(position), int(index), checkpoint), outputs
         return None, []
@@ -281,7 +308,7 @@ class ItemsHook(WorkerSocketHook):
 
     @property
     def works_at_exit(self) -> bool:
-        """An item may have been running."""
+        """Whether `exited` may have files to store, which holds for any worker: an item may have been running."""
         return self.is_needed
 
     def exited(self, result: ExitResult, *, was_stopped: bool) -> ExitResult:
@@ -301,7 +328,7 @@ class ItemsHook(WorkerSocketHook):
         with suppress(OSError), Cursor(self.context.directory) as cursor, cursor.open(MARK_FILE, os.O_RDWR) as file:
             file.write(KILLED if is_killed else IDLE)
             return replace(result, is_charged_to_item=is_killed)
-        return result
+        return result  # the mark could not be written, so the exit counts against the worker
 
     def _store_interrupted(
         self, item: Item, outputs: list[bytes], ending: Ending, exited_at: float, *, was_stopped: bool

@@ -1,7 +1,14 @@
-"""Commits what a successful task publishes, as *candidate* records.
+"""Turns the directories that a task publishes into *candidates* for a version of named data.
 
 The servers make the candidates a version when the whole job succeeds (`core/state/apply/named_data.py`). The state
 cannot read manifests, so the node also works out the version's size and warnings.
+
+- Before each start, `prepare_start` notes the *leftovers* of earlier attempts (`core/run_data/leftovers.py`).
+- After a successful exit, `commit_candidates` commits a record for each published name.
+- A published link into an input would lead nowhere for a reader, so `LinkedInputs` puts the input's files in its place.
+
+Example: a gang of two publishes `out/` as `model`. Rank 0 ends first, and commits its own files unchecked. Rank 1 then
+finds the last files of both ranks. Rank 1 checks the merged tree, and commits its own files and the size of that tree.
 """
 
 from __future__ import annotations
@@ -9,12 +16,12 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import cache, partial
-from typing import final
+from functools import cache
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
-from orch.common.run_data.packing import Packer, unpack
+from orch.common.run_data.packing import Packer, Read, unpack
 from orch.common.run_data.transfer import Sender, read_ranks
 from orch.core.lifecycle import events
 from orch.core.run_data import input_links, leftovers, protocol
@@ -31,9 +38,15 @@ from orch.node.run_data.tasks.declared import fresh_paths, input_paths, part_of,
 from orch.node.run_data.tasks.transfers import Notices, Transfer
 from orch.node.state.context import TaskContext
 
+_OWN_STORE: Final = ""
+"""The namespace that `connect` takes for the task's own store."""
+
 
 def prepare_start(context: TaskContext) -> None:
-    """Before each start: remove the `fresh` paths, and note what earlier attempts have left. Raises: OSError."""
+    """Note the leftovers that a start will find. Raises: OSError.
+
+    Unless there is a checkpoint to continue from, the published paths that the job marks as `fresh` are removed first.
+    """
     paths = paths_of(context.task)
     roots = [path for path in (paths.checkpoint, *published_paths(context.task).values()) if path]
     listing = dict(walk(context.directory, roots))
@@ -53,37 +66,49 @@ def commit_candidates(
 ) -> None:
     """Commit a candidate for each name that the task publishes, all or none. Raises: OrchError, OSError.
 
-    Only manifests are sent, because the task's `own` final part has the chunks.
+    `own` is the manifest that this rank has stored at its exit. The store has its chunks, so only manifests are sent.
     `connect` opens the store of a namespace, or with an empty string that of the task.
     """
     alloc_id = context.alloc.alloc.id
     published = published_paths(context.task)
     start = load_start(context)
-    if start is not None and part_of(context).ranks == 1:  # a gang never restarts on its nodes
+    # The manifest's marks of leftovers miss a restart on this node. A gang never restarts in place, so its marks hold.
+    if start is not None and part_of(context).ranks == 1:
         listing = dict(walk(context.directory, published.values()))
         own = leftovers.with_leftovers(own, start, listing)
     # A task that an earlier release has started has no record of its start, and gets no warning about leftovers.
     has_checkpoint = start is None or start.has_checkpoint
     records = []
-    with connect("") as transfer, Sender(transfer.remote) as sender:
-        parts = _final_parts(context, transfer, own)
+    with connect(_OWN_STORE) as transfer, Sender(transfer.remote) as sender:
+        final_parts = _final_parts(context, transfer, own)
         inputs = LinkedInputs(context, connect)
 
-        def add(name: str, writer: str, files: Manifest, counted: Sequence[Manifest], warning: str) -> None:
+        def candidate(name: str, writer: str, files: Manifest, size: int, warning: str) -> DataRecord:
             record = sender.finish(files, "input", candidate_name(name, writer, time.time_ns()))
-            size = sum(entry.size for entry in tree_entries(counted))
-            records.append(replace(record, file_bytes=size, warning=warning))
+            return replace(record, file_bytes=size, warning=warning)
 
         for name, root in published.items():
-            files = inputs.subtree(own, root, sender)
-            ranks = [files if part is own else inputs.subtree(part, root) for part in parts]
+            own_tree = inputs.subtree(own, root, sender)
+            rank_trees = [own_tree if part is own else inputs.subtree(part, root) for part in final_parts]
             warning = ""
-            if ranks:  # only a rank that sees all parts can judge the whole tree
-                warning = _check_tree(name, root, ranks, notices, has_checkpoint=has_checkpoint)
-            add(name, alloc_id, files, [files], warning)
-            if len(ranks) > 1:  # a record without files states the size of the gang's merged tree
-                add(name, size_writer(alloc_id), Manifest(), ranks, warning)
+            if rank_trees:  # only a rank that sees all parts can judge the whole tree
+                warning = _check_tree(name, root, rank_trees, notices, has_checkpoint=has_checkpoint)
+            records.append(candidate(name, alloc_id, own_tree, _merged_size([own_tree]), warning))
+            if len(rank_trees) > 1:
+                # Ranks may have the same paths, so their sizes do not add up. A record without files states the total.
+                records.append(candidate(name, size_writer(alloc_id), Manifest(), _merged_size(rank_trees), warning))
         transfer.remote.commit(*records, alloc_id=alloc_id)
+
+
+def _merged_size(trees: Sequence[Manifest]) -> int:
+    return sum(entry.size for entry in tree_entries(trees))
+
+
+class _Input(NamedTuple):
+    """The files of one input by their paths, and the namespace that stores those files."""
+
+    namespace: str
+    entries: Mapping[bytes, Entry]
 
 
 @final
@@ -91,62 +116,73 @@ class LinkedInputs:
     """Replaces a published link into an input with the input's files. Only the linked inputs are looked up."""
 
     def __init__(self, context: TaskContext, connect: Callable[[str], Transfer]) -> None:
-        self._job = context.alloc.alloc.namespace, context.alloc.alloc.job_id
+        self._namespace = context.alloc.alloc.namespace
+        self._job_id = context.alloc.alloc.job_id
         self._connect = connect
         sources = (given.source for given in inputs_of(context.task))
         self._sources = dict(zip(input_paths(context.task), sources, strict=True))
-        self._read = cache(self._look_up)
+        """What each input names, by the path at which the task sees the input."""
+        self._input_at = cache(self._look_up)
 
     def subtree(self, part: Manifest, root: bytes, sender: Sender | None = None) -> Manifest:
         """The part's files below `root`, with the linked files in place of their links."""
-        return subtree(input_links.with_files(part, self.linked_files(part, root, sender)), root)
+        linked_files = self.linked_files(part, root, sender)
+        return subtree(input_links.with_files(part, linked_files), root)
 
     def linked_files(self, part: Manifest, root: bytes, sender: Sender | None = None) -> list[Entry]:
         """The files of inputs that links below `root` lead to.
 
-        With a `sender`, the files of another namespace are stored again, since no record names foreign chunks.
+        With a `sender`, the files of another namespace are stored again, because a record can name only the chunks of
+        its own namespace. Without a `sender`, the entries serve only to check and measure a tree.
         """
-        own_namespace = self._job[0]
         files: list[Entry] = []
-        linked = input_links.linked_files(part, root, list(self._sources), lambda path: self._read(path)[1])
+        linked = input_links.linked_files(part, root, list(self._sources), lambda path: self._input_at(path).entries)
         for path, entries in linked.items():
-            namespace, _ = self._read(path)
-            if sender is None or namespace == own_namespace:
+            namespace = self._input_at(path).namespace
+            if sender is None or namespace == self._namespace:
                 files += entries
             else:
                 files += self._copy(namespace, entries, sender)
         return files
 
-    def _look_up(self, path: bytes) -> tuple[str, Mapping[bytes, Entry]]:
-        """The namespace that stores the input at this path, and the input's files."""
+    def _look_up(self, path: bytes) -> _Input:
+        """Ask the servers for the input at this path, and read its manifests."""
         source = self._sources[path]
-        with self._connect("") as transfer:
-            request = protocol.FindInputs(job=self._job, sources=(str(source),))
+        with self._connect(_OWN_STORE) as transfer:
+            request = protocol.FindInputs(job=(self._namespace, self._job_id), sources=(str(source),))
             (found,) = transfer.remote.call(protocol.FIND_INPUTS, request)
         namespace = found.records[0].namespace
         with self._connect(namespace) as transfer:
             ranks = read_ranks(transfer.remote, found.records)
-        entries = tree_entries(ranks, source.output if isinstance(source, OutputRef) else "")
-        return namespace, {entry.path: entry for entry in entries}
+        output = source.output if isinstance(source, OutputRef) else ""
+        return _Input(namespace, {entry.path: entry for entry in tree_entries(ranks, output)})
 
     def _copy(self, namespace: str, entries: Sequence[Entry], sender: Sender) -> Iterable[Entry]:
         """Store another namespace's files in the task's own namespace. Returns their new entries."""
         packer = Packer(sender)
         with self._connect(namespace) as transfer:
             for entry, blocks in unpack(transfer.remote, entries):
-                packer.add_file(entry, partial(lambda rest, _: bytes(next(rest, b"")), iter(blocks)))
-        return *packer.entries(), *(entry for entry in entries if entry.kind is not Kind.FILE)
+                packer.add_file(entry, _reader_of(blocks))
+        without_content = [entry for entry in entries if entry.kind is not Kind.FILE]
+        return [*packer.entries(), *without_content]
+
+
+def _reader_of(blocks: Iterable[memoryview]) -> Read:
+    """A `read` function that returns the next block. `unpack` cuts a file into the blocks that a packer asks for."""
+    remaining = iter(blocks)
+    return lambda _size: bytes(next(remaining, b""))
 
 
 def _final_parts(context: TaskContext, transfer: Transfer, own: Manifest) -> list[Manifest]:
-    """The last manifests of all ranks; empty while a rank has not stored its last files.
+    """The manifests that all ranks have stored at their exits; empty while a rank has not stored its last files.
 
-    Each rank has stored its own before it asks, so at least the last rank gets the manifests.
+    Each rank has stored its own manifest before it asks, so at least the last rank gets the manifests.
     """
     part = part_of(context)
     if part.ranks == 1:
         return [own]
-    if part.ranks != context.alloc.group.count:  # the gang's other groups do not publish the name
+    if part.ranks != context.alloc.group.count:
+        # The generation also has the ranks of other groups, which do not publish the name. So no rank checks the tree.
         return []
 
     def is_final(record: DataRecord) -> bool:
