@@ -29,7 +29,7 @@ class ObservedWrites:
 
     The evidence is a write through a task's own mount, or the growth of a file that only its allocation has open.
 
-    The second kind covers memory-mapped files, and tasks without mounts.
+    The first kind needs fanotify, and so root. The second kind covers memory-mapped files, and tasks without mounts.
     """
 
     def __init__(self) -> None:

@@ -10,10 +10,12 @@ from orch.common.platform.jitter import JITTER
 from orch.model.util.backoff import delay_after
 
 MOST_RETRIES: Final = 32.0
+"""The size of a client's budget."""
 RETRIES_PER_SECOND: Final = 1.0
 RETRIES_PER_RESPONSE: Final = 0.2
 """The budget is refilled by time, and by requests that were not rejected."""
 LONGEST_PAUSE: Final = 4.0
+"""Bounds the random pause, in seconds, that a client adds to the server's `Retry-After`."""
 
 
 @final

@@ -81,7 +81,11 @@ class StorePolls:
         self._kill_at = time.monotonic() + kill_seconds
 
     def last_seen_alive(self) -> float:
-        """For a killed task. The agent may learn of a kill late, and its looks at the files may be late too."""
+        """The time from which a change of a killed task's file counts as being written at the kill.
+
+        The agent may learn of a kill late. So the kill is dated to the end of the kill timeout, or to the exit time
+        that the driver has recorded, whichever is earlier. The result is the start of the last scan before then.
+        """
         killed_at = min(time.monotonic(), self._kill_at)
         if (status := self._status()) is not None and status.finished_at > 0:
             killed_at = min(killed_at, time.monotonic() - (time.time_ns() - status.finished_at) / SECOND)

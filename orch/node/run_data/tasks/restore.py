@@ -289,7 +289,10 @@ class Restore:
 
 
 def take_from_predecessor(context: TaskContext, cursor: Cursor, entry: Entry) -> bool:
-    """Move a large file from the replaced allocation on this node, if that file has the entry's content."""
+    """Move a large file from the replaced allocation on this node, if that file has the entry's content.
+
+    A file below `PACKED_BYTES` shares its chunk with other files, and is always written from that chunk.
+    """
     previous = context.alloc.alloc.previous_allocation
     if not previous or context.alloc.has_run:
         return False

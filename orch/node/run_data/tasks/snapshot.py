@@ -36,8 +36,9 @@ class FileChanged(OrchError):
 
 @final
 class Snapshot:
-    """A descriptor keeps a large file through a rename or deletion, and a copy keeps a file through a rewrite too.
+    """Keeps the files of one listing readable until they are stored.
 
+    A descriptor keeps a large file through a rename or deletion, and a copy keeps a file through a rewrite too.
     Any other file is opened when it is read. Methods raise FileChanged or OSError.
     """
 

@@ -57,7 +57,7 @@ CHECK_PERIOD: Final = 250 * MILLISECOND
 STEPS: Final = 16
 """A low disk is scanned again whenever one in this many parts of its margin has gone."""
 NEARLY_LOW: Final = 2
-"""With so many margins free, no volume is scanned."""
+"""With less than so many margins free, the node scans volumes and caches, and observes their writers."""
 UNLIMITED: Final = sys.maxsize
 
 

@@ -2,7 +2,8 @@
 
 A caller is an ACL token or a workload identity, or else a client address. The callers of one namespace share that
 namespace's part of a pool, so more tokens or tasks give a team no more. `Callers` has the pools of one server, `Caller`
-has what one caller uses, and `Visit` has what one request uses.
+has what one caller uses, and `Visit` has what one request uses. Large jobs are decoded, validated and encoded on the
+threads, so that they do not hold the loop.
 
 Example: a script lists 10,000 jobs in a loop. Each time its requests have used 10 ms of the event loop, they wait for
 the caller's next *turn*. While the script is alone, that turn begins at once. Once a second caller is active, the

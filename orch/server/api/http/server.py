@@ -145,7 +145,10 @@ def make_app(server: Server) -> web.Application:
 
 
 def _shed_repetition(server: Server, caller: Caller, request: web.Request) -> tuple[WorkClass, Owner] | None:
-    """The class and owner of a request that can be rejected unseen. That makes a flood cheaper."""
+    """The class and owner of a request that can be rejected before it is routed, which makes a flood cheaper.
+
+    That needs a waiting request of the caller with the same URL, which has shown the class, and no audit log.
+    """
     queued = caller.queued.get((request.method, request.raw_path))
     if queued is None or server.audit is not None or not request.content.is_eof():
         return None
