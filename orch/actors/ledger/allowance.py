@@ -25,11 +25,8 @@ class Allowance:
         self._snapshot = snapshot
         self._left: dict[str, dict[str, int]] = {}
 
-    def take(self, job: Job, queued: Mapping[str, int], *, is_stalled: bool = False) -> dict[str, int]:
-        """The part of `queued`, by task group, that fits into the job's quota. A gang fits whole or not at all.
-
-        A stalled job uses nothing up: no host may ever fit that job, and the jobs behind it would get no host either.
-        """
+    def take(self, job: Job, queued: Mapping[str, int]) -> dict[str, int]:
+        """The part of `queued`, by task group, that fits into the job's quota. A gang fits whole or not at all."""
         quota = namespace_quota(self._snapshot, job.namespace)
         if quota is None:
             return dict(queued)
@@ -46,8 +43,7 @@ class Allowance:
         is_whole = all(admitted.get(group.name, 0) == queued.get(group.name, 0) for group in job.task_groups)
         if job.is_gang and not is_whole:
             return {}
-        if not is_stalled:
-            self._left[quota.name] = left
+        self._left[quota.name] = left
         return admitted
 
 

@@ -85,9 +85,9 @@ class _RayCluster:
         """The live nodes of the last listing."""
         return len(self._nodes or ())
 
-    def stalled_needs(self) -> set[str]:
-        """The keys of the needs that make no progress."""
-        return self._demand.stalled(time.monotonic())
+    def stalled_needs(self) -> dict[str, float]:
+        """When each need that makes no progress last stalled."""
+        return self._demand.stalled()
 
     def refresh(self) -> bool:
         """Clean up after earlier leaders and dead nodes. Returns whether the cluster may have an autoscaler."""
@@ -122,7 +122,7 @@ class _RayCluster:
             if self._created.setdefault(name, None) is None:
                 self._wake_until = now + WAKE_WINDOW
                 self._created[name] = groups.create(groups.DEMAND + name, need.bundles, is_spread=need.is_spread)
-        self._wake(parked, is_needed=bool(needs) and now < self._wake_until)
+        self._wake(parked, is_needed=any(need.count for need in needs.values()) and now < self._wake_until)
 
     def _wake(self, parked: Sequence[supervisor.Host], *, is_needed: bool) -> None:
         """Start the agents of parked hosts: all for a blocked job, else those on which Ray has work again."""

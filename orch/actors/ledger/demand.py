@@ -2,15 +2,19 @@
 
 A granted group has done its job and is removed at once, so that it does not take the capacity from the blocked job. If
 the job stays blocked, more capacity may not be what it lacks, so its demand returns only after an exponential backoff.
+
+Demand never exceeds a quota, so a job that no host helps could keep the team's other jobs from asking. Such a job
+therefore *stalls*: it moves behind all other jobs, and moves there again whenever it has asked in vain for another
+`STALLED_SECONDS`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from hashlib import blake2b
-from math import ceil
-from typing import Final, final
+from math import ceil, inf
+from typing import Final, NamedTuple, final
 
 from orch.actors.ledger.allowance import Allowance
 from orch.actors.ledger.layout import ACCELERATORS, CPU, MEMORY, MIB, core_speed
@@ -28,9 +32,9 @@ FIRST_BACKOFF: Final = 30.0
 MAX_BACKOFF: Final = 3600.0
 DEFAULT_CORE_MHZ: Final = 2500
 STALLED_SECONDS: Final = 900.0
-"""Demand is stalled after this time without progress, in which even a GPU host would have started."""
+"""Demand stalls when it has asked for this long without progress. In that time even a GPU host would have started."""
 STALLED_RETRIES: Final = 2
-"""Demand is also stalled once Ray has granted it this often in vain."""
+"""Demand also stalls once Ray has granted it this often in vain."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +52,8 @@ class Need:
     others: tuple[Mapping[str, float], ...] = ()
     is_spread: bool = False
     """Whether each bundle needs a host of its own."""
+    withheld: int = 0
+    """The further queued allocations, for which the quota leaves nothing. If that is all of them, `count` is 0."""
 
     @property
     def bundles(self) -> tuple[Mapping[str, float], ...]:
@@ -55,25 +61,44 @@ class Need:
         return (self.bundle, *self.others)
 
 
-def blocked_needs(snapshot: Snapshot, stalled: Container[str] = ()) -> dict[str, Need]:
-    """The needs of blocked task groups within their quotas, highest priority first, under keys for group names.
+def blocked_needs(snapshot: Snapshot, stalled: Mapping[str, float] | None = None) -> dict[str, Need]:
+    """The needs of blocked task groups within their quotas, under keys for group names.
 
-    The jobs with a `stalled` key leave their part of the quota to the jobs behind them.
+    The needs use up the quotas in order: by priority, and then the `stalled` needs by the time of their last stall.
     """
-    jobs = [job for job in snapshot.jobs() if snapshot.blocked_evals_by_job(job.namespace, job.id)]
     speeds = (core_speed(node) for node in snapshot.nodes() if node.node_resources.cpu.total_cpu_cores)
     core_mhz = next(speeds, DEFAULT_CORE_MHZ)
+    blocked, stalled_at = list(_blocked(snapshot)), stalled or {}
+    blocked.sort(key=lambda one: (stalled_at.get(one.key, -inf), -one.job.priority))
     needs = {}
     allowance = Allowance(snapshot)
-    for job in sorted(jobs, key=lambda job: -job.priority):
-        summary = snapshot.job_summary(job.namespace, job.id)
-        if job.stop or job.type in (SYSTEM, SYSBATCH) or summary is None:
-            continue
-        queued = {name: counts.queued for name, counts in summary.summary.items() if counts.queued > 0}
-        is_stalled = any(_key(job, name) in stalled for name in ("", *queued))
-        for name, need in job_needs(job, allowance.take(job, queued, is_stalled=is_stalled), core_mhz).items():
-            needs[_key(job, name)] = need
+    for key, job, queued in blocked:
+        admitted = job_needs(job, allowance.take(job, queued), core_mhz)
+        need = next(iter(admitted.values()), Need({}, count=0, queued=0))
+        needs[key] = replace(need, withheld=sum(queued.values()) - need.queued)
     return needs
+
+
+class _Blocked(NamedTuple):
+    """What one need is for: a task group, or all task groups of a gang."""
+
+    key: str
+    job: Job
+    queued: Mapping[str, int]
+
+
+def _blocked(snapshot: Snapshot) -> Iterator[_Blocked]:
+    for job in snapshot.jobs():
+        if job.stop or job.type in (SYSTEM, SYSBATCH) or not snapshot.blocked_evals_by_job(job.namespace, job.id):
+            continue
+        summary = snapshot.job_summary(job.namespace, job.id)
+        counts = summary.summary if summary else {}
+        names = [group.name for group in job.task_groups if group.name in counts]
+        queued = {name: counts[name].queued for name in names if counts[name].queued > 0}
+        if not job.is_gang:
+            yield from (_Blocked(_key(job, name), job, {name: count}) for name, count in queued.items())
+        elif queued:
+            yield _Blocked(_key(job, ""), job, queued)
 
 
 def _key(job: Job, group: str) -> str:
@@ -117,11 +142,24 @@ def _accelerators(requests: tuple[RequestedDevice, ...]) -> Iterator[tuple[str, 
 
 @dataclass(slots=True)
 class _Attempt:
-    queued: int
-    since: float
+    """What a need has tried since its last progress."""
+
+    blocked: int
+    """All queued allocations. The quota's part of them changes with other jobs, which is no progress."""
+    asked: float = 0.0
+    """The seconds in which the need has had a part of its quota, since its last stall."""
+    stalled_at: float | None = None
     retries: int = 0
     retry_at: float | None = None
     granted: set[int] = field(default_factory=set)
+
+    def wait(self, seconds: float, now: float) -> None:
+        """Count time without progress: end a backoff that is over, and stall if that is due."""
+        self.asked += seconds
+        if self.retry_at is not None and now >= self.retry_at:
+            self.retries, self.retry_at, self.granted = self.retries + 1, None, set()
+        if self.asked >= STALLED_SECONDS or (self.stalled_at is None and self.retries >= STALLED_RETRIES):
+            self.asked, self.stalled_at = 0.0, now
 
 
 @final
@@ -130,29 +168,27 @@ class Demand:
 
     def __init__(self) -> None:
         self._attempts: dict[str, _Attempt] = {}
+        self._updated_at = 0.0
 
     def groups(self, needs: Mapping[str, Need], now: float) -> dict[str, Need]:
-        """The need behind each group. A change in the number of queued allocations ends the backoff."""
+        """The need behind each group. A change in the number of queued allocations ends the backoff and the stall."""
         known, self._attempts = self._attempts, {}
+        elapsed, self._updated_at = now - self._updated_at, now
         groups: dict[str, Need] = {}
         for key, need in needs.items():
-            attempt = known.get(key)
-            if attempt is None or attempt.queued != need.queued:
-                attempt = _Attempt(need.queued, now)
-            elif attempt.retry_at is not None and now >= attempt.retry_at:
-                attempt = _Attempt(need.queued, attempt.since, attempt.retries + 1)
+            attempt, blocked = known.get(key), need.queued + need.withheld
+            if attempt is None or attempt.blocked != blocked:
+                attempt = _Attempt(blocked)
+            elif need.count:
+                attempt.wait(elapsed, now)
             self._attempts[key] = attempt
             numbers = [number for number in range(need.count) if number not in attempt.granted]
             groups |= {f"{key}/{number}": need for number in numbers[: MAX_TOTAL - len(groups)]}
         return groups
 
-    def stalled(self, now: float) -> set[str]:
-        """The keys of the needs for which no host has come, or which new hosts did not help."""
-        return {
-            key
-            for key, attempt in self._attempts.items()
-            if attempt.retries >= STALLED_RETRIES or now - attempt.since >= STALLED_SECONDS
-        }
+    def stalled(self) -> dict[str, float]:
+        """The time of the last stall, for each need for which no host has come, or which new hosts did not help."""
+        return {key: one.stalled_at for key, one in self._attempts.items() if one.stalled_at is not None}
 
     def granted(self, name: str, now: float) -> None:
         """Ray has found capacity for a group."""

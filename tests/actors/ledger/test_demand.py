@@ -9,6 +9,7 @@ import pytest
 
 from orch.actors.ledger.demand import Demand, Need, blocked_needs
 from orch.actors.ledger.layout import MIB
+from tests.support.cases import cases
 from tests.support.cluster import local_cluster, until
 from tests.support.quota_world import QuotaWorld, gpu_node
 
@@ -42,7 +43,7 @@ async def test_blocked_groups_become_bundles_of_whole_cpus_and_gpus(tmp_path: Pa
 
 
 def demand_of(world: QuotaWorld) -> list[int]:
-    return [need.queued for need in blocked_needs(world.state).values()]
+    return [need.queued for need in blocked_needs(world.state).values() if need.count]
 
 
 def test_jobs_share_what_their_quota_leaves_and_a_gang_asks_for_all_or_nothing() -> None:
@@ -82,20 +83,89 @@ def test_running_allocations_use_up_the_quota_first() -> None:
     assert (len(world.live("array")), demand_of(world)) == (1, [2])
 
 
-@pytest.mark.parametrize(
-    ("is_granted", "seconds", "demand"),
-    [(False, 890, [1]), (False, 900, [1, 2]), (True, 90, [1]), (True, 100, [1, 2])],
-)
-@pytest.mark.parametrize("options", [{}, {"Gang": True}])
-def test_a_job_that_no_host_helps_leaves_the_quota_to_the_next_job(options, is_granted, seconds, demand) -> None:
-    world = QuotaWorld(gpu_node(1))
-    world.limit("ml", cpu=90_000)
-    world.submit("ml", "too-large", 1, job={"Type": "batch", "Priority": 90, "Orch": options}, CPU=90_000)
-    world.submit("ml", "small", 2, job={"Type": "batch"}, CPU=5000)
-    tracker = Demand()
+def changes_of_demand(world, seconds, *, is_granted=False, events=None) -> dict[int, dict[int, int]]:
+    """Each new state of the demand by its second: the allocations that ask for a host, by their memory in MiB."""
+    tracker, changes, last = Demand(), {}, None
     for now in range(0, seconds + 1, 10):
-        needs = blocked_needs(world.state, tracker.stalled(now))
+        if now in (events or {}):
+            events[now]()
+        needs = blocked_needs(world.state, tracker.stalled())
         for name in tracker.groups(needs, now):
             if is_granted:
                 tracker.granted(name, now)
-    assert [need.queued for need in needs.values()] == demand
+        asking = {need.bundle["memory"] // MIB: need.queued for need in needs.values() if need.count}
+        if asking != last:
+            changes[now] = last = asking
+    return changes
+
+
+def blocked_world(*jobs: tuple[int, bool]) -> QuotaWorld:
+    """Jobs by count and whether they are gangs, under a quota for four allocations.
+
+    The priority falls from job to job, and the memory, 100 MiB, 200 MiB and so on, tells the jobs apart.
+    """
+    world = QuotaWorld(gpu_node(1))
+    world.limit("ml", cpu=20_000)
+    for number, (count, is_gang) in enumerate(jobs, 1):
+        job = {"Type": "batch", "Priority": 90 - number, "Orch": {"Gang": is_gang}}
+        world.submit("ml", f"job-{number}", count, job=job, CPU=5000, MemoryMB=100 * number)
+    return world
+
+
+@cases(
+    ("jobs", "is_granted", "changes"),
+    a_lone_job_keeps_its_demand=([(9, False)], False, {0: {100: 4}}),
+    jobs_that_fit_together_keep_their_demand=([(2, True), (2, False)], False, {0: {100: 2, 200: 2}}),
+    a_stalled_job_gets_what_is_left=(
+        [(4, False), (3, False)],
+        False,
+        {0: {100: 4}, 910: {100: 1, 200: 3}, 1810: {100: 4}, 2710: {100: 1, 200: 3}, 3610: {100: 4}},
+    ),
+    stalled_jobs_take_turns=(
+        [(4, False), (4, False)],
+        False,
+        {0: {100: 4}, 910: {200: 4}, 1810: {100: 4}, 2710: {200: 4}, 3610: {100: 4}},
+    ),
+    a_gang_gets_a_turn_between_small_jobs=(
+        [(1, False), (4, True), (1, False)],
+        False,
+        {0: {100: 1, 300: 1}, 910: {200: 4}, 1810: {100: 1, 300: 1}, 2710: {200: 4}, 3610: {100: 1, 300: 1}},
+    ),
+    useless_hosts_shorten_only_the_first_turn=(
+        [(4, True), (4, False)],
+        True,
+        {0: {100: 4}, 100: {200: 4}, 200: {100: 4}, 1100: {200: 4}, 2000: {100: 4}, 2900: {200: 4}},
+    ),
+)
+def test_stalled_demand_stays_within_the_quota_and_starves_no_job(jobs, is_granted, changes) -> None:
+    assert changes_of_demand(blocked_world(*jobs), 3700, is_granted=is_granted) == changes
+
+
+def test_a_new_job_goes_before_a_stalled_job_of_higher_priority() -> None:
+    world = blocked_world((4, True))
+    events = {1000: lambda: world.submit("ml", "new", 1, job={"Type": "batch"}, CPU=5000, MemoryMB=200)}
+    assert changes_of_demand(world, 1800, events=events) == {0: {100: 4}, 1000: {200: 1}}
+
+
+def test_a_change_of_what_the_quota_leaves_is_no_progress() -> None:
+    world = blocked_world((9, False), (2, False))
+    events = {500: lambda: world.limit("ml", cpu=15_000)}
+    assert changes_of_demand(world, 1000, events=events) == {0: {100: 4}, 500: {100: 3}, 910: {100: 1, 200: 2}}
+
+
+def test_a_job_keeps_its_backoff_while_the_quota_leaves_it_nothing() -> None:
+    demand, needs = Demand(), {"a": Need({"GPU": 1}, count=1, queued=1)}
+    demand.groups(needs, 0)
+    demand.granted("a/0", 0)
+    assert demand.groups({"a": Need({}, count=0, queued=0, withheld=1)}, 10) == {}
+    assert demand.groups(needs, 20) == {}
+    assert list(demand.groups(needs, 30)) == ["a/0"]
+
+
+def test_progress_ends_a_stall() -> None:
+    demand = Demand()
+    for now in (0, 900):
+        demand.groups({"a": Need({"GPU": 1}, count=2, queued=2)}, now)
+    assert demand.stalled() == {"a": 900}
+    demand.groups({"a": Need({"GPU": 1}, count=1, queued=1)}, 910)
+    assert demand.stalled() == {}
