@@ -23,7 +23,7 @@ def restart(call: Call) -> None:
     again, and restarts nothing if the servers would lose their quorum. With the previous package, it rolls back.
 
     Example:
-      $ pip install --upgrade orch-*.whl
+      $ pip install --upgrade orch-*.whl $(pip list --format=freeze | grep ^ray==)
       $ orch operator upgrade restart
     """
     cluster.connect(call.text("address"))
