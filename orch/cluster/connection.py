@@ -11,20 +11,25 @@ from pathlib import Path
 from typing import Final
 
 from orch.actors.config import ConfigError, host_paths, load
+from orch.actors.hosts.ray_settings import is_too_old
 from orch.cluster.agent.local_ray import agent_environment
 from orch.common.rpc.transport import RAY_NAMESPACE
 from orch.model.errors import UserError
 
 KNOCK_SECONDS: Final = 10.0
 MAX_PORT: Final = 65_535
+_REQUIREMENT: Final = (
+    "orch needs Ray 2.55 to 2.61 and Python 3.11 or newer, as in the image rayproject/ray:2.61.0-py311"
+)
 _VERSION_HELP: Final = (
-    "Install the same versions on all hosts. orch needs Ray 2.55 to 2.61 and Python 3.11 or newer, as in the image "
-    "rayproject/ray:2.61.0-py311. If pip replaced an older Ray when it installed orch, restart Ray on all hosts, or "
-    "install the cluster's release of Ray again"
+    f"Install the same versions on all hosts. {_REQUIREMENT}. If pip replaced an older Ray when it installed orch, "
+    "restart Ray on all hosts; or, to keep the cluster as it is and without orch, install the cluster's release of Ray "
+    "again"
 )
 _TOKEN_HELP: Final = (
     "Copy the head's token to ~/.ray/auth_token (`ray get-auth-token` prints it there), or set RAY_AUTH_TOKEN_PATH, "
-    "and set RAY_AUTH_MODE=token"
+    "and set RAY_AUTH_MODE=token. If the cluster has no authentication, as with an older Ray, set "
+    "RAY_AUTH_MODE=disabled instead"
 )
 
 
@@ -55,6 +60,10 @@ def connect(address: str = "auto") -> None:
         _knock(address)
         import ray
 
+        if is_too_old(ray.__version__):  # such a Ray would accept this driver, and then fail to start orch's actors
+            raise UserError(
+                f"Ray {ray.__version__} on this host is too old: {_REQUIREMENT}. Upgrade and restart Ray on all hosts"
+            )
         ray.init(address=address, namespace=RAY_NAMESPACE, log_to_driver=False, configure_logging=False)
     except UserError:
         raise

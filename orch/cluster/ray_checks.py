@@ -68,13 +68,17 @@ def check_ray(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:
         )
     else:
         yield RayCheck("Ray's memory monitor is off")
-    pods = [host for host, values in settings.items() if "kuberay" in values]
+    pods = [host for host, values in settings.items() if "kuberay" in values and _may_run_server(reports[host])]
     if any(not host.resource.startswith(HOST_RESOURCE) for host in pods):
         yield RayCheck(
             "KubeRay pods are named by their address, so a restarted pod does not find its data",
             "give each server pod a persistent volume and the resource orch_host_<name>, and turn off KubeRay's idle "
             "termination, which does not count orch's actors as activity",
         )
+
+
+def _may_run_server(report: Report) -> bool:
+    return report.is_enabled and flag(report.layer, "server.enabled") is not False
 
 
 def check_withheld(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:

@@ -21,6 +21,7 @@ from ray.exceptions import GetTimeoutError
 from orch import cluster
 from orch.actors import supervisor
 from orch.actors.config import Setting
+from orch.actors.config.labels import from_labels
 from orch.actors.config.layers import ACL, TLS
 from orch.actors.hosts import host_calls
 from orch.actors.hosts.disks import prepare
@@ -274,6 +275,42 @@ def test_another_release_of_ray_is_explained_with_the_images_that_fit(monkeypatc
         pytest.raises(UserError, match=r"2\.46\.0.*rayproject/ray:.*-py311"),
     ):
         cluster.connect(f"127.0.0.1:{head.getsockname()[1]}")
+
+
+def test_an_installed_ray_that_is_too_old_is_rejected_before_the_cluster_is_joined(monkeypatch) -> None:
+    monkeypatch.setattr("ray.__version__", "2.49.0")
+    monkeypatch.setattr("ray.init", lambda **_: pytest.fail("joined the cluster"))
+    monkeypatch.setenv("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
+    with (
+        socket.create_server(("127.0.0.1", 0)) as head,
+        pytest.raises(UserError, match=r"Ray 2\.49\.0 .* too old.*rayproject/ray:.*-py311"),
+    ):
+        cluster.connect(f"127.0.0.1:{head.getsockname()[1]}")
+
+
+def test_a_missing_token_is_also_explained_for_a_cluster_without_authentication(monkeypatch) -> None:
+    def init(**_: object) -> None:
+        raise RuntimeError("Token authentication is enabled on this client, but it has no token")
+
+    monkeypatch.setattr("ray.init", init)
+    monkeypatch.setenv("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
+    with socket.create_server(("127.0.0.1", 0)) as head, pytest.raises(UserError, match="RAY_AUTH_MODE=disabled"):
+        cluster.connect(f"127.0.0.1:{head.getsockname()[1]}")
+
+
+@pytest.mark.parametrize(
+    ("labels", "is_warned"),
+    [
+        ({}, True),
+        ({"orch/server": "true"}, True),
+        ({"orch/server": "false"}, False),
+        ({"orch/enabled": "false"}, False),
+    ],
+)
+def test_a_pod_needs_a_name_only_if_it_may_run_a_server(labels: dict[str, str], is_warned: bool) -> None:
+    report = Report(ray={"auth": "token", "kuberay": "1"}, layer=from_labels(labels))
+    checks = check_ray({Host("node:10.0.0.1", "10.0.0.1"): report})
+    assert any("named by their address" in check.text for check in checks) == is_warned
 
 
 def test_a_ray_client_address_is_explained() -> None:

@@ -21,6 +21,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from orch.actors.hosts.ray_settings import OLDEST_RAY, is_too_old
 from orch.actors.settings.records import DEFAULT_DATA_DIR
 from orch.cli.command import Call, command, option, switch
 from orch.cli.display.problems import graded_problems
@@ -32,7 +33,6 @@ from orch.sdk.client import api
 
 GOOD, DOUBTFUL, BAD = "ok", "note", "wrong"
 COLOURS: Final = {GOOD: "32", DOUBTFUL: "33", BAD: "31"}
-RAY: Final = (2, 55)
 FREE_DISK: Final = 1 << 30
 CLOCK_SECONDS: Final = 2.0
 PROBE_SECONDS: Final = 5.0
@@ -89,8 +89,9 @@ def _ray(call: Call) -> Iterator[Finding]:
     except metadata.PackageNotFoundError:
         yield Finding(BAD, "Ray is not installed", "a host of the cluster needs it: pip install ray")
         return
-    if tuple(int(part) for part in version.split(".")[:2]) < RAY:
-        yield Finding(BAD, f"Ray {version} is too old", f"install Ray {'.'.join(map(str, RAY))} or newer, on all hosts")
+    if is_too_old(version):
+        oldest = ".".join(map(str, OLDEST_RAY))
+        yield Finding(BAD, f"Ray {version} is too old", f"install Ray {oldest} or newer, on all hosts")
         return
     yield Finding(GOOD, f"Ray {version}")
 
@@ -113,8 +114,9 @@ def _ray_cluster(call: Call) -> Iterator[Finding]:
         if isinstance(error.__cause__, OSError) and _is_responding(call):
             yield Finding(state, f"no Ray cluster responds at {address!r}. If orch runs on that Ray, the head is lost: "
                           "crashed actors are not restarted, and orch stops at Ray's reconnect timeout",
-                          "`orch agent` recovers by itself; otherwise stop and start Ray on all hosts, then run "
-                          "`orch up`. If the head has moved, pass -ray-address")  # fmt: skip
+                          "`orch agent` recovers by itself, and a head with Redis only needs to start again; otherwise "
+                          "stop and start Ray on all hosts, then run `orch up`. "
+                          "If the head has moved, pass -ray-address")  # fmt: skip
         else:
             yield Finding(state, str(error))
         return

@@ -37,7 +37,7 @@ def _ray_problems(call: Call) -> list[str]:
         return []
     return [
         "Ray's head does not respond, so crashed actors are not restarted; `orch agent` recovers by itself, "
-        "otherwise restart Ray on all hosts and run `orch up`"
+        "and a head with Redis only needs to start again; otherwise restart Ray on all hosts and run `orch up`"
     ]
 
 
