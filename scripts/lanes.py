@@ -45,6 +45,7 @@ LANES: Final = {
         ("cli/test_migrate.py", "deploy/", "server/history/", "common/run_data/", "node/run_data/", "server/run_data/"),
         ("nomad", "stores", "tofu"),
     ),
+    "head-redis": Lane(("deploy/test_head_redis.py",), ("redis",)),
     "evictions": Lane(("deploy/test_evictions.py",)),
     "plugins": Lane(("plugin/",), ("nomad", "podman_plugin", "protocols")),
     "job-fields": Lane(("scenarios/test_documented.py",)),

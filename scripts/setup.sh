@@ -89,6 +89,12 @@ install_prometheus() {
     rm -rf "$download"
 }
 
+link_redis_server() {
+    # Debian's package redis-server adds only this link and a service, which would take Ray's port 6379.
+    mkdir -p .venv/programs/bin
+    ln -sf "$(command -v redis-check-rdb)" .venv/programs/bin/redis-server
+}
+
 pip_install() {
     # Byte code is written at install time, whatever the environment says: without it every start is slow.
     env -u PYTHONDONTWRITEBYTECODE .venv/bin/python -m pip install --quiet --disable-pip-version-check "$@"
@@ -215,6 +221,7 @@ esac
 ! is_needed guest || packages+=$'\n'$GUEST_PACKAGES
 ! is_needed stores || packages+=$'\n'"go golang-go"
 ! is_needed protocols || packages+=$'\n'$PROTOCOL_PACKAGES
+! is_needed redis || packages+=$'\n'"redis-check-rdb redis-tools"
 ! is_needed wine || packages+=$'\n'$WINE_PACKAGES
 
 version=$("$python" -c 'import sys; print(f"{sys.version_info[0]}.{sys.version_info[1]}")')
@@ -271,7 +278,8 @@ if [ -n "$packages" ]; then
         say "installing Windows Python"
         tests/windows/setup.sh || say "Windows Python could not be installed: its tests are skipped"
     fi
-    install_prometheus  # last: micromamba creates no environment in a directory that has other files
+    install_prometheus  # after micromamba, which creates no environment in a directory that has other files
+    ! is_needed redis || link_redis_server
 fi
 env -u PYTHONDONTWRITEBYTECODE .venv/bin/python -m compileall -q orch
 say "ready: .venv/bin/orch"

@@ -1,5 +1,5 @@
 # A patch for raycluster.yaml: the head keeps Ray's actors in your Redis, so a replaced head pod needs no `orch up`.
-# No such head has run on Kubernetes. Set the address below, and create the cluster with the patch:
+# Such a head is tested on loopback, not on Kubernetes. Set the address below, and create the cluster with the patch:
 #
 #   kubectl create secret generic orch-redis --from-literal=password=PASSWORD
 #   kubectl apply -f deploy/kuberay/raycluster.yaml

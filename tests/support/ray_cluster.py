@@ -7,7 +7,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import psutil
@@ -53,14 +53,25 @@ class RayCluster:
 
         Start hosts one at a time: raylets that start together on a small machine starve each other.
         """
-        head = not self.hosts
         address = self.network.address(name) if self.network else self.host_address
-        command = [
-            *self._inside(name), *program, "start", "--block", "--disable-usage-stats", "--num-cpus=2",
-            "--resources", json.dumps({f"orch_host_{name}": 1}),
+        flags = [
+            "--num-cpus=2", "--resources", json.dumps({f"orch_host_{name}": 1}),
             "--object-store-memory=80000000", f"--node-ip-address={address}",
         ]  # fmt: skip
-        if head:
+        self.start_with(name, flags, {}, is_head=not self.hosts, program=program)
+
+    def start_with(
+        self,
+        name: str,
+        flags: Sequence[str],
+        variables: Mapping[str, str],
+        *,
+        is_head: bool,
+        program: Sequence[str] = (str(BIN / "ray"),),
+    ) -> None:
+        """Like `start`, for a host with its own flags of `ray start` and its own environment variables."""
+        command = [*self._inside(name), *program, "start", "--block", "--disable-usage-stats", *flags]
+        if is_head:
             command += ["--head", f"--port={self.port}", "--include-dashboard=false", f"--temp-dir={self.folder}"]
         else:
             command += [f"--address={self.address}"]
@@ -71,8 +82,8 @@ class RayCluster:
             if name not in self.hosts or self.hosts[name].poll() is not None:
                 with path.open("wb") as log:
                     self.hosts[name] = subprocess.Popen(
-                        command, env=self.environment, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
-                        start_new_session=True,
+                        command, env={**self.environment, **variables}, stdout=log, stderr=log,
+                        stdin=subprocess.DEVNULL, start_new_session=True,
                     )  # fmt: skip
             return b"Ray runtime started" in path.read_bytes()
 
