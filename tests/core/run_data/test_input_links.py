@@ -55,3 +55,15 @@ def test_an_items_published_links_are_resolved_where_the_item_made_them():
 
     stored = with_item_files(batch, b"local/code", files_for).entries
     assert {entry.path: entry.size for entry in stored} == {b"0/out/a": 3, b"12/out/b": 3, b"12/logs/c": 0}
+
+
+def test_directories_that_link_to_each_other_are_copied_once():
+    entries = [Entry(b"a", Kind.DIRECTORY), Entry(b"a/file", size=1), link(b"a/b", b"../b"), link(b"b/a", b"../a")]
+    manifest = Manifest(entries=(link(b"local/out/x", b"../in/a"),))
+    found = linked_files(manifest, b"local/out", [b"local/in"], lambda _: {entry.path: entry for entry in entries})
+    assert {entry.path.removeprefix(b"local/out/"): entry.kind for entry in found[b"local/in"]} == {
+        b"x": Kind.DIRECTORY,
+        b"x/file": Kind.FILE,
+        b"x/b": Kind.DIRECTORY,
+        b"x/b/a": Kind.SYMLINK,
+    }

@@ -1,19 +1,15 @@
 """Programs that say when a save is complete."""
 
-import os
-import subprocess
 import threading
 
 import pytest
 
-import orch
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data.pacing import Timing
 from orch.core.state.run_data.stored import records
 from orch.model.errors import SystemFailure
-from orch.node.fs.confined import Confined
 from orch.node.run_data.tasks.capture import Capture
-from orch.node.run_data.tasks.declarations import DIRECTORY, SCRIPT, VARIABLE, Declarations
+from orch.node.run_data.tasks.declarations import DIRECTORY
 from orch.node.run_data.tasks.transfers import Transfer
 from tests.support.steered_run import GANG
 from tests.support.wait import wait_until
@@ -185,49 +181,3 @@ def test_a_finished_program_need_not_declare_its_last_files(run):
     run.start(program("\n write('c/step', '1'); declare(); write('c/step', '2')"))
     run.end()
     assert [(row.origin, row.is_default) for row in run.generations()[:2]] == [("exit", True), ("declared", False)]
-
-
-@pytest.fixture
-def declarations(tmp_path, monkeypatch):
-    made = Declarations(Confined(tmp_path, follow=False))
-    made.prepare()
-    monkeypatch.setenv(VARIABLE, str(tmp_path / DIRECTORY / SCRIPT))
-    return made
-
-
-def test_python_raises_only_if_it_waits(declarations, capfd):
-    def reject():
-        wait_until(lambda: declarations.pending().requests)
-        declarations.reject("no\nroom")
-
-    threading.Thread(target=reject).start()
-    with pytest.raises(OSError, match=r"^this save is not stored: no room$"):
-        orch.save_complete(wait=True)
-    threading.Thread(target=reject).start()
-    orch.save_complete()
-    assert capfd.readouterr().err == "orch: this save is not stored: no room\n"
-
-
-def test_a_signal_that_ends_the_script_raises_only_if_python_waits(tmp_path, monkeypatch, capfd):
-    (tmp_path / "script").write_text("kill $$")
-    monkeypatch.setenv(VARIABLE, str(tmp_path / "script"))
-    orch.save_complete()
-    assert capfd.readouterr().err == "orch: the declaration of a save was interrupted\n"
-    with pytest.raises(OSError, match="was interrupted"):
-        orch.save_complete(wait=True)
-
-
-def test_a_program_continues_without_an_agent_and_outside_a_task(declarations, tmp_path, monkeypatch):
-    (tmp_path / "sleep").symlink_to("/bin/true")
-    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    done = subprocess.run(["sh", os.environ[VARIABLE]], capture_output=True, text=True, check=True)
-    assert ("agent does not respond" in done.stderr, declarations.pending().requests) == (True, ())
-    monkeypatch.delenv(VARIABLE)
-    orch.save_complete(wait=True)
-
-
-@pytest.mark.parametrize("content", [b"", b"stored", b"stored x", b"\xff 1 1", b"stored " + b"9" * 100, None])
-def test_a_malformed_request_is_no_request(declarations, tmp_path, content):
-    path = tmp_path / DIRECTORY / "1.request"
-    path.symlink_to("/etc/hostname") if content is None else path.write_bytes(content)
-    assert not declarations.beat()

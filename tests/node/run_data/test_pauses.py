@@ -1,21 +1,15 @@
 """Files that never hold still, with and without the cgroup freezer."""
 
-import mmap
 import os
 import subprocess
 import sys
-from contextlib import nullcontext, suppress
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 from orch.core.run_data.pacing import Timing
 from orch.node.processes import cgroups
 from orch.node.processes.freezer import Freezer, freezer_of
-from orch.node.run_data.host.scanner import walk
-from orch.node.run_data.tasks.pauses import PauseEnded, Pauses
-from orch.node.run_data.tasks.snapshot import FileChanged, Snapshot
 from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until
 
@@ -81,32 +75,6 @@ def test_an_isolated_task_is_paused(run):
     with freezer.frozen(60):
         assert freezer.is_frozen
     assert driver.inspect(handle).state == "running"
-
-
-def test_a_second_read_notices_a_write_that_leaves_the_status_as_it_was(tmp_path):
-    path = tmp_path / "task/table"
-    path.parent.mkdir()
-    path.write_bytes(bytes(2 << 20))
-    with path.open("r+b") as file, mmap.mmap(file.fileno(), 0) as table:
-        table[-1] = 1  # only the first write to a page changes the file's times
-        with Snapshot(path.parent, dict(walk(path.parent, [b"table"])), lambda _: False) as snapshot:
-            snapshot.copy(b"table")
-            assert snapshot.matches_copy(b"table")
-            table[-1] = 2
-            with suppress(FileChanged):  # the page was written back meanwhile
-                assert not snapshot.matches_copy(b"table")
-
-
-def test_a_hang_during_a_pause_costs_only_the_time_until_the_guard_thaws(monkeypatch):
-    now = 0
-    monkeypatch.setattr("orch.node.run_data.tasks.pauses.time", SimpleNamespace(monotonic=lambda: now))
-    freezer = SimpleNamespace(is_frozen=True, frozen=lambda _: nullcontext(now))
-    pauses = Pauses(Timing(), lambda: freezer)
-    now = 600
-    assert pauses.plan(3, [1 << 20]) == "now"
-    with pytest.raises(PauseEnded), pauses.paused():
-        now, freezer.is_frozen = 630, False
-    assert pauses.plan(3, [1 << 20]) == "now"
 
 
 def test_a_restored_database_that_cannot_be_captured_keeps_its_journal(run, monkeypatch):

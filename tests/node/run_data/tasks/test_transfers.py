@@ -1,0 +1,42 @@
+"""How long a transfer repeats a step that fails."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from orch.model.errors import BadRequest, DiskFull, Unavailable
+from orch.node.run_data.tasks.transfers import MAX_BACKOFF_SECONDS, Transfer
+from tests.node.run_data.clock import Clock
+from tests.support.cases import cases
+from tests.support.state_commands import make_alloc
+
+
+@cases(
+    "error, settings, seconds",
+    outage=(Unavailable("away"), {}, 100),
+    limit=(BadRequest("limit"), {}, 100),
+    full_disk=(DiskFull("full"), {}, 100),
+    limit_without_waiting=(BadRequest("limit"), {"waits_for_quota": False}, 0),
+    outage_without_waiting_for_the_limit=(Unavailable("away"), {"waits_for_quota": False}, 100),
+    outage_of_an_optional_transfer=(Unavailable("away"), {"is_optional": True}, 60),
+    limit_of_an_optional_transfer=(BadRequest("limit"), {"is_optional": True}, 0),
+    full_disk_of_an_optional_transfer=(DiskFull("full"), {"is_optional": True}, 0),
+)
+def test_a_transfer_gives_up_and_meanwhile_counts_as_activity(monkeypatch, error, settings, seconds):
+    def ask_store(*_):
+        tries.append(clock.now - began)
+        raise error
+
+    clock, tries = Clock(monkeypatch), []
+    began = clock.now
+    closing = SimpleNamespace(is_set=lambda: False, wait=clock.sleep)
+    shared = SimpleNamespace(servers=SimpleNamespace(ask_store=ask_store), closing=closing)
+    context = SimpleNamespace(alloc=SimpleNamespace(alloc=make_alloc("a")), shared=shared, transfer_steps=0)
+    notices = SimpleNamespace(problem=lambda *_: None, tell=None)
+    transfer = Transfer(context, notices, "waits", lambda waited: waited >= 100, **settings)
+    with transfer, pytest.raises(type(error)):
+        transfer.remote.describe()
+    assert tries[-1] == min(when for when in tries if when >= seconds) < seconds + MAX_BACKOFF_SECONDS
+    for size in (0, 5):
+        transfer.advance(size)
+    assert context.transfer_steps == len(tries) + 1

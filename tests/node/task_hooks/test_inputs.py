@@ -1,0 +1,228 @@
+"""How a task gets its inputs: as mounts of the node's trees, or as copies."""
+
+import errno
+import stat
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from orch.common.platform import users
+from orch.core.run_data import protocol
+from orch.core.run_data.protocol import InputFiles, JobData
+from orch.model.errors import DataLost, NotFound, Unavailable
+from orch.node.fs import mounts
+from orch.node.fs.disk_space import Space
+from orch.node.run_data.tasks import input_room, input_views
+from orch.node.state.context import SetupFailed
+from orch.node.task_hooks import inputs
+from orch.node.task_hooks.inputs import InputsHook
+from tests.node.task_hooks.runs import OUTPUT, text_files
+from tests.support.cases import cases
+
+FILES = {"train/a": "rows", "run.sh": "#!/bin/sh"}
+COPIES = {f"in/{path}": text for path, text in FILES.items()}
+
+
+class Host:
+    """The mounts of a host. `table` has the kind and the tree of each mount point, and `denied` the kinds that fail."""
+
+    def __init__(self, monkeypatch):
+        self.is_root, self.denied, self.table = True, (), {}
+        monkeypatch.setattr(inputs, "LINUX", True)
+        monkeypatch.setattr(inputs, "users", SimpleNamespace(is_root=lambda: self.is_root, current=users.current))
+        for name in ("mount_overlay", "bind", "bind_read_only", "unbind"):
+            monkeypatch.setattr(mounts, name, getattr(self, name))
+
+    def _add(self, point, kind, tree):
+        assert point not in self.table
+        self.table[point] = kind, tree
+        if kind in self.denied:
+            raise OSError(errno.EPERM, "denied")
+
+    def mount_overlay(self, lower, _upper, _work, target, source):
+        self._add(target, source, lower)
+
+    def bind(self, source, target):
+        self._add(Path(f"/proc/self/fd/{target.fd}").resolve(), *self.table[source])
+
+    def bind_read_only(self, source, target, _pins):
+        self._add(Path(f"/proc/self/fd/{target.fd}").resolve(), "read-only", source)
+
+    def unbind(self, directory, of):
+        for point, (kind, tree) in list(self.table.items()):
+            if point.is_relative_to(directory) and (of == kind or (kind == "read-only" and of in str(tree))):
+                del self.table[point]
+
+    def at(self, point):
+        kind, tree = self.table[Path(point)]
+        return kind, text_files(tree)
+
+
+@pytest.fixture
+def host(monkeypatch):
+    return Host(monkeypatch)
+
+
+@pytest.fixture
+def task(runs, host):
+    runs.put("images", FILES)
+    runs.submit({"Inputs": ["images:local/code/in"]})
+    return runs.place(InputsHook)[0]
+
+
+def is_evictable(runs):
+    runs.trees.free_space(lambda: True)
+    return not runs.trees.attributes()
+
+
+def at_level(runs, level):
+    runs.before_request = lambda method: JobData(level=level) if method is protocol.DESCRIBE else None
+
+
+@cases(
+    "level, denied, kind, notes",
+    overlay=(6, (), input_views.SOURCE, 0),
+    cluster_that_may_roll_back=(5, (), "read-only", 0),
+    host_without_overlays=(6, (input_views.SOURCE,), "read-only", 2),
+)
+def test_an_input_is_mounted_at_each_start_and_kept_until_the_end(runs, host, task, level, denied, kind, notes):
+    host.denied = denied
+    at_level(runs, level)
+    task.write({"in/uploaded": "1"})
+    task.start()
+    runs.fail_requests(AssertionError("a restart needs no request"))
+    del host.table[task.code / "in"]
+    host.table[task.code / "moved"] = kind, runs.directory / "inputs/inputs.moved"
+    task.start()
+    assert (host.at(task.code / "in"), task.code / "moved" in host.table) == ((kind, FILES), False)
+    assert (task.files(), len(task.events), is_evictable(runs)) == ({}, notes, False)
+    task.restart_agent()
+    task.hook.close()
+    assert (host.table, is_evictable(runs)) == ({}, True)
+
+
+@cases("is_root, kind", root=(True, input_views.SOURCE), another_user=(False, None))
+def test_a_driver_with_its_own_root_gets_a_writable_mount_only_of_a_private_layer(runs, host, task, is_root, kind):
+    host.is_root, runs.driver.has_own_root = is_root, True
+    (mount,) = task.start().context.grants["inputs"].mounts
+    seen = host.at(mount.host_path) if kind else (None, text_files(Path(mount.host_path)))
+    assert (mount.task_path, mount.read_only, seen) == ("/local/code/in", kind is None, (kind, FILES))
+    assert (task.code / "in").is_dir() and not is_evictable(runs)
+    runs.fail_requests(AssertionError("a restart needs no request"))
+    task.start()
+    assert (task.context.grants["inputs"].mounts, task.code / "in" in host.table) == ((mount,), False)
+    task.hook.close()
+    assert (host.table, is_evictable(runs)) == ({}, True)
+
+
+@cases(
+    "is_root, reason",
+    without_root=(False, "that needs root on Linux"),
+    in_a_container=(True, "Operation not permitted"),
+)
+def test_a_task_gets_a_new_read_only_copy_at_each_start(runs, host, task, is_root, reason):
+    host.is_root, host.denied = is_root, ("read-only",)
+    at_level(runs, 5)
+    task.start()
+    assert (task.files(), host.table) == (COPIES, {})
+    assert [message.rpartition(": ")[2] for message in task.messages()] == [reason]
+    statuses = [(task.code / path).stat() for path in COPIES]
+    assert [(stat.S_IMODE(status.st_mode), status.st_nlink) for status in statuses] == [(0o444, 1), (0o555, 1)]
+    (original,) = runs.directory.glob("inputs/inputs.*/*/run.sh")
+    assert original.stat().st_mtime_ns == statuses[1].st_mtime_ns
+    (task.code / "in/run.sh").unlink()
+    assert task.start().files() == COPIES
+    assert is_evictable(runs)
+    task.hook.close()
+    assert task.files() == {}
+
+
+def test_all_users_can_read_a_tree_and_a_mounted_tree_counts_for_the_reader(runs, host, task):
+    at_level(runs, 5)
+    _, tree = host.table[task.start().code / "in"]
+    modes = {path.name: stat.S_IMODE(path.stat().st_mode) for path in tree.rglob("*")}
+    assert modes == {"train": 0o755, "a": 0o644, "run.sh": 0o755}
+    assert [cache.namespace for cache in runs.trees.mounted()] == [runs.namespace]
+
+
+def test_each_input_comes_from_its_own_version_and_namespace(runs, host):
+    other = runs.new_namespace()
+    runs.put("images", {"a": "shared"}, other).share("images", runs.namespace)
+    for text in ("first", "second"):
+        runs.put("images", {"a": text})
+    sources = {"first": "images@1", "second": "images", "shared": f"{other}/images"}
+    task = runs.start({"Inputs": [f"{source}:local/code/{path}" for path, source in sources.items()]}, hook=InputsHook)
+    assert [host.at(task.code / path)[1] for path in sources] == [{"a": path} for path in sources]
+
+
+def test_a_version_with_the_same_number_and_other_files_gets_a_tree_of_its_own(runs, host, task):
+    task.start()
+    runs.put("other", {"a": "restored"})
+    request = protocol.FindInputs(job=(runs.namespace, "run"), sources=("other@1",))
+    found = runs.ask_store(protocol.FIND_INPUTS, request)
+    runs.before_request = lambda method: found if method is protocol.FIND_INPUTS else None
+    assert host.at(runs.place(InputsHook)[0].start().code / "in")[1] == {"a": "restored"}
+
+
+def test_the_output_of_a_job_is_only_that_output(runs, host):
+    producer = runs.start({"Checkpoint": "local/code/c", **OUTPUT})
+    producer.write({"out/a": "1", "c/model": "1"})
+    producer.exit()
+    (task,) = runs.place(InputsHook)
+    options = task.context.task.orch.model_copy(update={"inputs": ("job:run@5:out:local/code/in",)})
+    task.context.task = task.context.task.model_copy(update={"orch": options})
+    with runs.remote() as remote:
+        found = [InputFiles(records=remote.describe().generations[0])]
+    runs.before_request = lambda method: found if method is protocol.FIND_INPUTS else None
+    assert host.at(task.start().code / "in")[1] == {"a": "1"}
+
+
+@cases(
+    "error, is_recoverable",
+    deleted_version=(NotFound("gone"), False),
+    lost_data=(DataLost("gone"), False),
+    error_of_the_node=(OSError("gone"), True),
+)
+def test_only_an_error_of_the_node_is_worth_another_start(runs, task, error, is_recoverable):
+    runs.fail_requests(error)
+    with pytest.raises(SetupFailed, match="cannot get the task's inputs: gone") as failure:
+        task.start()
+    assert failure.value.recoverable == is_recoverable
+
+
+def test_a_start_waits_through_an_outage(runs, host, task):
+    runs.fail_requests(Unavailable("away"), 700)
+    assert host.at(task.start().code / "in")[1] == FILES
+    assert task.messages() == ["The task waits for its inputs: away", "The task has its inputs"]
+
+
+@pytest.mark.parametrize("error", [Unavailable("away"), OSError("closed")])
+def test_a_cancelled_start_is_no_failure(runs, task, error):
+    def cancel(_):
+        task.context.cancellation.set()
+        raise error
+
+    runs.before_request = cancel
+    with pytest.raises(SetupFailed) as failure:
+        task.start()
+    assert failure.value.event is None
+
+
+@cases("limit, message", manifest=("MAX_MANIFEST_BYTES", "too many files"), path=("MAX_PATH_BYTES", "path train/a of"))
+def test_an_input_beyond_a_limit_fails_for_good(task, monkeypatch, limit, message):
+    monkeypatch.setattr(inputs, limit, len("run.sh"))
+    with pytest.raises(SetupFailed, match=message) as failure:
+        task.start()
+    assert not failure.value.recoverable
+
+
+@cases("has_tree", fetch=False, copy=True)
+def test_a_full_disk_stops_a(host, task, monkeypatch, has_tree):
+    host.is_root = False
+    if has_tree:
+        task.start()
+    monkeypatch.setattr(input_room, "free_bytes", lambda *_: Space(total=1000, free=5, margin=0))
+    with pytest.raises(SetupFailed, match="more of the node's disk") as failure:
+        task.start()
+    assert (failure.value.recoverable, task.files()) == (True, {})

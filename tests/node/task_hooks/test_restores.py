@@ -1,0 +1,259 @@
+"""Which files a task gets at its first start, at a restart on its node, and in a later attempt."""
+
+import pytest
+
+from orch.common.run_data.remote import Remote
+from orch.core.run_data import protocol
+from orch.core.run_data.manifest import PACKED_BYTES
+from orch.core.run_data.protocol import JobData
+from orch.model.errors import DataLost, NotFound, Unavailable
+from orch.model.run_data.generations import resume_records
+from orch.node.run_data.tasks.declared import works_of
+from orch.node.state.context import SetupFailed
+from tests.node.task_hooks.runs import CHECKPOINT
+from tests.support.cases import cases
+
+
+def test_the_next_attempt_gets_the_upload_with_the_last_save_on_top(runs):
+    task = runs.start(CHECKPOINT, {"main.py": "code", "c/model": "uploaded", "c/deleted": "uploaded"})
+    (task.code / "c/deleted").unlink()
+    task.save({"c/model": "saved"})
+    task.write({"c/model": "lost with the node"})
+    (task,) = runs.replace(task)
+    assert task.files() == {"main.py": "code", "c/model": "saved"}
+    assert task.messages() == ["Restored the checkpoint and outputs of the previous attempt"]
+    task.poll(after=61)
+    assert len(runs.saves()) == 1
+
+
+def test_an_absolute_link_leads_into_the_directory_of_the_next_attempt(runs):
+    task = runs.start()
+    (task.code / "c/latest").symlink_to(task.code / "c/model")
+    task.save({"c/model": "1"})
+    (task,) = runs.replace(task)
+    assert (task.code / "c/latest").readlink() == task.code / "c/model"
+
+
+def test_suspect_files_get_one_chance_and_then_the_task_goes_back(runs):
+    task = runs.start(CHECKPOINT, {"main.py": "code"})
+    task.save({"c/model": "good"})
+    task.write({"c/model": "half", "c/draft/part": "half", "main.py": "edited"})
+    task.exit(1)
+    assert task.start().files()["c/model"] == "half"
+    task.exit(1)
+    assert task.start().files() == {"c/model": "good", "main.py": "edited"}
+    assert "the next start failed without a new save" in task.stderr()
+    task.save({"c/model": "better"})
+    assert [(part.restarts, bool(part.suspicion)) for part in runs.parts()] == [
+        (0, False),
+        (0, True),
+        (1, True),
+        (2, False),
+    ]
+
+
+@pytest.mark.parametrize("has_new_agent", [False, True])
+def test_a_new_save_ends_the_suspicion(runs, has_new_agent):
+    task = runs.start()
+    task.save({"c/model": "good"})
+    task.write({"c/model": "half"})
+    task.exit(1)
+    if has_new_agent:
+        task.restart_agent()
+    task.start().save({"c/settings": "1"})
+    task.save({"c/model": "next"})
+    assert [bool(part.suspicion) for part in runs.parts()] == [False, True, True, False]
+
+
+def test_a_save_just_before_a_clean_exit_ends_the_suspicion_too(runs):
+    task = runs.start()
+    task.write({"c/model": "half"})
+    task.exit(1)
+    (task,) = runs.replace(task)
+    assert "Warning: the restored checkpoint is suspect" in task.stderr()
+    task.write({"c/model": "next"})
+    task.exit()
+    assert runs.parts()[-1].suspicion == ""
+
+
+@cases("is_restart", restart=True, next_attempt=False)
+def test_after_a_cut_off_first_save_the_upload_is_the_start_of_the(runs, is_restart):
+    task = runs.start(CHECKPOINT, {"c/model": "uploaded"})
+    task.write({"c/other": "1", "c/model": "half"})
+    task.exit(signal=9)
+    task = task.start() if is_restart else runs.replace(task)[0]
+    assert task.files() == {"c/model": "uploaded"}
+    assert "starts from its upload" in task.stderr()
+
+
+@cases("limit", stored_exit=0, exit_beyond_the_limit=7000)
+def test_a_restart_gets_the_declared_save_after_a(runs, limit):
+    runs.limit(limit)
+    task = runs.start()
+    task.write({"c/model": "x" * 5000})
+    task.declare()
+    task.poll()
+    task.write({"c/model": "y" * 5000, "c/other": "1"})
+    task.exit(1)
+    assert task.start().files() == {"c/model": "x" * 5000}
+    assert "has not declared these files complete" in task.stderr()
+
+
+def test_a_restart_keeps_the_files_without_asking_the_servers(runs):
+    task = runs.start(CHECKPOINT, {"main.py": "code"})
+    task.write({"main.py": "edited", "c/model": "1"})
+    task.exit(1)
+    runs.fail_requests(AssertionError("no request is needed"))
+    task.restart_agent()
+    assert task.start().files() == {"main.py": "edited", "c/model": "1"}
+
+
+@cases(
+    "is_exit_stored, job_type, expected",
+    stored_exit=(True, "batch", {"main.py": "code", "c/model": "saved"}),
+    exit_that_the_store_lacks=(False, "batch", {"main.py": "code", "c/model": "on the node"}),
+    system_job=(True, "system", {"main.py": "", "c/model": "on the node"}),
+)
+def test_what_is_written_again_after_a_reboot(runs, is_exit_stored, job_type, expected):
+    task = runs.start(CHECKPOINT, {"main.py": "code", "c/model": "uploaded"})
+    task.save({"c/model": "saved"})
+    if is_exit_stored:
+        task.exit()
+    task.write({"main.py": "", "c/model": "on the node"})
+    task.alloc.job = task.alloc.job.model_copy(update={"type": job_type})
+    task.restart_agent(has_rebooted=True)
+    assert task.start().files() == expected
+
+
+def test_a_python_task_without_run_data_learns_its_namespace(runs):
+    runs.submit(None)
+    (task,) = runs.place()
+    assert task.start().context.namespace_index is None
+    task.context.task = task.context.task.model_copy(update={"driver": "python"})
+    expected = runs.world.cluster.read(lambda state: state.namespace(runs.namespace).create_index)
+    assert (task.start().context.namespace_index, task.context.hook_env, task.watch) == (expected, {}, None)
+
+
+@cases("lost, found", newest=({b"2"}, "1"), all=({b"1", b"2"}, None))
+def test_lost_generations(runs, monkeypatch, lost, found):
+    def get(remote, digest, get=Remote.get):
+        if bytes(content := get(remote, digest)) in lost:
+            raise DataLost("no server has the chunk")
+        return content
+
+    task = runs.start()
+    task.save({"c/model": "1"})
+    task.save({"c/model": "2"})
+    monkeypatch.setattr(Remote, "get", get)
+    if found:
+        (task,) = runs.replace(task)
+        assert (task.files(), "The newest checkpoint is lost" in task.stderr()) == ({"c/model": found}, True)
+    else:
+        with pytest.raises(SetupFailed, match="no server has the chunk") as failure:
+            runs.replace(task)
+        assert not failure.value.recoverable
+
+
+def test_a_start_waits_for_the_previous_attempt_and_repeats_a_superseded_lookup(runs):
+    runs.submit(CHECKPOINT, {"main.py": "code"})
+    (task,) = runs.place()
+    steps = [Unavailable("away"), NotFound("superseded"), JobData(is_final=False), JobData(is_final=False)]
+
+    def respond(method):
+        step = steps.pop(0) if method is protocol.DESCRIBE and steps else None
+        if isinstance(step, Exception):
+            raise step
+        return step
+
+    runs.before_request = respond
+    assert task.start().files() == {"main.py": "code"}
+    assert ["previous attempt is still stopping" in message for message in task.messages()] == [True]
+
+
+def test_a_task_of_other_work_starts_without_the_checkpoint(runs):
+    task = runs.start()
+    task.save({"c/model": "1"})
+    runs.submit(task={"Env": {"RATE": "2"}})
+    (task,) = runs.replace(task)
+    assert (task.files(), "without the checkpoint and outputs of version 0" in task.stderr()) == ({}, True)
+
+
+def test_another_version_of_an_input_is_other_work(runs):
+    works = []
+    for number in "12":
+        runs.put("images", {"file": number})
+        runs.submit({**CHECKPOINT, "Inputs": [f"images@{number}:local/in"]})
+        works.append(works_of(runs.place()[0].context))
+    assert works[0] != works[1]
+
+
+@cases("is_changed", intact=False, changed_since=True)
+def test_a_large_file_of_the_predecessor_is_moved_only_if(runs, is_changed):
+    old = runs.start()
+    old.save({"c/model": "1" * PACKED_BYTES})
+    old.write({"c/model": "2" * PACKED_BYTES} if is_changed else {})
+    (task,) = runs.replace(old)
+    assert (task.files() == {"c/model": "1" * PACKED_BYTES}, (old.code / "c/model").exists()) == (True, is_changed)
+
+
+def resume(runs, options, upload):
+    with runs.remote() as earlier, runs.remote("next") as later:
+        later.commit(*resume_records(earlier.describe().generations[0]))
+    return runs.start(options, upload, name="next")
+
+
+def test_a_resumed_run_gets_the_checkpoint_at_its_own_path_and_learns_of_other_uploads(runs):
+    task = runs.start(CHECKPOINT, {"c/base": "1", "main.py": "code"})
+    task.write({"c/model": "saved", "main.py": "edited"})
+    task.exit()
+    task = resume(runs, {"Checkpoint": "local/code/d"}, {"d/base": "2", "d/added": "1", "main.py": "code"})
+    assert task.files() == {"d/model": "saved", "d/base": "2", "d/added": "1", "main.py": "code"}
+    added, changed, restored = task.messages()
+    assert "did not have: d/added." in added and "other content: d/base." in changed
+    assert restored == "Restored the checkpoint and outputs of the earlier run"
+    task.exit()
+    assert (runs.parts()[-1].repeats, runs.manifest(runs.committed[-1]).edited) == ("", ())
+
+
+def test_a_resume_that_would_restore_nothing_fails_for_good(runs):
+    task = runs.start()
+    task.save({"c/model": "1"})
+    with pytest.raises(SetupFailed, match="stored nothing for this task") as failure:
+        resume(runs, {"Outputs": ["local/code/out"]}, None)
+    assert not failure.value.recoverable
+
+
+@cases(
+    "own_files, expected",
+    all_files=(False, [["c/0", "c/1"]] * 2),
+    own_files=(True, [["c/0"], ["c/1"]]),
+)
+def test_each_rank_restores(runs, own_files, expected):
+    ranks = runs.start_gang(RestoreOwnFiles=own_files)
+    for rank, task in enumerate(ranks):
+        task.write({f"c/{rank}": "1"})
+        task.exit()
+    assert [sorted(task.files()) for task in runs.replace(*ranks)] == expected
+
+
+@pytest.mark.parametrize("own_files", [False, True])
+def test_ranks_that_wrote_one_path_are_warned_unless_each_gets_its_own_version(runs, own_files):
+    ranks = runs.start_gang(RestoreOwnFiles=own_files)
+    for rank, task in enumerate(ranks):
+        task.write({"c/state": str(rank)})
+        task.exit()
+    assert ("different versions of c/state" in runs.replace(*ranks)[0].stderr()) != own_files
+
+
+def test_fresh_published_paths_are_emptied_at_a_restart_or_the_start_fails(runs, monkeypatch):
+    def fail(*_):
+        raise OSError("the disk is full")
+
+    task = runs.start({"Publish": ["model:local/code/model"], "Fresh": ["local/code/model"]})
+    task.write({"model/old": "1"})
+    task.exit(1)
+    assert task.start().files() == {}
+    monkeypatch.setattr("orch.node.run_data.tasks.publishing.save_start", fail)
+    with pytest.raises(SetupFailed, match="cannot prepare the published paths") as failure:
+        task.start()
+    assert failure.value.recoverable

@@ -1,0 +1,387 @@
+"""Which generations the node takes while a task runs, by itself and at the program's declaration."""
+
+import mmap
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+
+from orch.common.interfaces import TaskStatus
+from orch.core.lifecycle.events import STORE_FAILURE, STORE_RECOVERED
+from orch.core.run_data import protocol
+from orch.core.run_data.manifest import PACKED_BYTES
+from orch.model.errors import Unavailable
+from orch.node.run_data.tasks import snapshot
+from orch.node.run_data.tasks.capture import Capture
+from orch.node.run_data.tasks.snapshot import Snapshot
+from orch.node.run_data.tasks.uploader import Uploader
+from tests.support.cases import cases
+from tests.support.wait import wait_until
+
+AWAY = Unavailable("the store is away")
+
+
+class Freezer:
+    """The cgroup of a task. Without `holds`, the task runs although it should be paused."""
+
+    def __init__(self, clock):
+        self.clock, self.holds, self.pauses, self.is_frozen = clock, True, 0, False
+        self.at_thaw = lambda: None
+
+    @contextmanager
+    def frozen(self, _seconds):
+        began = self.clock.now
+        self.clock.now += 0.005
+        self.pauses += 1
+        self.is_frozen = self.holds
+        try:
+            yield began
+        finally:
+            self.is_frozen = False
+            self.at_thaw()
+
+
+@pytest.fixture
+def freezer(runs, monkeypatch):
+    made = Freezer(runs.clock)
+    monkeypatch.setattr("orch.node.run_data.tasks.polls.freezer_of", lambda *_: made)
+    return made
+
+
+def before_each_call(monkeypatch, owner, name, action):
+    original = getattr(owner, name)
+
+    def call(*arguments, **settings):
+        action()
+        return original(*arguments, **settings)
+
+    monkeypatch.setattr(owner, name, call)
+
+
+def take_round(first, second):
+    """Poll both ranks through one round, whose barriers need a thread for each rank."""
+    first.poll()
+    with ThreadPoolExecutor(1) as pool:
+        polled = pool.submit(second.poll)
+        try:
+            wait_until(lambda: polled.done() or first.poll(), timeout=30)
+        finally:
+            if not polled.done():
+                second.context.cancellation.set()
+        polled.result()
+
+
+def test_a_save_is_stored_after_five_quiet_seconds_and_the_next_after_a_minute(runs):
+    task = runs.start()
+    task.run(4)
+    task.write({"c/model": "1"})
+    task.run(4)
+    assert runs.saves() == []
+    task.run(2)
+    assert runs.saves() == [{"c/model": "1"}]
+    task.write({"c/model": "2"})
+    task.run(55)
+    assert len(runs.saves()) == 1
+    task.run(200)
+    assert runs.saves() == [{"c/model": "1"}, {"c/model": "2"}]
+    assert {(part.origin, part.is_final, part.suspicion) for part in runs.parts()} == {("running", False, "")}
+    assert task.events == []
+
+
+def test_a_file_that_is_open_for_writing_delays_the_generation(runs):
+    task = runs.start()
+    task.write({"c/model": "1"})
+    with (task.code / "c/model").open("a"):
+        task.run(20)
+        assert runs.saves() == []
+    task.run(1)
+    assert runs.saves() == [{"c/model": "1"}]
+
+
+@cases("status", exited=TaskStatus(state="exited"), exiting=TaskStatus(state="running", is_exiting=True))
+def test_files_that_a_kill_may_have_closed_are_no_running_generation(runs, status):
+    task = runs.start()
+    runs.driver.status = status
+    task.save({"c/model": "half"})
+    assert runs.saves() == []
+
+
+def test_a_save_that_begins_between_the_two_listings_cancels_the_round(runs, monkeypatch):
+    task = runs.start()
+    task.write({"c/model": "1", "c/optimizer": "1"})
+    scans = iter([{}, {}, {"c/model": "2"}])
+    before_each_call(monkeypatch, Capture, "scan", lambda: task.write(next(scans, {})))
+    task.poll(after=10)
+    assert runs.saves() == []
+    task.save({"c/optimizer": "2"})
+    assert runs.saves() == [{"c/model": "2", "c/optimizer": "2"}]
+
+
+def test_a_program_that_overwrites_a_file_during_its_upload_gets_copies_from_then_on(runs, monkeypatch):
+    task = runs.start()
+    monkeypatch.setattr(snapshot, "COPIED_BYTES", 0)
+    steps = iter("23")
+    before_each_call(monkeypatch, Uploader, "commit", lambda: task.write({"c/model": next(steps)}))
+    task.save({"c/model": "1"})
+    assert (runs.saves(), task.events) == ([], [])
+    task.poll(after=10)
+    assert runs.saves() == [{"c/model": "2"}]
+
+
+def test_only_the_first_forced_generation_in_a_row_counts_as_cut_off(runs):
+    task = runs.start()
+    task.save({"c/step-1": "complete"})
+    for step in "23":
+        runs.clock.now += 70
+        task.write({"c/settings": step})
+        task.poll()
+        runs.clock.now += 300
+        task.write({f"c/step-{step}": "x"})
+        with (task.code / f"c/step-{step}").open("a"):
+            task.poll()
+    assert [part.suspicion for part in runs.parts()] == ["", "c/step-2 is incomplete", ""]
+    assert [part.is_torn for part in runs.parts()] == [False, True, False]
+
+
+def test_a_mapped_file_is_read_again_until_its_content_stays_the_same(runs, freezer):
+    task = runs.start()
+    task.write({"c/table": "0"})
+    with (task.code / "c/table").open("r+b") as file, mmap.mmap(file.fileno(), 0) as table:
+        table[0] = ord("1")
+        task.poll()
+        freezer.at_thaw = lambda: table.__setitem__(0, ord("2"))
+        for _ in range(5):
+            task.poll(after=61)
+    assert (runs.saves(), freezer.pauses) == ([{"c/table": "1"}, {"c/table": "2"}], 3)
+
+
+def test_a_task_without_writers_is_not_paused(runs, freezer):
+    task = runs.start()
+    task.poll()
+    task.save({"c/model": "1"})
+    assert (len(runs.saves()), freezer.pauses) == (1, 0)
+
+
+def test_files_from_a_pause_that_did_not_hold_are_not_stored(runs, freezer):
+    task = runs.start()
+    task.write({"c/db": "1"})
+    with (task.code / "c/db").open("a"):
+        task.poll()
+        freezer.holds = False
+        task.poll(after=61)
+        assert (runs.saves(), freezer.pauses) == ([], 1)
+        freezer.holds = True
+        task.poll(after=1)
+    assert (runs.saves(), freezer.pauses) == ([{"c/db": "1"}], 2)
+
+
+def test_a_database_waits_until_the_task_has_earned_its_pause(runs, freezer, monkeypatch):
+    monkeypatch.setattr("orch.core.run_data.pacing.PauseBudget.expected", lambda *_: 1.0)
+    task = runs.start()
+    task.write({"c/db": "1"})
+    with (task.code / "c/db").open("a"):
+        task.poll()
+        task.poll(after=149)
+        assert runs.saves() == []
+        task.poll(after=2)
+    assert (runs.saves(), freezer.pauses) == ([{"c/db": "1"}], 1)
+
+
+def test_a_database_that_never_holds_still_keeps_its_last_version_and_blocks_no_other_file(runs, monkeypatch):
+    task = runs.start()
+    task.save({"c/db": "old", "c/db-journal": "undo"})
+    monkeypatch.setattr(Snapshot, "matches_copy", lambda *_: False)
+    (task.code / "c/db-journal").unlink()
+    task.write({"c/db": "new", "c/model": "1"})
+    with (task.code / "c/db").open("a"):
+        task.poll()
+        task.poll(after=61)
+        task.poll()
+        assert len(runs.saves()) == 1
+        task.poll()
+    assert runs.saves()[1] == {"c/db": "old", "c/db-journal": "undo", "c/model": "1"}
+    assert runs.parts()[1].uncaptured.startswith("c/db kept changing")
+    task.poll(after=61)
+    assert (runs.saves()[2], runs.parts()[2].uncaptured) == ({"c/db": "new", "c/model": "1"}, "")
+    assert [event.type for event in task.events] == [STORE_FAILURE, STORE_RECOVERED]
+
+
+def test_an_outage_degrades_the_task_until_a_later_generation_is_stored(runs):
+    task = runs.start()
+    runs.fail_requests(AWAY, 100)
+    task.write({"c/model": "1"})
+    task.run(70)
+    assert (runs.saves(), task.messages()) == ([], ["Cannot store the checkpoint and outputs: the store is away"])
+    task.run(40)
+    assert runs.saves() == []  # a failure begins a new interval
+    task.run(30)
+    assert runs.saves() == [{"c/model": "1"}]
+    assert [event.type for event in task.events] == [STORE_FAILURE, STORE_RECOVERED]
+
+
+def test_an_outage_is_no_problem_of_a_rank_without_changes(runs):
+    task, _ = runs.start_gang()
+    runs.fail_requests(AWAY)
+    task.poll()
+    assert task.events == []
+    task.save({"c/model": "1"})
+    assert [event.type for event in task.events] == [STORE_FAILURE]
+
+
+def test_a_gang_stores_the_parts_of_all_ranks_under_one_number(runs):
+    first, second = runs.start_gang()
+    second.write({"c/shard": "1"})
+    runs.clock.now += 10
+    take_round(first, second)
+    with runs.remote() as remote:
+        (generation,) = remote.describe().generations
+    assert [runs.files_of(runs.manifest(record).entries) for record in generation] == [{}, {"c/shard": "1"}]
+
+
+def test_a_round_repeats_the_part_of_a_rank_that_has_exited(runs):
+    first, second = runs.start_gang()
+    first.write({"c/first": "1"})
+    first.exit()
+    second.save({"c/second": "1"})
+    with runs.remote() as remote:
+        (generation,) = remote.describe().generations
+    assert [(record.part.rank, record.part.is_final) for record in generation] == [(0, True), (1, False)]
+
+
+def test_the_user_learns_after_ten_minutes_which_rank_is_not_ready(runs):
+    task, _ = runs.start_gang()
+    task.save({"c/model": "1"})
+    task.poll(after=599)
+    assert task.events == []
+    task.poll(after=2)
+    assert task.messages() == ["Storing the checkpoint and outputs is overdue: rank 1 is not ready"]
+
+
+# --- declared saves --------------------------------------------------------------------------------------------------
+
+
+@cases("mode, at_commit", plain=("captured", {"1": "ok"}), waiting=("stored", {}))
+def test_a_declared_save_is_stored_at_once_and_only_a_waiting_program_waits_for_the_commit(runs, mode, at_commit):
+    task = runs.start()
+    assert task.context.hook_env == {
+        "ORCH_CHECKPOINT_DIR": "${NOMAD_TASK_DIR}/code/c",
+        "ORCH_SAVE_COMPLETE": "${NOMAD_SECRETS_DIR}/saves/save-complete.sh",
+    }
+    task.save({"c/model": "1"})
+    task.write({"c/model": "2"})
+    task.declare(mode=mode)
+    seen = []
+    runs.before_request = lambda method: seen.append(task.answers()) if method is protocol.COMMIT else None
+    task.poll()
+    assert (seen, task.answers()) == ([at_commit], {"1": "ok"})
+    assert (runs.saves()[-1], runs.parts()[-1].origin) == ({"c/model": "2"}, "declared")
+
+
+def test_a_large_file_may_be_overwritten_as_soon_as_its_declaration_is_answered(runs, monkeypatch):
+    task = runs.start()
+    task.write({"c/model": "1" * PACKED_BYTES})
+    task.declare()
+    before_each_call(monkeypatch, Uploader, "commit", lambda: task.write({"c/model": "2"}))
+    task.poll()
+    assert runs.saves() == [{"c/model": "1" * PACKED_BYTES}]
+
+
+def test_after_a_declaration_the_node_steps_in_only_after_ten_minutes_and_distrusts_those_files(runs):
+    task = runs.start()
+    task.write({"c/model": "1"})
+    task.declare()
+    task.poll()
+    task.write({"c/model": "2"})
+    task.poll(after=599)
+    assert len(runs.parts()) == 1
+    task.poll(after=2)
+    assert [(part.origin, part.is_torn) for part in runs.parts()] == [("declared", False), ("running", True)]
+
+
+def test_a_save_waits_for_the_declarations_of_all_local_processes(runs):
+    task = runs.start()
+    task.write({"c/0": "1"})
+    task.declare("1", processes=2)
+    task.poll(after=61)
+    assert (runs.saves(), task.answers(), task.context.transfer_steps > 0) == ([], {}, True)
+    task.write({"c/1": "1"})
+    task.declare("2", processes=2)
+    task.poll()
+    assert (runs.saves(), task.answers()) == ([{"c/0": "1", "c/1": "1"}], {"1": "ok", "2": "ok"})
+
+
+def test_a_request_that_is_withdrawn_during_the_capture_declares_nothing(runs, monkeypatch):
+    task = runs.start()
+    task.write({"c/model": "1"})
+    task.declare()
+    before_each_call(monkeypatch, Capture, "hold", (task.requests / "1.request").unlink)
+    task.poll()
+    assert runs.saves() == []
+
+
+@cases(
+    "written, answer",
+    save=({"c/model": "half"}, "skipped c/model has changed since the stop signal"),
+    log=({"c/train.log": "stopping"}, "ok"),
+)
+def test_a_declaration_from_before_the_stop_signal_does_not_cover_a_later_change_of_a(runs, written, answer):
+    task = runs.start()
+    task.write({"c/model": "whole"})
+    task.declare()
+    task.hook.stopping(30)
+    task.write(written)
+    task.poll()
+    assert (task.answers(), len(runs.saves())) == ({"1": answer}, int(answer == "ok"))
+
+
+def test_a_declared_save_outlasts_an_outage_that_an_ordinary_generation_would_not(runs):
+    task = runs.start()
+    task.write({"c/model": "1"})
+    task.declare()
+    runs.fail_requests(AWAY, 200)
+    task.poll()
+    assert [part.origin for part in runs.parts()] == ["declared"]
+
+
+def test_in_an_outage_an_upload_gives_way_to_the_next_declaration(runs):
+    task = runs.start()
+    task.write({"c/model": "1"})
+    task.declare("1")
+
+    def declare_and_fail(_):
+        task.declare("2")
+        raise AWAY
+
+    runs.before_request = declare_and_fail
+    began = runs.clock.now
+    task.poll()
+    assert 5 < runs.clock.now - began < 10
+
+
+def test_a_waiting_program_learns_that_its_save_exceeds_the_limit(runs):
+    runs.limit(1000)
+    task = runs.start()
+    task.write({"c/model": "x" * 5000})
+    task.declare(mode="stored")
+    task.poll()
+    assert task.answers()["1"].startswith("skipped") and "max_stored_bytes" in task.answers()["1"]
+
+
+def test_a_waiting_rank_is_answered_when_all_ranks_have_stored_their_parts(runs):
+    ranks = runs.start_gang()
+    for rank, task in enumerate(ranks):
+        task.write({f"c/{rank}": "1"})
+        task.declare(mode="stored")
+    take_round(*ranks)
+    for task in ranks:
+        task.poll()
+    assert [task.answers() for task in ranks] == [{"1": "ok"}] * 2
+    assert [part.origin for part in runs.parts()] == ["declared"] * 2
+
+
+def test_a_restart_forgets_the_requests_of_the_earlier_start(runs):
+    task = runs.start()
+    task.declare()
+    task.exit(1)
+    task.start()
+    assert [path.name for path in task.requests.iterdir()] == ["save-complete.sh"]

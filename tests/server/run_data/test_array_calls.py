@@ -1,0 +1,231 @@
+"""What the leader tells the workers of an array besides their calls, and what the leader publishes for an array."""
+
+import io
+import os
+
+import pytest
+
+from orch.common.protocols.messages import CallRequest
+from orch.common.run_data.packing import Packer
+from orch.common.run_data.transfer import Sender
+from orch.core.run_data.manifest import Entry, Manifest
+from orch.model.allocs.alloc import Allocation, DesiredTransition
+from orch.model.command import AllocClientUpdate, ApplyPlanResults
+from orch.model.errors import BadRequest, DataLost
+from orch.model.run_data.stored import Part
+from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ROUND_KEY, Exchange, Grant, Outcome
+from orch.server.run_data import calls, item_publishing
+from tests.support.cases import cases
+from tests.support.state_commands import make_alloc
+from tests.support.store_world import files_of, send, world_of
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    with world_of(tmp_path_factory.mktemp("arrays")) as made:
+        yield made
+
+
+class Array:
+    """A job with the running workers `a` and `b`."""
+
+    def __init__(self, world, total, meta=None, publish=()):
+        self.world, self.name = world, f"array-{os.urandom(4).hex()}"
+        self.meta = {CALLS_KEY: str(total), **({ARRAY_KEY: "true"} if total > 1 else {}), **(meta or {})}
+        self.task = {"Orch": {"Publish": list(publish)}} if publish else {}
+        self.scale(2)
+        fields = {"task_group": "g", "client_status": "running"}
+        workers = tuple(make_alloc(self.id_of(worker), self.name, **fields) for worker in "ab")
+        self.propose(ApplyPlanResults(job=self.job, allocs_updated=workers))
+
+    def scale(self, count):
+        self.world.register(self.name, Meta=self.meta, task=self.task, group={"Count": count})
+        self.job = self.world.cluster.read(lambda state: state.job("default", self.name))
+
+    def id_of(self, worker):
+        return f"{self.name}-{worker}"
+
+    def propose(self, command):
+        self.world.do(self.world.parts.server.replica.propose(command))
+
+    def serve(self, **request):
+        return self.world.do(
+            self.world.parts.server.call_logs.serve(CallRequest(job=("default", self.name), **request))
+        )
+
+    def exchange(self, worker, *finished, is_error=False, head=b"", want=1, **fields):
+        outcomes = tuple(Outcome(call=call, head=head, is_error=is_error) for call in finished)
+        return self.serve(exchange=Exchange(worker=self.id_of(worker), outcomes=outcomes, want=want, **fields))
+
+    def end(self, worker, status):
+        self.propose(AllocClientUpdate(alloc=(Allocation(id=self.id_of(worker), node_id="n1", client_status=status),)))
+
+    def transition(self, worker):
+        return self.world.cluster.read(lambda state: state.alloc(self.id_of(worker)).desired_transition)
+
+    def store_outputs(self, name, files):
+        with self.world.node(self.name) as remote, Sender(remote) as sender:
+            packer = Packer(sender)
+            for path, content in files.items():
+                packer.add_file(Entry(path.encode(), size=len(content)), io.BytesIO(content).read)
+            remote.commit(sender.finish(Manifest(entries=packer.entries()), "blob", name), alloc_id=self.id_of("a"))
+
+    def candidates(self):
+        owner = "default", self.name, self.job.create_index
+        records = self.world.cluster.read(lambda state: state.data_records(owner))
+        with self.world.node(self.name) as remote:
+            return {record.name: files_of(remote, (record,)) for record in records if record.kind == "input"}
+
+
+def head_of(item, blob=""):
+    return f"item {item} 0 0 0 = 0 {f'@{blob}.0' if blob else '='}".encode()
+
+
+@cases(
+    "total, claims, is_scaled, want, should_wait, is_dismissed",
+    other_worker_runs_the_last_call=(2, 1, False, 1, False, True),
+    worker_only_reports=(2, 1, False, 0, False, False),
+    other_worker_may_give_calls_back=(3, 8, False, 1, True, False),
+    scheduler_may_yet_stop_the_other_worker=(2, 1, True, 1, True, False),
+)
+def test_a_worker_without_calls_is_dismissed_or_waits(world, total, claims, is_scaled, want, should_wait, is_dismissed):
+    array = Array(world, total)
+    array.exchange("a")
+    array.exchange("b", want=claims)
+    if is_scaled:
+        array.scale(1)
+    grant = array.exchange("a", 0, want=want)
+    assert (grant.calls, grant.should_wait) == ((), should_wait)
+    assert [bool(array.transition(worker).dismissed) for worker in "ab"] == [is_dismissed, False]
+
+
+def test_a_worker_that_gets_a_call_or_finishes_last_is_not_marked_as_dismissed(world):
+    array = Array(world, 2)
+    assert [array.exchange("a").calls, array.exchange("a", 0).calls, array.exchange("a", 1).calls] == [(0,), (1,), ()]
+    assert array.transition("a") == DesiredTransition()
+
+
+def test_the_call_of_a_single_function_has_a_plain_grant(world):
+    function = Array(world, 1)
+    assert [function.exchange("a"), function.exchange("b")] == [Grant(calls=(0,)), Grant()]
+    assert function.transition("b") == DesiredTransition()
+    assert function.exchange("a", 0, is_error=True) == function.exchange("b") == Grant(has_errors=True)
+
+
+@cases(
+    "status, is_retried, takes_over",
+    running=("running", False, False),
+    failed=("failed", False, False),
+    lost=("lost", False, True),
+    failed_in_an_earlier_version=("failed", True, True),
+)
+def test_only_the_last_worker_fails_the_job_unless_that_worker_is(world, status, is_retried, takes_over):
+    array = Array(world, 2)
+    array.exchange("a")
+    array.exchange("b")
+    assert not array.exchange("a", 0, is_error=True).has_errors
+    assert not array.exchange("b", 1, want=0).has_errors
+    assert [array.exchange(worker).has_errors for worker in "bab"] == [True, False, True]
+    array.end("b", status)
+    if is_retried:
+        array.scale(3)
+    assert array.exchange("a").has_errors == takes_over
+
+
+def test_a_grant_names_the_calls_with_checkpoints_and_the_held_calls_that_have_finished(world):
+    array = Array(world, 3)
+    with world.node(array.name) as remote:
+        remote.commit(send(remote, {"step": b"1"}, Part(slot="item-1", number=1))[0], alloc_id=array.id_of("a"))
+    level = world.cluster.read(lambda state: state.level)
+    assert array.exchange("a", want=8) == Grant(calls=(0, 1), checkpointed=(1,), level=level)
+    assert array.exchange("a", holding=(0, 1), want=0, skips_checkpoints=True).checkpointed == ()
+    array.exchange("b", 0, want=0)
+    assert array.exchange("a", holding=(0, 1), only_asks=True).finished == (0,)
+    array.exchange("a", only_asks=True)
+    assert array.serve(counts_only=True).claimed == 1
+
+
+@cases(
+    "is_wanted, total, finished, want, gives_way",
+    between_two_items=(True, 3, (0,), 1, True),
+    nothing_is_ahead=(False, 3, (0,), 1, False),
+    worker_has_finished_nothing=(True, 3, (), 1, False),
+    worker_only_reports=(True, 3, (0,), 0, False),
+    no_item_is_left=(True, 2, (0, 1), 1, False),
+)
+def test_when_a_worker_gives_way_to_a_waiting_job(world, monkeypatch, is_wanted, total, finished, want, gives_way):
+    monkeypatch.setattr(calls, "should_give_way", lambda *_, now: is_wanted)
+    array = Array(world, total)
+    array.exchange("a")
+    grant = array.exchange("a", *finished, want=want)
+    evaluations = world.cluster.read(lambda state: state.evals_by_job("default", array.name))
+    stops = [evaluation for evaluation in evaluations if evaluation.triggered_by == "alloc-stop"]
+    preempted = DesiredTransition(migrate=True, reason="preempted", reschedule=False)
+    assert (array.transition("a") == preempted, len(stops), grant.should_wait) == (gives_way,) * 3
+    assert array.serve(counts_only=True).succeeded == len(finished)
+    if gives_way:
+        assert (grant.calls, array.exchange("b").calls) == ((), (1,))
+
+
+def test_an_allocation_of_another_job_is_neither_stopped_nor_dismissed(world, monkeypatch):
+    monkeypatch.setattr(calls, "should_give_way", lambda *_, now: True)
+    array, other = Array(world, 3), Array(world, 2)
+    array.exchange("a")
+    for call in (1, 2):
+        array.serve(exchange=Exchange(worker=other.id_of("a"), outcomes=(Outcome(call=call),), want=1))
+    assert other.transition("a") == DesiredTransition()
+
+
+OUTPUTS = {"5/out/same": b"5", "5/out/own": b"own", "5/logs/log": b"log", "6/out/same": b"stale", "5/private": b"x"}
+
+
+@cases(
+    "meta, model, logs",
+    one_directory=({}, {"same.item-5": b"5", "same.item-6": b"6", "own": b"own"}, {"log": b"log"}),
+    directory_for_each_item=(
+        {ITEM_DIRECTORIES_KEY: "true"},
+        {"item-5/same": b"5", "item-6/same": b"6", "item-5/own": b"own"},
+        {"item-5/log": b"log"},
+    ),
+)
+def test_the_last_outcome_commits_the_outputs_of_the_attempts_that_count(world, meta, model, logs):
+    array = Array(world, 3, meta, ["model:items/out", "logs:items/logs"])
+    array.store_outputs("values-first", OUTPUTS)
+    array.store_outputs("values-second", {"6/out/same": b"6"})
+    array.exchange("a", 0, head=head_of(5, "values-first"))
+    array.exchange("a", 1, head=head_of(6, "values-first"), is_error=True)
+    array.exchange("a", 2, head=head_of(7))
+    assert array.candidates() == {}
+    array.meta[ROUND_KEY] = "1"
+    array.scale(2)
+    array.exchange("a", 1, head=head_of(6, "values-second"))
+    assert array.candidates() == {"publish.model/items-1/0": model, "publish.logs/items-1/0": logs}
+    assert not item_publishing.lacks_candidates(world.parts.server.run_data, array.job)
+
+
+@cases(
+    "head, max_entries, error, message",
+    damaged_record=(b"item", 9, DataLost, "is damaged"),
+    lost_outputs=(head_of(5, "values-gone"), 9, DataLost, "outputs of item 5"),
+    blob_that_has_no_outputs=(head_of(5, "other"), 9, DataLost, "outputs of item 5"),
+    no_data=(head_of(5), 9, BadRequest, "no item wrote data to out"),
+    too_many_files=(head_of(5, "values-first"), 1, BadRequest, "at most 1 files"),
+)
+def test_no_worker_succeeds_if_the_array_cannot_publish(world, monkeypatch, head, max_entries, error, message):
+    monkeypatch.setattr(item_publishing, "MAX_ENTRIES", max_entries)
+    array = Array(world, 2, publish=["model:items/out"])
+    for name in ("values-first", "other"):
+        array.store_outputs(name, OUTPUTS)
+    for worker in "ab":
+        with pytest.raises(error, match=message):
+            array.exchange(worker, 0, 1, head=head)
+    assert array.candidates() == {}
+
+
+def test_a_repeated_request_publishes_after_a_failure(world):
+    array = Array(world, 2, publish=["model:items/out"])
+    with pytest.raises(DataLost):
+        array.exchange("a", 0, 1, head=head_of(6, "values-late"))
+    array.store_outputs("values-late", {"6/out/same": b"6"})
+    array.exchange("a")
+    assert array.candidates() == {"publish.model/items-0/0": {"same": b"6"}}
