@@ -27,8 +27,6 @@ from tests.support.driver_contract import DriverContract
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
@@ -79,6 +77,7 @@ class TestPlugin(DriverContract):
         running.says("up")
         assert [path for path in Path(running.task.alloc_dir).parent.rglob("*") if path.is_fifo()] == []
 
+    @pytest.mark.slow
     def test_a_task_outlives_its_plugin(self, start: Any, supervisors: Supervisors) -> None:
         running = start(f"i=0; while [ ! -e {self.stop_file} ]; do i=$((i+1)); echo $i; sleep 0.01; done")
         ended: queue.SimpleQueue[ExitResult | None] = queue.SimpleQueue()

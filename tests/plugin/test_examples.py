@@ -20,14 +20,28 @@ from orch.model.errors import DriverError
 from orch.plugin import Device, DeviceGroup, DevicePlugin, Fingerprint, PluginError, Statistic, TaskDriver
 from orch.plugin.device_service import DeviceService
 from orch.plugin.server import services_of
+from orch.plugin.testing import _Node
 from orch.plugin.values import config_spec, read_config
 from tests.plugin.example_files import EXAMPLES
 from tests.support.manual.examples import example
 from tests.support.wait import wait_until
 
 
-@pytest.mark.slow
+@pytest.fixture(scope="module")
+def nice_node(tmp_path_factory):
+    node = _Node(tmp_path_factory.mktemp("node"), EXAMPLES / "nice_driver.py")
+    yield node
+    node.process.close(stop=True)
+    node.supervisors.quit_zygote()
+    node.supervisors.close()
+
+
 class TestDriver(examples.TestNiceDriver):
+    @pytest.fixture
+    def plugin_node(self, nice_node):
+        """The tests share the plugin's process, whose start takes longer than most of the tests."""
+        return nice_node
+
     def test_settings_reach_the_fingerprint_and_the_start(self, plugin_node, tmp_path):
         driver = PluginDriver(plugin_node.supervisors, plugin_node.process, {"min_niceness": 5})
         attributes = {"driver.nice": "1", "driver.nice.min_niceness": "5", "driver.nice.limits": "false"}
@@ -112,7 +126,6 @@ def test_an_incomplete_plugin_is_told_what_it_lacks(plugin, problem):
         services_of(plugin)
 
 
-@pytest.mark.slow
 def test_a_plugin_that_is_started_by_hand_says_where_it_belongs():
     done = subprocess.run([sys.executable, EXAMPLES / "scratch_device.py"], capture_output=True, text=True, timeout=120)
     assert done.returncode == 1 and "plugin_dir" in done.stderr

@@ -51,3 +51,55 @@ def test_a_large_model_leaves_after_its_last_task_and_the_packages_stay(caches, 
     caches.trim(time.time())
     assert [(cache / name).exists() for name in sizes] == [True, True, False]
     assert caches.acquire("team/nobody", 1, None, "b", str(tmp_path)) == cache
+
+
+def test_a_cache_whose_packages_alone_exceed_the_budget_is_removed_with_its_models(caches, tmp_path):
+    cache = caches.acquire("team/nobody", 1, None, "a", str(tmp_path))
+    (cache / "models").mkdir()
+    (cache / "models/small").write_bytes(bytes(1 << 10))
+    (cache / "packages").write_bytes(bytes(2 << 20))
+    caches.release("a")
+    caches.trim(time.time())
+    assert not cache.exists()
+
+
+def test_a_link_in_the_place_of_the_models_deletes_nothing_outside_the_cache(caches, tmp_path):
+    cache = caches.acquire("team/nobody", 1, None, "a", str(tmp_path))
+    (tmp_path / "host").mkdir()
+    for path in (cache / "packages", tmp_path / "host/file"):
+        path.write_bytes(bytes(2 << 20))
+    (cache / "models").symlink_to(tmp_path / "host")
+    caches.release("a")
+    caches.trim(time.time())
+    assert (cache.exists(), (tmp_path / "host/file").exists()) == (False, True)
+
+
+def test_growth_counts_for_an_allocation_only_while_that_allocation_alone_has_the_cache(caches, tmp_path):
+    def acquire(alloc_id, task="main"):
+        (tmp_path / alloc_id / task).mkdir(parents=True)
+        return caches.acquire("team/nobody", 1, None, f"{alloc_id}.{task}", str(tmp_path / alloc_id / task))
+
+    def grow(files):
+        """The files that count for each allocation, and those that any writer may have added in its time."""
+        for _ in range(files):
+            (cache / f"file-{len(list(cache.iterdir()))}").touch()
+        written = {alloc_id: use.inodes for alloc_id, use in caches.written().items()}
+        return written, {access.alloc_id: use.inodes for access, use in caches.shared().items()}
+
+    cache = acquire("a")
+    acquire("a", "sidecar")
+    assert grow(1) == ({"a": 1}, {"a": 0})
+    acquire("b")
+    assert grow(2) == ({}, {"a": 3, "b": 2})
+    assert {access.directory for access in caches.shared()} == {cache.resolve()}
+    caches.release("a.main")
+    caches.release("a.sidecar")
+    assert grow(4) == ({"b": 0}, {"b": 6})
+    assert grow(8) == ({"b": 8}, {"b": 6})
+
+
+def test_an_abandoned_cache_gets_no_further_task(caches, tmp_path):
+    cache = caches.acquire("team/nobody", 1, None, "a", str(tmp_path))
+    caches.abandon(cache.resolve())
+    assert caches.acquire("team/nobody", 1, None, "b", str(tmp_path)) != cache
+    assert cache.exists()

@@ -271,3 +271,20 @@ def test_links_in_a_zip_stay_inside(tmp_path: Path, links: dict[str, str], works
         with pytest.raises(BadArchive):
             unpack(tmp_path / "a.zip", "zip", tmp_path / "out", 100)
     assert sorted(path.name for path in tmp_path.iterdir()) == ["a.zip", "out"]
+
+
+def test_a_file_that_is_not_admitted_leaves_the_tasks_own_file(site: Site, tmp_path: Path) -> None:
+    (site.directory / "both.tar.gz").write_bytes(tar_of({"edited": b"new", "deep/damaged": b"new"}))
+    known, asked = environment(tmp_path / "a"), set()
+    local = Path(known.directories.task, "local")
+    local.mkdir(parents=True, exist_ok=True)
+    (local / "edited").write_text("own")
+
+    def admit(staged: Path, name: str) -> bool:
+        asked.add(local.parents[1] / name)
+        return staged.name == "damaged"
+
+    artifact = Artifact(getter_source=f"{site.url}/both.tar.gz", relative_dest="local")
+    owner = local.stat().st_uid, local.stat().st_gid
+    download_artifact(artifact, known, ClientConfig(data_dir=tmp_path), owner, print, threading.Event(), admit)
+    assert {path: path.read_text() for path in asked} == {local / "edited": "own", local / "deep/damaged": "new"}

@@ -8,8 +8,9 @@ import pytest
 
 from orch.common.storage.node_db import NodeDatabase
 from orch.model.errors import Conflict, OrchError, UserError
-from orch.node.fs.host_volumes import HostVolumes
+from orch.node.fs.host_volumes import HostVolumes, parameter_warning
 from orch.node.fs.volume_plugins import HostVolumeRequest
+from tests.support.cases import cases
 
 
 def opened(directory: Path) -> tuple[HostVolumes, NodeDatabase]:
@@ -132,3 +133,13 @@ def test_a_volume_left_by_a_killed_plugin_can_still_be_deleted(tmp_path: Path) -
     volumes.delete("v1")
     assert volumes.by_name() == {} and not half_made.exists()
     store.close()
+
+
+@cases(
+    "plugin, parameters, warning",
+    known=("mkdir", ["mode", "uid", "gid"], ""),
+    unknown=("mkdir", ["mode", "size"], 'The plugin mkdir ignores "size"'),
+    external_plugin=("lvm", ["size"], ""),
+)
+def test_the_warning_about_parameters(plugin, parameters, warning):
+    assert parameter_warning(plugin, parameters).partition(":")[0] == warning

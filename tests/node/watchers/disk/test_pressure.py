@@ -10,9 +10,10 @@ from orch.core.lifecycle.disk_pressure import Change, MountedInput, Pressure
 from orch.model.jobs.policies import EphemeralDisk
 from orch.model.tenants.shares import Pool
 from orch.model.util.sizes import MIB
-from orch.node.fs.disk_space import Space, Use
+from orch.node.fs.disk_space import Access, Space, Use
 from orch.node.watchers import giving_way
 from orch.node.watchers.disk import disk_watch, leftovers
+from orch.node.watchers.disk.volume_growth import Growth, VolumeGrowth
 from tests.support.cases import cases
 
 OVER = {"a": (61, 10), "b": (500, 500)}
@@ -157,6 +158,7 @@ class Node:
 
     def kill(self, runner, event):
         assert runner.context.fills_disk and "running out of" in event.display_message
+        runner.notes.append(event)
         self.effects.append(f"kill {runner.alloc.id}")
 
     def fill(self, name, free):
@@ -257,3 +259,46 @@ def test_watch_is_idle_only_when_nothing_runs_and_no_victim_has_files(monkeypatc
     victim.is_active, victim.is_finished, victim.alloc.is_client_terminal = False, True, True
     assert not node.watch._is_idle() and node.fill("w", 90) == "clear w"
     assert node.watch._is_idle()
+
+
+@cases(
+    "volume, size, effects",
+    volume_beyond_the_request=("data", 900, "kill w"),
+    volume_that_cuts_the_request=("data", 300, "kill w"),
+    cache_beyond_the_request=("", 900, "kill w"),
+    cache_within_the_request=("", 300, ""),
+)
+def test_growth_of_a_shared_directory_counts_for_its_writer(monkeypatch, tmp_path, volume, size, effects):
+    writer = Runner("w", request=300)
+    node = Node(monkeypatch, tmp_path, [writer, Runner("idle", 5)])
+    growth = Growth(volume, size * MIB, size * MIB, {writer: size * MIB})
+    monkeypatch.setattr(VolumeGrowth, "growing", lambda *_: [growth])
+    assert node.fill("the shared directory", 50 - 5 * bool(volume)) == effects
+    assert any(f'{size} MiB in the volume "data"' in event.display_message for event in writer.notes) == bool(volume)
+
+
+def test_eviction_retires_only_the_caches_that_the_victim_has_filled(monkeypatch, tmp_path):
+    node, abandoned = Node(monkeypatch, tmp_path, [Runner("w"), Runner("other")]), []
+    growth = {("filled", "w"): 51, ("used", "w"): 50, ("foreign", "other"): 51}
+    files = SimpleNamespace(
+        root=tmp_path / "caches",
+        shared=lambda: {Access(tmp_path / name, alloc): Use(size * MIB) for (name, alloc), size in growth.items()},
+        free_space=lambda is_low: node.effects.append("driver"),
+        abandon=abandoned.append,
+    )
+    monkeypatch.setattr(VolumeGrowth, "follow", lambda *_: None)
+    node.watch._shared.drivers["python"] = SimpleNamespace(files=files)
+    assert (node.fill("w", 90), abandoned) == ("driver, kill w", [tmp_path / "filled"])
+
+
+@cases("is_partial, effects", all_measured=(False, "kill a"), unmeasured_allocation=(True, ""))
+def test_modest_overruns_are_evicted_only_if_all_files_were_measured(monkeypatch, tmp_path, is_partial, effects):
+    node = Node(monkeypatch, tmp_path, [Runner("a"), Runner("b", 40), Runner("deep")])
+    assert node.fill("another program", 110) == ""
+    node.watch.look()
+
+    def measure(name, _):
+        return Use(node.size(node.runners[name]) * MIB, is_partial=is_partial and name == "deep")
+
+    monkeypatch.setattr(disk_watch, "measure", measure)
+    assert node.fill("a", 60) == effects

@@ -1,0 +1,77 @@
+"""Which writes to a shared directory count for an allocation."""
+
+import importlib
+import os
+import sys
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from orch.node.fs.disk_space import Access, Use
+from tests.support.cases import cases
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+
+OWN = [os.getpid()]
+TASK = os.getpid() + 1
+
+
+@pytest.fixture
+def module():
+    return importlib.import_module("orch.node.fs.observed_writes")
+
+
+def append(path):
+    """Returns the bytes that the file has gained on the disk."""
+    before = path.stat().st_blocks
+    with path.open("ab") as file:
+        file.write(os.urandom(1 << 16))
+        os.fsync(file.fileno())
+    return (path.stat().st_blocks - before) * 512
+
+
+@cases(
+    "name, mode, holders, counts",
+    open_for_writing=("volume/file", "ab", "a", True),
+    open_for_reading=("volume/file", "rb", "a", False),
+    outside_the_directory=("file", "ab", "a", False),
+    open_in_two_allocations=("volume/file", "ab", "ab", False),
+)
+def test_the_growth_of_a_file_that_is(module, tmp_path, name, mode, holders, counts):
+    volume, path = tmp_path.resolve() / "volume", tmp_path / name
+    volume.mkdir()
+    path.touch()
+    append(path)
+    writes, processes = module.ObservedWrites(), {Access(volume, holder): OWN for holder in holders}
+    with path.open(mode):
+        assert not any(use.bytes for use in writes.poll(processes).values())
+        added = 0
+        for _ in range(2):
+            added += append(path)
+            assert writes.poll(processes) == ({Access(volume, "a"): Use(added)} if counts else {})
+    assert writes.poll({}) == {}
+
+
+@cases(
+    "mount_id, age, links, first, second",
+    new_file=(TASK, -1, 1, Use(512, 1), Use(1536, 1)),
+    older_file=(TASK, 3600, 1, None, Use(1024)),
+    deleted_file=(TASK, -1, 0, None, None),
+    mount_of_the_host=(os.getpid(), -1, 1, None, None),
+)
+def test_a_write_through_a_mount_to_a(module, monkeypatch, mount_id, age, links, first, second):
+    """Mount events need root. Here each process has a namespace with one mount, whose ID is the process's ID."""
+    written, access = [], Access(Path("/volume"), "a")
+    watch = SimpleNamespace(add=lambda pid, directory: [pid], take=lambda: written)
+    monkeypatch.setattr(module, "MountWatch", lambda: watch)
+    monkeypatch.setattr(module, "mount_namespace", lambda pid: pid)
+    monkeypatch.setattr(module, "open_for_writing", lambda pid: ())
+    writes, processes = module.ObservedWrites(), {access: [*OWN, TASK]}
+    assert writes.poll(processes) == {}
+    created = time.time_ns() - age * 10**9
+    for blocks, expected in ((1, first), (3, second)):
+        status = SimpleNamespace(st_ino=9, st_nlink=links, st_blocks=blocks)
+        written[:] = [module.WrittenFile(mount_id, status, created)]
+        assert writes.poll(processes).get(access) == expected
