@@ -1,6 +1,6 @@
 """Which exits of a task use up a restart attempt."""
 
-from orch.core.lifecycle.restart import ExitResult
+from orch.core.lifecycle.restart import NO_RESTARTS, ExitResult
 from orch.model.allocs.alloc import StartHistory, TaskEvent
 from orch.model.allocs.exit_rules import FAIL, UNPUBLISHED
 from orch.model.jobs.options import JobOptions
@@ -76,3 +76,10 @@ def test_a_later_start_has_lost_the_time_since_its_checkpoint():
     machine.resuming("a", 5, now=100)
     machine.resuming("a", 130, now=150)
     assert machine.states["a"].history == StartHistory(first_start=100, last_start=150, resumed_from=5, lost=20)
+
+
+def test_a_failed_start_without_attempts_is_left_to_the_reschedule_policy():
+    alloc = Played({"Name": "a"})
+    alloc.begin()
+    alloc.machine.task_start_failed("a", TaskEvent(type="Driver Failure"), alloc.now, recoverable=True)
+    assert (alloc.machine.status[0], alloc.machine.states["a"].events[-1].restart_reason) == ("failed", NO_RESTARTS)

@@ -157,3 +157,18 @@ def test_a_replica_without_requests_ends_its_groups_shutdown_delay():
     assert not alloc.machine.is_delayed
     assert (alloc.stop(), alloc.machine.is_delayed) == ([], True)
     assert (alloc.take(alloc.machine.end_delay(alloc.now)), alloc.machine.is_delayed) == (["-a"], False)
+
+
+def test_the_next_agent_requeues_no_task_that_ends_within_its_time_limit():
+    alloc = Played(A, job_type="batch", states=running(A).machine.states)
+    alloc.machine.follow_rules(REQUEUES)
+    alloc.begin()
+    alloc.exited("a")
+    assert alloc.machine.status[0] == "complete"
+
+
+def test_a_job_that_requeues_at_its_time_limit_keeps_the_reason_of_a_failed_set_up():
+    alloc = Played(A, job_type="batch")
+    alloc.machine.follow_rules(REQUEUES)
+    alloc.machine.setup_failed("no network", alloc.now)
+    assert alloc.machine.status == ("failed", "cannot set up the allocation: no network")

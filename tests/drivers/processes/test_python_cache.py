@@ -103,3 +103,25 @@ def test_an_abandoned_cache_gets_no_further_task(caches, tmp_path):
     caches.abandon(cache.resolve())
     assert caches.acquire("team/nobody", 1, None, "b", str(tmp_path)) != cache
     assert cache.exists()
+
+
+def test_a_model_may_be_a_single_file(caches, tmp_path):
+    cache = caches.acquire("team/nobody", 1, None, "a", str(tmp_path))
+    (cache / "models").mkdir()
+    (cache / "models/weights").write_bytes(bytes(2 << 20))
+    caches.release("a")
+    caches.trim(time.time())
+    assert list((cache / "models").iterdir()) == []
+
+
+def test_the_next_agent_counts_growth_from_its_first_measurement(caches, tmp_path):
+    for alloc_id in ("a", "b"):
+        (tmp_path / alloc_id / "main").mkdir(parents=True)
+        cache = caches.acquire("team/nobody", 1, None, alloc_id, str(tmp_path / alloc_id / "main"))
+    later = PythonCaches(caches.root, 1, is_isolated=True)
+    for name in ("before", "after"):
+        (cache / name).touch()
+        assert later.written() == {}
+    assert [use.inodes for use in later.shared().values()] == [1, 1]
+    (tmp_path / "b/main").rmdir()
+    assert list(later.written()) == ["a"]

@@ -6,6 +6,7 @@ from orch.core.lifecycle import events
 from orch.model.allocs.exit_rules import HOST_FAULT, REQUEUE, rule_of
 from orch.node import node_health
 from orch.node.alloc_hooks.disk import DiskHook
+from orch.node.allocs.alloc_runner import AllocRunner
 from orch.node.node_health import DISK_CHECK, NodeHealth
 from tests.node.mock_node import break_disk, event_types, exit_task, messages, mock_job, outcome, periodic_work, start
 from tests.node.mock_node import node as node
@@ -78,7 +79,7 @@ def test_the_periodic_check_gives_up_only_the_allocations_that_wait_for_their_st
     check = periodic_work(node, monkeypatch)["host/disk-health"]
     running = start(node, mock_job())
     node.wait(running.alloc, "running")
-    monkeypatch.setattr(type(running), "start_after", lambda *_: None)
+    monkeypatch.setattr(AllocRunner, "start_after", lambda *_: None)
     waiting = node.client.runner(node.submit(mock_job()).id)
     check()
     assert (node.client.disk.fault, waiting.state.is_terminal) == (None, False)
@@ -110,3 +111,10 @@ def test_a_node_asks_for_its_quarantine_until_its_disk_works_again(node, monkeyp
     break_disk(monkeypatch)
     monkeypatch.setattr(node_health, "REPEAT_SECONDS", 0)
     assert report() == report() == asks
+
+
+def test_a_storage_plugin_stays_on_a_node_with_a_faulty_disk(node, monkeypatch):
+    monkeypatch.setattr(AllocRunner, "start_after", lambda *_: None)
+    plugin = mock_job({"CSIPluginConfig": {"ID": "disks", "Type": "node"}}, type="service")
+    runner = node.client.runner(node.submit(plugin).id)
+    assert (runner.state.host_failed("read-only"), runner.state.is_stopping) == (False, False)

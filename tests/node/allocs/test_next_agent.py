@@ -12,6 +12,8 @@ from orch.model.allocs.exit_rules import REBOOTED, REQUEUE, rule_of
 from orch.model.scheduling.bundle import NodeAllocs
 from orch.model.values import HOUR
 from orch.node.allocs import alloc_recovery
+from orch.node.allocs.alloc_runner import AllocRunner
+from orch.node.state.run_state import RunState
 from tests.node.mock_node import event_types, exit_task, mock_job, mock_node, outcome, start
 from tests.support.cases import cases
 from tests.support.wait import wait_until
@@ -131,3 +133,18 @@ def test_a_reboot_leaves_the_result_of_a_finished_task(host, monkeypatch):
     give_run_data(monkeypatch)
     runner = host.restart(first.alloc, reboots=True)
     assert (outcome(runner), runner.recovery.has_lost_files) == ("complete", False)
+
+
+@cases(
+    "stored, last_boot, has_rebooted",
+    earlier_boot_of_the_task=({"main": "earlier"}, "boot-0", True),
+    present_boot_of_the_task=({"main": "boot-0"}, "earlier", False),
+    earlier_boot_of_the_agent=({}, "earlier", True),
+    no_record=({}, "", False),
+)
+def test_a_reboot_is_told_from(host, stored, last_boot, has_rebooted):
+    wanted = mock_job()
+    runner = AllocRunner(
+        host.node.place(wanted), wanted, host.node.client._shared, RunState(boot_ids=stored), last_boot
+    )
+    assert runner.task_contexts["main"].has_rebooted == has_rebooted

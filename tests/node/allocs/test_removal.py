@@ -55,10 +55,11 @@ def test_a_deleted_allocation_holds_its_resources_until_its_task_has_exited(node
     node.client.sync(NodeAllocs(removed=(running.alloc.id, finished.alloc.id)))
     assert node.client.deleted_but_running() == {running.alloc.id}
     wait_until(lambda: running.state.is_stopping and list(node.client.runners()) == [running])
-    assert running.folders.root.exists()
+    assert (running.folders.root.exists(), node.client.deleted_but_running()) == (True, {running.alloc.id})
     exit_task(running)
     wait_until(lambda: not node.client.runners(), "the removal")
     assert (running.folders.root.exists(), node.client.deleted_but_running()) == (False, set())
+    assert not node.client._table.is_unfinished(running.alloc.id)
 
 
 @cases("flag, is_stopped", failed=(None, False), stopped_at_once_by_an_operator=(True, True))
@@ -91,3 +92,11 @@ def test_only_the_age_limit_takes_files_that_could_not_be_stored(tmp_path, monke
         node.client._collector.collect()
         assert [name for name, runner in runners.items() if runner.folders.root.exists()] == left
         assert running.folders.root.exists()
+
+
+def test_a_preempted_allocations_sticky_disk_does_not_go_to_the_allocation_that_takes_its_place(node):
+    preempted = start(node, mock_job(EphemeralDisk={"Sticky": True}))
+    (preempted.folders.shared / "data/private").touch()
+    node.stop(preempted.alloc)
+    other = start(node, mock_job(EphemeralDisk={"Sticky": True}), preempted_allocations=(preempted.alloc.id,))
+    assert (other.context.predecessor, list((other.folders.shared / "data").iterdir())) == (None, [])

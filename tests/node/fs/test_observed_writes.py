@@ -14,8 +14,7 @@ from tests.support.cases import cases
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
-OWN = [os.getpid()]
-TASK = os.getpid() + 1
+HOST, TASK = 1, 2
 
 
 @pytest.fixture
@@ -44,7 +43,7 @@ def test_the_growth_of_a_file_that_is(module, tmp_path, name, mode, holders, cou
     volume.mkdir()
     path.touch()
     append(path)
-    writes, processes = module.ObservedWrites(), {Access(volume, holder): OWN for holder in holders}
+    writes, processes = module.ObservedWrites(), {Access(volume, holder): [os.getpid()] for holder in holders}
     with path.open(mode):
         assert not any(use.bytes for use in writes.poll(processes).values())
         added = 0
@@ -59,16 +58,16 @@ def test_the_growth_of_a_file_that_is(module, tmp_path, name, mode, holders, cou
     new_file=(TASK, -1, 1, Use(512, 1), Use(1536, 1)),
     older_file=(TASK, 3600, 1, None, Use(1024)),
     deleted_file=(TASK, -1, 0, None, None),
-    mount_of_the_host=(os.getpid(), -1, 1, None, None),
+    mount_of_the_host=(HOST, -1, 1, None, None),
 )
 def test_a_write_through_a_mount_to_a(module, monkeypatch, mount_id, age, links, first, second):
     """Mount events need root. Here each process has a namespace with one mount, whose ID is the process's ID."""
     written, access = [], Access(Path("/volume"), "a")
     watch = SimpleNamespace(add=lambda pid, directory: [pid], take=lambda: written)
     monkeypatch.setattr(module, "MountWatch", lambda: watch)
-    monkeypatch.setattr(module, "mount_namespace", lambda pid: pid)
+    monkeypatch.setattr(module, "mount_namespace", lambda pid: TASK if pid == TASK else HOST)
     monkeypatch.setattr(module, "open_for_writing", lambda pid: ())
-    writes, processes = module.ObservedWrites(), {access: [*OWN, TASK]}
+    writes, processes = module.ObservedWrites(), {access: [HOST, TASK]}
     assert writes.poll(processes) == {}
     created = time.time_ns() - age * 10**9
     for blocks, expected in ((1, first), (3, second)):

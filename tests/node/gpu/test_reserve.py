@@ -13,7 +13,7 @@ from orch.model.jobs.resources import AllocatedDevice, TaskResources
 from orch.model.nodes.node import Node
 from orch.node.gpu import reserve
 from orch.node.gpu.reserve import mig_warning, reserve_devices
-from orch.node.gpu.stats import DeviceStats
+from orch.node.gpu.stats import SUMMARY, DeviceStats
 from tests.support.cases import cases
 from tests.support.sysfs_files import write
 
@@ -113,3 +113,22 @@ def test_a_plugin_that_fails_leaves_its_reason_as_the_summary():
         raise DriverError("the plugin has exited")
 
     assert statistics(fail)["Summary"]["StringVal"] == f"{NO_STATISTICS}the plugin has exited"
+
+
+@cases("values", memory={"Clock": 1, SUMMARY: 2}, first_value={"Load": 2, "Clock": 1})
+def test_without_a_plugins_own_summary_a_device_shows_its(values):
+    assert statistics(lambda _: {"whole": values})["Summary"]["IntNumeratorVal"] == 2
+
+
+def test_a_plugin_is_not_asked_again_for_recent_statistics(monkeypatch):
+    monkeypatch.setattr("orch.node.gpu.stats.time", SimpleNamespace(monotonic=lambda: 100.0))
+    calls = []
+    devices = DeviceStats([plugin(stats=lambda _: calls.append(True) or {})])
+    devices.of(NODE, ())
+    devices.of(NODE, ())
+    assert len(calls) == 1
+
+
+def test_a_task_keeps_its_library_path_on_a_host_without_such_a_path(given, monkeypatch):
+    monkeypatch.delenv("LD_LIBRARY_PATH")
+    assert "LD_LIBRARY_PATH" not in given(env={"LD_LIBRARY_PATH": "/own"}).env

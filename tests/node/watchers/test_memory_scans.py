@@ -31,6 +31,7 @@ UNLIMITED = {
     at_the_nodes_capacity=({"own": 200}, False),
     within_its_memory_max=({"memory_max": 201}, False),
     shared_pages_and_mapped_files=({"own": 10}, False),
+    node_with_memory_cgroups=({"node": {"Attributes": {"driver.raw_exec.limits": "memory"}}}, False),
     container=({"drivers": ("raw_exec",)}, False),
     spare_memory=({"free": 612}, False),
     spare_swap=({"swap": 1}, False),
@@ -48,7 +49,7 @@ def test_a_task_with_64_mib_that_uses_201(node, monkeypatch, facts, is_killed):
     runner = start(node, mock_job())
     tasks = runner.alloc.allocated_resources.tasks
     tasks["main"] = replace(tasks["main"], memory=MemoryShare(memory_mb=64, memory_max_mb=facts.get("memory_max", 0)))
-    MemoryWatch(lambda: from_json(UNLIMITED, Node), lambda: [runner]).check()
+    MemoryWatch(lambda: from_json(UNLIMITED | facts.get("node", {}), Node), lambda: [runner]).check()
     assert runner.state.tasks["main"].failed == is_killed
     assert ("the task used 201 MiB, and has 64 MiB" in messages(runner)) == is_killed
 

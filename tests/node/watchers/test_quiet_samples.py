@@ -214,3 +214,12 @@ def test_a_node_samples_its_tasks_and_ends_no_task_without_a_timeout(node, monke
     monkeypatch.setattr(stalls, "REPORT_AFTER", 1)
     wait_until(lambda: sample() or "Quiet" in event_types(runner))
     assert not end_stalled(runner, "stalled", "")
+
+
+def test_a_finished_task_does_not_shield_a_stalled_task(node):
+    task = Watched(node, {}, {"Name": "done"}, timeout=10 * MINUTE)
+    exit_task(task.runner, task="done")
+    wait_until(lambda: task.runner.state.is_dead("done"))
+    task.after(20)
+    assert end_stalled(task.runner, "stalled", "")
+    assert (outcome(task.runner), node.log(task.runner.alloc, stream="stderr")) == ("failed", "")
