@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 import secrets
 import time
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 from orch.model import responses
-from orch.model.errors import JobModified, Unavailable
+from orch.model.error_codes import ErrorCode
+from orch.model.errors import OrchError, Unavailable
 from orch.model.serving.endpoints import token_digest
 from orch.sdk.client import api
 from orch.sdk.cluster import Cluster, current
@@ -56,8 +56,12 @@ class EndpointHandle:
         least, most = replica_range(replicas)
         self._status()  # raises NotFound for a job that is no endpoint
         for _ in range(SCALE_ATTEMPTS - 1):
-            with suppress(JobModified):  # the load has changed the count meanwhile
+            try:
                 return self._set_range(least, most)
+            except OrchError as error:
+                # The load may change the count meanwhile. Over HTTP, only the code tells this error from others.
+                if error.error_code is not ErrorCode.JOB_MODIFIED:
+                    raise
         self._set_range(least, most)
 
     def _set_range(self, least: int, most: int) -> None:

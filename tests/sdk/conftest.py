@@ -1,9 +1,10 @@
-"""A cluster of three servers with ACLs, on a thread, for tests that use the blocking SDK."""
+"""Clusters on a thread, for tests that use the blocking SDK."""
 
 import pytest
 
 import orch
 from orch.model.volumes.volume import ClientHostVolume
+from tests.sdk.spaces import Space, small_world
 from tests.support.projects import write
 from tests.support.sdk_cluster import Running
 
@@ -47,3 +48,29 @@ def start(running, tmp_path):
         return orch.run_script(tmp_path / "main.py", **{**defaults, **settings})
 
     return start
+
+
+@pytest.fixture(scope="module")
+def nodeless_world(tmp_path_factory):
+    with small_world(tmp_path_factory.mktemp("nodeless"), nodes=0) as world:
+        yield world
+
+
+@pytest.fixture
+def space(nodeless_world, cache):
+    """A new namespace in which no job starts."""
+    return Space(nodeless_world)
+
+
+@pytest.fixture(scope="module")
+def one_node_world(tmp_path_factory, volume):
+    options = {"cpu_total_compute": "20000", "network_interface": "lo", "gc_disk_usage_threshold": "100"}
+    volumes = (ClientHostVolume(name="data", path=str(volume)),)
+    with small_world(tmp_path_factory.mktemp("node"), options=options, host_volumes=volumes) as world:
+        yield world
+
+
+@pytest.fixture
+def node_space(one_node_world, cache):
+    """A new namespace on a cluster with a node, which has the host volume `data`."""
+    return Space(one_node_world)

@@ -1,0 +1,179 @@
+"""The submission of a release, and an endpoint's handle, on a real server with ACLs and an ingress."""
+
+import pytest
+
+import orch
+from orch.model.errors import BadRequest, Conflict, NotFound, OrchError
+from orch.model.run_data.names import INPUT_KEY
+from orch.model.serving.endpoints import token_digest
+from orch.model.values import SECOND
+from orch.sdk import endpoints, runs, serving
+from orch.sdk.launch.settings.serve_options import ServeOptions, replica_range
+from tests.sdk.spaces import Space, small_world
+from tests.support.cases import cases
+from tests.support.projects import write
+from tests.support.serving import ingresses, status_of
+
+
+@pytest.fixture(scope="module")
+def secured_world(tmp_path_factory):
+    with small_world(tmp_path_factory.mktemp("endpoints"), nodes=0, server_options={"acl_enabled": "1"}) as world:
+        world.client.token = world.client.put("/v1/acl/bootstrap").data["SecretID"]
+        with ingresses(world.cluster):
+            yield world
+
+
+@pytest.fixture
+def space(secured_world, cache):
+    return Space(secured_world)
+
+
+@pytest.fixture
+def serve(space, tmp_path, monkeypatch):
+    """Submits a release of `chat` without waiting."""
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path, {"app.py": "print()", ".gitignore": "app.py"})
+
+    def serve(*words, **settings):
+        defaults = {"name": "chat", "network": "host", "cluster": orch.Cluster(space.client), "namespace": space.name}
+        return orch.serve(*words or ("app.py",), wait=False, **{**defaults, **settings})
+
+    return serve
+
+
+def block_of(endpoint):
+    return endpoint.job.describe()["Orch"]["Endpoint"]
+
+
+def test_a_release_is_a_service_with_an_upload_and_secrets_of_its_own(serve, space):
+    settings = {"replicas": "0..3", "check": "/health", "allowed_origins": "https://a.example", "drain_timeout": "9s"}
+    first = serve("app.py", "--fast", secrets={"KEY": "first"}, **settings).job.describe()
+    second = serve("uvicorn", "app:app", secrets={"KEY": "second"}).job.describe()
+    block, group = first["Orch"]["Endpoint"], first["TaskGroups"][0]
+    assert (first["ID"], first["Type"], group["ShutdownDelay"]) == ("chat", "service", 9 * SECOND)
+    assert (block["MinReplicas"], block["MaxReplicas"], block["Check"]) == (0, 3, "/health")
+    assert block["AllowedOrigins"] == ["https://a.example"]
+    assert not group["Tasks"][0].get("Orch", {}).get("Checkpoint")
+    old, new = (job["Meta"][INPUT_KEY] for job in (first, second))
+    assert space.plan("chat", old)["script"] == ["--", "app.py", "--fast"]
+    assert space.plan("chat", new)["command"] == ["uvicorn", "app:app"]
+    assert ["code/app.py" in space.upload("chat", release) for release in (old, new)] == [True, False]
+    secrets = {f"nomad/jobs/chat/{old}": {"KEY": "first"}, f"nomad/jobs/chat/{new}": {"KEY": "second"}}
+    assert space.variables() == secrets
+    assert group["Tasks"][0]["Secrets"][0]["Path"] == f"nomad/jobs/chat/{old}"
+
+
+def test_a_release_reads_named_data(serve, space, tmp_path):
+    orch.Cluster(orch.Client(space.client.address, space.client.token, space.name)).data.put("model", tmp_path)
+    task = serve(inputs=["model:weights"]).job.describe()["TaskGroups"][0]["Tasks"][0]
+    assert task["Orch"]["Inputs"] == ["model@1:local/code/weights"]
+
+
+def test_a_rejected_release_removes_only_its_own_upload_and_secrets(serve, space, monkeypatch):
+    def register(*_):
+        raise BadRequest("rejected")
+
+    def stored():
+        owner = (space.name, "chat", job["CreateIndex"])
+        records = space.world.cluster.read(
+            lambda state: [*state.data_records(owner), *state.data_records((*owner[:2], 0))]
+        )
+        return [record.name for record in records], space.variables()
+
+    job = serve(secrets={"KEY": "first"}).job.describe()
+    before = stored()
+    monkeypatch.setattr(runs, "register", register)
+    with pytest.raises(BadRequest):
+        serve(secrets={"KEY": "second"})
+    assert stored() == before
+
+
+def test_with_acls_the_hosts_network_is_used_only_on_request(serve):
+    with pytest.raises(BadRequest, match="open to callers without a token"):
+        serve(network="")
+
+
+def test_without_acls_the_hosts_network_replaces_a_missing_bridge(nodeless_world, cache, tmp_path, caplog):
+    endpoint = orch.serve("app", name="chat", cluster=Space(nodeless_world).cluster, working_dir=tmp_path, wait=False)
+    assert endpoint.job.describe()["TaskGroups"][0]["Networks"][0]["Mode"] == "host"
+    assert "use their hosts' networks" in caplog.text
+
+
+def test_a_job_that_is_no_endpoint_is_left_alone(serve, space):
+    job = space.register("chat")
+    with pytest.raises(Conflict, match="is no endpoint"):
+        serve()
+    with pytest.raises(NotFound):
+        orch.endpoint("chat", space.name, cluster=orch.Cluster(space.client))
+    with pytest.raises(NotFound):
+        endpoints.EndpointHandle(job).scale(2)
+    assert job.describe()["Version"] == 0
+
+
+def test_serve_follows_the_release_that_it_has_submitted(space, tmp_path, monkeypatch):
+    followed = []
+    monkeypatch.setattr(serving, "follow_release", lambda endpoint, release, _: followed.append((endpoint, release)))
+    settings = {"cluster": orch.Cluster(space.client), "namespace": space.name, "working_dir": tmp_path}
+    endpoint = orch.serve("app", name="chat", network="host", **settings)
+    assert followed == [(endpoint, endpoint.job.describe()["Meta"][INPUT_KEY])]
+
+
+def test_scaling_does_not_undo_a_change_that_came_between(serve, monkeypatch):
+    endpoint, get_job, changes = serve(), endpoints.api.get_job, ["/new"]
+    put_job = endpoints.api.put_job
+
+    def overtaken(name, body, **params):
+        if changes:
+            job = get_job(name, **params).send(endpoint.job.client)
+            job["Orch"]["Endpoint"]["Check"] = changes.pop()
+            put_job(name, {"Job": job}, **params).send(endpoint.job.client)
+        return put_job(name, body, **params)
+
+    monkeypatch.setattr(endpoints.api, "put_job", overtaken)
+    endpoint.scale((2, 4))
+    assert [block_of(endpoint)[name] for name in ("MinReplicas", "MaxReplicas", "Check")] == [2, 4, "/new"]
+    changes += [f"/{number}" for number in range(endpoints.SCALE_ATTEMPTS)]
+    with pytest.raises(OrchError, match="conflicting job modify index"):
+        endpoint.scale(1)
+
+
+def test_scaling_does_not_repeat_a_rejected_request(serve, monkeypatch):
+    endpoint, errors = serve(), [BadRequest("first"), BadRequest("second")]
+
+    def reject(*_, **__):
+        raise errors.pop(0)
+
+    monkeypatch.setattr(endpoints.api, "put_job", reject)
+    with pytest.raises(BadRequest, match="first"):
+        endpoint.scale(2)
+
+
+def test_a_token_is_stored_as_its_digest_until_it_is_revoked(serve, space):
+    serve()
+    endpoint = orch.endpoint("chat", space.name, cluster=orch.Cluster(space.client))
+    first, second = endpoint.create_token("first"), endpoint.create_token("second")
+    assert first != second and [token["Name"] for token in endpoint.tokens()] == ["first", "second"]
+    endpoint.revoke_token("first")
+    stored = space.world.cluster.read(lambda state: list(state.endpoint_tokens(space.name, "chat")))
+    assert [(token.name, token.digest) for token in stored] == [("second", token_digest(second))]
+    assert endpoint.url == endpoint.status()["URLs"][0]
+    assert status_of(endpoint.url, first) == 401
+
+
+@cases(
+    "given, expected", a_number=(2, (2, 2)), a_text=("0..8", (0, 8)), a_pair=((1, 1), (1, 1)), a_list=([2, 3], (2, 3))
+)
+def test_the_forms_of_a_range_of_replicas(given, expected):
+    assert replica_range(given) == expected
+
+
+@pytest.mark.parametrize("given", [0, "0..0", "3..2", -1, "1..", True, (1, 2, 3)])
+def test_a_range_without_a_replica_is_rejected(given):
+    with pytest.raises(TypeError, match="replicas is a number from 1"):
+        replica_range(given)
+
+
+@pytest.mark.parametrize("name", [None, "", "-chat", "a/b", "a.b", "a" * 65])
+def test_a_name_must_fit_in_a_url(name):
+    with pytest.raises(TypeError, match="needs a name for its URL"):
+        ServeOptions({"name": name})
