@@ -30,6 +30,6 @@ def suggesting_names(client: Client, ref: DataRef, namespace: str | None = None)
 def _nearest(client: Client, ref: DataRef, namespace: str | None) -> list[str]:
     refs: dict[str, list[str]] = {}
     with suppress(OrchError):
-        for name in api.get_data(namespace=namespace).send(client):
+        for name in api.get_data(namespace=namespace or client.namespace or None).send(client):
             refs.setdefault(DataRef.parse(name["Ref"]).name, []).append(name["Ref"])
     return [text for close in get_close_matches(ref.name, refs, NEAREST) for text in sorted(refs[close])][:NEAREST]
