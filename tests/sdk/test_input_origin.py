@@ -1,11 +1,13 @@
 """A partly read file is sent to a run, unless the file is the script that a shell reads."""
 
+import os
 import subprocess
 import sys
 
 import pytest
 
 from orch.sdk import input_origin
+from tests.support.cases import cases
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 
@@ -25,3 +27,48 @@ PROBE = f"""{sys.executable} -S -c 'import runpy; print(runpy.run_path("{input_o
 def test_a_script_is_told_from_data(tmp_path, line, text, expected):
     (tmp_path / "file").write_text(text)
     assert subprocess.check_output(["bash", "-c", line], cwd=tmp_path, text=True).strip() == expected
+
+
+@cases(
+    "line, expected",
+    a_bare_shell=("/bin/bash", True),
+    options=("bash --norc -e +x", True),
+    an_option_with_a_name=("bash -eo pipefail -O extglob", True),
+    arguments_after_s=("sh -s -- word", True),
+    a_command=("bash -ec true", False),
+    an_interactive_shell=("zsh -i", False),
+    a_script_file=("bash -e deploy.sh", False),
+    another_program=("python", False),
+    no_command_line=("", False),
+)
+def test_which_shells_read_commands_from_their_input(line, expected):
+    assert input_origin.reads_commands(line.encode().split()) == expected
+
+
+@cases(
+    "consumed, expected",
+    a_shebang=(b"#!/bin/sh\n", True),
+    the_own_command=(b"cd src\norch  run a.py\n", True),
+    rows=(b"torch run\n#!\n", False),
+)
+def test_only_the_part_that_was_read_tells_a_script_and_the_offset_stays(tmp_path, consumed, expected):
+    (tmp_path / "file").write_bytes(consumed + b"orch run b.py\n")
+    with (tmp_path / "file").open("rb", buffering=0) as file:
+        file.seek(len(consumed))
+        assert (input_origin.is_script(file.fileno()), file.tell()) == (expected, len(consumed))
+
+
+def test_a_pipe_is_of_a_pipeline_only_if_the_parent_has_no_end_of_it(tmp_path, monkeypatch):
+    """The child `cat` stands for the parent."""
+    (tmp_path / "file").touch()
+    reader, writer = os.pipe()
+    with (
+        subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent,
+        os.fdopen(reader) as other_pipe,
+        os.fdopen(writer, "w"),
+        (tmp_path / "file").open() as file,
+    ):
+        monkeypatch.setattr(os, "getppid", lambda: parent.pid)
+        descriptors = [stream.fileno() for stream in (parent.stdin, parent.stdout, other_pipe, file)]
+        assert list(map(input_origin.is_input_of_parent, descriptors)) == [True, False, False, False]
+        assert list(map(input_origin.is_from_pipeline, descriptors)) == [False, False, True, False]

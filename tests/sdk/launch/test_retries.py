@@ -5,7 +5,9 @@ import time
 
 import pytest
 
+from orch.model.error_codes import ErrorCode
 from orch.model.errors import DiskFull, Forbidden, NoLeader, NotFound, Timeout, Unavailable
+from orch.sdk.client.base import BUSY_SECONDS
 from orch.sdk.launch import retries
 from orch.sdk.launch.retries import NO_DEADLINE, patiently
 
@@ -53,3 +55,13 @@ def test_each_limit_gives_the_last_error():
     over = threading.Event()
     with pytest.raises(Timeout, match="try 2"):
         patiently(failing(*outage), NO_DEADLINE, over=over, on_pause=lambda _: over.set())
+
+
+def test_a_busy_server_gets_a_longer_pause():
+    class Busy(Unavailable):
+        error_code = ErrorCode.BUSY
+
+    pauses, over = [], threading.Event()
+    over.wait = pauses.append
+    assert patiently(failing(Unavailable, Busy), NO_DEADLINE, over=over) == "response"
+    assert pauses == [0, BUSY_SECONDS]

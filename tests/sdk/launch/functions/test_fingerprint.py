@@ -3,7 +3,7 @@
 import importlib
 import os
 import sys
-from types import SimpleNamespace
+from types import MappingProxyType, SimpleNamespace
 
 import pytest
 
@@ -72,6 +72,14 @@ EDITS = {
     "a variable": ({"env": {"A": "1"}}, lambda p: p.settings["env"].update(A="2"), True),
     "a secret's value": ({}, lambda p: os.environ.update(KEPT_SECRET="second"), True),
     "the token": ({}, lambda p: setattr(p.settings["cluster"].client, "token", "other"), True),
+    "the namespace": ({}, lambda p: setattr(p.settings["cluster"].client, "namespace", "other"), True),
+    "the region": ({}, lambda p: setattr(p.settings["cluster"].client, "region", "other"), True),
+    "the cluster": ({}, lambda p: p.settings.update(cluster=orch.Cluster(orch.Client("http://127.0.0.1:2"))), True),
+    "the type of a mapping": (
+        {"env": {"A": "1"}},
+        lambda p: p.settings.update(env=MappingProxyType({"A": "1"})),
+        False,
+    ),
     "a file that is not uploaded": ({}, lambda p: p.write("data/a", "b"), False),
     "an uploaded file": (WHOLE, lambda p: p.write("data/a", "b"), True),
     "a file saved as it was": (WHOLE, lambda p: p.write("data/a", "a"), False),

@@ -1,0 +1,182 @@
+"""Which stored files a download takes, and what it says about the others."""
+
+import os
+
+import pytest
+
+from orch.core.run_data.chunks import digest_of
+from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.model.errors import NotFound, Timeout
+from orch.model.run_data.stored import DataRecord
+from orch.sdk.launch.downloads import outputs
+from orch.sdk.launch.downloads.outputs import Stored
+from tests.sdk.spaces import in_code, texts_below
+from tests.support.cases import cases
+from tests.support.projects import write
+
+OUTPUT = Entry(b"local/code/out/a")
+EDIT = Entry(b"local/code/book.ipynb", uploaded_digest=bytes(32))
+NEW = Entry(b"local/code/plot.png")
+MIXED = {
+    "files": {"out/a": "output", "ckpt/b": "checkpoint"},
+    "unchanged": {"out/c": "uploaded output", "ckpt/d": "uploaded checkpoint"},
+    "edits": {"book.ipynb": "edit"},
+    "new": {"plot.png": "new"},
+}
+
+
+def download(space, directory, **settings):
+    """The files and the warnings."""
+    warnings = []
+    outputs.download(space.client, space.key, directory, warn=warnings.append, **settings)
+    return texts_below(directory), warnings
+
+
+def stored(prefers_short_command=False, **fields):
+    generation = (DataRecord(name="part", job_id="run"),)
+    manifest = Manifest(outputs=in_code("out"), **fields)
+    return Stored([generation], [manifest], prefers_short_command=prefers_short_command)
+
+
+@cases(
+    "settings, files, names_edits",
+    outputs=({}, {"out/a": "output", "out/c": "uploaded output"}, True),
+    checkpoint=({"checkpoint": True}, {"ckpt/b": "checkpoint", "ckpt/d": "uploaded checkpoint"}, True),
+    edits=({"edits": True}, {"book.ipynb": "edit"}, False),
+)
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_a_handle_downloads_one_kind_of_file_of_the_chosen_generation(
+    space, tmp_path, caplog, settings, files, names_edits, is_async
+):
+    job = space.register()
+    chosen = space.store(**MIXED)
+    space.store({"out/a": "later", "ckpt/b": "later"}, edits={"book.ipynb": "later"})
+    settings = {"wait": False, "generation": chosen, **settings}
+    paths = await job.download_async(tmp_path, **settings) if is_async else job.download(tmp_path, **settings)
+    assert texts_below(tmp_path) == files
+    assert sorted(paths) == [tmp_path / name for name in files]
+    assert "no -output names them: plot.png" in caplog.text
+    assert ("book.ipynb" in caplog.text) == names_edits
+
+
+@cases(
+    "settings, error, message",
+    no_outputs=({}, NotFound, "has stored no outputs"),
+    no_checkpoint=({"checkpoint": True}, NotFound, "has stored no checkpoint"),
+    no_edits=({"edits": True}, NotFound, "has stored no edits"),
+    two_kinds=({"edits": True, "checkpoint": True}, TypeError, "either edits or checkpoint"),
+    an_unknown_generation=({"generation": "0123abcd"}, NotFound, "has no generation '0123abcd'"),
+)
+def test_a_download_without_files_is_an_error(space, tmp_path, settings, error, message):
+    job = space.register()
+    space.store()
+    with pytest.raises(error, match=message):
+        job.download(tmp_path, wait=False, **settings)
+
+
+def test_a_download_waits_for_the_end_of_the_job_and_takes_the_newest_files(space, tmp_path):
+    job = space.register(task={"Orch": {"Outputs": ["local/code/out"]}})
+    first, second = space.store({"out/a": "first"}), space.store({"out/a": "second"})
+    with pytest.raises(Timeout):
+        job.download(tmp_path, timeout=0)
+    space.stop(job)
+    assert [path.read_text() for path in job.download(tmp_path)] == ["second"]
+    assert [generation.id for generation in job.generations()] == [second, first]
+
+
+def test_a_run_that_only_deleted_an_output_has_changes(space, tmp_path):
+    job = space.register()
+    write(tmp_path, {"out/a": "old"})
+    space.store(removed=(Entry(b"local/code/out/a", uploaded_digest=digest_of(b"old")),))
+    assert job.download(tmp_path, wait=False) == []
+    assert not (tmp_path / "out/a").exists()
+
+
+def test_outputs_that_the_run_left_alone_are_found_also_if_nothing_is_written(space, tmp_path):
+    job = space.register()
+    space.store(unchanged={"out/a": "same"})
+    assert job.download(tmp_path, wait=False) == [tmp_path / "out/a"]
+    assert job.download(tmp_path, wait=False) == []
+
+
+def test_an_absolute_link_to_a_file_of_the_task_becomes_relative(space, tmp_path):
+    space.register()
+    link = Entry(b"local/code/out/last/model", Kind.SYMLINK, target=b"/task/local/code/out/step-3")
+    space.store(entries=(link,), local_directories=(b"/task/local",))
+    download(space, tmp_path)
+    assert os.fspath((tmp_path / "out/last/model").readlink()) == "../step-3"
+
+
+@pytest.mark.parametrize("is_chosen", [False, True])
+def test_a_file_on_which_the_ranks_differ_is_named(space, tmp_path, is_chosen):
+    space.register()
+    for rank in (0, 1):
+        files = {"out/same": "same", "out/mixed": f"rank {rank}", f"out/own{rank}": "own"}
+        generation = space.store(files, part={"number": 1, "rank": rank, "ranks": 2})
+    files, (warning,) = download(space, tmp_path, generation=generation * is_chosen)
+    assert sorted(files) == ["out/mixed", "out/own0", "out/own1", "out/same"]
+    assert "different versions of out/mixed;" in warning
+
+
+@pytest.mark.parametrize("is_chosen", [False, True])
+def test_suspect_files_come_with_the_reason(space, tmp_path, is_chosen):
+    space.register()
+    generation = space.store({"out/a": "a"}, part={"origin": "failure", "suspicion": "the task failed"})
+    _, warnings = download(space, tmp_path, generation=generation * is_chosen)
+    assert warnings == ["Warning: these files may be incomplete, because the task failed"]
+
+
+def test_an_exit_that_changed_nothing_does_not_clear_a_suspicion(space):
+    space.register()
+    suspect = space.store({"out/a": "a"}, part={"origin": "failure", "suspicion": "the task failed"})
+    space.store({"out/a": "a"}, part={"origin": "exit", "repeats": suspect})
+    assert outputs.describe(space.client, space.key).warning == "the task failed"
+
+
+@cases(
+    "before, after, is_taken",
+    another_priority=({"Outputs": ["local/code/out"]}, {}, True),
+    a_published_path=({"Publish": ["model:local/code/out"]}, {}, True),
+    another_input=({"Outputs": ["local/code/out"]}, {"Inputs": ["corpus:local/data"]}, False),
+    another_output=({"Outputs": ["local/code/out"]}, {"Outputs": ["local/code/other"]}, False),
+)
+def test_files_count_only_while_the_job_does_the_same_work(space, tmp_path, before, after, is_taken):
+    write(tmp_path, {"rows": "1"})
+    space.cluster.data.put("corpus", tmp_path)
+    space.register(task={"Orch": before})
+    space.store({"out/a": "abc"}, unchanged={"out/b": "de"})
+    space.register(task={"Orch": before | after}, Priority=60)
+    assert outputs.describe(space.client, space.key).sizes() == ({"out/a": 3, "out/b": 2} if is_taken else {})
+
+
+@cases(
+    "fields, lines",
+    only_outputs=({"entries": (OUTPUT,)}, []),
+    an_edit=({"edited": (EDIT,)}, ["`orch job outputs -edits run` downloads: book.ipynb"]),
+    a_new_file=({"edited": (NEW,)}, ["stored, although no -output names them: plot.png", "outputs -new run"]),
+    large_files=({"left": in_code("big"), "left_count": 3}, ["names them: big and 2 more", "outputs -new run"]),
+    lost_changes=({"unstored": in_code("gone"), "unstored_count": 2}, ["names them: gone and 1 more"]),
+    hidden_edits=({"hidden_edits": 4}, ["4 other file(s), which only a token with read-fs may download"]),
+)
+def test_the_note_names_what_the_run_changed_outside_its_outputs(fields, lines):
+    note = stored(**fields).left_note.splitlines()
+    assert all(line.endswith(end) for line, end in zip(note, lines, strict=True)), note
+
+
+@cases(
+    "fields, is_short",
+    only_edits=({"edited": (EDIT,)}, True),
+    only_new_files=({"edited": (NEW,)}, True),
+    edits_and_new_files=({"edited": (EDIT, NEW)}, False),
+    edits_and_large_files=({"edited": (EDIT,), "left": in_code("big"), "left_count": 1}, False),
+    an_output=({"edited": (EDIT,), "entries": (OUTPUT,)}, False),
+    a_deleted_output=({"edited": (EDIT,), "removed": (OUTPUT,)}, False),
+    an_unchanged_output=({"edited": (EDIT,), "unchanged": (OUTPUT,)}, False),
+)
+def test_the_short_command_is_named_only_if_it_downloads_the_same_files(fields, is_short):
+    assert ("orch outputs run" in stored(prefers_short_command=True, **fields).left_note) == is_short
+
+
+def test_the_note_after_a_download_of_edits_still_names_the_lost_changes():
+    note = stored(edited=(EDIT,), unstored=in_code("gone"), unstored_count=1).unstored_note
+    assert note.endswith("names them: gone") and "book.ipynb" not in note

@@ -1,0 +1,251 @@
+"""What a run installs of a Poetry project. `tests/sdk/launch/oracle` compares whole runs with Poetry itself."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from orch.model.errors import BadRequest
+from orch.sdk.launch.pins import poetry
+from orch.sdk.launch.pins.packages import packages_of
+from tests.support.cases import cases
+from tests.support.paths import ROOT
+from tests.support.projects import write
+
+REPOSITORY = "https://git.example/lib.git"
+WHEEL = "https://files.example/lib-1.0-py3-none-any.whl"
+INDEX = {"name": "Mine", "url": "https://index.example/simple"}
+FROM_GIT = {"type": "git", "url": REPOSITORY, "reference": "main", "resolved_reference": "a" * 40}
+FROM_INDEX = {"type": "legacy", "url": INDEX["url"], "reference": "Mine"}
+LINUX = 'sys_platform == "linux"'
+
+
+@pytest.fixture(scope="module")
+def ask():
+    command = [sys.executable, "-m", "tests.sdk.launch.pins.poetry_reader"]
+    with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as reader:
+
+        def ask(request):
+            print(json.dumps(request), file=reader.stdin, flush=True)
+            return json.loads(reader.stdout.readline())
+
+        yield ask
+
+
+@pytest.fixture
+def select(ask):
+    def select(dependencies, *locked, extras=(), groups=(), project=None, **settings):
+        dependencies = {"python": ">=3.10", **dependencies}
+        document = {"tool": {"poetry": {"name": "mine", "dependencies": dependencies, **settings}}}
+        document |= {"project": project} if project else {}
+        lock = {"package": locked} if locked else {}
+        return ask({"directory": "/project", "document": document, "lock": lock, "extras": extras, "groups": groups})
+
+    return select
+
+
+def entry(name="lib", version="1.0", **fields):
+    """A package in a lock of Poetry 2."""
+    return {"name": name, "version": version, "groups": ["main"], "files": [{"hash": f"sha256:{name}"}], **fields}
+
+
+def old_entry(*identity, **fields):
+    """A package in a lock of Poetry 1."""
+    return {key: value for key, value in entry(*identity, **fields).items() if key != "groups"}
+
+
+def versions(packages):
+    return [package["name"] + package.get("version", "") for package in packages]
+
+
+@cases(
+    "constraint, response",
+    a_version=("1.2", ["==1.2", True]),
+    any_version=("*", ["", True]),
+    a_caret=("^1.2", [">=1.2,<2.0", True]),
+    one_version_is_missing=(">=1,<2,!=1.5", [">=1,<2,!=1.5", True]),
+    whole_series_are_missing=(">=1,<1.25 || >=1.27.0,<2", [">=1,<2,!=1.25.*,!=1.26.*", True]),
+    the_gap_crosses_a_series=(">=1,<1.5 || >=2.1", [">=1", False]),
+    the_gap_starts_after_a_version=("<=1.5 || >=1.7", ["", False]),
+    the_gap_includes_its_end=("<1.5 || >1.7", ["", False]),
+    the_gap_is_too_wide=("<1 || >=2000", ["", False]),
+    one_of_two_gaps_is_inexact=("<=1 || >=2,!=3", ["!=3", False]),
+    no_version=(">2,<1", {"error": "a version constraint allows no version"}),
+)
+def test_a_constraint_becomes_a_specifier(ask, constraint, response):
+    assert ask(constraint) == response
+
+
+@cases(
+    "selection, expected",
+    the_main_group=({}, ["lib===1.0", "indirect===2.0"]),
+    a_group=({"groups": ["train"]}, ["lib===1.0", "indirect===2.0", "trainer===1.0"]),
+    an_extra=({"extras": ["plots"]}, ["lib===1.0", "indirect===2.0", "plotter===1.0"]),
+)
+def test_a_current_lock_is_installed_with_its_hashes_and_without_resolution(select, selection, expected):
+    locked = [
+        entry("Lib"),
+        entry("indirect", "2.0", groups=["main", "train"], markers={"main": LINUX, "train": LINUX}),
+        entry("trainer", groups=["train"]),
+        entry("plotter", markers='extra == "plots"'),
+    ]
+    group = {"train": {"optional": True, "dependencies": {"trainer": "*"}}}
+    project = select({"lib": "^1.0"}, *locked, group=group, **selection)
+    assert (versions(project["packages"]), project["is_complete"], project["warnings"]) == (expected, True, [])
+    assert [(package["marker"], package["hashes"]) for package in project["packages"][:2]] == [
+        ("", ["sha256:Lib"]),
+        (LINUX, ["sha256:indirect"]),
+    ]
+    assert project["constraints"] == project["packages"]
+
+
+@cases(
+    "declared, source, expected",
+    an_index=({"version": "*", "source": "mine"}, FROM_INDEX, {"version": "===1.0", "source": "mine"}),
+    a_commit=(
+        {"git": REPOSITORY.removesuffix(".git"), "branch": "main"},
+        FROM_GIT,
+        {"url": f"git+{REPOSITORY}@{'a' * 40}"},
+    ),
+    a_url=({"url": WHEEL}, {"type": "url", "url": WHEEL}, {"url": WHEEL}),
+    a_directory=({"path": "lib"}, {"type": "directory", "url": "lib"}, {"path": "/project/lib", "is_editable": True}),
+)
+def test_a_locked_package_comes_from_its_source(select, declared, source, expected):
+    project = select({"lib": declared}, entry(source=source, develop=True))
+    assert project["is_complete"] and project["packages"][0].items() >= expected.items()
+    assert project["sources"] == (
+        {"mine": {"url": INDEX["url"], "priority": "explicit"}} if "source" in expected else {}
+    )
+
+
+@cases(
+    "declared, fields",
+    another_version=("^2.0", {}),
+    another_group=("*", {"groups": ["train"]}),
+    another_index=({"version": "*", "source": "mine"}, {}),
+    another_branch=({"git": REPOSITORY, "branch": "next"}, {"source": FROM_GIT}),
+    another_repository=({"git": "https://git.example/fork.git", "branch": "main"}, {"source": FROM_GIT}),
+    another_subdirectory=({"git": REPOSITORY, "branch": "main", "subdirectory": "py"}, {"source": FROM_GIT}),
+    a_release_in_place_of_a_repository=({"git": REPOSITORY}, {}),
+    another_url=({"url": WHEEL}, {"source": {"type": "url", "url": WHEEL.replace("1.0", "0.9")}}),
+    another_directory=({"path": "lib"}, {"source": {"type": "directory", "url": "other"}}),
+)
+def test_a_stale_entry_is_dropped_with_a_warning_and_the_others_stay_pinned(select, declared, fields):
+    project = select({"lib": declared, "kept": "*"}, entry(**fields), entry("kept"), entry("indirect"), source=[INDEX])
+    assert not project["is_complete"]
+    assert [package.get("hashes") for package in project["packages"]] == [None, ["sha256:kept"]]
+    assert versions(project["constraints"]) == ["kept===1.0", "indirect===1.0"]
+    assert project["warnings"][0].startswith("poetry.lock does not decide the version of lib,")
+
+
+@cases("extras, is_complete", a_locked_extra=(["fast"], True), an_extra_that_the_lock_lacks=(["gpu"], False))
+def test_a_lock_is_stale_if_it_lacks_what_a_dependencys_extra_needs(select, extras, is_complete):
+    needs = {"fast": ["helper (>=1)", 'other ; sys_platform == "win32"'], "GPU": ["cuda (>=12)"]}
+    project = select({"lib": {"version": "*", "extras": extras}}, entry(extras=needs), entry("helper"))
+    assert project["is_complete"] == is_complete
+    assert ["version of cuda," in warning for warning in project["warnings"]] == [True] * (not is_complete)
+
+
+def test_a_lock_of_poetry_1_constrains_what_it_decides(select):
+    locked = [
+        *(old_entry(name, version) for name in ("lib", "twice") for version in ("1.0", "2.0")),
+        old_entry("indirect"),
+        old_entry("cloned", source=FROM_GIT),
+    ]
+    project = select({"lib": {"version": "^2.0", "extras": ["fast"]}}, *locked)
+    assert (project["is_complete"], versions(project["packages"])) == (False, ["lib===2.0"])
+    assert (project["packages"][0]["extras"], project["constraints"][0]["extras"]) == (["fast"], [])
+    assert versions(project["constraints"]) == ["lib===2.0", "indirect===1.0"]
+    assert project["warnings"][0].startswith("poetry.lock does not decide the version of cloned, twice,")
+
+
+@cases(
+    "declared, expected, warning",
+    a_range=({"version": "^1.2", "platform": "linux"}, {"version": ">=1.2,<2.0", "marker": LINUX}, ""),
+    an_index=({"version": "*", "source": "MINE"}, {"source": "mine"}, ""),
+    a_repository=({"git": REPOSITORY, "tag": "v1"}, {"url": f"git+{REPOSITORY}@v1"}, ""),
+    a_directory=({"path": "lib", "develop": True}, {"path": "/project/lib", "is_editable": True}, ""),
+    a_copied_directory=({"path": "lib"}, {"is_editable": False}, ""),
+    gaps=("<=1.5 || >=1.7", {"version": ""}, "the gaps in lib's versions"),
+    prereleases=({"version": "*", "allow-prereleases": True}, {}, "allow-prereleases of lib"),
+    pypi_beside_a_primary_index=({"version": "*", "source": "PyPI"}, {}, "the source PyPI of lib"),
+)
+def test_without_a_lock_the_declarations_are_resolved(select, declared, expected, warning):
+    project = select({"lib": declared}, source=[INDEX])
+    assert not project["is_complete"] and project["packages"][0].items() >= expected.items()
+    assert [warning in text for text in project["warnings"]] == [True] * bool(warning)
+
+
+def test_the_sources_keep_their_priorities(select):
+    sources = [INDEX, {**INDEX, "name": "old", "secondary": True}, {**INDEX, "name": "only", "priority": "explicit"}]
+    priorities = {name: source["priority"] for name, source in select({}, source=sources)["sources"].items()}
+    assert priorities == {"mine": "primary", "old": "secondary", "only": "explicit"}
+    assert select({"lib": {"version": "*", "source": "pypi"}}, source=sources[2:])["warnings"] == []
+
+
+@cases(
+    "extras, names",
+    none=([], ["always"]),
+    one=(["cpu"], ["always", "cpu"]),
+    nested=(["all"], ["always", "cpu", "plot"]),
+)
+def test_an_extra_may_name_other_extras(select, extras, names):
+    optional = {"cpu": ["cpu"], "plots": ["plot"], "gpu": ["gpu"], "all": ["mine[cpu,plots]"]}
+    needs = ["always", 'ancient ; python_version < "3.8"']
+    project = {"name": "mine", "requires-python": ">=3.10", "dependencies": needs, "optional-dependencies": optional}
+    assert sorted(versions(select({}, project=project, extras=extras)["packages"])) == names
+
+
+def test_an_optional_dependency_without_an_extra_and_a_project_that_is_no_package_are_not_installed(select):
+    assert select({"lib": {"version": "*", "optional": True}})["packages"] == []
+    assert [select({}, **settings)["is_package"] for settings in ({}, {"package-mode": False})] == [True, False]
+
+
+@cases(
+    "dependencies, locked, error",
+    an_unknown_source=({"lib": {"version": "*", "source": "gone"}}, [], "pyproject.toml does not declare"),
+    an_unknown_kind_of_source=({}, [entry(source={"type": "hg"})], "unknown source type 'hg'"),
+    an_entry_without_a_version=({}, [entry(version="")], "has no name or no version"),
+)
+def test_a_damaged_project_is_rejected(select, dependencies, locked, error):
+    assert error in select(dependencies, *locked)["error"]
+
+
+PROJECT = """
+    [tool.poetry]
+    name = "mine"
+    requires-plugins = { export = "*" }
+    [tool.poetry.dependencies]
+    lib = { path = "../lib" }
+    [tool.poetry.dev-dependencies]
+    checker = "*"
+"""
+
+
+def test_a_project_is_read_once_and_its_local_packages_are_uploaded(tmp_path, cache, monkeypatch):
+    configuration = "[installer]\nno-binary = ['lib']\n[virtualenvs.options]\nsystem-site-packages = true\n"
+    library = "[[tool.poetry.source]]\nname = 'mine'\n"
+    files = {"pyproject.toml": PROJECT, "poetry.toml": configuration, "poetry.lock": ""}
+    write(tmp_path / "app", files)
+    write(tmp_path, {"lib/pyproject.toml": library, "uv.toml": "offline = true"})
+    settings = {"project": "app", "groups": ["dev"]}
+    packages = packages_of(tmp_path, settings, None, {})
+    project = packages.pins["poetry"]
+    assert project["directory"] == "app"
+    assert {package["name"]: package.get("path") for package in project["packages"]} == {"lib": "lib", "checker": None}
+    assert packages.paths == [tmp_path / "lib", tmp_path / "app/pyproject.toml"]
+    assert packages.warnings == [
+        "poetry.lock is empty, so the run takes the newest versions that fit",
+        "the run installs the Poetry project with uv, and ignores tool.poetry.requires-plugins, installer in "
+        "poetry.toml, system-site-packages in poetry.toml, the sources that lib declares",
+        "uv installs poetry.lock, and also reads the project's uv settings: offline",
+    ]
+    with monkeypatch.context() as patch:
+        patch.setattr(poetry.subprocess, "run", pytest.fail)
+        (tmp_path / "lib").rename(tmp_path / "moved")
+        with pytest.raises(BadRequest, match="which does not exist"):
+            packages_of(tmp_path, settings, None, {})
+    write(tmp_path, {"app/poetry.lock": "[[package]]\nname = 'lib'\n"})
+    with pytest.raises(BadRequest, match="has no name or no version; see `poetry check`"):
+        packages_of(tmp_path, settings, None, {})

@@ -1,0 +1,193 @@
+"""Where a run that resumes from an earlier run starts."""
+
+import pytest
+from msgspec.structs import replace
+
+import orch
+from orch.common.run_data.remote import Remote
+from orch.core.run_data.manifest import Entry, Kind
+from orch.model.errors import BadRequest, Forbidden, NotFound
+from orch.model.run_data.generations import generation_id
+from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_WORK
+from orch.sdk.launch.regions import Whereabouts
+from orch.sdk.launch.settings import resuming
+from orch.sdk.launch.settings.resuming import Start, find_start
+from tests.support.cases import cases
+
+CHECKPOINT = "local/code/ckpt"
+SAVE = {"ckpt/state": "state"}
+SUSPECT = {"origin": "failure", "suspicion": "the task failed"}
+EMPTY_DIRECTORY = (Entry(CHECKPOINT.encode(), Kind.DIRECTORY),)
+
+
+def start(space, outputs=(), wanted="", **settings):
+    return find_start(space.client, space.key, outputs, wanted, **settings)[1]
+
+
+def describe_with(monkeypatch, **fields):
+    """The servers describe a job's data as those of an earlier release do."""
+    describe = Remote.describe
+    monkeypatch.setattr(Remote, "describe", lambda remote: replace(describe(remote), **fields))
+
+
+def test_the_servers_choose_the_default_generation_and_the_user_any_other(space):
+    space.register()
+    first, second = space.store(SAVE), space.store(SAVE)
+    assert start(space) == Start(CHECKPOINT, "")
+    assert [start(space, wanted=wanted) for wanted in (first, second)] == [
+        Start(CHECKPOINT, first),
+        Start(CHECKPOINT, second),
+    ]
+
+
+def test_a_generation_without_files_is_passed_over(space):
+    space.register()
+    with_files = space.store(SAVE)
+    space.store(entries=EMPTY_DIRECTORY)
+    assert start(space) == Start(CHECKPOINT, with_files)
+
+
+def test_outputs_are_enough_if_the_new_run_names_them(space):
+    space.register()
+    space.store({"out/model": "weights"})
+    assert start(space, ["local/code/out"]) == Start(CHECKPOINT, "")
+    with pytest.raises(NotFound, match="has stored only outputs"):
+        start(space, ["local/code/other"])
+
+
+def test_a_start_from_suspect_files_names_the_last_good_generation(space):
+    space.register()
+    good, suspect = space.store(SAVE), space.store(SAVE, part=SUSPECT)
+    assert f"`-generation {good}` takes the last good files" in start(space).note
+    assert start(space, wanted=suspect).note == ""
+
+
+def test_a_start_says_why_it_passes_over_the_newest_files(space):
+    space.register()
+    good = space.store(SAVE)
+    space.store(SAVE, part={**SUSPECT, "is_torn": True})
+    assert start(space).note.startswith("The newest files are not restored, because the task failed")
+    assert start(space, wanted=good).note == ""
+
+
+@cases(
+    "parts, wanted, error, message",
+    nothing_is_stored=([], "", NotFound, "it has no stored checkpoint"),
+    an_unknown_generation=([{}], "0123abcd", NotFound, "has no generation '0123abcd'"),
+    an_array=([{"work": ITEM_WORK}], "", BadRequest, "belong to its items"),
+    two_tasks=([{}, {"slot": "1" * 8}], "", BadRequest, "2 of its tasks have stored files"),
+)
+def test_a_run_does_not_start_from_nothing(space, parts, wanted, error, message):
+    space.register()
+    for part in parts:
+        space.store(SAVE, part=part)
+    with pytest.raises(error, match=message):
+        start(space, wanted=wanted)
+
+
+@pytest.mark.parametrize("is_awaited", [False, True])
+def test_an_unknown_job_is_named(space, is_awaited):
+    with pytest.raises(NotFound, match=f"namespace {space.name} has no such job"):
+        start(space, is_awaited=is_awaited)
+
+
+def test_a_denial_names_the_capability(space, monkeypatch):
+    def deny(_):
+        raise Forbidden("denied")
+
+    monkeypatch.setattr(Remote, "describe", deny)
+    with pytest.raises(Forbidden, match="needs the capability read-logs"):
+        start(space)
+
+
+def test_servers_that_would_ignore_a_choice_get_none(space, monkeypatch):
+    space.register()
+    first, second = space.store(SAVE), space.store(SAVE)
+    describe_with(monkeypatch, takes_choices=False)
+    assert start(space, wanted=second).checkpoint == CHECKPOINT
+    with pytest.raises(BadRequest, match=f"can resume from generation {first} of job 'run' only after"):
+        start(space, wanted=first)
+
+
+def test_a_dependency_needs_files_only_once_it_has_finished(space):
+    job = space.register(task={"Orch": {"Checkpoint": "local/code/state"}})
+    assert start(space, is_awaited=True) == Start("local/code/state", "")
+    space.stop(job)
+    with pytest.raises(NotFound, match="no stored checkpoint"):
+        start(space, is_awaited=True)
+
+
+@cases(
+    "meta, resumes_after, message",
+    an_array=({ARRAY_KEY: "true", CALLS_KEY: "2"}, True, "belong to its items"),
+    an_earlier_feature_level=({}, False, "before it has finished"),
+)
+def test_an_unfinished_dependency_can_be_rejected(space, monkeypatch, meta, resumes_after, message):
+    space.register(Meta=meta)
+    describe_with(monkeypatch, resumes_after=resumes_after)
+    with pytest.raises(BadRequest, match=message):
+        start(space, is_awaited=True)
+
+
+@cases(
+    "where, message",
+    still_waiting=(Whereabouts(waiting="no region has room", is_overflow=True), "has not run: no region has room"),
+    a_job_of_several_regions=(Whereabouts(region="west"), "has no such job"),
+)
+def test_a_job_without_one_other_region_has_no_checkpoint(space, monkeypatch, where, message):
+    monkeypatch.setattr(resuming, "whereabouts", lambda *_: where)
+    with pytest.raises(NotFound, match=message):
+        start(space)
+
+
+def test_a_run_starts_in_the_region_to_which_the_earlier_run_overflowed(space, monkeypatch):
+    def overflowed(*_):
+        """The only region stands for the other one, so the job appears there only now."""
+        space.register()
+        space.store(SAVE)
+        return Whereabouts(region="global", is_overflow=True)
+
+    monkeypatch.setattr(resuming, "whereabouts", overflowed)
+    client, found = find_start(space.client, space.key, ())
+    assert (client.region, found.checkpoint) == ("global", CHECKPOINT)
+    assert 'is in region "global", so this run starts there' in found.note
+
+
+@cases(
+    "settings, checkpoint",
+    the_earlier_directory=({}, CHECKPOINT),
+    an_own_directory=({"checkpoint": "mine"}, "local/code/mine"),
+)
+def test_a_submitted_run_inherits_the_chosen_generation(space, tmp_path, settings, checkpoint):
+    earlier = space.register()
+    chosen = space.store(SAVE)
+    space.store(SAVE)
+    settings = {"resume": earlier, "generation": chosen, "cluster": space.cluster, "working_dir": tmp_path, **settings}
+    job = orch.run_command("true", **settings)
+    assert job.describe()["TaskGroups"][0]["Tasks"][0]["Orch"]["Checkpoint"] == checkpoint
+    with space.world.node(job.id, space.name) as remote:
+        assert generation_id(remote.describe().resume) == chosen
+    assert find_start(space.client, (space.name, job.id), (), chosen)[1] == Start(CHECKPOINT, chosen)
+
+
+@cases("settings", an_output={"outputs": ["out"]}, a_published_path={"publish": ["model:out"]})
+def test_a_submitted_run_resumes_from_the_outputs_that_it_names(space, tmp_path, caplog, settings):
+    space.register()
+    good = space.store({"out/model": "weights"})
+    space.store({"out/model": "torn"}, part=SUSPECT)
+    common = {"resume": "run", "cluster": space.cluster, "working_dir": tmp_path}
+    orch.run_command("true", **common, **settings)
+    assert f"-generation {good}" in caplog.text
+    with pytest.raises(NotFound, match="has stored only outputs"):
+        orch.run_command("true", **common, publish=["model:out:fresh"])
+
+
+def test_a_run_is_submitted_before_the_dependency_that_it_resumes_from_has_files(space, tmp_path):
+    space.register(task={"Orch": {"Checkpoint": CHECKPOINT}})
+    settings = {"resume": "run", "cluster": space.cluster, "working_dir": tmp_path}
+    job = orch.run_command("true", after=["run"], **settings)
+    assert job.describe()["TaskGroups"][0]["Tasks"][0]["Orch"]["Checkpoint"] == CHECKPOINT
+    with pytest.raises(NotFound, match="no stored checkpoint"):
+        orch.run_command("true", **settings)
+    with pytest.raises(NotFound, match="has no generation"):
+        orch.run_command("true", after=["run"], generation="0123abcd", **settings)

@@ -1,0 +1,294 @@
+"""The job and the upload that the settings of a run give, as the servers store them."""
+
+import sys
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+import orch
+from orch.model.errors import BadRequest, NotFound
+from orch.model.run_data.names import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY
+from orch.model.runs.calls import ITEM_DIRECTORIES_KEY
+from orch.model.values import HOUR, SECOND
+from orch.sdk.launch.settings.run_checks import item_stop
+from orch.sdk.launch.settings.run_options import RunOptions
+from orch.sdk.launch.settings.run_root import DIRECTORY_KEY, rooted, top_for_download
+from orch.sdk.launch.task.environment import HAS_PACKAGES
+from orch.sdk.launch.task.stopping import KILL_SIGNAL
+from orch.sdk.launch.uploads.libraries import SAVING
+from tests.support.cases import cases
+from tests.support.projects import git, write
+
+
+@pytest.fixture
+def run(space, tmp_path):
+    """Submits a command, and returns its job with the keys `group`, `task` and `plan` added."""
+
+    def run(*words, **settings):
+        settings = {"cluster": orch.Cluster(space.client), "namespace": space.name, "working_dir": tmp_path, **settings}
+        job = orch.run_command(*words or ("true",), **settings).describe()
+        group = job["TaskGroups"][0]
+        return {**job, "group": group, "task": group["Tasks"][0], "plan": space.plan(job["ID"])}
+
+    return run
+
+
+def at(document, path):
+    for key in path.split("."):
+        document = document[int(key)] if key.isdecimal() else (document or {}).get(key)
+    return document
+
+
+def code_of(space, job):
+    return sorted(name.removeprefix("code/") for name in space.upload(job["ID"]) if name.startswith("code/"))
+
+
+DEFAULTS = {
+    "Type": "batch",
+    "Meta": {INPUT_KEY: "manifest"},
+    "group.Count": 1,
+    "group.RestartPolicy.Attempts": 0,
+    "group.RestartPolicy.Mode": "fail",
+    "group.ReschedulePolicy.Attempts": 0,
+    "group.ReschedulePolicy.Unlimited": False,
+    "task.Driver": "python",
+    "task.Resources.MemoryMB": 1024,
+    "task.Resources.CPU": 500,
+    "task.Env": {"PYTHONUNBUFFERED": "1"},
+    "task.Identity.Env": True,
+    "task.Orch.Checkpoint": "local/checkpoint",
+    "plan.command": ["true"],
+    "plan.python": "{}.{}".format(*sys.version_info),
+    "plan.nodes": None,
+    "plan.saving": None,
+}
+
+
+@cases(
+    "settings, expected",
+    defaults=({}, DEFAULTS),
+    settings_of_the_job=(
+        {"name": "train", "priority": 70, "meta": {"team": "vision"}},
+        {"Name": "train", "Priority": 70, "Meta.team": "vision"},
+    ),
+    limits=(
+        {"retries": 2, "time_limit": "2d", "memory": "2GiB"},
+        {
+            "group.RestartPolicy.Attempts": 2,
+            "plan.retries": 2,
+            "group.MaxRunDuration": 48 * HOUR,
+            "task.Resources.MemoryMB": 2048,
+        },
+    ),
+    cores_replace_the_default_cpu=({"cores": 2}, {"task.Resources.Cores": 2, "task.Resources.CPU": 0}),
+    variables=({"env": {"PYTHONUNBUFFERED": "0", "A": "b"}}, {"task.Env": {"PYTHONUNBUFFERED": "0", "A": "b"}}),
+    secrets=(
+        {"secrets": {"TOKEN": "value"}, "env": {"TOKEN": "plain"}},
+        {"task.Env.TOKEN": "${secret.run.TOKEN}", f"Meta.{OWN_VARIABLE_KEY}": "true", "task.Secrets.0.Name": "run"},
+    ),
+    a_kill_signal=({"kill_signal": "SIGUSR1"}, {"task.KillSignal": "SIGUSR1", f"task.Env.{KILL_SIGNAL}": "SIGUSR1"}),
+    packages=({"pip": ["six"]}, {f"task.Env.{HAS_PACKAGES}": "1", "plan.pip": ["six"]}),
+    a_gang=(
+        {"nodes": 3, "gang_within": "meta.rack"},
+        {"group.Count": 3, "plan.nodes": 3, "Orch.GangWithin": "${meta.rack}"},
+    ),
+    ray=({"ray": True}, {"plan.ray": True, "plan.nodes": 1, "task.Resources.MemoryMB": 4096}),
+    ports_of_the_host=(
+        {"ports": [8888, "web"]},
+        {"group.Networks.0.ReservedPorts.0.Value": 8888, "group.Networks.0.DynamicPorts.0.Label": "web"},
+    ),
+    ports_of_a_container=(
+        {"ports": [8888], "image": "python"},
+        {"group.Networks.0.Mode": "bridge", "group.Networks.0.DynamicPorts.0.To": 8888, "task.Driver": "docker"},
+    ),
+    a_container_without_ports=({"image": "python"}, {"group.Networks": None, "task.Config.network_mode": None}),
+    containers_of_a_gang=(
+        {"ports": [8888], "image": "python", "nodes": 2},
+        {"task.Config.network_mode": "host", "group.Networks.0.ReservedPorts.0.Value": 8888},
+    ),
+    a_container_on_the_hosts_network=({"image": "python", "network": "host"}, {"task.Config.network_mode": "host"}),
+    stored_paths=(
+        {"outputs": ["./out/"], "checkpoint": "state", "publish": ["model:best:fresh", "log:logs"]},
+        {
+            "task.Orch.Outputs": ["local/code/out"],
+            "task.Orch.Checkpoint": "local/code/state",
+            "task.Orch.Publish": ["model:local/code/best", "log:local/code/logs"],
+            "task.Orch.Fresh": ["local/code/best"],
+        },
+    ),
+    an_array=(
+        {"array": "0-9%3", "checkpoint": "state", "outputs": ["out"], "publish": ["model:best:fresh"]},
+        {
+            "group.Count": 3,
+            "task.Orch.Publish": ["model:items/best"],
+            "task.Orch.Fresh": None,
+            "plan.array.outputs": ["best", "out"],
+            "plan.array.checkpoint": "state",
+            "plan.stop": ["SIGINT", 5],
+            "plan.reuse": None,
+            f"Meta.{ITEM_DIRECTORIES_KEY}": None,
+        },
+    ),
+    options_of_an_array=(
+        {"array": "0-1", "publish": ["model:best"], "item_directories": True, "reuse": True, "kill_timeout": "9s"},
+        {f"Meta.{ITEM_DIRECTORIES_KEY}": "true", "plan.reuse": True, "plan.stop": ["SIGINT", 9]},
+    ),
+)
+def test_a_setting_reaches_the_job(run, settings, expected):
+    job = run(**settings)
+    assert {path: at(job, path) for path in expected} == expected
+
+
+@cases(
+    "settings, error, message",
+    the_whole_directory_as_an_output=({"outputs": ["."]}, BadRequest, "a path inside the working directory"),
+    the_whole_directory_as_a_checkpoint=({"checkpoint": "."}, BadRequest, "a path inside the working directory"),
+    the_whole_directory_as_an_input=({"inputs": ["corpus:."]}, BadRequest, "not that directory itself"),
+    the_whole_directory_is_published=({"publish": ["model:."]}, BadRequest, "not that directory itself"),
+    secrets_in_regions=({"secrets": {"A": "b"}, "regions": ["east", "west"]}, BadRequest, "secrets are stored in one"),
+    resuming_in_regions=({"resume": "run", "regions": ["east", "west"]}, BadRequest, "checkpoint is stored in one"),
+    an_empty_job_id=({"resume": ""}, TypeError, "resume is an earlier run"),
+    a_number_to_resume=({"resume": 3}, TypeError, "resume is an earlier run"),
+    a_generation_alone=({"generation": "0123abcd"}, TypeError, "generation is the ID"),
+    an_empty_generation=({"resume": "run", "generation": ""}, TypeError, "generation is the ID"),
+    a_number_as_a_generation=({"resume": "run", "generation": 3}, TypeError, "generation is the ID"),
+    a_pair_as_an_input=({"inputs": [("corpus", "data")]}, TypeError, "inputs is a list of strings"),
+    a_pair_to_publish=({"publish": [("model", "out")]}, TypeError, "publish is a list of strings"),
+    a_root_beside_the_directory=({"root": "../other"}, BadRequest, "does not contain the working directory"),
+    item_directories_without_an_array=({"item_directories": True, "outputs": ["out"]}, TypeError, "only to an array"),
+    item_directories_without_outputs=({"item_directories": True, "array": "0-1"}, TypeError, "array with outputs"),
+    reuse_as_a_text=({"array": "0-1", "reuse": "yes"}, TypeError, "reuse is True or False"),
+    a_file_as_the_checkpoint_of_items=({"array": "0-1", "checkpoint": "file"}, BadRequest, "checkpoint is a directory"),
+    all_as_the_checkpoint_of_items=({"array": "0-1", "checkpoint": "."}, BadRequest, "checkpoint is a directory"),
+    a_wrong_kill_timeout=({"array": "0-1", "kill_timeout": "soon"}, TypeError, "kill_timeout is a duration"),
+)
+def test_a_wrong_setting_registers_no_job(run, space, tmp_path, settings, error, message):
+    (tmp_path / "file").touch()
+    with pytest.raises(error, match=message):
+        run(**settings)
+    assert space.cluster.jobs() == []
+
+
+@cases(
+    "settings, stop",
+    a_container=({"image": "python"}, ("SIGTERM", 5)),
+    an_own_signal=({"image": "python", "kill_signal": "usr1"}, ("SIGUSR1", 5)),
+    a_timedelta=({"kill_timeout": timedelta(minutes=2)}, ("SIGINT", 120)),
+    days=({"kill_timeout": "1d"}, ("SIGINT", 24 * HOUR / SECOND)),
+)
+def test_an_item_is_stopped_as_a_node_stops_a_task(settings, stop):
+    assert item_stop(settings) == stop
+
+
+def test_volumes_are_mounted_with_their_own_modes(node_space):
+    options = RunOptions({"volumes": ["data:/in:ro", "data:/out"]})
+    prepared = options.prepare("true", {"command": ["true"]}, {}, (), shown_as="", connect=lambda: node_space.client)
+    group = prepared.job.checked().to_json()["TaskGroups"][0]
+    mounts = [
+        (mount["Destination"], mount["ReadOnly"], group["Volumes"][mount["Volume"]]["ReadOnly"])
+        for mount in group["Tasks"][0]["VolumeMounts"]
+    ]
+    assert mounts == [("/in", True, True), ("/out", False, False)]
+    prepared.files.store(node_space.client, (node_space.name, "run"))
+    node_space.register()
+    assert node_space.plan("run")["writable"] == ["/out"]
+
+
+def test_inputs_fresh_paths_and_excluded_files_are_not_uploaded(run, space, tmp_path, caplog):
+    write(tmp_path, dict.fromkeys(("main.py", "data/rows", "data/load.py", "best/old", "logs/old", "big"), "x"))
+    space.cluster.data.put("corpus", tmp_path / "data")
+    job = run(inputs=["corpus:data"], publish=["model:best:fresh", "log:logs"], exclude=["big"])
+    assert code_of(space, job) == ["logs/old", "main.py"]
+    assert job["task"]["Orch"]["Inputs"] == ["corpus@1:local/code/data"]
+    assert "hides these files of the project from the run: data/load.py. " in caplog.text
+    assert caplog.messages[-1].startswith("Input corpus@1 in ")
+
+
+def test_a_repository_gives_its_commit_and_says_which_files_are_the_projects(run, space, tmp_path, caplog):
+    write(tmp_path, {"data/labels.json": "{}", "data/.gitkeep": ""})
+    for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "first")):
+        git(tmp_path, *words)
+    write(tmp_path, {"data/local.py": "x"})
+    space.cluster.data.put("corpus", tmp_path / "data")
+    job = run(inputs=["corpus:data"])
+    assert job["Meta"][COMMIT_KEY] == git(tmp_path, "rev-parse", "HEAD")
+    assert any(name.endswith("/HEAD") for name in space.upload(job["ID"]))
+    assert "hides these files of the project from the run: data/labels.json. " in caplog.text
+
+
+@cases(
+    "settings, message",
+    an_input=({"inputs": ["corpus:src"]}, "would replace src/main.py"),
+    a_fresh_path=({"publish": ["model:src:fresh"]}, "starts without src, but needs src/main.py"),
+)
+def test_no_data_hides_the_script(space, tmp_path, settings, message):
+    write(tmp_path, {"src/main.py": "x"})
+    space.cluster.data.put("corpus", tmp_path / "src")
+    with pytest.raises(BadRequest, match=message):
+        orch.run_script(tmp_path / "src/main.py", cluster=space.cluster, working_dir=tmp_path, **settings)
+
+
+def test_an_unknown_input_gets_the_nearest_name_unless_a_dependency_may_publish_it(run, space, tmp_path):
+    write(tmp_path, {"rows": "1"})
+    space.cluster.data.put("corpus", tmp_path)
+    with pytest.raises(NotFound, match=r"the nearest name is corpus$"):
+        run(inputs=["corpse:data"])
+    space.register(task={"Orch": {"Publish": ["corpse:local/out"]}})
+    assert run(inputs=["corpse:data"], after=["run"])["task"]["Orch"]["Inputs"] == ["corpse:local/code/data"]
+
+
+@cases(
+    "added, warning",
+    an_equal_copy=("", "data has exactly the size of corpus@1"),
+    a_changed_copy=("row", "data has about the size of corpus@1"),
+)
+def test_an_upload_of_named_data_gets_a_warning(run, space, tmp_path, caplog, added, warning):
+    write(tmp_path, {"data/a": "x" * (1 << 20), "main.py": "x"})
+    space.cluster.data.put("corpus", tmp_path / "data")
+    write(tmp_path, {"data/a": "x" * (1 << 20) + added})
+    run()
+    assert warning in caplog.text
+
+
+@cases("code, is_given", declared=("orch.save_complete()", True), undeclared=("print()", False))
+def test_only_a_program_that_declares_its_saves_gets_the_module_for_that(run, tmp_path, code, is_given):
+    write(tmp_path, {"src/main.py": code})
+    plan = run("python", "main.py", working_dir=tmp_path / "src", root="..")["plan"]
+    assert plan.get("saving") == (SAVING if is_given else None)
+
+
+@cases(
+    "settings, files",
+    a_root=({"root": ".."}, ["data/rows", "other", "src/main.py"]),
+    an_included_path_above=({"include": ["../data"]}, ["data/rows", "src/main.py"]),
+)
+def test_a_program_starts_in_a_subdirectory_of_its_upload(run, space, tmp_path, settings, files):
+    write(tmp_path, dict.fromkeys(("src/main.py", "data/rows", "other"), "x"))
+    job = run(working_dir=tmp_path / "src", outputs=["../out"], checkpoint="state", meta={"a": "b"}, **settings)
+    assert code_of(space, job) == files
+    assert (job["plan"]["directory"], job["Meta"][DIRECTORY_KEY], job["Meta"]["a"]) == ("src", "src", "b")
+    assert job["task"]["Orch"]["Outputs"] == ["local/code/out"]
+    assert job["task"]["Orch"]["Checkpoint"] == "local/code/src/state"
+
+
+def test_a_requirements_file_above_widens_the_upload_and_absolute_paths_stay(tmp_path):
+    absolute = {"outputs": [str(tmp_path / "out")], "pip": [f"-r {tmp_path}/more.txt"]}
+    settings, directory, is_whole = rooted({"working_dir": tmp_path / "a/b", "requirements": "../r.txt", **absolute})
+    assert (settings["working_dir"], settings["requirements"], directory, is_whole) == (
+        tmp_path / "a",
+        "r.txt",
+        "b",
+        False,
+    )
+    assert {name: settings[name] for name in absolute} == absolute
+
+
+@cases(
+    "directory, here, top",
+    where_the_run_started=("a/b", "/project/a/b", "../.."),
+    elsewhere=("a/b", "/project/b", "."),
+    a_run_that_started_at_the_top=("", "/project", "."),
+)
+def test_a_download_goes_to_the_top_of_the_upload(directory, here, top):
+    assert top_for_download(directory, Path(here)) == Path(top)

@@ -1,0 +1,74 @@
+"""Which cluster the functions of `orch` use."""
+
+import os
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+import orch
+from orch.model.errors import BadRequest, SystemFailure
+from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY
+from orch.sdk import cluster, connection
+from orch.sdk.launch.task.standin import IN_CALL
+from tests.support.ports import refusing_address
+
+
+@pytest.fixture(autouse=True)
+def no_cluster(monkeypatch):
+    for name in [name for name in os.environ if name.startswith("NOMAD_")]:
+        monkeypatch.delenv(name)
+    for name in ("ADDR", "NAMESPACE"):
+        monkeypatch.delenv(f"ORCH_{name}", raising=False)
+    monkeypatch.setattr("orch.sdk.client.settings.DEFAULT_ADDRESS", f"http://{refusing_address()}")
+    earlier = connection.chosen.copy()
+    connection.chosen.clear()
+    yield
+    connection.chosen[:] = earlier
+
+
+def test_the_environment_names_the_cluster_until_the_program_connects(space, monkeypatch, tmp_path):
+    assert not cluster.is_named()
+    monkeypatch.setenv("ORCH_ADDR", space.client.address)
+    monkeypatch.setenv("ORCH_NAMESPACE", space.name)
+    assert cluster.is_named()
+    job = orch.run_command("true", working_dir=tmp_path)
+    assert job.namespace == space.name and orch.job(job.id).client is job.client
+    assert cluster.current() is cluster.current()
+    connected = orch.connect(space.client.address, "token", "default", region="global")
+    client = cluster.current().client
+    assert client is connected.client
+    assert (client.token, client.namespace, client.region) == ("token", "default", "global")
+
+
+def test_a_job_and_a_call_are_found_in_another_namespace(space):
+    space.register(Meta={CALLS_KEY: "0", KEEP_WARM_KEY: "60000"})
+    space.client.put("/v1/calls/submit", {"Key": "a", "Arguments": "YQ=="}, job="run", namespace=space.name)
+    orch.connect(space.client.address)
+    assert cluster.is_named()
+    assert [orch.job("run", space.name, call=call).position for call in (None, 0)] == [None, 0]
+
+
+def test_a_failed_connection_keeps_the_earlier_cluster(space):
+    connected = orch.connect(space.client.address)
+    with pytest.raises(SystemFailure):
+        orch.connect(f"http://{refusing_address()}")
+    assert cluster.current() is connected
+
+
+def test_a_program_on_ray_finds_the_server_on_its_host(space, monkeypatch):
+    ray = SimpleNamespace(is_initialized=lambda: False, nodes=list)
+    monkeypatch.setitem(sys.modules, "ray", ray)
+    monkeypatch.setattr(connection, "API_PORT", space.client.port)
+    with pytest.raises(SystemFailure):
+        orch.connect()
+    ray.is_initialized = lambda: True
+    assert orch.connect().client.address == space.client.address
+
+
+def test_a_call_submits_only_to_a_cluster_that_it_has_named(space, monkeypatch):
+    monkeypatch.setenv(IN_CALL, "1")
+    with pytest.raises(BadRequest, match=r"submit\(\)"):
+        orch.function(abs).submit(1)
+    orch.connect(space.client.address, namespace=space.name)
+    assert orch.function(abs).submit(1).namespace == space.name

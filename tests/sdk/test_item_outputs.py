@@ -1,0 +1,136 @@
+"""The download of an array's outputs, from the records that its workers store."""
+
+import base64
+import hashlib
+import json
+
+import pytest
+
+from orch.common.run_data.transfer import Sender
+from orch.core.run_data import manifest as manifests
+from orch.model.errors import BadRequest, DataLost
+from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ITEM_OUTPUTS_KEY, ITEM_WORK, Outcome
+from orch.sdk import item_outputs
+from orch.sdk.launch.task.item_record import Head
+from tests.sdk.spaces import packed, texts_below
+from tests.support.cases import cases
+
+
+def register(space, items, outputs=("out",), **meta):
+    space.register(Meta={ARRAY_KEY: "true", CALLS_KEY: str(items), ITEM_OUTPUTS_KEY: json.dumps(outputs), **meta})
+
+
+def finish(space, indexes, files):
+    """The items finish with one manifest. The name of a file starts with its item's index."""
+    blob = f"values-{indexes[0]}"
+    with space.world.node("run", space.name) as remote, Sender(remote) as sender:
+        manifest = manifests.Manifest(entries=packed(sender, files, top=""))
+        sender.flush()
+    space.client.put(f"/v1/blob/{blob}", manifests.encode(manifest), job="run", namespace=space.name)
+    for index in indexes:
+        space.report(Outcome(call=index, head=Head(index, 0, listing_bytes=1, listing_place=f"@{blob}.0").encode()))
+
+
+def finish_with_listing(space, index, rows, content):
+    """The item finishes as at feature level 4. A row has a name, a kind, a size, a target and digests."""
+    listing = json.dumps([(name, kind, 0o755, 0, *rest) for name, kind, *rest in rows]).encode()
+    place, listing_place = ("=" + base64.b64encode(data).decode() for data in (b"log" + content, listing))
+    space.report(Outcome(call=index, head=Head(index, 0, 3, 0, place, len(listing), listing_place).encode()))
+
+
+def interrupt(space, files, slot="0" * 8):
+    """A worker ends during its items."""
+    with space.world.node("run", space.name) as remote, Sender(remote) as sender:
+        entries = packed(sender, files, top="interrupted/")
+        sender.flush()
+    return space.store(entries=entries, part={"work": ITEM_WORK, "slot": slot})
+
+
+def download(space, directory, checkpoint=False, **settings):
+    warnings = []
+    done = item_outputs.download(
+        space.client, space.key, directory, checkpoint=checkpoint, warn=warnings.append, **settings
+    )
+    assert done.has_changes == bool(done.names) and all((directory / name).exists() for name in done.names)
+    return texts_below(directory), warnings
+
+
+def test_only_the_files_that_several_items_wrote_get_new_names(space, tmp_path):
+    register(space, 3)
+    finish(space, [0, 1], {"0/out/r.txt": "zero", "0/out/own": "own", "1/out/r.txt": "one"})
+    finish(space, [2], {"2/out/r.txt": "two", "2/undeclared": "x", "1/out/of-an-earlier-try": "x"})
+    files, (note,) = download(space, tmp_path)
+    assert files == {"out/r.item-0.txt": "zero", "out/r.item-1.txt": "one", "out/r.item-2.txt": "two", "out/own": "own"}
+    assert note.startswith("Several items wrote out/r.txt,")
+    sizes = item_outputs.describe(space.client, space.key, checkpoint=False).sizes()
+    assert sizes == {name: len(text) for name, text in files.items()}
+
+
+@cases(
+    "meta, settings",
+    chosen_by_the_run=({ITEM_DIRECTORIES_KEY: "true"}, {}),
+    chosen_by_the_download=({}, {"item_directories": True}),
+)
+def test_each_item_can_have_a_directory(space, tmp_path, meta, settings):
+    register(space, 2, **meta)
+    finish(space, [0, 1], {"0/out/r": "zero", "1/out/r": "one"})
+    assert download(space, tmp_path, **settings) == ({"item-0/out/r": "zero", "item-1/out/r": "one"}, [])
+    sizes = item_outputs.describe(space.client, space.key, checkpoint=False, **settings).sizes()
+    assert sizes == {"item-0/out/r": 4, "item-1/out/r": 3}
+
+
+def test_an_ordinary_run_has_no_item_directories(space, tmp_path):
+    space.register()
+    with pytest.raises(BadRequest, match="only to the outputs of an array"):
+        download(space, tmp_path, item_directories=True)
+
+
+def test_a_checkpoint_or_a_generation_of_an_array_is_an_ordinary_download(space, tmp_path):
+    register(space, 1)
+    finish(space, [0], {"0/out/r": "item"})
+    first = space.store({"out/a": "first"})
+    space.store({"ckpt/b": "state"})
+    assert download(space, tmp_path / "checkpoint", checkpoint=True)[0] == {"ckpt/b": "state"}
+    assert download(space, tmp_path / "generation", generation=first)[0] == {"out/a": "first"}
+    assert item_outputs.describe(space.client, space.key, checkpoint=False, generation=first).sizes() == {"out/a": 5}
+
+
+def test_an_output_that_no_item_wrote_is_named(space, tmp_path):
+    register(space, 1, outputs=("out", "model.pt"))
+    finish(space, [0], {"0/out/deep/r": "zero"})
+    assert download(space, tmp_path)[1] == ["Warning: no item has written the output model.pt"]
+
+
+def test_an_item_without_an_outcome_gives_the_files_of_its_last_interruption(space, tmp_path):
+    register(space, 2)
+    interrupt(space, {"0/out/a": "partial", "1/out/b": "earlier"})
+    interrupt(space, {"1/out/b": "later"})
+    finish(space, [0], {"0/out/a": "final"})
+    warning = "Warning: the files of interrupted items are not final: 1"
+    assert download(space, tmp_path) == ({"out/a": "final", "out/b": "later"}, [warning])
+
+
+def test_listings_of_feature_level_4_are_downloaded_beside_manifests(space, tmp_path):
+    register(space, 2)
+    finish(space, [0], {"0/out/a": "zero"})
+    rows = [(f"out/{name}", "file", 3, "", hashlib.sha256(name.encode()).hexdigest()) for name in ("one", "two")]
+    others = [("out/link", "link", 0, "two", ""), ("out/empty", "directory", 0, "", "")]
+    finish_with_listing(space, 1, [*rows, *others], b"onetwo")
+    expected = {"out/a": "zero", "out/one": "one", "out/two": "two", "out/link": "two"}
+    for _ in range(2):  # the second download finds equal files, and so keeps no copies
+        assert download(space, tmp_path) == (expected, [])
+    assert (tmp_path / "out/link").is_symlink() and (tmp_path / "out/empty").is_dir()
+
+
+@cases(
+    "row, error",
+    no_digest=(("out/a", "file", 1, "", ""), DataLost),
+    a_malformed_digest=(("out/a", "file", 1, "", "xyz"), DataLost),
+    a_path_that_leaves=(("out/../../a", "directory", 0, "", ""), BadRequest),
+)
+def test_a_damaged_listing_writes_nothing(space, tmp_path, row, error):
+    register(space, 1)
+    finish_with_listing(space, 0, [row], b"a")
+    with pytest.raises(error, match=r"is damaged|invalid path"):
+        download(space, tmp_path / "target")
+    assert list(tmp_path.iterdir()) == []

@@ -1,0 +1,110 @@
+"""How a job is described in errors, at a prompt and after an interrupt."""
+
+import asyncio
+import sys
+import time
+import traceback
+
+import pytest
+
+import orch
+from orch.model.errors import OrchError, Timeout
+from orch.model.run_data.data_info import InputInfo
+from orch.model.values import HOUR, MINUTE
+from orch.sdk import pinned_inputs
+from orch.sdk.handle import JobHandle
+from orch.sdk.interrupts import shorten_asyncio_interrupt
+from orch.sdk.job_text import command_for
+from tests.support.cases import cases
+from tests.support.wait import wait_until
+
+
+def test_a_failure_has_its_reason_once_and_the_end_of_stderr(node_space):
+    job = node_space.register("a<b", script="echo no GPU >&2; exit 3")
+    with pytest.raises(OrchError) as caught:
+        job.wait("complete", 60)
+    alloc = job.allocations()[0]["ID"][:8]
+    assert str(caught.value).endswith(f"\nstderr of task 'main' in allocation {alloc}:\nno GPU")
+    assert str(caught.value).count("Exit Code: 3") == 1
+    assert repr(job).split() == ["<job", "a<b:", "dead>", alloc, "a<b.g[0]", "failed", "on", "n1"]
+    assert job._repr_html_().startswith("<b>a&lt;b</b>: dead<table>")
+    assert f"<tr><td>{alloc}</td><td>a&lt;b.g[0]</td><td>n1</td><td>failed</td>" in job._repr_html_()
+
+
+def test_a_timeout_says_what_keeps_the_job_off_the_nodes(node_space):
+    job = node_space.register(task={"Resources": {"CPU": 20, "MemoryMB": 1 << 24}})
+    wait_until(lambda: job._progress()[0].unplaced)
+    with pytest.raises(Timeout, match=r"(?s)nothing was placed yet.*group 'g' has 1 unplaced allocation.*memory"):
+        job.wait("running", 0)
+
+
+def test_a_timeout_names_an_exhausted_quota(node_space):
+    limit = {"Region": "global", "RegionLimit": {"MemoryMB": 10}}
+    node_space.client.put("/v1/quota", {"Name": "small", "Limits": [limit]})
+    node_space.client.put(f"/v1/namespace/{node_space.name}", {"Name": node_space.name, "Quota": "small"})
+    job = node_space.register()
+    wait_until(lambda: job._progress()[0].unplaced)
+    with pytest.raises(Timeout, match=r"quota is exhausted: .*memory"):
+        job.wait("running", 0)
+
+
+def test_an_unknown_job_can_be_shown(node_space):
+    assert repr(JobHandle(node_space.client, "gone")) == "<job gone: not found>"
+
+
+@cases(
+    "region, namespace, line",
+    the_defaults=("", "default", "orch cancel 'my job'"),
+    all_namespaces=("", "*", "orch cancel 'my job'"),
+    a_region_and_a_namespace=("west", "vision", "orch cancel -region west -namespace vision 'my job'"),
+)
+def test_a_command_reaches_the_job_from_any_shell(region, namespace, line):
+    assert (
+        command_for(JobHandle(orch.Client("http://127.0.0.1:1", region=region), "my job", namespace), "cancel") == line
+    )
+
+
+@cases(
+    "age, text",
+    days=(49 * HOUR, " 2 days ago"),
+    one_hour=(HOUR + MINUTE, " 1 hour ago"),
+    a_clock_that_is_behind=(-HOUR, " just now"),
+    no_version_yet=(None, ""),
+)
+def test_an_input_is_shown_with_its_age(age, text):
+    when = 0 if age is None else time.time_ns() - age
+    given = InputInfo(ref="corpus@3", path="data", origin="put", time=when, warning="")
+    assert pinned_inputs.describe(given) == f"corpus@3 in data: put{text}"
+
+
+def test_the_warning_of_an_input_follows_its_line(monkeypatch):
+    given = InputInfo(ref="corpus@3", path="data", origin="put", time=0, warning="another version")
+    monkeypatch.setattr(pinned_inputs, "inputs_of", lambda *_: [given])
+    lines = ["Input corpus@3 in data: put", "Warning: another version"]
+    assert list(pinned_inputs.submission_lines(None, {}, None)) == lines
+
+
+@cases(
+    "error, context, is_short",
+    an_interrupt_of_a_wait=(KeyboardInterrupt, asyncio.CancelledError, True),
+    another_interrupt=(KeyboardInterrupt, ValueError, False),
+    another_error=(RuntimeError, asyncio.CancelledError, False),
+)
+def test_only_the_interrupt_of_a_cancelled_wait_loses_asyncios_frames(monkeypatch, error, context, is_short):
+    def fail():
+        try:
+            raise context
+        finally:
+            raise error
+
+    async def main():
+        fail()
+
+    printed = []
+    monkeypatch.setattr(sys, "excepthook", lambda *details: printed.append(details))
+    shorten_asyncio_interrupt.__wrapped__()
+    with pytest.raises(error) as caught:
+        asyncio.run(main())
+    sys.excepthook(error, caught.value, caught.tb)
+    ((_, shown, frames),) = printed
+    assert (len(traceback.extract_tb(frames)) == 1, shown.__suppress_context__) == (is_short, is_short)

@@ -1,0 +1,171 @@
+"""When the wait for a release ends, and what it says meanwhile. The test scripts the states of the rollout."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from orch.model.errors import OrchError
+from orch.model.run_data.names import INPUT_KEY
+from orch.sdk import serving
+from orch.sdk.handle import JobHandle
+from orch.sdk.progress import Progress
+from tests.support.cases import cases
+
+SUBMITTED = 10
+"""The job's modify index after the submission, which made version 1."""
+BLOCKED = [{"Status": "blocked"}]
+
+
+class StillWaiting(Exception):
+    """The wait has asked for a state after the last one."""
+
+
+def job(release="new", least=1, **fields):
+    return {
+        "Type": "service",
+        "Version": 1,
+        "CreateIndex": 1,
+        "JobModifyIndex": SUBMITTED,
+        "Status": "running",
+        "Stop": False,
+        "Meta": {INPUT_KEY: release},
+        "TaskGroups": [{"Name": "main", "Count": 2}],
+        "Orch": {"Endpoint": {"MinReplicas": least, "Check": "/health", "Port": 0}},
+        **fields,
+    }
+
+
+def deployment(status, index=SUBMITTED + 1, version=1, **group):
+    groups = {"main": {"Promoted": False, "PlacedCanaries": None, **group}}
+    fields = {"CreateIndex": index, "JobVersion": version, "TaskGroups": groups}
+    return {"ID": "d", "Status": status, "StatusDescription": f"it is {status}", **fields}
+
+
+def replica(healthy=True, events=(), **fields):
+    state = {"Failed": False, "Restarts": 0, "Events": [{"DisplayMessage": text} for text in events]}
+    return {
+        "ID": "replica1",
+        "Name": "chat.main[0]",
+        "TaskGroup": "main",
+        "CreateIndex": SUBMITTED + 2,
+        "JobVersion": 1,
+        "DesiredStatus": "run",
+        "ClientStatus": "running",
+        "DeploymentStatus": None if healthy is None else {"Healthy": healthy, "Canary": False},
+        "TaskStates": {"main": state},
+        **fields,
+    }
+
+
+def old_replica(**fields):
+    return replica(**{"ID": "replica0", "CreateIndex": 2, "JobVersion": 0, **fields})
+
+
+def state(*deployments, allocs=(), evals=(), **fields):
+    return Progress(job(**fields), evals, allocs), list(deployments)
+
+
+class ScriptedJob(JobHandle):
+    def __init__(self, states):
+        super().__init__(SimpleNamespace(), "chat", "default", submitted_index=SUBMITTED)
+        self._states = list(states)
+
+    def _progress(self, *_):
+        if not self._states:
+            raise StillWaiting
+        self.progress, self._deployments = self._states.pop(0)
+        return self.progress, 1
+
+    def _read(self, request):
+        return self._deployments
+
+    def _get(self):
+        return self.progress.job
+
+
+@pytest.fixture
+def follow(monkeypatch):
+    """Returns how the wait ends, and what it has told."""
+    monkeypatch.setattr(serving, "REMINDER_SECONDS", -1)
+    monkeypatch.setattr(serving, "log_tail", lambda client, source, kind: f"first\n{kind} of {source[0]}")
+
+    def follow(*states):
+        scripted, told, syncs = ScriptedJob(states), [], []
+        allocs = SimpleNamespace(send=lambda _: scripted.progress.allocs)
+        monkeypatch.setattr(serving.api, "get_deployment_allocations", lambda *_, **__: allocs)
+        endpoint = SimpleNamespace(job=scripted, _status=lambda sync: syncs.append(sync))
+        try:
+            serving.follow_release(endpoint, "new", told.append)
+        except StillWaiting:
+            return "waits", told
+        except OrchError as error:
+            return str(error).removeprefix("the release of endpoint 'chat' did not become ready: "), told
+        assert syncs == [True], "the ingresses must have the new routes before the wait ends"
+        return "ready", told
+
+    return follow
+
+
+@cases(
+    "now, end",
+    its_deployment_has_succeeded=(state(deployment("successful")), "ready"),
+    its_deployment_runs=(state(deployment("running"), allocs=[replica()]), "waits"),
+    an_earlier_deployment_has_succeeded=(state(deployment("successful", SUBMITTED)), "waits"),
+    an_earlier_deployment_has_failed=(state(deployment("failed", SUBMITTED)), "waits"),
+    a_later_release_has_succeeded=(state(deployment("successful"), release="later"), "another version has replaced it"),
+    the_job_was_stopped=(state(Stop=True), "the job was stopped"),
+    the_job_has_ended=(state(Status="dead", StatusDescription="an input is gone"), "an input is gone"),
+    only_further_replicas_lack_room=(state(allocs=[replica()], evals=BLOCKED), "ready"),
+    a_draining_old_replica=(state(allocs=[replica(), old_replica(DesiredStatus="stop")], evals=BLOCKED), "ready"),
+    the_minimum_lacks_room=(state(allocs=[replica()], evals=BLOCKED, least=2), "waits"),
+    no_replica_has_room=(state(evals=BLOCKED, least=0), "waits"),
+    the_only_replica_is_starting=(state(allocs=[replica(None)], evals=BLOCKED), "waits"),
+    an_old_replica_still_serves=(state(allocs=[replica(), old_replica()], evals=BLOCKED), "waits"),
+    the_old_release_has_started_a_replica=(state(allocs=[old_replica(CreateIndex=20)], evals=BLOCKED), "waits"),
+    an_old_replica_got_the_version_in_place=(state(allocs=[old_replica(JobVersion=1)], evals=BLOCKED), "waits"),
+)
+def test_when_a_release_is_ready(follow, now, end):
+    assert follow(now)[0] == end
+
+
+@pytest.mark.parametrize("is_reverted", [False, True])
+def test_a_failed_release_shows_the_replica_at_fault(follow, is_reverted):
+    reverted = {"release": "old", "Version": 2} if is_reverted else {}
+    message, _ = follow(state(deployment("failed"), allocs=[old_replica(), replica(False)], **reverted))
+    assert message.startswith(
+        "it is failed\nreplica replica1: did not pass the check /health on port $PORT within start_timeout\n"
+        "the end of its stdout:\nfirst\nstdout of replica1\nthe end of its stderr:\nfirst\nstderr of replica1"
+    )
+    assert ("The job keeps trying" in message) != is_reverted
+
+
+@cases(
+    "now, text",
+    a_pause=(state(deployment("paused"), allocs=[replica(None)]), "it is paused"),
+    no_starting_replica=(state(allocs=[replica()]), "Waiting for the rollout: 1 running"),
+    a_drain=(
+        state(allocs=[replica(None, ClientStatus="pending"), old_replica(DesiredStatus="stop")]),
+        "Waiting for an old replica to finish its open requests, for at most -drain-timeout",
+    ),
+    a_start=(
+        state(
+            allocs=[replica(None, ["Received", "Pulling"], ClientStatus="pending"), old_replica(DesiredStatus="stop")]
+        ),
+        "Waiting for replica replica1 to start: Pulling",
+    ),
+    a_check=(
+        state(allocs=[replica(None), old_replica()]),
+        "Waiting for replica replica1 to pass the check /health on port $PORT; its log ends with: stderr of replica1",
+    ),
+)
+def test_a_long_wait_tells_its_reason_once(follow, now, text):
+    assert follow(now, now) == ("waits", [text])
+
+
+@cases("canaries, count", without_a_canary=(None, 1), with_a_canary=(["replica1"], 0))
+def test_a_rollout_without_room_for_a_canary_gets_one_warning(follow, caplog, canaries, count):
+    promoted = state(deployment("running", Promoted=True, PlacedCanaries=canaries))
+    follow(state(deployment("running")))
+    assert serving.NO_ROOM not in caplog.messages
+    follow(promoted, promoted)
+    assert caplog.messages.count(serving.NO_ROOM) == count
