@@ -67,3 +67,12 @@ def test_directories_that_link_to_each_other_are_copied_once():
         b"x/b": Kind.DIRECTORY,
         b"x/b/a": Kind.SYMLINK,
     }
+
+
+def test_a_link_takes_its_files_only_from_the_input_that_it_leads_into():
+    uploaded = link(b"local/out/x", b"../b/f")
+    manifest = Manifest(unchanged=(uploaded,))
+    files = {b"f": Entry(b"f", size=3, target=b"hard link")}
+    found = linked_files(manifest, b"local/out", [b"local/a", b"local/b"], lambda _: files)
+    assert found == {b"local/b": [Entry(b"local/out/x", size=3)]}
+    assert with_files(manifest, found[b"local/b"]) == Manifest(entries=(Entry(b"local/out/x", size=3),))

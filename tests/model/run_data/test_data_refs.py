@@ -71,6 +71,7 @@ def test_rejected(parse, text, error):
     outputs=("job:a:out", "job:a:logs", False),
     jobs=("job:a:out", "job:b:out", False),
     name_and_output=("a", "job:a:out", False),
+    output_and_name=("job:a:out", "a", False),
 )
 def test_whether_the_data_is_the_same_for_different(first, second, is_same):
     assert is_same_data(parse_source(first), parse_source(second)) == is_same

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from orch.core.lifecycle.restart import ExitResult
 from orch.core.run_data import protocol
 from orch.core.run_data.protocol import JobData
-from orch.model.errors import ChunksMissing, Unavailable
+from orch.model.errors import BadRequest, ChunksMissing, Unavailable
 from orch.model.run_data.stored import FINAL_NUMBER
 from orch.node.run_data.tasks.storer import FINAL_TRIES
 from orch.node.task_hooks.run_data import ending_of, gives_up_storing
@@ -220,6 +220,24 @@ def test_the_last_files_are_sent_again_if_the_store_lacks_chunks_in(runs, failur
 
     runs.before_request = lose_chunks
     assert (task.exit().is_successful, runs.saves()) == (is_stored, [{"out": "1"}] * is_stored)
+
+
+@cases("has_save, code, waits", first_failure=(False, 1, True), later_failure=(True, 1, False), success=(True, 0, True))
+def test_only_files_that_yield_to_an_earlier_save_do_not_wait_for_the_limit(runs, has_save, code, waits):
+    task = runs.start()
+    if has_save:
+        task.save({"c/model": "1"})
+    task.write({"c/model": "2"})
+    runs.fail_requests(BadRequest("the limit"), 20)
+    task.exit(code)
+    assert (runs.saves()[-1] == {"c/model": "2"}) == waits
+
+
+def test_a_job_without_an_upload_stores_only_its_declared_files(runs):
+    task = runs.start(OUTPUT)
+    task.write({"out": "1", "other": "1"})
+    task.exit()
+    assert undeclared_files(runs) == ({}, (), ())
 
 
 def test_the_exit_sends_a_stored_file_again_whose_chunk_the_store_has_lost(runs):

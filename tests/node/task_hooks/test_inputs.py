@@ -14,6 +14,7 @@ from orch.model.errors import DataLost, NotFound, Unavailable
 from orch.node.fs import mounts
 from orch.node.fs.disk_space import Space
 from orch.node.run_data.tasks import input_room, input_views
+from orch.node.run_data.tasks.declared import state_file
 from orch.node.state.context import SetupFailed
 from orch.node.task_hooks import inputs
 from orch.node.task_hooks.inputs import InputsHook
@@ -134,8 +135,9 @@ def test_a_task_gets_a_new_read_only_copy_at_each_start(runs, host, task, is_roo
     (task.code / "in/run.sh").unlink()
     assert task.start().files() == COPIES
     assert is_evictable(runs)
+    (draft := state_file(task.context, inputs.COPY)).mkdir()
     task.hook.close()
-    assert task.files() == {}
+    assert (task.files(), draft.exists()) == ({}, False)
 
 
 def test_all_users_can_read_a_tree_and_a_mounted_tree_counts_for_the_reader(runs, host, task):
@@ -163,6 +165,27 @@ def test_a_version_with_the_same_number_and_other_files_gets_a_tree_of_its_own(r
     found = runs.ask_store(protocol.FIND_INPUTS, request)
     runs.before_request = lambda method: found if method is protocol.FIND_INPUTS else None
     assert host.at(runs.place(InputsHook)[0].start().code / "in")[1] == {"a": "restored"}
+
+
+def test_a_reader_learns_of_a_path_that_several_ranks_have_published(runs, task):
+    runs.put("images", {"train/a": "other rows"})
+    request = protocol.FindInputs(job=(runs.namespace, "run"), sources=("images@1", "images@2"))
+    first, second = runs.ask_store(protocol.FIND_INPUTS, request)
+    found = [InputFiles(records=first.records + second.records)]
+    runs.before_request = lambda method: found if method is protocol.FIND_INPUTS else None
+    assert "different versions of train/a" in task.start().stderr()
+
+
+def test_a_task_that_waits_for_another_tasks_fetch_is_active_and_can_be_cancelled(runs, task, monkeypatch):
+    def obtain(_tree, _fill, wait):
+        wait()
+        assert task.context.transfer_steps == 1
+        task.context.cancellation.set()
+        wait()
+
+    monkeypatch.setattr(runs.trees, "obtain", obtain)
+    with pytest.raises(SetupFailed, match="cancelled"):
+        task.start()
 
 
 def test_the_output_of_a_job_is_only_that_output(runs, host):

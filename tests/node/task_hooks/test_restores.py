@@ -99,6 +99,15 @@ def test_a_restart_gets_the_declared_save_after_a(runs, limit):
     assert "has not declared these files complete" in task.stderr()
 
 
+def test_a_system_job_restarts_without_going_back(runs):
+    task = runs.start()
+    task.save({"c/model": "good"})
+    task.write({"c/model": "half"})
+    task.exit(signal=9)
+    task.alloc.job = task.alloc.job.model_copy(update={"type": "system"})
+    assert task.start().files() == {"c/model": "half"}
+
+
 def test_a_restart_keeps_the_files_without_asking_the_servers(runs):
     task = runs.start(CHECKPOINT, {"main.py": "code"})
     task.write({"main.py": "edited", "c/model": "1"})
@@ -243,6 +252,17 @@ def test_ranks_that_wrote_one_path_are_warned_unless_each_gets_its_own_version(r
         task.write({"c/state": str(rank)})
         task.exit()
     assert ("different versions of c/state" in runs.replace(*ranks)[0].stderr()) != own_files
+
+
+def test_after_a_change_of_the_number_of_ranks_each_rank_gets_all_files(runs):
+    ranks = runs.start_gang(RestoreOwnFiles=True)
+    for rank, task in enumerate(ranks):
+        task.write({f"c/{rank}": "1"})
+        task.exit()
+    runs.submit(group={"Count": 3}, Orch={"Nodes": 3, "RestoreOwnFiles": True})
+    ranks = runs.replace(*ranks)
+    assert [sorted(task.files()) for task in ranks] == [["c/0", "c/1"]] * 3
+    assert "the number of ranks has changed from 2 to 3" in ranks[0].stderr()
 
 
 def test_fresh_published_paths_are_emptied_at_a_restart_or_the_start_fails(runs, monkeypatch):

@@ -206,6 +206,102 @@ def test_a_database_that_never_holds_still_keeps_its_last_version_and_blocks_no_
     assert [event.type for event in task.events] == [STORE_FAILURE, STORE_RECOVERED]
 
 
+@cases("is_declared, seconds", declaration=(True, 61), five_minutes_of_waiting=(False, 300))
+def test_a_database_is_copied_without_its_pause_after(runs, freezer, monkeypatch, is_declared, seconds):
+    monkeypatch.setattr("orch.core.run_data.pacing.PauseBudget.expected", lambda *_: 2.2)
+    task = runs.start()
+    task.write({"c/db": "1"})
+    with (task.code / "c/db").open("a"):
+        task.poll()
+        if is_declared:
+            task.declare()
+        task.poll(after=seconds)
+    assert (runs.saves(), freezer.pauses) == ([{"c/db": "1"}], 0)
+
+
+def test_a_declared_save_with_an_open_database_is_taken_in_a_pause(runs, freezer):
+    task = runs.start()
+    task.write({"c/db": "1"})
+    with (task.code / "c/db").open("a"):
+        task.poll()
+        task.declare()
+        task.poll(after=10)
+    assert (runs.saves(), freezer.pauses) == ([{"c/db": "1"}], 1)
+
+
+def test_after_a_missed_round_one_pause_copies_all_new_files(runs, freezer, monkeypatch):
+    task = runs.start()
+    task.poll()
+    writes = iter([{"c/model": "2"}])
+    before_each_call(monkeypatch, Snapshot, "hold", lambda: task.write(next(writes, {})))
+    task.save({"c/model": "1"})
+    assert (runs.saves(), freezer.pauses) == ([], 0)
+    freezer.at_thaw = lambda: task.write({"c/model": "3"})
+    task.poll(after=10)
+    task.poll(after=61)
+    assert (runs.saves(), freezer.pauses) == ([{"c/model": "2"}, {"c/model": "3"}], 1)
+
+
+def test_a_database_that_changes_between_the_two_listings_is_not_stored(runs, monkeypatch):
+    task = runs.start()
+    task.write({"c/db": "1"})
+    with (task.code / "c/db").open("a"):
+        task.poll()
+        scans = iter([{}, {}, {"c/db": "2"}])
+        before_each_call(monkeypatch, Capture, "scan", lambda: task.write(next(scans, {})))
+        task.poll(after=61)
+        assert runs.saves() == []
+        task.poll()
+    assert runs.saves() == [{"c/db": "2"}]
+
+
+def test_a_pause_does_not_last_while_a_rank_waits_at_a_barrier(runs, freezer):
+    task, _ = runs.start_gang()
+    task.write({"c/db": "1"})
+    asked_in_pause = []
+
+    def never_pass_the_second_barrier(method):
+        if freezer.is_frozen:
+            asked_in_pause.append(method)
+            runs.clock.now += 1
+        assert len(asked_in_pause) < 3
+        return protocol.CutOrder(number=1, stage=protocol.Stage.JOINED)
+
+    with (task.code / "c/db").open("a"):
+        task.poll()
+        runs.before_request = never_pass_the_second_barrier
+        task.poll(after=61)
+    assert (asked_in_pause, freezer.is_frozen) == ([protocol.CUT], False)
+
+
+@cases("stage", first=protocol.Stage.JOINED, second=protocol.Stage.LISTED, third=protocol.Stage.CONFIRMED)
+def test_a_rank_stores_nothing_if_the_round_is_cancelled_at_its_barrier(runs, stage):
+    task, _ = runs.start_gang()
+    passed = [protocol.CutOrder(number=1, stage=protocol.Stage(number)) for number in range(4)]
+    passed[stage] = protocol.CutOrder()
+    runs.before_request = lambda method: passed.pop(0) if method is protocol.CUT else None
+    task.save({"c/model": "1"})
+    assert runs.saves() == []
+
+
+def test_a_rank_that_has_not_declared_takes_no_part_in_a_declared_round(runs):
+    task, _ = runs.start_gang()
+    order = protocol.CutOrder(number=1, stage=protocol.Stage.CONFIRMED, is_declared=True)
+    runs.before_request = lambda method: order if method is protocol.CUT else None
+    task.save({"c/model": "1"})
+    assert runs.saves() == []
+
+
+def test_the_next_agent_ends_the_problem_of_the_earlier_agent(runs):
+    task = runs.start()
+    runs.fail_requests(AWAY)
+    task.save({"c/model": "1"})
+    task.restart_agent(is_running=True)
+    runs.fail_requests(AWAY, 0)
+    task.poll()
+    assert [event.type for event in task.events] == [STORE_FAILURE, STORE_RECOVERED]
+
+
 def test_an_outage_degrades_the_task_until_a_later_generation_is_stored(runs):
     task = runs.start()
     runs.fail_requests(AWAY, 100)
@@ -284,6 +380,27 @@ def test_a_large_file_may_be_overwritten_as_soon_as_its_declaration_is_answered(
     before_each_call(monkeypatch, Uploader, "commit", lambda: task.write({"c/model": "2"}))
     task.poll()
     assert runs.saves() == [{"c/model": "1" * PACKED_BYTES}]
+
+
+def test_a_declared_save_goes_without_a_file_that_changes_during_the_capture(runs, monkeypatch):
+    task = runs.start()
+    task.write({"c/model": "1", "c/status": "1"})
+    task.declare()
+    writes = iter([{"c/status": "2"}])
+    before_each_call(monkeypatch, Snapshot, "hold", lambda: task.write(next(writes, {})))
+    task.poll()
+    assert (runs.saves(), task.answers()) == ([{"c/model": "1"}], {"1": "ok"})
+    assert runs.parts()[0].uncaptured.startswith("c/status kept changing")
+
+
+def test_the_user_learns_of_a_declared_save_that_was_overwritten_before_its_upload(runs, monkeypatch):
+    monkeypatch.setattr(snapshot, "COPIED_BYTES", 0)
+    task = runs.start()
+    task.write({"c/model": "1"})
+    task.declare()
+    before_each_call(monkeypatch, Uploader, "commit", lambda: task.write({"c/model": "2"}))
+    task.poll()
+    assert (runs.saves(), "A declared save is not stored: c/model changed" in task.stderr()) == ([], True)
 
 
 def test_after_a_declaration_the_node_steps_in_only_after_ten_minutes_and_distrusts_those_files(runs):

@@ -153,6 +153,7 @@ def test_the_next_save_has_its_own_time_and_its_own_notice(program):
 )
 def test_the_answer_after_two_minutes_with(program, processes, order, answers):
     program.declare("captured", processes=processes)
+    assert program.declarer.is_declared == (processes == 1)
     assert (program.poll(order, after=120), program.said) == (answers, [])
 
 

@@ -46,6 +46,7 @@ def test_a_plan_is_for_one_pause_which_uses_up_the_budget(clock, freezer):
     pauses.plan(1, [GB])
     with pauses.paused():
         clock.now += 0.5
+        pauses.check()
     with pauses.paused() as is_paused:
         clock.now += 1
         pauses.check()

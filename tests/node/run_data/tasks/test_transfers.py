@@ -37,6 +37,7 @@ def test_a_transfer_gives_up_and_meanwhile_counts_as_activity(monkeypatch, error
     with transfer, pytest.raises(type(error)):
         transfer.remote.describe()
     assert tries[-1] == min(when for when in tries if when >= seconds) < seconds + MAX_BACKOFF_SECONDS
+    assert tries[1:2] < [1] and len(tries) < 100  # the waits begin short, and grow
     for size in (0, 5):
         transfer.advance(size)
     assert context.transfer_steps == len(tries) + 1

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from orch.core.run_data.chunks import digest_of
-from orch.core.run_data.manifest import Entry
+from orch.core.run_data.manifest import Entry, Kind
 from orch.core.run_data.tree import Baseline, Status, shown
 from orch.node.run_data.tasks import undeclared
 from orch.node.run_data.tasks.undeclared import Undeclared, find_undeclared, watched_uploads
@@ -53,6 +53,18 @@ def project(tmp_path):
 def test_a_run_that_writes(project, written, expected):
     project.write(written)
     assert project.found() == expected
+
+
+def test_only_the_projects_files_are_watched(project):
+    (project.root / "local/code-runner").write_text("code")
+    entries = [Entry(b"local/code/lib", Kind.DIRECTORY), Entry(b"local/code-runner"), Entry(b"local/code/gone")]
+    assert watched_uploads(project.root, [*entries, Entry(b"local/code/main.py")]).keys() == {b"local/code/main.py"}
+
+
+def test_an_upload_that_has_become_a_link_is_an_edit(project):
+    (project.code / "main.py").unlink()
+    (project.code / "main.py").symlink_to("uv.lock")
+    assert project.found() == {"edited": ["main.py"]}
 
 
 def test_a_deleted_replaced_or_cut_off_upload_is_only_named(project):
