@@ -10,8 +10,8 @@ from orch.common.run_data.packing import Packer
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data.manifest import Entry, Manifest
 from orch.model.allocs.alloc import Allocation, DesiredTransition
-from orch.model.command import AllocClientUpdate, ApplyPlanResults
-from orch.model.errors import BadRequest, DataLost
+from orch.model.command import AllocClientUpdate, AllocUpdateDesiredTransition, ApplyPlanResults
+from orch.model.errors import BadRequest, DataLost, Unavailable
 from orch.model.run_data.stored import Part
 from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ROUND_KEY, Exchange, Grant, Outcome
 from orch.server.run_data import calls, item_publishing
@@ -165,6 +165,40 @@ def test_when_a_worker_gives_way_to_a_waiting_job(world, monkeypatch, is_wanted,
     assert array.serve(counts_only=True).succeeded == len(finished)
     if gives_way:
         assert (grant.calls, array.exchange("b").calls) == ((), (1,))
+
+
+def test_the_report_of_a_worker_is_stored_before_the_worker_is_stopped(world, monkeypatch):
+    async def fail_to_stop(command, *arguments, propose=world.parts.server.replica.propose, **settings):
+        if isinstance(command, AllocUpdateDesiredTransition):
+            raise Unavailable("the outcome is unknown")
+        return await propose(command, *arguments, **settings)
+
+    array = Array(world, 3)
+    array.exchange("a")
+    monkeypatch.setattr(calls, "should_give_way", lambda *_, now: True)
+    monkeypatch.setattr(world.parts.server.replica, "propose", fail_to_stop)
+    with pytest.raises(Unavailable):
+        array.exchange("a", 0)
+    assert array.serve(counts_only=True).succeeded == 1
+
+
+def test_a_draining_worker_is_not_preempted_and_a_dismissal_is_recorded_once(world, monkeypatch):
+    monkeypatch.setattr(calls, "should_give_way", lambda *_, now: True)
+    array = Array(world, 2)
+    array.propose(AllocUpdateDesiredTransition(allocs={array.id_of("a"): DesiredTransition(migrate=True)}))
+    assert (array.exchange("a", 0).calls, array.transition("a")) == ((1,), DesiredTransition(migrate=True))
+    indexes = set()
+    for _ in range(2):
+        array.exchange("b", wait=10)
+        indexes.add(world.cluster.read(lambda state: state.alloc(array.id_of("b")).modify_index))
+    assert (len(indexes), array.transition("b").dismissed) == (1, True)
+
+
+def test_an_unknown_worker_only_waits(world):
+    array = Array(world, 2)
+    array.exchange("a")
+    grant = array.exchange("unknown", 1, wait=10)
+    assert (grant.calls, grant.should_wait, array.serve(counts_only=True).total) == ((), True, 0)
 
 
 def test_an_allocation_of_another_job_is_neither_stopped_nor_dismissed(world, monkeypatch):

@@ -102,6 +102,34 @@ def test_a_waiting_worker_is_dismissed_when_a_job_wants_its_place(single, monkey
     assert not waiting.result(8).should_wait
 
 
+def test_a_worker_whose_wait_has_ended_gets_no_call_assigned(single, monkeypatch):
+    monkeypatch.setattr("orch.server.run_data.calls.MAX_WAIT_SECONDS", 0.01)
+    kept = Kept(single)
+    assert not kept.serve(counts_only=True).is_idle  # the first call is on its way
+    assert kept.exchange(wait=3600).result(8).should_wait
+    kept.submit("a")
+    assert kept.serve(call=0).claimed == 0
+    assert kept.exchange(wait=3600).result(8).calls == (0,)
+
+
+def test_a_second_worker_soon_asks_again_while_the_first_has_the_call(single):
+    kept = Kept(single)
+    kept.submit("a")
+    kept.exchange().result()
+    grant = kept.exchange(worker="second", wait=10).result(8)
+    assert (grant.calls, grant.should_wait) == ((), True)
+
+
+def test_the_page_of_a_call_has_only_that_outcome_and_what_the_call_has_printed(single):
+    kept = Kept(single)
+    for key in "ab":
+        kept.submit(key)
+    kept.exchange(holding=(0,), only_asks=True, output=PRINTED).result()
+    kept.exchange(0, 1, want=0).result()
+    pages = [kept.serve(call=call) for call in (0, 1)]
+    assert [([one.call for one in page.outcomes], page.output) for page in pages] == [([0], PRINTED), ([1], None)]
+
+
 def test_a_new_leader_knows_the_calls_their_keys_and_the_end(three):
     kept = Kept(three, milliseconds=1)
     assert [kept.submit("a"), kept.submit("b"), kept.exchange().result().calls] == [(0,), (1,), (0,)]

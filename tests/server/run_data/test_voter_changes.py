@@ -72,3 +72,33 @@ def test_only_a_forced_removal_passes_over_a_segment_that_cannot_be_listed(singl
     with pytest.raises(CopiesPending, match="the index is away"):
         change(single, ChangeKind.REMOVE, other)
     change(single, ChangeKind.REMOVE, other, accepts_loss=True)
+
+
+def test_a_promotion_first_applies_the_checked_commits_and_then_copies_only_what_is_in_use(single):
+    store(single, {"w": b"content"})
+    reserved(single, b"never sent")
+    other = add_non_voter(single)
+    before = single.cluster.read(lambda state: state.index)
+    change(single, ChangeKind.ADD_VOTER, other)
+    assert single.cluster.read(lambda state: state.index) > before
+    (chunk,) = found(single, b"content")
+    assert any(path.match(chunk.name) for path in single.copies(other))
+    change(single, ChangeKind.ADD_VOTER, 1)  # no server leaves, so no copy is a last copy
+
+
+def test_a_non_voter_stays_while_it_has_or_may_have_the_only_copy_of_a_chunk_in_use(single):
+    other = add_non_voter(single)
+    store(single, {"w": b"content"})
+    reserved(single, b"never sent")
+    (chunk,), own = found(single, b"content"), parts_of(single).copies
+    single.do(parts_of(single, other).copies.fetch([chunk]))
+    data = (path := next(path for path in single.copies(1) if path.match(chunk.name))).read_bytes()
+    path.unlink()
+    with pytest.raises(CopiesPending, match=f"server {other} has the only copy"):
+        change(single, ChangeKind.REMOVE, other, accepts_loss=True)
+    single.stop(other)
+    with pytest.raises(Conflict, match=r"is unreachable, .*\(default/run\): start that server"):
+        change(single, ChangeKind.REMOVE, other)
+    own.disk.put(chunk.name, data)
+    change(single, ChangeKind.REMOVE, other)
+    assert not own.lost
