@@ -115,3 +115,37 @@ def test_a_save_may_be_somewhat_shorter_than_the_smallest_earlier_save(more, is_
     activity.note_stored(GoodFiles({b"c/w1": Status(size=100_000), b"c/w2": Status(size=200_000)}))
     observe(activity, {b"c/w3": Status(size=90_000 - saves.SHRINKAGE_BYTES + more)})
     assert activity.save_in_progress(100) == "c/w3 is shorter than in the earlier saves" * is_short
+
+
+def test_a_rewrite_or_a_deletion_ends_what_the_growth_of_a_file_has_shown():
+    for interruption in ({b"c/x": Status(size=5, inode=5)}, {}):
+        activity = starting_with({b"c/x": OLD})
+        observe(activity, {b"c/x": Status(size=11, inode=5)}, is_appended=True, is_text=True)
+        observe(activity, interruption)
+        for size in (5, 6):
+            observe(activity, {b"c/x": Status(size=size, inode=5)}, is_appended=True, is_text=True)
+        assert not activity.is_log(b"c/x")
+
+
+def test_a_file_with_the_name_of_a_log_is_a_log_again_when_it_grows_after_its_rotation():
+    activity = starting_with({b"c/a.log": OLD})
+    for size in (1, 2):
+        observe(activity, {b"c/a.log": Status(size=size, inode=6)})
+    assert activity.is_log(b"c/a.log")
+
+
+def test_the_deletion_of_a_whole_declared_directory_is_a_change():
+    assert not starting_with({b"c/w": OLD}).observe(Observation({}, {}, 0), 100)
+
+
+def test_the_smallest_earlier_save_counts_wherever_it_is_listed():
+    activity = starting_with({b"c/w1": Status(size=200_000), b"c/w2": Status(size=100_000)})
+    observe(activity, {b"c/w3": Status(size=100_000)})
+    assert activity.save_in_progress(100) == ""
+
+
+@pytest.mark.parametrize(("ending", "evidence"), [("killed", "c/w2 is incomplete"), ("failed", "")])
+def test_a_short_new_file_is_cut_off_only_by_a_kill_just_after_its_last_write(ending, evidence):
+    activity = starting_with({b"c/w1": Status(size=100)})
+    observe(activity, {b"c/w2": NEW}, 97.5)
+    assert activity.cut_off_save(ending, (), 0) == evidence

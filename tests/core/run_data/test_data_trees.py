@@ -43,3 +43,9 @@ def test_an_output_is_found_in_a_directory_that_came_with_the_upload():
     assert [entry.path for entry in tree_entries([generation], "out")] == [b"new"]
     with pytest.raises(NotFound):
         tree_entries([generation], "ou")
+
+
+def test_a_link_to_a_sibling_with_a_longer_name_leads_outside():
+    link = Entry(b"local/out/x", Kind.SYMLINK, target=b"../outside")
+    with pytest.raises(BadRequest, match="outside local/out"):
+        subtree(Manifest(entries=(link,)), b"local/out")

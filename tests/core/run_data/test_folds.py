@@ -3,7 +3,7 @@
 import pytest
 
 from orch.core.run_data import folds
-from orch.model.run_data.segments import INDEX_SPACE
+from orch.model.run_data.segments import INDEX_SPACE, STRIDE
 from tests.core.run_data.builders import chunk, member, record
 
 ROWS = [chunk(number, references=1) for number in range(20)]
@@ -55,3 +55,8 @@ def test_the_users_of_rows_and_members_are_of_one_space():
     records += [record("foreign", ROWS[9], space=space) for space in ("0-a", "2-z")]
     assert [key[3] for key in folds.users_of(records, [ROWS[9], member(1)])] == ["row", "member"]
     assert [key[3] for key in folds.users_of(records, [ROWS[9]])] == ["row"]
+
+
+def test_a_record_with_members_of_several_segments_uses_each_of_them():
+    elsewhere = chunk(5, address=member(5).address + STRIDE)
+    assert [key[3] for key in folds.users_of([record("both", member(1), elsewhere)], [elsewhere])] == ["both"]

@@ -87,3 +87,9 @@ def test_an_upload_is_unchanged_only_if_no_rank_has_touched_the_file():
     first = Manifest(checkpoint=b"first", unchanged=(written, deleted, kept), edited=(Entry(b"e", size=1),))
     merged = merge([first, Manifest(entries=(written,), removed=(deleted,), edited=(Entry(b"e", size=2),))])
     assert (merged.checkpoint, merged.unchanged, merged.edited) == (b"first", (kept,), first.edited)
+
+
+def test_edited_uploads_and_new_files_are_told_apart_by_the_uploaded_digest():
+    edited, new = Entry(b"edited", uploaded_digest=b"u" * 32), Entry(b"new")
+    both = Manifest(edited=(edited, new))
+    assert (both.edited_uploads, both.new_files) == ((edited,), (new,))

@@ -71,3 +71,9 @@ def test_a_pause_waits_for_its_budget_and_ends_with_the_budget():
     assert start == 100 + 4 * (3 + 6 * PAUSE_MARGIN)
     assert (budget.delay(6, start + 1), budget.limit(6, start)) == (0, 6 * PAUSE_MARGIN)
     assert 6 * PAUSE_MARGIN < budget.limit(6, 10**6) < 100
+
+
+def test_one_scan_halves_the_required_pause_at_most_once():
+    pacer = Pacer(TIMING)
+    scan(pacer, 0)
+    assert scan(pacer, 200, quiet_for=TIMING.quiet / 2 - 0.1)

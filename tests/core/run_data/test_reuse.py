@@ -23,3 +23,8 @@ def test_only_small_files_of_remembered_packs_are_found():
 def test_a_pack_is_kept_while_half_of_it_is_used(kept, wasteful):
     entries = [Entry(b"new", size=1, chunks=OTHER), *(FILES[number] for number in kept)]
     assert PackedFiles(reversed(FILES)).wasteful_packs(entries) == wasteful
+
+
+def test_the_size_of_a_pack_includes_its_last_file():
+    last = Entry(b"last", size=30, digest=b"last", chunks=PACK, offset=10)
+    assert PackedFiles([FILES[0], last]).wasteful_packs(FILES[:1]) == {PACK}

@@ -92,3 +92,36 @@ def test_a_round_repeats_the_record_of_a_rank_that_has_exited():
     gang.records.append(repeated)
     gang.commit(1, number)
     assert not gang.report(1, number, is_ready=True, is_due=True).is_wanted
+
+
+def test_a_late_report_takes_no_rank_back_to_an_earlier_barrier():
+    gang = Gang()
+    number = gang.begin()
+    for stage in (Stage.LISTED, Stage.JOINED):
+        gang.report(0, number, stage)
+    assert gang.report(1, number, Stage.LISTED).stage is Stage.LISTED
+
+
+def test_a_rank_that_has_exited_since_its_last_barrier_has_its_own_part_in_the_round():
+    gang = Gang()
+    number = gang.begin()
+    for rank in (0, 1):
+        gang.report(rank, number, Stage.CONFIRMED)
+    gang.commit(1, FINAL_NUMBER)
+    assert gang.report(0, number, Stage.CONFIRMED).repeated == ()
+
+
+def test_the_records_of_exits_are_no_stored_round():
+    gang = Gang()
+    for rank in (0, 1):
+        gang.commit(rank, 3)
+        gang.commit(rank, FINAL_NUMBER)
+    gang.commit(0, 4)
+    assert gang.report(0).stored_number == 3
+
+
+def test_the_report_of_a_gang_that_is_not_heard_from_expires():
+    gang = Gang()
+    gang.report(0, **READY)
+    gang.now += EXPIRY + 1
+    assert gang.report(1, **READY).awaited_rank == 0

@@ -217,3 +217,82 @@ def test_generations_are_found_by_slot_and_id_and_resumed_without_gaps():
     records = module.resume_records(first[::2])
     rows = [(record.name, record.kind, record.is_upload, record.part.rank, record.part.ranks) for record in records]
     assert rows == [("resume.0", "resume", True, 0, 2), ("resume.1", "resume", True, 1, 2)]
+
+
+@cases(
+    "fields, is_good",
+    running=(KINDS["running"], True),
+    failure_without_changes=({"origin": "failure"}, False),
+    inherited_suspicion=(KINDS["inherited"], False),
+)
+def test_whether_a_generation_is_good(fields, is_good):
+    assert module.is_good((DataRecord(name="", part=Part(**fields)),)) == is_good
+
+
+@cases(
+    "bases, is_repeat",
+    all_ranks_unchanged=((1, 1), True),
+    one_rank_with_new_files=((1, None), False),
+    ranks_with_different_bases=((0, 1), False),
+    deleted_base=((7, 7), False),
+)
+def test_whether_an_exit_repeats_a_generation(bases, is_repeat):
+    earlier = history("running+running running+running")
+    repeats = ["" if base is None else id_of(Part(number=base)) for base in bases]
+    last = tuple(generation(2, "exit+exit", repeats=base)[rank] for rank, base in enumerate(repeats))
+    assert module.repeated_id(last, [last, *earlier]) == generation_id(earlier[0]) * is_repeat
+    assert numbers(by_preference([last, *earlier])) == ([1, 0] if is_repeat else [2, 1, 0])
+
+
+@cases(
+    "generations, inherited, starts_over",
+    only_cut_off_saves=(history("torn torn"), (), True),
+    cut_off_save_of_one_rank=(history("exit+torn"), (), True),
+    earlier_good_save=(history("running torn"), (), False),
+    suspect_files=(history("failure"), (), False),
+    resumed_run=(history("torn"), generation(99, "torn"), False),
+    failed_gang_below_level_5=([generation(0, "torn", suspicion="")], (), False),
+)
+def test_whether_an_attempt_starts_from_its_upload(generations, inherited, starts_over):
+    assert bool(module.torn_first_save(generations, inherited)) == starts_over
+
+
+@cases(
+    "text, reason",
+    cut_off_save=("running torn", "cut off"),
+    suspect_files_with_their_one_chance=("running failure", ""),
+    suspect_files_that_a_start_could_not_load=("again", "changed, and the next start failed without a new save"),
+    good_files_after_such_a_start=("again running", ""),
+)
+def test_the_reason_to_avoid_the_newest_generation(text, reason):
+    generations = history(text)
+    assert module.reason_to_avoid(generations[0], generations) == reason
+    assert len(module.passed_over(generations, generation(99, "exit"))) == bool(reason)
+    assert notes_on_choice(generations, ()) == []
+
+
+@cases(
+    "generations, origins",
+    failure_that_changed_nothing=(history("running failure=0"), ["running"]),
+    exit_after_a_declaration=(history("running declared exit=1"), ["declared", "running"]),
+)
+def test_the_listed_origins(generations, origins):
+    assert [row.origin for row in listed(generations, (), len)] == origins
+
+
+def test_the_list_ends_with_the_resumed_generation_and_says_what_speaks_against_each():
+    generations = [generation(1, "exit+failure", suspicion=""), generation(0, "torn+uncaptured")]
+    rows = list(listed(generations, generation(99, "exit"), len))
+    assert [(row.suspicion, row.is_default) for row in rows] == [
+        ("a rank did not exit cleanly, so the ranks' files may be of different steps", False),
+        ("cut off; db kept changing", False),
+        ("", True),
+    ]
+
+
+def test_a_cut_off_save_stays_torn_at_level_4():
+    assert at_level(Part(**KINDS["torn"]), 4) == Part(is_torn=True)
+
+
+def test_retention_without_a_good_generation():
+    assert [numbers(kept(history(text), Room.PLENTY)) for text in ("", "failure torn")] == [[], [1, 0]]
