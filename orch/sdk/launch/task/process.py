@@ -322,5 +322,6 @@ class CallProcess:
             for pid in (self._pid, *descendants(self._pid)):
                 with contextlib.suppress(OSError):
                     os.kill(pid, signal.SIGKILL)
-            os.waitpid(self._pid, 0)
+            _, status = os.waitpid(self._pid, 0)
+            self._status = os.waitstatus_to_exitcode(status)
             self._pid = 0

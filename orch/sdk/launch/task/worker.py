@@ -133,7 +133,7 @@ class Worker:
         """Make the call until an attempt succeeds or is the last. Returns that attempt's kind and data."""
         for attempt in range(self._retries + 1):
             if attempt and self._space is not None:
-                self._space.prepare_retry(was_killed=False)
+                self._space.prepare_retry(was_killed=self._process.was_killed)
             kind, data = self._process.call(number, self._timeout)
             if self._process.stops:  # what an interrupted call returns or raises is not its outcome
                 return UNUSABLE, b""

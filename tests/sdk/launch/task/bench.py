@@ -27,6 +27,7 @@ import importlib, json, os, sys
 sys.path[0] = os.environ["NOMAD_TASK_DIR"] + "/lib"
 from orch_task import claims
 claims.CHECK_SECONDS = 0
+exec(sys.argv[2])
 plan, local = json.loads(sys.argv[1]), os.environ["NOMAD_TASK_DIR"]
 if "array" in plan:
     from pathlib import Path
@@ -62,6 +63,8 @@ class Bench:
         """The actions that the node rejects; `results` stands for all blobs."""
         self.has_node = True
         self.environment = {}
+        self.prelude = ""
+        """Python code that runs before the worker."""
         self.process = None
         self._listeners = []
         self.arguments = None
@@ -131,7 +134,7 @@ class Bench:
         names |= {"JOB_ID": "job", "NAMESPACE": "default", "TOKEN": "token"}
         environment = {f"NOMAD_{name}": str(value) for name, value in names.items()}
         environment |= {"PATH": os.environ["PATH"], "HOME": str(self.local / "home"), **self.environment}
-        command = [sys.executable, "-c", START, json.dumps(plan)]
+        command = [sys.executable, "-c", START, json.dumps(plan), self.prelude]
         pipe = subprocess.PIPE
         self.process = subprocess.Popen(command, cwd=self.code, env=environment, stdout=pipe, stderr=pipe, text=True)
 
@@ -139,6 +142,11 @@ class Bench:
         """The worker's exit code."""
         self.stdout, self.stderr = self.process.communicate(timeout=TIMEOUT)
         return self.process.returncode
+
+    def break_disk(self):
+        """The worker's probe of the disk fails from now on."""
+        (self.shared / "tmp").rmdir()
+        self.prelude += "import errno; claims.DISK_FAULTS = [errno.ENOENT]\n"
 
     def await_file(self, name):
         wait_until((self.shared / name).exists, name)

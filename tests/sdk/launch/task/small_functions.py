@@ -1,7 +1,7 @@
 """Functions for a worker on the bench, each written as one expression."""
 
 SOURCE = """
-import os, signal, time
+import atexit, os, signal, subprocess, time
 def count(name):
     with open(os.environ["NOMAD_ALLOC_DIR"] + "/" + name, "a") as file:
         file.write("x")
@@ -11,6 +11,8 @@ def forever():
     count("started")
     while True:
         time.sleep(0.02)
+def save():
+    open(os.environ["ORCH_CHECKPOINT_DIR"] + "/step", "w").close()
 def fail():
     raise ValueError("diverged")
 """

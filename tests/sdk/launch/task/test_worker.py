@@ -1,10 +1,14 @@
 """The rules of a function's worker, each with a real worker."""
 
 import signal
+from pathlib import Path
 
 import pytest
 
 from tests.sdk.launch.task.small_functions import counted, function
+from tests.support.cases import cases
+from tests.support.projects import write
+from tests.support.wait import wait_until
 
 
 @pytest.mark.parametrize(
@@ -89,3 +93,83 @@ def test_a_gang_reports_the_value_of_rank_0_and_each_error(bench, rank, ending, 
     else:
         assert bench.outcomes[0].attempt == 2
         assert bench.value() == reported or bench.value().startswith(reported)
+
+
+@cases(
+    "ending, plan",
+    at_the_memory_limit=("os.kill(os.getpid(), signal.SIGKILL)", {}),
+    at_its_timeout=("forever()", {"timeout": 0.01}),
+)
+def test_the_node_learns_that_a_save_may_be_cut_off_if_a_call_is_killed(bench, ending, plan):
+    bench.start_calls(function(ending), 2, setup=function("save()"), retries=1, **plan).finish()
+    assert bench.requests[:2] == [("retry", 0, "killed"), ("store", 0, "killed", False)]
+
+
+def test_a_call_that_succeeds_stores_its_checkpoint_only_if_the_node_has_a_save(bench):
+    bench.start_calls(function("number or save()"), 2).finish()
+    assert bench.requests == [("store", 0, "deliberate", True)]
+
+
+def test_the_modules_of_a_map_are_reset_and_its_stray_files_return(bench):
+    write(bench.local, {"lib/own/a.py": ""})
+    call = function("os.listdir('../lib/own'), [open(name, 'w').close() for name in ('../lib/own/new', 'stray')]")
+    bench.start_calls(call, 2, paths=["lib/own"]).finish()
+    assert bench.value(1)[0] == ["a.py"] and (bench.code / "stray").exists()
+
+
+@pytest.mark.parametrize("reuse", [False, True])
+def test_exit_handlers_run_before_the_worker_exits(bench, reuse):
+    bench.start_calls(
+        function("atexit.register(lambda: time.sleep(0.05) or count('exits')) and 1"), reuse=reuse
+    ).finish()
+    assert counted(bench, "exits") == 1
+
+
+def test_a_cancelled_call_gets_the_runs_signal_and_leaves_no_process(bench):
+    leave = "open('child', 'w').write(str(subprocess.Popen(['sleep', '600'], stdout=-3, stderr=-3).pid))"
+    save = "signal.signal(signal.SIGUSR1, lambda *_: time.sleep(0.05) or count('saves') and os._exit(0))"
+    call = function(f"number or [{leave}, {save}, forever()]")
+    bench.start_calls(call, 2, reuse=True, stop=("SIGUSR1", 60)).await_file("started")
+    bench.cancel(0)
+    bench.finish()
+    assert (counted(bench, "saves"), bench.value(1)) == (1, 1)
+    assert "the call was cancelled" in bench.stderr
+    wait_until(lambda: not Path("/proc", (bench.code / "child").read_text(), "cwd").exists())
+
+
+def test_a_stopped_call_has_the_time_to_exit(bench):
+    call = function("atexit.register(lambda: time.sleep(0.05) or count('exits')) and forever()")
+    bench.start_calls(call, reuse=True).await_file("started")
+    bench.process.send_signal(signal.SIGINT)
+    assert (bench.finish(), counted(bench, "exits")) == (128 + signal.SIGINT, 1)
+
+
+def test_a_stop_during_the_exit_of_a_failed_attempt_is_no_failure(bench):
+    call = function("atexit.register(forever) and fail()")
+    bench.start_calls(call).await_file("started")
+    bench.process.terminate()
+    assert (bench.finish(), bench.outcomes) == (128 + signal.SIGTERM, {})
+
+
+def test_a_stopped_member_of_a_gang_reports_nothing(bench):
+    bench.start_calls(function("forever()"), nodes=2).await_file("started")
+    bench.process.terminate()
+    assert (bench.finish(), bench.outcomes) == (128 + signal.SIGTERM, {})
+
+
+def test_a_failed_member_reports_its_error_before_its_process_exits(bench):
+    bench.prelude = "from orch_task import worker; worker.EXIT_SECONDS = 0.05"
+    assert bench.start_calls(function("atexit.register(forever) and fail()"), nodes=2).finish() == 1
+    assert "diverged" in bench.value()
+
+
+def test_a_failure_on_a_broken_disk_is_no_outcome(bench):
+    bench.break_disk()
+    assert bench.start_calls(function("number and fail()"), 2).finish() == 1
+    assert list(bench.outcomes) == [0] and "cannot write to its node's disk" in bench.stderr
+
+
+def test_only_the_first_result_of_a_process_has_the_warnings(bench):
+    setup = function("__import__('orch_task.pickling').pickling.WARNINGS.append('globals differ')")
+    bench.start_calls(function("number"), 2, setup=setup, reuse=True).finish()
+    assert [b"globals differ" in bench.outcomes[call].head for call in (0, 1)] == [True, False]
