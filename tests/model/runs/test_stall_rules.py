@@ -64,3 +64,13 @@ def test_stall_of_a(is_gang, second, status, units):
         make_alloc("a", name="web.api[9]", client_status="running", task_states={"main": task("Quiet:9")}),
     ]
     assert ["".join(alloc.id for alloc in unit) for unit in stalls.stalled(job, allocs, 5)] == units
+
+
+def test_an_allocation_of_a_removed_group_has_not_stalled():
+    alloc = make_alloc("a", task_group="removed", client_status="running", task_states={"main": task("Quiet:9")})
+    assert stalls.stalled(make_job(kind="batch"), [alloc], 5) == []
+
+
+def test_a_gang_is_described_by_its_ranks():
+    assert stalls.describe_quiet(1, "1h") == "the program has not written to its log, checkpoint or outputs for 1h"
+    assert stalls.describe_quiet(2, "1h").startswith("no rank has written")

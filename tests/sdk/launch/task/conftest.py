@@ -25,7 +25,7 @@ def bench(task_root):
 
 @pytest.fixture
 def local(task_root, monkeypatch):
-    """The directory `local` of a task in this process. Only the task's variables are set, and a test may change them."""
+    """The `local` of a task in this process. Only the task's variables are set, and a test may change them."""
     local = task_root / "task/local"
     secrets = task_root / "task/secrets"
     for directory in (local / "code", secrets):

@@ -146,3 +146,10 @@ def test_only_a_broken_disk_ends_the_worker(monkeypatch, code, exits):
         assert exits
     else:
         assert not exits
+
+
+def test_the_probe_of_a_healthy_disk_leaves_nothing(tmp_path, monkeypatch):
+    (tmp_path / "tmp").mkdir()
+    monkeypatch.setenv("NOMAD_ALLOC_DIR", str(tmp_path))
+    claims.exit_on_faulty_disk()
+    assert not any((tmp_path / "tmp").iterdir())

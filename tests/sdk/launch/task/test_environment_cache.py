@@ -11,7 +11,7 @@ from orch.sdk.launch.task import environment_cache
 from orch.sdk.launch.task.environment_cache import COMPLETE, COPIES, cached, digest, lock, path_of
 from orch.sdk.launch.task.installer import InstallFailed
 from orch.sdk.launch.task.layers import Base
-from tests.sdk.launch.task.this_process import descriptors, end_tasks
+from tests.sdk.launch.task.this_process import descriptors, end_tasks, entries
 from tests.support.cases import cases
 from tests.support.projects import write
 from tests.support.wait import wait_until
@@ -43,7 +43,7 @@ def test_the_path_depends_on_the_key_the_interpreter_and_the_system(cache, monke
 
 def test_an_environment_is_built_once_and_is_on_the_disk_before_it_is_complete(cache, monkeypatch, capsys):
     synced = []
-    monkeypatch.setattr(environment_cache, "sync_file_system", lambda path: synced.append(os.listdir(path)))
+    monkeypatch.setattr(environment_cache, "sync_file_system", lambda path: synced.append(entries(path)))
     target = cached(BASE, ["kit"], cache, build)
     assert cached(BASE, ["kit"], cache, pytest.fail) == target
     assert (synced, capsys.readouterr().err) == ([["package"]], "")

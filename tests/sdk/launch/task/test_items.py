@@ -4,7 +4,9 @@ import signal
 
 import pytest
 
-from orch.sdk.launch.task import item_rules
+from orch.sdk.launch.task import item_plan, item_rules
+from tests.support.projects import write
+from tests.support.wait import wait_until
 
 TWO = ((0, 2, 1),)
 FOREVER = 'touch "$shared/started"; while :; do sleep 0.02; done'
@@ -194,3 +196,67 @@ def test_the_last_line_of_an_error_starts_with_the_reason(reason, stderr, error)
 def test_a_retry_keeps_a_checkpoint_that_lies_below_an_output(bench):
     bench.start_array("ls out out/ckpt; touch out/a out/ckpt/step; exit 1", retries=1, checkpoint="out/ckpt").finish()
     assert bench.log().split() == ["out:", "ckpt", "out/ckpt:"] * 2 + ["step"]
+
+
+def test_an_item_has_its_line_and_its_checkpoint_goes_by_its_index(bench):
+    (bench.local / item_plan.LINES).parent.mkdir(parents=True)
+    (bench.local / item_plan.LINES).write_text("firstsecond")
+    (bench.local / item_plan.OFFSETS).write_bytes(b"".join(map(item_plan.OFFSET.pack, (0, 5, 11))))
+    bench.grant["Checkpointed"] = [1]
+    bench.start_array('printf "$ORCH_ARRAY_LINE"; printf $i >&2', ranges=[(7, 9, 1)], has_lines=True).finish()
+    assert [(bench.log(position), bench.item(position).stderr.inline()) for position in (0, 1)] == [
+        ("first", b"7"),
+        ("second", b"8"),
+    ]
+    assert bench.requests == [("restore", 8), ("store", 8, "deliberate", False)]
+
+
+def test_an_error_has_no_stderr_of_an_earlier_attempt(bench):
+    bench.start_array(COUNT + "[ $n = 1 ] && echo first >&2; exit 1", retries=1).finish()
+    assert bench.item().error == "exit code 1"
+
+
+def test_a_cancelled_item_gets_the_runs_own_signal_and_the_time_to_save(bench):
+    script = f"""trap 'sleep 0.05; touch "$shared/saved"; exit' USR2; {FOREVER}"""
+    bench.start_array(script, plan={"stop": ("SIGUSR2", 60)}).await_file("started")
+    bench.cancel(0)
+    bench.finish()
+    assert (bench.shared / "saved").exists()
+
+
+def test_the_outcome_of_an_item_that_kills_its_worker_has_the_last_log(bench):
+    script = 'echo last; until [ -s "$NOMAD_TASK_DIR/item-stdout" ]; do :; done; kill -KILL $PPID'
+    assert [bench.start_array(script).finish() for _ in range(3)] == [-signal.SIGKILL, -signal.SIGKILL, 1]
+    assert bench.log() == "last\n"
+
+
+def test_outputs_that_a_killed_worker_has_left_are_not_stored(bench):
+    write(bench.local, {"items/outputs/5/out/a": "old"})
+    bench.start_array("mkdir out; touch out/a").finish()
+    assert bench.manifests == [{"0/out/a": ""}]
+
+
+def test_a_worker_that_cannot_prepare_an_item_gives_up_its_claims(bench):
+    assert bench.start_array("", plan={"directory": "missing"}).finish() == 1
+    assert (bench.outcomes, bench.claims()) == ({}, ())
+    assert "the worker cannot prepare the next item" in bench.stderr
+
+
+def test_a_failure_on_a_broken_disk_is_no_outcome(bench):
+    bench.break_disk()
+    assert bench.start_array("exit $i", ranges=TWO).finish() == 1
+    assert list(bench.outcomes) == [0] and "cannot write to its node's disk" in bench.stderr
+
+
+def test_a_stop_reports_the_earlier_items_before_the_running_item_ends(bench):
+    script = (
+        """[ $i != 2 ] && exit; trap '' TERM; touch "$shared/started"; until [ -e "$shared/go" ]; do sleep 0.02; done"""
+    )
+    bench.prelude = "claims.REPORT_SECONDS = claims.BATCH_SECONDS = 600"
+    bench.start_array(script, ranges=[(0, 4, 1)]).await_file("started")
+    bench.process.terminate()
+    try:
+        wait_until(lambda: (list(bench.outcomes), bench.claims()) == ([0, 1], (2,)))
+    finally:
+        (bench.shared / "go").touch()
+    assert bench.finish() == 128 + signal.SIGTERM

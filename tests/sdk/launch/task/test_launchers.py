@@ -1,12 +1,12 @@
 """The programs that an environment gets in place of the node's console scripts and of pip."""
 
-import os
 import subprocess
 import sys
 
 import pytest
 
 from orch.sdk.launch.task.launchers import inherit, provide_pip
+from tests.sdk.launch.task.this_process import entries
 from tests.support.cases import cases
 from tests.support.projects import write
 
@@ -83,7 +83,7 @@ def test_pip_is_added_where_it_is_missing(target, place):
     (target / (place or "elsewhere") / "pip").mkdir(parents=True)
     write_program(target / "bin/pip3", "own")
     provide_pip(str(target), str(site), [str(target / "node")])
-    assert sorted(os.listdir(target / "bin")) == ["pip", "pip3", "pip3.12", "python"]
+    assert entries(target / "bin") == ["pip", "pip3", "pip3.12", "python"]
     assert ((target / "bin/pip3").read_text(), (site / "pip.py").exists()) == ("own", not place)
 
 

@@ -254,7 +254,7 @@ def test_only_a_run_starts_without_the_dependencies_of_its_inline_metadata(node,
 
 def test_a_cache_that_cannot_be_written_ends_the_task_with_the_reason(node):
     node.cache.touch()
-    with pytest.raises(SystemExit, match="could not prepare the run's packages: .*File exists"):
+    with pytest.raises(SystemExit, match=r"could not prepare the run's packages: .*File exists"):
         node.start({"pip": ["kit"]})
 
 

@@ -68,6 +68,10 @@ def listening(name, serve):
             server.shutdown()
 
 
+def entries(directory="."):
+    return sorted(path.name for path in Path(directory).iterdir())
+
+
 def descriptors():
     """What each open descriptor of this process refers to."""
     found = {}

@@ -1,0 +1,143 @@
+"""The reset of uploads, of special files, and without inotify's help. `../test_item_reset.py` has random changes."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from orch.sdk.launch.task import file_reset, kernel
+from orch.sdk.launch.task.file_changes import is_within
+from orch.sdk.launch.task.file_reset import FileReset
+from tests.sdk.launch.task.this_process import entries
+from tests.support.cases import cases
+from tests.support.projects import write
+
+
+def start(local, excluded=(), uploaded=(), fetch=pytest.fail):
+    return FileReset([f"{local}/code"], excluded, f"{local}/state", dict(uploaded), fetch)
+
+
+def undo(reset):
+    reset.undo(reset.changes())
+
+
+@pytest.mark.parametrize(("path", "expected"), [("/out", True), ("/out/a/b", True), ("/outside", False), ("/", False)])
+def test_a_path_is_within_a_root_only_by_whole_names(path, expected):
+    assert is_within(path, ["/other", "/out"]) == expected
+
+
+@pytest.mark.parametrize(("size", "fetches"), [(4, 1), (5, 2)])
+def test_an_upload_is_fetched_again_only_if_it_is_large(local, monkeypatch, size, fetches):
+    monkeypatch.setattr(file_reset, "COPIED_BYTES", 4)
+    path, fetched = local / "code/data", []
+
+    def fetch(paths):
+        fetched.append(paths)
+        path.write_text("u" * size)
+
+    path.write_text("u" * size)
+    reset = start(local, uploaded={str(path): [size, path.stat().st_mtime_ns]}, fetch=fetch)
+    assert entries(local / "state") == ["baseline.json"], "an upload is not copied at the start"
+    for _ in range(2):
+        path.write_text("edited")
+        undo(reset)
+        assert path.read_text() == "u" * size
+    assert fetched == [[str(path)]] * fetches
+
+
+def test_a_restored_file_has_its_time_and_is_no_change_for_the_next_item(local):
+    write(local, {"code/a.py": ""})
+    os.utime("a.py", (5, 5))
+    reset = start(local)
+    assert reset.changes() is None
+    write(local, {"code/a.py": "edited"})
+    undo(reset)
+    assert (Path("a.py").stat().st_mtime, reset.changes()) == (5, None)
+
+
+def test_a_pipe_and_an_excluded_directory_outlast_a_restart(local):
+    os.mkfifo("pipe")
+    start(local, excluded=[f"{local}/code/cache"])
+    write(local, {"code/cache/model": "", "code/new": ""})
+    undo(start(local))
+    assert entries() == ["cache", "pipe"]
+
+
+def test_a_baseline_that_a_kill_has_cut_off_is_made_again(local):
+    write(local, {"state/baseline.json": "[{", "code/a": ""})
+    reset = start(local)
+    write(local, {"code/new": ""})
+    undo(reset)
+    assert entries() == ["a"]
+
+
+def test_a_mount_is_not_entered(local, monkeypatch):
+    monkeypatch.setattr(kernel, "mount_points", lambda: {f"{local}/code", f"{local}/code/new/volume"})
+    reset = start(local)
+    write(local, {"code/new/volume/data": "", "code/new/a": ""})
+    undo(reset)
+    assert [str(path) for path in sorted(Path().rglob("*"))] == ["new", "new/volume", "new/volume/data"]
+
+
+def test_nothing_is_reset_behind_a_parent_that_has_become_a_link(local):
+    reset = start(local)
+    write(local, {"code/data": ""})
+    local.rename(local.with_name("moved"))
+    local.symlink_to("moved")
+    with pytest.raises(OSError, match="was replaced by a link"):
+        reset.changes()
+
+
+def test_a_closed_directory_is_reset_and_keeps_its_uploaded_mode(local):
+    write(local, {"code/uploaded/a": ""})
+    Path("uploaded").chmod(0o555)
+    reset = start(local)
+    assert Path("uploaded").stat().st_mode & 0o777 == 0o555
+    write(local, {"code/new/a": ""})
+    Path("new").chmod(0)
+    changes = reset.changes()
+    assert Path("new").stat().st_mode & 0o777 == 0o700
+    reset.undo(changes)
+    assert entries() == ["uploaded"]
+
+
+@cases(
+    "name, is_kept",
+    module=("m.cpython-311.pyc", True),
+    module_that_the_item_wrote=("new.cpython-311.pyc", False),
+    other_file=("m.index", False),
+)
+def test_cache_of_a(local, name, is_kept):
+    write(local, {"code/m.py": ""})
+    reset = start(local)
+    write(local, {"code/new.py": "", f"code/__pycache__/{name}": ""})
+    undo(reset)
+    assert Path("__pycache__", name).exists() == is_kept
+
+
+def test_a_watcher_that_misses_a_directory_reports_that_anything_may_have_changed(local):
+    watcher = kernel.DirectoryWatcher()
+    watcher.watch(f"{local}/code")
+    assert watcher.take() == set()
+    watcher.watch(f"{local}/missing")
+    assert watcher.take() is None
+
+
+def test_a_watcher_whose_queue_overflows_reports_that_anything_may_have_changed(local, monkeypatch):
+    watcher = kernel.DirectoryWatcher()
+    watcher.watch(f"{local}/code")
+    Path("a").mkdir()
+    read = os.read
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "read", lambda *arguments: read(*arguments) + kernel.EVENT.pack(-1, 0x4000, 0, 0))
+        assert watcher.take() is None
+
+
+def test_files_leave_watches_for_directories(local, monkeypatch):
+    monkeypatch.setattr(kernel, "MAX_FILE_WATCHES", 1)
+    write(local, {"a/file": "", "b/file": ""})
+    watcher = kernel.DirectoryWatcher()
+    for name in "ab":
+        watcher.watch_links(f"{local}/{name}/file")
+        Path(name).hardlink_to(local / name / "file")
+    assert watcher.take() == {f"{local}/a"}
