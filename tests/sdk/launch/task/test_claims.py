@@ -153,3 +153,39 @@ def test_the_probe_of_a_healthy_disk_leaves_nothing(tmp_path, monkeypatch):
     monkeypatch.setenv("NOMAD_ALLOC_DIR", str(tmp_path))
     claims.exit_on_faulty_disk()
     assert not any((tmp_path / "tmp").iterdir())
+
+
+def test_each_outcome_is_reported_once_and_each_batch_has_its_own_speed(monkeypatch):
+    leader = Leader(monkeypatch, {"Calls": [0]}, {"Calls": [1]}, {"HasErrors": True})
+    leader.make_calls(0.125)
+    assert leader.heard == [FIRST, ([0], [], 4), ([1], [], 4)]
+    assert leader.claims.has_errors
+
+
+def test_a_restarted_worker_does_not_hold_a_claim_that_it_has_lost(monkeypatch):
+    leader = Leader(monkeypatch)
+    leader.make_calls(interrupted=[7])
+    assert leader.heard == [([], [7], 0), FIRST]
+
+
+def test_a_failed_report_and_a_question_each_wait_for_their_interval(monkeypatch):
+    leader = Leader(monkeypatch, {"Calls": [0, 1], "Level": 5}, None)
+    leader.now = 100
+    calls = leader.claims.calls([])
+    leader.finish(next(calls))
+    next(calls)
+    leader.now += 2
+    for _ in range(2):
+        leader.claims.tick(is_stopping=False)
+    assert leader.heard[1:] == [([0], [1], 0)]
+
+
+@pytest.mark.parametrize(("at_stop", "held"), [(False, []), (True, []), (True, [0])])
+def test_a_release_keeps_only_the_named_claims(monkeypatch, at_stop, held):
+    leader = Leader(monkeypatch, {"Calls": [0, 1]})
+    next(leader.claims.calls([]))
+    if at_stop:
+        leader.claims.release_at_stop(held)
+    else:
+        leader.claims.release()
+    assert leader.heard[1:] == [([], held, 0)]

@@ -4,6 +4,7 @@ import os
 import platform
 import time
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 
@@ -123,3 +124,12 @@ def test_digest_after_a_change_of(tmp_path, files, is_equal):
         write(root, content)
         digests.append(digest([root / "lock", root / "lib", root / "missing"], root))
     assert (digests[0] == digests[1]) == is_equal
+
+
+def test_an_environment_whose_removal_was_interrupted_is_not_complete(cache, monkeypatch):
+    old = cached(BASE, ["old"], cache, build)
+    os.utime(old.with_suffix(".used"), (0, 0))
+    end_tasks(cache)
+    monkeypatch.setattr(environment_cache, "shutil", SimpleNamespace(rmtree=lambda path, ignore_errors: None))
+    cached(BASE, ["new"], cache, build)
+    assert old.exists() and not (old / COMPLETE).exists()

@@ -196,3 +196,52 @@ def test_a_call_fails_if_its_value_is_rejected(store, sizes, is_error, limit, bl
         data = heads.join(b64decode(row["Head"]), store.value_blob)
         is_rejected = row["IsError"] and not is_error
         assert b"cannot be stored" in data if is_rejected else data == bytes([row["Call"]]) * size
+
+
+def test_a_log_of_several_blocks_is_stored_up_to_its_size(store, monkeypatch):
+    monkeypatch.setattr(item_outcomes, "BLOCK_BYTES", 4)
+    Path("log").write_text("0123456789")
+    store.items.add(0, Head(0, 0, 6, 2), [Part("log", 6), Part("log", 2)], {}, in_manifest=True)
+    (head,) = store.report()
+    assert (store.read(head.stdout), store.read(head.stderr)) == (b"012345", b"01")
+
+
+def test_errors_fill_a_report(store):
+    store.add_item(error="e" * outcomes.REPORT_BYTES)
+    assert store.items.is_full
+
+
+@pytest.mark.parametrize("in_manifest", [True, False])
+def test_a_link_among_the_outputs_is_not_followed(store, in_manifest):
+    Path("link").symlink_to("missing")
+    store.items.add(0, Head(0, 0), [], {"link": os.lstat("link")}, in_manifest=in_manifest)
+    assert Path("spool/0/link").is_symlink() == in_manifest
+    (head,) = store.report()
+    assert not head.error and (in_manifest or b'"missing"' in store.read(head.listing))
+
+
+@pytest.mark.parametrize("count", [1, 200])
+def test_only_a_long_listing_has_a_blob(store, count):
+    names = [f"{number:0100}" for number in range(count)]
+    for name in names:
+        Path(name).mkdir()
+    store.items.add(0, Head(0, 0), [], {name: os.lstat(name) for name in names}, in_manifest=False)
+    (head,) = store.report()
+    assert [row.name for row, _ in listed_files(head, store.read(head.listing), names)] == names
+    assert len(store.blobs) == (count > 1)
+
+
+def test_an_empty_directory_is_an_output(store):
+    Path("out").mkdir()
+    store.items.add(0, Head(0, 0), [], {"out": os.lstat("out")}, in_manifest=True)
+    assert Path("spool/0/out").is_dir()
+
+
+def test_an_output_that_cannot_be_opened_fails_only_its_item(store):
+    Path("closed").touch()
+    written = {"closed": os.lstat("closed")}
+    Path("closed").unlink()
+    Path("closed").symlink_to("closed")  # root could read a file of any mode
+    store.items.add(0, Head(0, 0), [], written, in_manifest=True)
+    store.add_item(output=1)
+    assert [bool(head.error) for head in store.report()] == [True, False]

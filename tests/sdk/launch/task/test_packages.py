@@ -209,7 +209,7 @@ def test_tasks_get_private_copies_of_one_installation(node, tmp_path, capfd):
     first, second = (node.start({"pip": ["kit==1.0", "big"]}) for _ in range(2))
     assert first != second and first.parent == second.parent != node.cache
     assert installed(first) == {"kit": "1.0"}
-    assert list(first.rglob("kit/__pycache__/*.pyc")) and (first / "bin/pip").exists()
+    assert list(first.rglob("kit/__pycache__/*.pyc")) and (layers.site_packages(first) / "pip.py").exists()
     assert printed(second / "bin/launcher") == "preinstalled 1.0"
     assert os.environ["UV_LINK_MODE"] == "copy" and not (node.local / RECORD).exists()
     errors = capfd.readouterr().err
@@ -243,6 +243,15 @@ def test_uv_is_found_through_its_package(node, monkeypatch):
     assert installed(node.start(poetry(KIT))) == {"kit": "1.0"}
 
 
+def test_a_pylock_is_never_left_to_pip(node, monkeypatch):
+    programs = []
+    monkeypatch.setattr(environment, "uv", lambda: None)
+    monkeypatch.setattr(packages, "install", lambda what, command, target: programs.append(Path(command[0]).name))
+    write(node.upload, {"pylock.toml": ""})
+    node.start({"requirements": ["pylock.toml"]})
+    assert programs == ["uv"]
+
+
 def test_only_a_run_starts_without_the_dependencies_of_its_inline_metadata(node, api, capfd):
     plan = {"pip": ["kit"], "pins": {"inline": ["missing"]}}
     assert installed(node.start(plan)) == {"kit": "1.0"}
@@ -265,7 +274,7 @@ def test_the_tasks_own_environment_is_copied_only_for_items(node, monkeypatch, h
     assert (path.parent != node.local / "packages") == (node.local / RECORD).exists() == has_items
 
 
-def test_a_project_is_installed_from_each_tasks_upload_and_outlasts_a_reset(node, capfd):
+def test_a_project_is_installed_from_each_tasks_upload_and_outlasts_a_reset(node):
     package(node.upload, "app", "V = 1", ["kit"])
     first = node.start(PROJECT)
     write(node.upload, {"src/app.py": "V = 2"})
@@ -277,6 +286,7 @@ def test_a_project_is_installed_from_each_tasks_upload_and_outlasts_a_reset(node
     assert [printed(path / "bin/python", "-c", show) for path in (first, second)] == ["1 1.0", "2 1.0"]
     [shared] = (mark.parent for mark in node.cache.glob("*/.complete"))
     assert installed(shared) == {"kit": "1.0"}
+    assert "kit" not in (shared / packages.LOCAL_PACKAGES).read_text(), "a task installs only the project itself"
     assert list(shared.rglob("kit/__pycache__/*.pyc")) and (shared / "bin/pip").exists()
 
 
@@ -289,10 +299,13 @@ def test_a_project_gets_its_extras_and_groups(node):
     assert installed(path).keys() == {"kit", "gpu", "docs"}
 
 
-def test_a_stale_lock_fails_the_run(node):
-    write(node.upload, {"pyproject.toml": PYPROJECT, "uv.lock": 'version = 1\nrequires-python = ">=3"\n'})
+def test_a_stale_lock_fails_the_run_unless_the_upload_may_lack_members_of_its_workspace(node):
+    write(node.upload, {"pyproject.toml": PYPROJECT})
+    subprocess.run([find_uv_bin(), "lock", "-q", "-p", sys.executable], cwd=node.upload, check=True)
+    write(node.upload, {"pyproject.toml": PYPROJECT.replace('"kit"', "")})
     with pytest.raises(SystemExit, match=r"see the installer's output above$"):
         node.start(PROJECT)
+    assert installed(node.start({**PROJECT, "pins": {"place": "app", "workspace": "."}})) == {"kit": "1.0"}
 
 
 def test_a_project_without_a_lock_that_cannot_be_resolved_gets_advice_for_the_users_directory(node):
@@ -321,6 +334,12 @@ def test_a_locked_poetry_project_and_its_editable_packages_are_installed_for_eac
     [shared] = (mark.parent for mark in node.cache.glob("*/.complete"))
     assert installed(shared) == {"kit": "1.0"}
     assert list(shared.rglob("kit/__pycache__/*.pyc")) and (shared / "bin/pip").exists()
+
+
+def test_an_unlocked_editable_package_brings_its_dependencies_and_an_application_is_not_installed(node):
+    package(node.upload, "app", "")
+    package(node.upload / "own", "own", "", ["kit"])
+    assert installed(node.start(poetry(EDITABLE))).keys() == {"own", "kit"}
 
 
 def test_only_a_poetry_project_itself_may_fail_to_install(node, capfd):

@@ -152,6 +152,12 @@ def test_a_supplemental_source_does_not_replace_pypi(local, uv):
     assert "--default-index" not in uv.attempts[1].options
 
 
+def test_a_project_that_makes_pypi_supplemental_is_tried_twice(local, uv):
+    uv.failures = 1
+    install_packages(project({"pypi": "supplemental"}), [package()], "uv", local)
+    assert len(uv.attempts) == 2
+
+
 @cases("described", lock=project(MORE, is_complete=True), no_supplemental_source=project(WITH_GPU))
 def test_a_failure_is_final_with(local, uv, described):
     uv.failures = 1

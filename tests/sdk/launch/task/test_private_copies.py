@@ -4,9 +4,10 @@ import os
 
 import pytest
 
+from orch.sdk.launch.task import environment_cache
 from orch.sdk.launch.task.package_reset import PackageReset, copy_entry, list_tree, remove
 from orch.sdk.launch.task.private_environment import OVERLAY, UPPER, private_environment
-from tests.sdk.launch.task.this_process import descriptors, end_tasks
+from tests.sdk.launch.task.this_process import descriptors, end_tasks, entries
 from tests.support.cases import cases
 from tests.support.projects import write
 
@@ -32,6 +33,13 @@ def test_a_copy_names_itself_in_text_files_only(local, original):
     assert (path / "bin/tool").read_text() == f"#!{path}/bin/python" and os.access(path / "bin/tool", os.X_OK)
     assert (path / SITE / "own.pth").read_text().endswith(f"\n{path}/src")
     assert (path / "bin/binary").read_text() == f"\0{original}" and (path / "bin/link").is_symlink()
+
+
+def test_a_copy_is_on_the_disk_before_its_record_lets_a_later_task_trust_it(local, original, monkeypatch):
+    synced = []
+    monkeypatch.setattr(environment_cache, "sync_file_system", lambda path: synced.append(entries(path.parent)))
+    private_environment(original, local)
+    assert synced == [["0", "0.lock"]]
 
 
 def test_a_copy_is_leased_until_its_tasks_program_has_exited(local, original):

@@ -75,9 +75,12 @@ def test_an_offer_that_cannot_be_stored_fails_the_replica(api, local):
         Node(local, "1.0").start()
 
 
-def test_a_restart_needs_no_server(api, local):
+def test_a_restart_needs_no_server_even_after_a_power_loss(api, local, monkeypatch):
+    synced = []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_size))
     node = Node(local, "1.0")
     node.start()
+    assert synced == [len("1.0")]
     api.requests.clear()
     assert (node.start(), api.requests) == ("1.0", [])
 

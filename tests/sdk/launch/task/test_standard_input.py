@@ -36,9 +36,8 @@ def receipts(api):
 def test_receipts_of_a_program_that(api, local, script, sent, output, read):
     api.blobs |= sent
     with start(local, STREAMED, script) as task:
-        task.stdin.close()
-        assert task.stdout.read(len(output)) == output
-        assert (task.wait(30), receipts(api)) == (0, read)
+        assert task.communicate(timeout=30) == (output, "")
+        assert (task.returncode, receipts(api)) == (0, read)
 
 
 def test_a_program_waits_for_late_segments(api, local):
