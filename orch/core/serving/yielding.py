@@ -23,7 +23,7 @@ from orch.model.jobs.job import Job
 from orch.model.nodes.node import is_unreachable
 from orch.model.scheduling.bundle import EvalBundle, ViewDelta
 from orch.model.scheduling.evaluation import Plan
-from orch.model.tenants.quota import add_amounts, held_on
+from orch.model.tenants.quota import held_on, with_more
 from orch.model.values import MINUTE, SECOND
 
 MIN_TURN: Final = 10 * SECOND
@@ -98,11 +98,8 @@ def _with_quota_of(bundle: EvalBundle, view: ClusterView, ended: Sequence[Alloca
     """The bundle with the quota that the allocations give back."""
     if (quota := bundle.quota) is None:
         return bundle
-    freed: dict[str, int] = {}
     for alloc in ended:
         node = view.node(alloc.node_id)
         if alloc.namespace in quota.namespaces and not alloc.is_terminal and node is not None:
-            add_amounts(held_on(alloc.allocated_resources, node), into=freed)
-    used = {name: amount - freed.get(name, 0) for name, amount in quota.used.items()}
-    cards = {name: amount - freed.get(name, 0) for name, amount in quota.cards.items()}
-    return replace(bundle, quota=replace(quota, used=used, cards=cards))
+            quota = with_more(quota, held_on(alloc.allocated_resources, node), -1)
+    return replace(bundle, quota=quota)

@@ -1,0 +1,199 @@
+"""Each step of a handover: the search, the scheduler's choice, and the writes. No leader acts between the steps."""
+
+import pytest
+from msgspec.structs import replace
+
+from orch.core.operations.quotas import UpsertQuota
+from orch.core.serving.control import SEARCH_INTERVAL
+from orch.core.serving.yielding import choose_victims, live_replicas, spare_replicas
+from orch.model.serving.endpoint_load import Load, LoadReport
+from orch.model.tenants.quota import QuotaDevice, QuotaLimit, QuotaResources, QuotaSpec
+from orch.model.values import SECOND
+from tests.core.serving.simulation.world import SERVERS, Spec, World
+from tests.support.cases import cases
+
+WAITING = Load(waiting=1)
+
+
+def world_of(gpus, *holders, chat_gpus=1, gpu_quota=0):
+    """`chat` sleeps, and the holders have started in this order and have had their turns."""
+    chat = Spec("chat", idle_timeout=2)
+    world = World(gpus, [chat, *holders])
+    if gpu_quota:
+        limit = QuotaLimit(region_limit=QuotaResources(devices=(QuotaDevice("nvidia/gpu", gpu_quota),)))
+        world.execute(UpsertQuota(quota=QuotaSpec(name="team", limits=(limit,))))
+        world.ask("namespace.upsert", Namespace={"Name": "default", "Quota": "team"})
+    document = chat.job()
+    document["TaskGroups"][0]["Tasks"][0]["Resources"]["Devices"][0]["Count"] = chat_gpus
+    world.ask("job.register", Job=document, JobID="chat", Namespace="default")
+    world.run(17)
+    for holder in holders:
+        world.serve(holder)
+    world.run(17)
+    return world
+
+
+def hear(world, **loads):
+    by_path = {f"/default/{name}": load for name, load in loads.items()}
+    world.control.hear(replace(world.control.reports[1], loads=by_path), now=world.now)
+
+
+def scale(world, name, count):
+    world.ask("job.scale", JobID=name, Namespace="default", Group="g", Count=count)
+    world.settle()
+
+
+def search_for_chat(world, **loads):
+    scale(world, "chat", 1)
+    hear(world, chat=WAITING, **loads)
+    return world.control.next_search(world.state, now=world.now)
+
+
+def victims_of(world, search):
+    world.view.apply(world.store.view_delta(world.view.index))
+    before = dict(world.view.allocs)
+    victims = choose_victims(search.bundle, world.view, search.spare, now=world.now)
+    assert dict(world.view.allocs) == before
+    return victims
+
+
+def hand_over(world, victims):
+    writes = world.control.hand_over(world.state, world.job("chat"), victims, now=world.now)
+    return [(write.job_id, write.count) for write in writes]
+
+
+def names(allocs):
+    return [alloc.job_id for alloc in allocs]
+
+
+# --- the search ------------------------------------------------------------------------------------------------------
+
+
+@cases(
+    "loads, spare",
+    idle=({}, ["holder"]),
+    a_request_that_has_ended=({"holder": Load(requests=1)}, ["holder"]),
+    its_own_requests_wait=({"holder": WAITING}, []),
+)
+def test_what_an_endpoint_can_spare(loads, spare):
+    search = search_for_chat(world_of([1], Spec("holder")), **loads)
+    assert names(search.spare if search else ()) == spare
+
+
+@cases("least, busy, spare", all_idle=(0, 0, 3), not_the_busy_one=(0, 1, 2), not_the_minimum=(2, 0, 1), none=(3, 1, 0))
+def test_how_many_of_three_replicas_are_spare(least, busy, spare):
+    world = world_of([3], Spec("holder", least=least, most=3))
+    scale(world, "holder", 3)
+    job = world.job("holder")
+    busy_ids = {alloc.id for alloc in live_replicas(world.state, job)[:busy]}
+    found = {alloc.id for alloc in spare_replicas(world.state, job, busy_ids)}
+    assert len(found) == spare and not found & busy_ids
+
+
+@cases("recent, victim", a=("a", "b"), b=("b", "a"))
+def test_the_endpoint_that_has_been_idle_longest_yields_alone(recent, victim):
+    world = world_of([2], Spec("a"), Spec("b"))
+    search = search_for_chat(world, **{recent: Load(requests=1)})
+    assert (names(search.spare), names(victims_of(world, search))) == ([victim, recent], [victim])
+
+
+@cases("later, searches", too_soon=(SEARCH_INTERVAL - 1, False), after_the_interval=(SEARCH_INTERVAL, True))
+def test_searches_for_one_endpoint_keep_their_distance(later, searches):
+    world = world_of([1], Spec("holder"))
+    assert search_for_chat(world)
+    assert bool(world.control.next_search(world.state, now=world.now + later)) == searches
+
+
+@pytest.mark.parametrize("purge", [False, True])
+def test_a_late_report_neither_wakes_an_ended_endpoint_nor_finds_it_room(purge):
+    world = world_of([1], Spec("holder"))
+    scale(world, "chat", 1)
+    world.ask("job.deregister", JobID="chat", Namespace="default", Purge=purge)
+    hear(world, chat=WAITING)
+    assert world.control.next_search(world.state, now=world.now) is None
+    if job := world.job("chat"):
+        replicas = world.control.replicas(world.state, job, now=world.now)
+        assert world.control.follow(world.state, job, replicas, SERVERS, now=world.now) is None
+
+
+@cases("age, is_searched", recent=(14, True), outdated=(15, False))
+def test_only_a_recent_report_counts(age, is_searched):
+    world = world_of([1], Spec("holder"))
+    scale(world, "chat", 1)
+    world.control.hear(LoadReport(1, loads={"/default/chat": WAITING}), now=world.now)
+    assert bool(world.control.next_search(world.state, now=world.now + age * SECOND)) == is_searched
+
+
+# --- the scheduler's choice ------------------------------------------------------------------------------------------
+
+
+@cases(
+    "holders, victims",
+    both_must_go=((Spec("a"), Spec("b")), ["a", "b"]),
+    none_goes_if_that_is_not_enough=((Spec("a"), Spec("b", least=1)), []),
+)
+def test_the_victims_of_a_replica_with_two_gpus(holders, victims):
+    world = world_of([2], *holders, chat_gpus=2)
+    assert sorted(names(victims_of(world, search_for_chat(world)))) == victims
+
+
+def test_no_replica_yields_if_room_has_become_free_meanwhile():
+    world = world_of([2], Spec("a"), Spec("b", least=1))
+    search = search_for_chat(world)
+    world.is_busy = True
+    (fixed,) = live_replicas(world.state, world.job("b"))
+    world.exit(fixed, "complete")
+    assert victims_of(world, search) == []
+
+
+def test_a_replica_also_yields_its_share_of_a_quota():
+    world = world_of([2], Spec("holder"), gpu_quota=1)
+    assert names(victims_of(world, search_for_chat(world))) == ["holder"]
+
+
+# --- the writes ------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_a_victim_that_has_got_a_request_meanwhile_saves_all_victims(is_busy):
+    world = world_of([2], Spec("a"), Spec("b"), chat_gpus=2)
+    victims = victims_of(world, search_for_chat(world))
+    if is_busy:
+        hear(world, chat=WAITING, **{victims[0].job_id: Load(open=1, busy_replicas=(victims[0].id,))})
+    assert sorted(hand_over(world, victims)) == ([] if is_busy else [("a", 0), ("b", 0)])
+
+
+@cases("has_victims, searches_again", room_is_on_its_way=(True, False), nothing_was_found=(False, True))
+def test_a_handover_ends_the_searches(has_victims, searches_again):
+    world = world_of([2], Spec("a"), Spec("b"))
+    victims = victims_of(world, search_for_chat(world))
+    assert len(hand_over(world, victims * has_victims)) == has_victims
+    assert bool(world.control.next_search(world.state, now=world.now + SEARCH_INTERVAL)) == searches_again
+
+
+@cases(
+    "loads, writes",
+    without_a_waiting_request=({}, [("rival", 1), ("holder", 0)]),
+    not_with_one=({"rival": WAITING}, [("holder", 0)]),
+)
+def test_another_endpoint_first_withdraws_its_claim_to_the_room(loads, writes):
+    world = world_of([2], Spec("holder"), Spec("rival", least=1, most=2))
+    scale(world, "rival", 2)
+    assert hand_over(world, victims_of(world, search_for_chat(world, **loads))) == writes
+
+
+def test_a_handover_ends_with_its_waiting_endpoint():
+    world = world_of([1], Spec("holder", most=2))
+    hand_over(world, victims_of(world, search_for_chat(world)))
+    scale(world, "holder", 0)
+    hear(world, holder=WAITING)
+
+    def next_write():
+        job = world.job("holder")
+        replicas = world.control.replicas(world.state, job, now=world.now)
+        return world.control.follow(world.state, job, replicas, SERVERS, now=world.now)
+
+    assert next_write() is None
+    world.control.keep_only(["/default/holder"])
+    write = next_write()
+    assert (write.count, write.job_modify_index) == (1, world.job("holder").job_modify_index)
