@@ -10,8 +10,6 @@ from tests.support.disk import unmount_all
 from tests.support.history import cli, short_rounds, world_of  # noqa: F401
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def service(tmp_path):
@@ -63,6 +61,7 @@ def test_logs_outlive_the_directory_the_node_and_the_allocation(service):
     assert not row.awaits_archive and not row.is_archived
 
 
+@pytest.mark.slow
 def test_only_the_last_replicas_stay_also_after_the_end_of_the_job(service, monkeypatch):
     monkeypatch.setattr("orch.server.history.replicas.KEPT_REPLICAS", 2)
     world = service.world

@@ -127,8 +127,7 @@ async def is_rejected_everywhere(world, leaked):
     return [reply.status for reply in replies] == [403, 403]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("authority", ["eu", "us"])
+@pytest.mark.parametrize("authority", ["eu", pytest.param("us", marks=pytest.mark.slow)])
 async def test_a_region_that_returns_loses_the_tokens_that_were_revoked_meanwhile(tmp_path, authority):
     async with local_regions(tmp_path) as world:
         root, leaked = await federate(world)
@@ -151,7 +150,6 @@ async def test_a_region_that_returns_loses_the_tokens_that_were_revoked_meanwhil
         await eventually(lambda: is_rejected_everywhere(world, leaked))
 
 
-@pytest.mark.slow
 async def test_a_restore_names_what_followers_lose_and_keeps_revocations(tmp_path, capsys):
     async with local_regions(tmp_path) as world:
         root, leaked = await federate(world)

@@ -10,13 +10,17 @@ from orch.core.serving import reasons, trials
 from orch.core.serving.autoscale import Replicas
 from orch.core.serving.control import HANDOVER_LIMIT, Control
 from orch.core.serving.dispatch import Dispatcher
-from orch.core.serving.releases import served_releases
+from orch.core.serving.releases import roomless_canary, served_releases
 from orch.core.serving.routes import Routes
 from orch.model.allocs.alloc import FAILED
 from orch.model.jobs.options import Endpoint
-from orch.model.serving.endpoint_load import Load, LoadReport
+from orch.model.serving.endpoint_load import Load, LoadReport, ServedRelease
+from orch.model.serving.endpoints import DEFAULT_PORT, RELAY_PORT, relay_key
+from orch.model.serving.routes import Target, Update
+from orch.model.spec.intake.endpoints import port_of
 from orch.model.values import SECOND
 from tests.core.serving.simulation.world import SERVERS, START_TIMEOUT, Spec, World
+from tests.support.virtual_cluster import job as plain_job
 
 DIGEST = "a" * 64
 
@@ -72,6 +76,58 @@ def test_routes_follow_tokens_stops_and_purges():
     world.ask("job.deregister", Purge=True, **job)
     world.run(3)
     assert routes.changes(world.state).removed == ("/default/chat",)
+
+
+def test_a_route_has_the_endpoints_settings_and_the_address_and_key_of_each_relay():
+    world = World([1], [spec := Spec("chat")])
+    document, origins = spec.job(), ["https://app.example"]
+    settings = {"MaxQueue": 7, "MaxRequestSize": "2KiB", "AllowedOrigins": origins, "Sticky": True, "Localhost": True}
+    document["Orch"]["Endpoint"].update(settings)
+    world.ask("job.register", Job=document, JobID="chat", Namespace="default")
+    world.run(1)
+    (route,), (alloc,), (node,) = Routes().changes(world.state).routes, world.state.allocs(), world.state.nodes()
+    assert (route.max_queue, route.max_request_bytes, route.allowed_origins) == (7, 2048, tuple(origins))
+    assert (route.has_affinity, route.host_header) == (True, f"localhost:{DEFAULT_PORT}")
+    port = port_of(alloc, RELAY_PORT).value
+    assert route.targets == (Target("10.0.0.1", port, relay_key(node.secret_id, alloc.id), alloc.id),)
+
+
+def test_an_ingress_learns_that_no_endpoint_is_left():
+    world, routes = World([1], []), Routes()
+    assert routes.changes(world.state) == Update(is_whole=True)
+    world.ask("job.register", Job=plain_job("web"), JobID="web", Namespace="default")
+    assert routes.changes(world.state) is None
+
+
+def test_the_status_names_a_release_by_its_first_version_and_none_after_a_stop():
+    world, _ = serving(2, most=2)
+    world.ask("job.scale", JobID="chat", Namespace="default", Group="g", Count=2)
+    world.settle()
+    assert served_releases(world.state, world.job("chat")) == (ServedRelease(0, (), 2),)
+    world.ask("job.deregister", JobID="chat", Namespace="default")
+    assert served_releases(world.state, world.job("chat")) == ()
+
+
+@pytest.mark.parametrize(
+    ("gpus", "update", "is_paused", "is_promoted"),
+    [
+        pytest.param(1, {}, False, True, id="the old replica has the only GPU"),
+        pytest.param(2, {}, False, False, id="no node could ever take the release"),
+        pytest.param(1, {"Canary": 1, "AutoPromote": False}, False, False, id="a user promotes"),
+        pytest.param(1, {}, True, False, id="a user has paused"),
+    ],
+)
+def test_when_a_canary_without_room_is_promoted(gpus, update, is_paused, is_promoted):
+    world, spec = serving(least=1)
+    spec.release = 1
+    (group,) = (document := spec.job())["TaskGroups"]
+    group["Tasks"][0]["Resources"]["Devices"][0]["Count"] = gpus
+    group.update({"Update": update} if update else {})
+    world.ask("job.register", Job=document, JobID="chat", Namespace="default")
+    world.settle()
+    if is_paused:
+        world.ask("deployment.pause", DeploymentID=deployment(world).id, Pause=True)
+    assert roomless_canary(world.state, world.job("chat")) == (deployment(world) if is_promoted else None)
 
 
 def test_neither_a_canary_nor_a_draining_replica_is_routed_or_named_as_serving():

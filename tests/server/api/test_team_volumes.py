@@ -8,7 +8,6 @@ from orch.cli.teams.plan import RULES
 from tests.support.cluster import until
 from tests.support.secured import job_of, secured, shell_task
 
-pytestmark = pytest.mark.slow
 CREATE = "/v1/volume/host/create"
 GRANTS = """
 host_volume "own" { policy = "write" }
@@ -51,6 +50,7 @@ async def test_a_member_needs_write_access_to_change_or_delete_a_volume(tmp_path
         assert await put({"Name": "new", "PluginID": "mkdir"}) == 200
 
 
+@pytest.mark.slow
 async def test_a_volume_in_use_keeps_its_name_and_so_its_data(tmp_path: Path) -> None:
     async with secured(tmp_path, nodes=1) as api:
         volume = await created(api, "data")

@@ -9,8 +9,6 @@ from tests.server.history.archive_state import collected, is_archived
 from tests.support.history import world_of
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 
 def operator(world, *words):
     assert main(["operator", *words[:2], "-address", world.address, *map(str, words[2:])]) == 0

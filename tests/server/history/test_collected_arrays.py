@@ -7,11 +7,10 @@ from tests.server.history.archive_state import is_archived, trim
 from tests.support.history import maintain, world_of
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
 SCRIPT = 'i=$ORCH_ARRAY_INDEX; echo "log $i"; head -c 900000 /dev/urandom > out; exit $((i == 1))'
 
 
-@pytest.mark.parametrize("is_evicted", [False, True])
+@pytest.mark.parametrize("is_evicted", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_the_items_outlive_garbage_collection(tmp_path, short_rounds, is_evicted):
     (code := tmp_path / "code").mkdir()
     options = {"archive.url": str(tmp_path / "archive"), "history.max_mb": "1"} if is_evicted else {}

@@ -7,9 +7,8 @@ from orch.model.errors import BadRequest
 from tests.support.history import cli, world_of
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.slow
 def test_collected_runs_are_listed_by_prefix_and_not_run_again_without_their_code(tmp_path, short_rounds):
     (code := tmp_path / "code").mkdir()
     (code / "train.py").write_text("open('model', 'w').write('weights')")

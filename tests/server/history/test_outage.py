@@ -12,13 +12,12 @@ from tests.server.history.archive_state import MODEL, attention, collected, file
 from tests.support.history import LONG, OUTPUT, batch, cli, maintain, world_of
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 def spooled(world):
     return spool.Spool(world.parts.nodes["n1"].client.data_dir).entries()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("limit", ["max_stored_bytes", "disk"])
 def test_what_the_archive_lacks_outlasts_the_limits_of_history(tmp_path, monkeypatch, limit):
     if limit == "disk":
@@ -54,6 +53,7 @@ def indexed_jobs(state):
     return sum(bool(row.record and saved_allocs(row)) for row in histories(state).values())
 
 
+@pytest.mark.extended
 def test_a_new_job_with_the_same_id_does_not_cost_the_waiting_outputs(tmp_path):
     archive = tmp_path / "archive"
     with world_of(tmp_path, {"archive.url": str(archive)}) as world:
@@ -68,6 +68,7 @@ def test_a_new_job_with_the_same_id_does_not_cost_the_waiting_outputs(tmp_path):
         assert not health(world)["Losses"]
 
 
+@pytest.mark.extended
 def test_a_full_disk_costs_the_oldest_logs_and_says_so(tmp_path, monkeypatch):
     archive = tmp_path / "archive"
     with world_of(tmp_path, {"archive.url": str(archive), "history.log_kb": "4", "acl_enabled": "1"}) as world:
@@ -90,6 +91,7 @@ def test_a_full_disk_costs_the_oldest_logs_and_says_so(tmp_path, monkeypatch):
         assert world.log(new) == LONG
 
 
+@pytest.mark.extended
 def test_a_limit_on_what_waits_costs_only_checkpoints_and_says_so(tmp_path):
     archive = tmp_path / "archive"
     with world_of(tmp_path, {"archive.url": str(archive), "archive.max_pending_mb": "1"}) as world, outage(archive):
@@ -119,6 +121,7 @@ def test_a_runs_new_files_are_evicted_before_its_outputs(tmp_path):
         assert (list(stored.sizes()), stored.new_files) == (["score"], {})
 
 
+@pytest.mark.extended
 def test_a_purge_empties_the_spool(tmp_path):
     archive = tmp_path / "archive"
     with world_of(tmp_path, {"archive.url": str(archive), "history.log_kb": "4"}) as world, outage(archive):

@@ -10,14 +10,13 @@ import orch
 from orch.cli.command import COMMON, Call
 from orch.cli.commands.overview import QUEUES, activity_from_lists
 from orch.cli.flags import parse
-from orch.model.errors import BadRequest
+from orch.model.errors import BadRequest, NotFound
 from tests.support.cli import run as run
 from tests.support.cli import use_terminal
 from tests.support.history import batch, world_of
 from tests.support.history import short_rounds as short_rounds
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
 WRITER = 'namespace "default" { policy = "write" }'
 
 
@@ -81,6 +80,31 @@ def test_a_failed_run_is_listed_by_permission_also_after_its_garbage_collection(
         world.collect(job.id)
 
 
+def test_an_array_has_its_counts_its_cause_and_its_files_also_in_history(world, tmp_path):
+    script = "echo item $ORCH_ARRAY_INDEX > out; exit $((ORCH_ARRAY_INDEX == 0 ? 0 : 3))"
+    settings = {"cluster": orch.Cluster(world.client), "working_dir": tmp_path, "memory": 128, "outputs": ["out"]}
+    job = orch.run_command("sh", "-c", script, array="0-2", max_parallel=1, **settings)
+    wait_until(lambda: job.status() == "dead")
+
+    def get(path, **params):
+        return world.client.get(f"/v1/{path}", **params).data
+
+    assert get(f"health/job/{job.id}")["Items"] == {"Succeeded": 1, "Failed": 2}
+    assert get("runs/counts", job=job.id)["Failed"] == 2
+    for _ in ("in the state", "in history"):
+        [row] = get("runs/list", match=job.id, details=True)["Jobs"]
+        assert (row["State"], row["ItemCount"], row["ItemsDone"], row["ItemsFailed"]) == ("failed", 3, 1, 2)
+        assert row["Cause"].startswith("item 1 (and 1 more): ")
+        assert get("runs/cause", job=job.id) == {"Cause": row["Cause"]}
+        assert b"".join(world.client.read("/v1/runs/output", job=job.id, item=2, name="out")) == b"item 2\n"
+        with pytest.raises(NotFound):
+            get("runs/output", job=job.id, item=3, name="out")
+        world.collect(job.id)
+    assert job.id in [row["ID"] for row in get("runs/list")["Jobs"]]
+    assert job.id not in str(get("runs/list", finished=0))
+
+
+@pytest.mark.slow
 def test_the_flags_of_logs_outputs_ls_and_cancel(world, run, tmp_path, monkeypatch):
     user = world.client_with("flags", WRITER)
     monkeypatch.setenv("ORCH_ADDR", world.address)

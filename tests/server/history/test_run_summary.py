@@ -14,7 +14,6 @@ from orch.server.api.runs import nodes
 from tests.support.history import batch, world_of
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
 TRAIN = f"""
 import os, pathlib, random, time
 weights = b"w" * (60 << 20)

@@ -12,8 +12,6 @@ from tests.support.backups import lose_copies
 from tests.support.history import batch, cli, maintain, stored, world_of
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 TRAIN = "mkdir -p local/state; head -c 3000000 /dev/urandom > local/state/weights; echo 0.9 > local/score"
 TASK = {"Orch": {"Outputs": ["local/score"], "Checkpoint": "local/state"}}
 LOG = "$NOMAD_ALLOC_DIR/logs/main.stdout"
@@ -61,6 +59,7 @@ def test_a_run_resumes_from_the_archive_whose_chunks_are_verified(tmp_path):
         check_resume(world, "train")
 
 
+@pytest.mark.slow
 def test_a_checkpoint_outlives_its_job_although_history_cannot_be_written(tmp_path, monkeypatch):
     async def reject(*_):
         raise DiskFull("full")
@@ -74,6 +73,7 @@ def test_a_checkpoint_outlives_its_job_although_history_cannot_be_written(tmp_pa
         check_resume(world, "train")
 
 
+@pytest.mark.slow
 def test_bad_logs_cost_only_themselves(tmp_path, monkeypatch):
     monkeypatch.setattr(tails, "SPARSE_BYTES", 1 << 20)
     scripts = {

@@ -19,6 +19,7 @@ from orch.core.raft.log import RaftLog
 from orch.core.raft.messages import Message, MessageKind
 from orch.model.command import ACLPolicyDelete
 from orch.model.errors import OrchError
+from orch.model.nodes.disk_speed import DiskSpeed
 from orch.model.values import DAY, MINUTE, SECOND
 from orch.server.consensus.lost_entries import LostEntries
 from orch.server.consensus.server_status import tick_seconds
@@ -61,6 +62,15 @@ def test_a_nearly_full_disk(free, size, is_low):
 def test_a_certificate_that_expires(days, critical):
     vitals = Vitals(certificate_file="/a.pem", certificate_expiry=NOW + days * DAY)
     assert [one.is_critical for one in judged(vitals=vitals)] == critical
+
+
+@pytest.mark.parametrize(("voters", "slow"), [((1, 2, 3), [3]), ((1, 3), [])])
+def test_a_slow_disk_is_named_if_a_quorum_of_the_voters_is_much_faster(voters, slow):
+    speeds = {1: DiskSpeed(slowest=0.002), 2: DiskSpeed(slowest=0.004), 3: DiskSpeed(slow=1.5, slowest=2)}
+    servers = [ServerFacts(id=number, is_voter=number in voters, disk_speed=speeds[number]) for number in speeds]
+    found = findings([ServerHealth(facts=facts, is_healthy=True) for facts in servers], 1, now=NOW)
+    assert [(one.kind, one.server) for one in found] == [("slow_disk", server) for server in slow]
+    assert all(one.message.endswith("at least 1.5 s, and at most 2 ms on server 1") for one in found)
 
 
 def test_a_lasting_finding_is_logged_once_and_so_is_its_end(caplog):

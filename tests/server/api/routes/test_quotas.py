@@ -17,8 +17,6 @@ from orch.model.values import SECOND
 from tests.support.cluster import until
 from tests.support.secured import Secured, job_of, secured, shell_task
 
-pytestmark = pytest.mark.slow
-
 
 async def limit(api: Secured, name: str, *, borrow: bool = False, **limits: Any) -> None:
     await api.ok("PUT", "/v1/quota", {"Name": name, "Limits": [{"RegionLimit": limits, "Borrow": borrow}]})
@@ -55,6 +53,7 @@ async def test_tokens_see_the_quotas_and_usage_of_their_namespaces(tmp_path: Pat
         assert (await api.raw("PUT", "/v1/namespace", {"Name": "x", "FairShareWeight": 0}))[0] == 500
 
 
+@pytest.mark.slow
 async def test_racing_schedulers_never_exceed_the_quota(tmp_path: Path) -> None:
     async with secured(tmp_path, nodes=1) as api:
         api.cluster.start_scheduler("second")
@@ -76,6 +75,7 @@ async def test_racing_schedulers_never_exceed_the_quota(tmp_path: Path) -> None:
         assert api.state.namespace_usage("ml").decayed.memory > 0  # type: ignore[union-attr]
 
 
+@pytest.mark.slow
 async def test_a_borrower_saves_its_checkpoint_before_the_owner_starts(tmp_path: Path) -> None:
     async with secured(tmp_path, nodes=1) as api:
         (node,) = api.state.nodes()
@@ -100,6 +100,7 @@ async def test_a_borrower_saves_its_checkpoint_before_the_owner_starts(tmp_path:
         assert victim.desired_description.endswith("to reclaim borrowed capacity")
 
 
+@pytest.mark.slow
 async def test_quota_commands(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     async with secured(tmp_path) as api:
 
@@ -129,6 +130,7 @@ async def test_quota_commands(tmp_path: Path, capfd: pytest.CaptureFixture[str])
         assert await run("quota list") == "There are no quotas\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", [(), ("-json",)])
 async def test_the_example_spec_applies_in_any_region(tmp_path: Path, form: tuple[str, ...]) -> None:
     async with secured(tmp_path, region="eu") as api:

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from orch.core.acl.capabilities import NAMESPACE_CAPABILITIES
+from orch.model.errors import BadRequest
 from orch.model.serving.endpoints import token_digest
 from tests.server.api.markers import outsider
 from tests.support.secured import secured
@@ -34,3 +37,20 @@ async def test_each_route_needs_one_capability_in_the_endpoints_namespace(tmp_pa
             assert {name: status for name, status in statuses.items() if status != 403} == {needed: 200}, path
         listed = await api.ok("GET", "/v1/endpoints?namespace=*", token=tokens["outsider"])
         assert [one["Namespace"] for one in listed] == ["other"]
+
+
+async def test_tokens_are_listed_oldest_first_and_without_their_digests(tmp_path):
+    async with secured(tmp_path) as api:
+        await api.ok("PUT", "/v1/jobs", {"Job": endpoint_job("chat")})
+        for name in ("second", "first"):
+            changed = await api.ok("PUT", f"/v1/endpoint/chat/token/{name}", {"Digest": token_digest(name)})
+            assert changed["Unconfirmed"] == [1], "this server keeps no ingress"
+        listed = await api.ok("GET", "/v1/endpoint/chat/tokens")
+        assert [token["Name"] for token in listed] == ["second", "first"] and token_digest("first") not in str(listed)
+        assert await api.ok("GET", "/v1/ingress") == {"NeedsToken": True, "HasBridge": False}
+
+
+def test_without_acls_no_token_is_created_that_nothing_would_check(client):
+    assert client.get("/v1/ingress").data["NeedsToken"] is False
+    with pytest.raises(BadRequest, match="ACLs are disabled"):
+        client.put("/v1/endpoint/chat/token/laptop", {"Digest": token_digest("secret")})

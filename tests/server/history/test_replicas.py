@@ -1,0 +1,69 @@
+"""The record of an endpoint has its last replicas, also those that garbage collection has removed."""
+
+from types import SimpleNamespace
+
+from orch.model.allocs.alloc import FAILED
+from orch.model.jobs.job_history import HistoryPiece, JobHistory
+from orch.server.history import replicas
+from tests.server.lone_replica import LoneReplica
+from tests.support.virtual_cluster import job
+
+
+class World(LoneReplica):
+    """Also the store of pieces, which holds the last record."""
+
+    def __init__(self):
+        super().__init__()
+        self.backend = SimpleNamespace(state=self.store.snapshot)
+        self.stored = None
+        self.serve(0)
+        self.row = JobHistory(namespace="default", job_id="chat", job_index=self.job("chat").create_index)
+
+    def serve(self, release):
+        document = job("chat", gpus=1, Orch={"Endpoint": {}})
+        document["TaskGroups"][0].update(Networks=[{"Mode": "host"}], Update={"Canary": 0})
+        document["TaskGroups"][0]["Tasks"][0]["Env"] = {"RELEASE": str(release)}
+        self.submit(document)
+
+    async def record(self, _):
+        return self.stored
+
+    async def encode(self, record):
+        self.stored = record
+        return HistoryPiece(name="record", awaits_archive=True), b""
+
+    async def save(self):
+        """Whether a new record was needed."""
+        addition = await replicas.endpoint_record(self, self.job("chat"), self.row)
+        self.row = addition[0] if addition else self.row
+        return addition is not None
+
+
+async def test_the_record_changes_only_when_a_replica_or_the_endpoint_ends():
+    world = World()
+    assert not await world.save()
+    world.serve(1)
+    assert [await world.save(), await world.save()] == [True, False]
+    world.ask("job.deregister", JobID="chat", Namespace="default")
+    world.settle()
+    assert [await world.save(), await world.save()] == [True, False]
+    assert (world.row.outcome, world.row.record.awaits_archive) == ("stopped", False)
+
+
+async def test_the_last_replicas_outlast_their_allocations(monkeypatch):
+    monkeypatch.setattr(replicas, "KEPT_REPLICAS", 2)
+    world, ended = World(), []
+    for release in (1, 2, 3):
+        ended += [alloc.id for alloc in world.live("chat")]
+        world.serve(release)
+        await world.save()
+        world.collect()
+    assert not world.state.alloc(ended[1])
+    assert [alloc.id for alloc in world.stored.allocs] == ended[1:]
+    assert world.row.record.allocs.split() == [alloc_id[: replicas.SHORT_ID] for alloc_id in ended[1:]]
+
+
+async def test_a_replica_that_never_started_is_not_recorded():
+    world = World()
+    world.report(world.live("chat")[0], FAILED, started_at=0)
+    assert not await world.save()
