@@ -94,3 +94,39 @@ def test_requests_that_join_a_backlog_or_leave_it_count_as_no_load():
     arrive(dispatcher, 5)
     dispatcher.end(first, 7)
     assert dispatcher.take_load(30).busy_seconds == 0
+
+
+def woken_at_40():
+    """Two requests have waited since 0 for a replica that takes one at a time, and that is ready at 40."""
+    dispatcher = dispatcher_of(concurrency=1, max_replicas=2)
+    for _ in range(2):
+        arrive(dispatcher)
+        dispatcher.grants(0)
+    dispatcher.update(replace(dispatcher.route, targets=(A,)))
+    dispatcher.replicas[A].set_ready(True)
+    assert len(dispatcher.grants(40)) == 1
+    return dispatcher
+
+
+@cases("now, busy_seconds", while_the_replica_catches_up=(49, 0), afterwards=(50, 2))
+def test_a_backlog_counts_as_load_ten_seconds_after_the_first_replica_is_ready(now, busy_seconds):
+    dispatcher = woken_at_40()
+    dispatcher.grants(now)
+    assert dispatcher.take_load(now + 1).busy_seconds == busy_seconds
+
+
+@cases("now, granted", a_replica_may_yet_start=(64, 0), none_has_started=(65, 1))
+def test_a_backlog_waits_for_the_replica_that_its_load_may_start(now, granted):
+    assert len(woken_at_40().grants(now)) == granted
+
+
+def test_a_request_after_an_abandoned_backlog_is_no_backlog():
+    dispatcher = dispatcher_of(concurrency=1, max_replicas=2)
+    abandoned, _ = arrive(dispatcher)
+    dispatcher.grants(0)
+    dispatcher.end(abandoned, 1)
+    dispatcher.update(replace(dispatcher.route, targets=(A,)))
+    dispatcher.replicas[A].set_ready(True)
+    dispatcher.grants(40)
+    assert [arrive(dispatcher, 40)[1] for _ in range(2)] == ["a", None]
+    assert (dispatcher.take_load(41).busy_seconds, dispatcher.grants(54), len(dispatcher.grants(55))) == (2, [], 1)

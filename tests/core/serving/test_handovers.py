@@ -11,6 +11,7 @@ from orch.model.tenants.quota import QuotaDevice, QuotaLimit, QuotaResources, Qu
 from orch.model.values import SECOND
 from tests.core.serving.simulation.world import SERVERS, Spec, World
 from tests.support.cases import cases
+from tests.support.virtual_cluster import job as plain_job
 
 WAITING = Load(waiting=1)
 
@@ -90,6 +91,11 @@ def test_how_many_of_three_replicas_are_spare(least, busy, spare):
     assert len(found) == spare and not found & busy_ids
 
 
+def test_no_replica_is_spare_while_the_minimum_is_not_reached():
+    world = world_of([2], Spec("holder", least=3, most=3))
+    assert spare_replicas(world.state, world.job("holder"), ()) == []
+
+
 @cases("recent, victim", a=("a", "b"), b=("b", "a"))
 def test_the_endpoint_that_has_been_idle_longest_yields_alone(recent, victim):
     world = world_of([2], Spec("a"), Spec("b"))
@@ -137,6 +143,13 @@ def test_the_victims_of_a_replica_with_two_gpus(holders, victims):
     assert sorted(names(victims_of(world, search_for_chat(world)))) == victims
 
 
+def test_no_replica_yields_for_room_that_a_run_still_holds():
+    world = world_of([2], Spec("holder"), chat_gpus=2)
+    world.ask("job.register", Job=plain_job("train", gpus=1, seconds=600), JobID="train", Namespace="default")
+    world.settle()
+    assert victims_of(world, search_for_chat(world)) == []
+
+
 def test_no_replica_yields_if_room_has_become_free_meanwhile():
     world = world_of([2], Spec("a"), Spec("b", least=1))
     search = search_for_chat(world)
@@ -146,9 +159,12 @@ def test_no_replica_yields_if_room_has_become_free_meanwhile():
     assert victims_of(world, search) == []
 
 
-def test_a_replica_also_yields_its_share_of_a_quota():
+@cases("namespaces, victims", in_the_same_quota=(("default",), ["holder"]), in_another=(("other",), []))
+def test_a_replica_also_yields_its_share_of_a_quota(namespaces, victims):
     world = world_of([2], Spec("holder"), gpu_quota=1)
-    assert names(victims_of(world, search_for_chat(world))) == ["holder"]
+    search = search_for_chat(world)
+    bundle = replace(search.bundle, quota=replace(search.bundle.quota, namespaces=namespaces))
+    assert names(victims_of(world, search._replace(bundle=bundle))) == victims
 
 
 # --- the writes ------------------------------------------------------------------------------------------------------

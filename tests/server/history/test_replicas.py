@@ -20,7 +20,7 @@ class World(LoneReplica):
         self.row = JobHistory(namespace="default", job_id="chat", job_index=self.job("chat").create_index)
 
     def serve(self, release):
-        document = job("chat", gpus=1, Orch={"Endpoint": {}})
+        document = job("chat", gpus=1, Orch={"Endpoint": {"MinReplicas": 0}})
         document["TaskGroups"][0].update(Networks=[{"Mode": "host"}], Update={"Canary": 0})
         document["TaskGroups"][0]["Tasks"][0]["Env"] = {"RELEASE": str(release)}
         self.submit(document)
@@ -67,3 +67,13 @@ async def test_a_replica_that_never_started_is_not_recorded():
     world = World()
     world.report(world.live("chat")[0], FAILED, started_at=0)
     assert not await world.save()
+
+
+async def test_the_end_of_an_endpoint_without_a_live_replica_is_recorded():
+    world = World()
+    world.ask("job.scale", JobID="chat", Namespace="default", Group="g", Count=0)
+    world.settle()
+    assert await world.save()
+    world.ask("job.deregister", JobID="chat", Namespace="default")
+    world.settle()
+    assert await world.save() and world.row.outcome == "stopped"

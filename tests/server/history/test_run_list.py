@@ -100,6 +100,7 @@ def test_an_array_has_its_counts_its_cause_and_its_files_also_in_history(world, 
         with pytest.raises(NotFound):
             get("runs/output", job=job.id, item=3, name="out")
         world.collect(job.id)
+    assert [row["ID"] for row in get("runs/list", match=f"{job.id[:-3]}*")["Jobs"]] == [job.id]
     assert job.id in [row["ID"] for row in get("runs/list")["Jobs"]]
     assert job.id not in str(get("runs/list", finished=0))
 

@@ -26,7 +26,7 @@ class World(LoneReplica):
         super().__init__()
         self.watch = StallWatch(self, self, self.clock)
         self.calls, self.ends, self.proposed = [], [], []
-        self.on_stacks, self.can_stop = lambda: None, True
+        self.on_stacks, self.can_stop = lambda: None, (0, 1)
 
     def train(self, *minutes, **options):
         """Start a job with a `stall_timeout` of 10 minutes, whose allocations have been quiet for so long."""
@@ -42,7 +42,7 @@ class World(LoneReplica):
             return AllocStacks()
         self.calls.append(f"stop {number}")
         self.ends.append(request)
-        return self.can_stop
+        return number in self.can_stop
 
     async def propose(self, command):
         self.proposed.append(command)
@@ -83,6 +83,17 @@ async def test_all_members_learn_the_reason_and_the_first_gets_the_stacks(world)
     assert ("The stacks:" in first["stacks"], second["stacks"]) == (True, "")
 
 
+@cases("options, label", a_gang=({"Gang": True}, "rank"), single_allocations=({}, "allocation"))
+async def test_the_report_names_each_member(world, options, label):
+    def forbid():
+        raise Forbidden("exec is disabled")
+
+    world.train(10, 10, **options)
+    world.on_stacks = forbid
+    await world.check()
+    assert label in world.ends[0]["stacks"].partition("The stacks:")[2].lower()
+
+
 async def test_an_attempt_that_wakes_while_its_stacks_are_read_is_not_stopped(world):
     world.train(10)
     world.on_stacks = lambda: world.report(world.live("train")[0], RUNNING, TaskEvent(type=stalls.ACTIVE))
@@ -107,11 +118,11 @@ async def test_stacks_that_cannot_be_read(world, error, calls):
     assert all("exec is disabled" in end["stacks"] for end in world.ends)
 
 
-@cases("can_stop, notified", after_a_stop=(True, ["stalled"]), not_if_the_task_was_active_again=(False, []))
+@cases("can_stop, notified", after_any_stop=((1,), ["stalled"]), not_if_all_were_active_again=((), []))
 async def test_a_webhook_hears_of_the_restart(world, can_stop, notified):
     secret = "whsec_" + "A" * 32
     world.ask("webhook.upsert", Namespace="default", Name="ops", NewSecret=secret, URL="http://127.0.0.1/")
-    world.train(10, Notify=["ops:degraded"])
+    world.train(10, 10, Gang=True, Notify=["ops:degraded"])
     world.can_stop = can_stop
     await world.check()
     assert [job.reason for update in world.proposed for job in update.degraded] == notified

@@ -6,7 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from orch.common.tasks import end_tasks
+from orch.core.operations.endpoints import InterruptTrial
 from orch.model.errors import BadRequest, JobModified, NoLeader
+from orch.model.scheduling.deployment import TRIAL_INTERRUPTED
 from orch.model.serving.endpoint_load import EndpointQuery, Load, LoadReport
 from orch.model.values import SECOND
 from orch.server.api.metrics.endpoints import ingress_measures, replica_measures
@@ -62,11 +64,12 @@ class World(LoneReplica):
 
 
 @pytest.fixture
-def world(monkeypatch):
+def world(monkeypatch, caplog):
     made = World()
     monkeypatch.setattr(endpoint_watch, "time", SimpleNamespace(monotonic_ns=lambda: made.now))
     monkeypatch.setattr(EndpointWatch, "servers", [1, 2])
-    return made
+    yield made
+    assert not [record for record in caplog.get_records("call") if record.exc_info], "a duty has contained a fault"
 
 
 @pytest.fixture
@@ -107,6 +110,9 @@ async def test_only_scale_downs_wait_for_the_writes_in_flight(asleep, monkeypatc
     await asleep.run(1, WAITING)
     await asleep.run(20)
     assert asleep.live("chat")
+    monkeypatch.setattr(endpoint_watch, "MAX_SCALINGS", 1)
+    await asleep.run(1)
+    assert not asleep.live("chat")
 
 
 @cases(
@@ -118,7 +124,9 @@ async def test_only_scale_downs_wait_for_the_writes_in_flight(asleep, monkeypatc
 async def test_a_failed_scaling_is_repeated(asleep, error, problems):
     asleep.error = error
     await asleep.run(1, WAITING)
+    asleep.hear(2, WAITING)
     status = asleep.status()
+    await asyncio.gather(*other_tasks())
     assert (status.problems, status.wait_reason) == (problems, (*problems, "the endpoint is waking")[0])
     asleep.error = None
     await asleep.run(2, WAITING)
@@ -140,7 +148,7 @@ async def test_a_second_search_sees_what_has_changed_since_the_first(asleep):
     asleep.serve("holder", IdleTimeout=600 * SECOND)
     await asleep.run(12)
     await asleep.run(12, WAITING)
-    await asleep.run(3, {"/default/holder": Load(waiting=1)})
+    await asleep.run(3, {CHAT: Load(requests=1), "/default/holder": Load(waiting=1)})
     assert [name for name in ("chat", "holder") if asleep.live(name)] == ["holder"]
 
 
@@ -177,7 +185,18 @@ def test_the_problems_of_an_endpoint(world, ready, problem, expected):
     world.serve("chat")
     world.hear(1, ready={CHAT: ready[0]})
     world.hear(2, ready={CHAT: ready[1]}, problem=problem)
+    assert world.status().urls == ()
     assert all(found.startswith(start) for found, start in zip(world.status().problems, expected, strict=True))
+
+
+async def test_a_replica_that_still_loads_is_no_problem_but_its_interruption_is(world, monkeypatch):
+    monkeypatch.setattr(world, "_run_nodes", lambda: None)
+    world.serve("chat")
+    await world.run(1, ready={CHAT: 0})
+    assert world.status().problems == ()
+    (alloc,) = world.live("chat")
+    await world.execute(InterruptTrial(deployment_id=alloc.deployment_id, alloc_ids=(alloc.id,)))
+    assert world.status().problems == (TRIAL_INTERRUPTED,)
 
 
 @cases("loads, problems", requests_wait=(WAITING, ["no room for a replica"]), nobody_waits=({}, []))

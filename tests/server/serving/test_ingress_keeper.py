@@ -158,7 +158,7 @@ async def test_a_stop_rejects_the_waiting_requests_and_frees_the_port(api, host,
     assert not launches
 
 
-async def test_a_process_starts_once_its_port_is_free_and_replaces_an_ingress_with_other_settings(api, host):
+async def test_a_process_replaces_an_outdated_ingress_once_its_port_is_free(api, host, monkeypatch):
     outdated = await host.start_ingress(port=free_port())
     with socket.create_server(("127.0.0.1", host.config.port)):
         serve_endpoints(host.server)
@@ -167,6 +167,9 @@ async def test_a_process_starts_once_its_port_is_free_and_replaces_an_ingress_wi
     await outdated
     await until(lambda: not host.problem())
     assert await host.get(f"{CHAT}/", "wrong") == 401
+    monkeypatch.setattr(ingress_keeper, "SYNC_SECONDS", 0)
+    with pytest.raises(Timeout):  # only a host without an ingress confirms every index
+        await host.server.rpc.call(to_server.SYNC_INGRESS, api.state.index + 1000)
 
 
 async def test_an_outdated_ingress_ends_even_if_no_successor_starts(api, host, launches):
