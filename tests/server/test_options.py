@@ -85,3 +85,9 @@ def test_an_incomplete_tls_configuration_is_rejected(options: dict[str, str], co
     check_server_options({"tls.http": "0"})
     with pytest.raises(UserError, match=complaint):
         check_server_options(options)
+
+
+@pytest.mark.parametrize("name", ["ingress.cert_file", "ingress.key_file"])
+def test_an_ingress_needs_a_certificate_together_with_its_key(name):
+    with pytest.raises(UserError, match="set both"):
+        check_server_options({name: "/etc/orch/ingress.pem"})

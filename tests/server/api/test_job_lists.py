@@ -169,3 +169,10 @@ def test_an_endpoint_sleeps_even_if_its_last_replica_has_failed():
     world.report(world.live("chat")[0], FAILED, failed=True)
     world.ask("job.scale", JobID="chat", Namespace="default", Group="g", Count=0)
     assert status_and_cause(world, "chat") == ("sleeping", "")
+
+
+@cases("later, ended", now=(0, 1), after_a_minute=(MINUTE, 0))
+def test_an_allocation_of_an_unfinished_job_counts_as_ended_for_a_minute(later, ended):
+    world = LoneReplica()
+    submit(world, "train", count=2, end=COMPLETE)
+    assert finish(activity(world.state, world.now + later))["LastMinute"]["ended"] == ended

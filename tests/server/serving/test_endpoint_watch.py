@@ -281,3 +281,13 @@ def test_endpoints_that_are_not_shown_have_only_the_sums_of_their_gauges(world):
     world.hear(1, {CHAT: Load(open=1, requests=9), "/default/embed": Load(open=2)})
     sums = {"open_requests": 3, "waiting_requests": 0, "wanted_replicas": 2, "healthy_replicas": 2}
     assert scrape(world, shown=set()) == {f"{name}{{namespace=default}}": value for name, value in sums.items()}
+    shown = scrape(world, shown={("default", "chat")})
+    assert shown["open_requests{namespace=default}"] == 2
+    assert [value for name, value in shown.items() if name.startswith("requests{")] == [9]
+
+
+def test_an_endpoint_without_traffic_has_zeros_and_no_histogram(world):
+    world.serve("chat")
+    world.hear(1)
+    values = {name.partition("{")[0]: value for name, value in scrape(world).items() if "replicas" not in name}
+    assert values == dict.fromkeys(("requests", "errors", "open_requests", "waiting_requests"), 0)
