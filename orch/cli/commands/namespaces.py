@@ -191,8 +191,8 @@ def delete(call: Call) -> None:
             call.send(api.delete_namespace(call.args[0]))
     except Failure as failure:
         if "has non-terminal jobs" in str(failure):  # Nomad's text, which names no job
-            jobs = call.optional(api.get_jobs(namespace=call.args[0])) or ()
-            if names := [f'"{job["ID"]}"' for job in jobs if job["Status"] != "dead"]:
+            jobs = call.optional(api.get_jobs(namespace=call.args[0], filter='Status != "dead"')) or ()
+            if names := [f'"{job["ID"]}"' for job in jobs]:
                 raise Failure(f"{failure}\nStop these jobs first: {short_list(names)}") from failure
         raise
     call.say(f'Deleted namespace "{call.args[0]}"')

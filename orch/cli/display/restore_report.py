@@ -35,8 +35,8 @@ def preview(call: Call, snapshot: bytes) -> RestorePreview:
 
 def warn_of_stops(call: Call, tables: Rows) -> None:
     known = {alloc.id for alloc in tables.get("allocs", ())}
-    for alloc in call.send(api.get_allocations(namespace="*")) or ():
-        if alloc["ClientStatus"] == "running" and alloc["ID"] not in known:
+    for alloc in call.send(api.get_allocations(namespace="*", filter='ClientStatus == "running"')) or ():
+        if alloc["ID"] not in known:
             call.warn(f"{alloc['Name']} ({alloc['ID'][:8]}) is not in the snapshot and will stop")
 
 

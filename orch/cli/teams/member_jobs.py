@@ -29,8 +29,8 @@ def live_jobs(call: Call, team: str, member: str, accessors: Collection[str]) ->
             return False
 
     with call.trying("Error: cannot list the member's jobs"):
-        jobs = call.send(api.get_jobs(namespace=team))
-        found = [job for job in jobs if job["Status"] != "dead" and not job["Stop"] and is_members(job)]
+        jobs = call.send(api.get_jobs(namespace=team, filter='Status != "dead"'))
+        found = [job for job in jobs if not job["Stop"] and is_members(job)]
     return sorted(found, key=lambda job: not (job["Periodic"] or job["ParameterizedJob"]))
 
 
