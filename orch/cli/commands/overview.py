@@ -75,6 +75,8 @@ class _Overview(TypedDict):
     GPUNodes: dict[str, str]
     Failures: list[_Failure]
     Busiest: list[tuple[str, int]]
+    IdleJobs: int
+    Queued: int
 
 
 class _Activity(TypedDict):
@@ -85,6 +87,8 @@ class _Activity(TypedDict):
     LastMinute: dict[str, int]
     Failures: list[_Failure]
     Busiest: list[tuple[str, int]]
+    IdleJobs: list[tuple[str, str]]
+    Queued: int
 
 
 def _activity(call: Call) -> _Activity:
@@ -109,6 +113,8 @@ def activity_from_lists(call: Call) -> _Activity:
         },
         "Failures": _failures(allocs),
         "Busiest": Counter(one["NodeName"] for one in allocs if one["ClientStatus"] in LIVE).most_common(MOST_FAILURES),
+        "IdleJobs": [],
+        "Queued": len(call.optional(api.get_queue(namespace="*")) or ()),
     }
 
 
@@ -143,6 +149,8 @@ def _fetch(call: Call) -> tuple[_Overview, list[NodeLoad]]:
         "GPUNodes": {one.id: one.name for one in loads if one.capacity.gpus},
         "Failures": activity["Failures"],
         "Busiest": activity["Busiest"],
+        "IdleJobs": len(activity["IdleJobs"]),
+        "Queued": activity["Queued"],
     }
     return seen, loads
 
@@ -180,12 +188,13 @@ def _counts(counts: Mapping[str, int]) -> str:
 def _summary(call: Call, seen: _Overview) -> list[str]:
     servers = f"{len(seen['Servers'])}, leader {seen['Leader']}" if seen["Leader"] else "no leader"
     nodes = _counts(seen["Nodes"]) + (f" ({seen['Ineligible']} ineligible)" if seen["Ineligible"] else "")
+    jobs = _counts(seen["Jobs"]) + (f" ({seen['IdleJobs']} idle)" if seen["IdleJobs"] else "")
     queues = ", ".join(f"{number} {_LABELS.get(word, word)}" for word, number in seen["Queues"].items())
     return [
         f"{call.bold('Servers')}      {servers}",
         *(f"             {call.colour(one, '31')}" for one in seen["Troubles"]),
         f"{call.bold('Nodes')}        {nodes}",
-        f"{call.bold('Jobs')}         {_counts(seen['Jobs'])}",
+        f"{call.bold('Jobs')}         {jobs}",
         f"{call.bold('Allocations')}  {_counts(seen['Allocations'])}",
         f"{call.bold('Last minute')}  {_counts(seen['LastMinute'])}",
         f"{call.bold('Evaluations')}  {queues}",
@@ -284,7 +293,7 @@ def _screen(call: Call, lines: list[str], seen: _Overview, loads: list[NodeLoad]
     ids = list(dict.fromkeys(one.id for one in (*loads[:MOST_NODES], *with_gpus)))
     with ThreadPoolExecutor(MOST_NODES) as pool:
         stats = dict(zip(ids, pool.map(lambda one: call.optional(api.get_client_stats(node_id=one)), ids), strict=True))
-    sections = [one for one in (_failure_table(seen), _queue(call), _nodes(loads, stats)) if one.rows]
+    sections = [one for one in (_failure_table(seen), _queue(call, seen["Queued"]), _nodes(loads, stats)) if one.rows]
     if gpus := _gpu_rows(call, with_gpus, stats):
         sections.append(_Section("GPUs", ("Node", *HEAD), gpus, sum(one.capacity.gpus for one in loads)))
     lines = [*lines, *(("", rate) if rate else ())]
@@ -317,10 +326,10 @@ def _lines_of(call: Call, section: _Section, shown: int) -> list[str]:
     return [call.bold(section.title) + more, *table((section.head, *section.rows[:shown])).split("\n")]
 
 
-def _queue(call: Call) -> _Section:
-    entries = call.optional(api.get_queue(namespace="*")) or []
+def _queue(call: Call, total: int) -> _Section:
+    entries = call.optional(api.get_queue(namespace="*", per_page=MOST_NODES)) or []
     end = -1 if call.is_terminal and shutil.get_terminal_size().columns < 120 else None  # no room for the details
-    return _Section("Queue", QUEUE_HEAD[:end], [queue_row(one)[:end] for one in entries[:MOST_NODES]], len(entries))
+    return _Section("Queue", QUEUE_HEAD[:end], [queue_row(one)[:end] for one in entries], total)
 
 
 def _nodes(loads: Sequence[NodeLoad], stats: Mapping[str, responses.HostStats | None]) -> _Section:

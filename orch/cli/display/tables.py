@@ -26,10 +26,11 @@ def job_list(
     with_owner: bool = False,
     health: Sequence[responses.Health] = (),
     sleeping: Collection[tuple[str, str]] = (),
+    idle: Collection[tuple[str, str]] = (),
     runs: Mapping[tuple[str, str], str] | None = None,
 ) -> str:
     """Jobs as a table. `health` is that of the degraded jobs, and `runs` describes runs by namespace and ID."""
-    detail_of = job_details(health, sleeping)
+    detail_of = job_details(health, sleeping, idle)
     space = ("Namespace",) if with_namespace else ()
     rows: list[tuple[object, ...]] = [("ID", *space, "Type", "Priority", "Status", "Submit Date")]
     if with_owner:
@@ -50,10 +51,10 @@ def job_list(
 
 
 def job_details(
-    degraded: Sequence[responses.Health], sleeping: Collection[tuple[str, str]]
+    degraded: Sequence[responses.Health], sleeping: Collection[tuple[str, str]], idle: Collection[tuple[str, str]] = ()
 ) -> Callable[[responses.JobListStub], str]:
-    """A function that gives a listed job's outcome, or else whether the job is `degraded` or `sleeping`."""
-    health = dict.fromkeys(sleeping, "sleeping")
+    """A function that gives a listed job's outcome, or else whether the job is `degraded`, `sleeping` or `idle`."""
+    health = dict.fromkeys(sleeping, "sleeping") | dict.fromkeys(idle, "idle")
     health |= {(one["Namespace"], one["JobID"]): one["Status"] for one in degraded}
     return lambda job: job.get("Outcome") or health.get((job["Namespace"], job["ID"]), "")
 

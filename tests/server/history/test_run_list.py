@@ -9,6 +9,7 @@ import pytest
 import orch
 from orch.cli.command import COMMON, Call
 from orch.cli.commands.overview import QUEUES, activity_from_lists
+from orch.cli.display.restore_report import warn_of_stops
 from orch.cli.flags import parse
 from orch.model.errors import BadRequest, NotFound
 from tests.support.cli import run as run
@@ -162,3 +163,46 @@ def test_the_servers_count_what_the_lists_give(world):
 def test_a_bad_limit_is_rejected(world, limit):
     with pytest.raises(BadRequest, match="take a number of jobs"):
         world.client.get("/v1/runs/list", finished=limit)
+
+
+@pytest.mark.parametrize("words", ["top -n 1", "namespace delete team", "team revoke team member"])
+def test_a_count_or_a_few_rows_need_no_whole_list(world, run, monkeypatch, words):
+    monkeypatch.setenv("ORCH_ADDR", world.address)
+    monkeypatch.setenv("ORCH_TOKEN", world.token)
+    assert run("team", "create", "team").code == run("team", "invite", "team", "member").code == 0
+    for number in range(24):
+        job = batch(f"job-{number}", "true", Namespace="team", Datacenters=["none"])
+        job["TaskGroups"][0]["Tasks"][0]["Driver"] = "exec"
+        world.client.put("/v1/jobs", {"Job": job}, namespace="team")
+        if number >= 12:
+            world.client.delete(f"/v1/job/job-{number}", namespace="team")
+    wait_until(lambda: len(world.client.get("/v1/queue", namespace="team").data) == 12)
+    wait_until(
+        lambda: [job["Status"] for job in world.client.get("/v1/jobs", namespace="team").data].count("dead") == 12
+    )
+    lengths, request = [], orch.Client.request
+
+    def measured(*args, **params):
+        response = request(*args, **params)
+        lengths.append(len(response.data) if isinstance(response.data, list) else 0)
+        return response
+
+    monkeypatch.setattr(orch.Client, "request", measured)
+    shown = run(*words.split()).out
+    is_top = words.startswith("top")
+    assert (max(lengths), "Queue (10 of 12)" in shown) == (10 if is_top else 12, is_top)
+
+
+def test_a_restore_warns_only_of_running_allocations(world, capfd):
+    world.finish(batch("ended", "true"))
+    world.submit(batch("still-running", "exec sleep 300"))
+    wait_until(
+        lambda: (
+            [one["ClientStatus"] for one in world.client.get("/v1/job/still-running/allocations").data] == ["running"]
+        )
+    )
+    call = Call("operator snapshot restore", parse(COMMON, ()))
+    call.client = world.client
+    warn_of_stops(call, {})
+    warned = {line.partition(".")[0] for line in capfd.readouterr().err.splitlines() if line.endswith("will stop")}
+    assert "still-running" in warned and "ended" not in warned

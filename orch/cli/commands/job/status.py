@@ -59,14 +59,20 @@ def show_list(call: Call) -> None:
             return
     degraded = attention.degraded_jobs(call) if call.is_terminal else ()
     sleeping = _sleeping(call, jobs)
-    runs = {}
+    runs, idle = {}, set[tuple[str, str]]()
     if call.is_terminal and call.program != "nomad" and any(job["Type"] == "batch" for job in jobs):
         from orch.cli.display.run_summary import listed_runs
 
-        runs = listed_runs(call, jobs)
+        runs, idle = listed_runs(call, jobs), _idle(call)
     with_owner = call.is_terminal and call.program != "nomad" and any(job.get("Owner") for job in jobs)
     listing = job_list(
-        jobs, with_namespace=call.namespace == "*", with_owner=with_owner, health=degraded, sleeping=sleeping, runs=runs
+        jobs,
+        with_namespace=call.namespace == "*",
+        with_owner=with_owner,
+        health=degraded,
+        sleeping=sleeping,
+        idle=idle,
+        runs=runs,
     )
     call.say(listing if jobs else "No running jobs")
     call.hint("All jobs in the web UI", "jobs")
@@ -78,6 +84,15 @@ def _sleeping(call: Call, jobs: Sequence[responses.JobListStub]) -> set[tuple[st
         return set()
     found = call.optional(api.get_endpoints()) or ()
     return {(one["Namespace"], one["Name"]) for one in found if one["State"] == "sleeping"}
+
+
+def _idle(call: Call) -> set[tuple[str, str]]:
+    """The namespaces and IDs of the jobs whose kept worker waits for a further call."""
+    try:
+        found = call.client.get("/v1/ui/activity", namespace="*").data["IdleJobs"]
+    except OrchError:  # the token may only list jobs, or the server is of an earlier release
+        return set()
+    return {(namespace, job_id) for namespace, job_id in found}
 
 
 def _may_sleep(job: responses.JobListStub) -> bool:
@@ -117,8 +132,10 @@ def show_job(call: Call, prefix: str, *, is_plain: bool = False) -> None:
         job = call.read(api.get_job(job_id, namespace=namespace))
         summary = read_or_none(call, api.get_job_summary(job_id, namespace=namespace))
         health = attention.job_health(call, job)
-        fields = _head(job, finished_outcome(call, job), health, _endpoint(call, job))
-        if is_plain and (state := _listed_state(call, job_id, namespace)):
+        is_kept = _keeps_worker(call, job)
+        state = _listed_state(call, job_id, namespace, details=is_kept) if is_plain or is_kept else ""
+        fields = _head(job, finished_outcome(call, job), health, _endpoint(call, job), is_idle=state == "idle")
+        if is_plain and state:
             fields = [(name, state if name == "Status" else value) for name, value in fields]
         if region:
             fields.append(("Region", region))
@@ -142,10 +159,18 @@ def show_job(call: Call, prefix: str, *, is_plain: bool = False) -> None:
     call.hint("This job in the web UI", f"jobs/{quote(job_id, safe='')}@{namespace}")
 
 
-def _listed_state(call: Call, job_id: str, namespace: str) -> str:
+def _keeps_worker(call: Call, job: responses.Job) -> bool:
+    if call.program == "nomad" or job["Type"] != "batch" or not job["Meta"]:
+        return False
+    from orch.model.runs.calls import KEEP_WARM_KEY  # other jobs need not import the call log's records
+
+    return KEEP_WARM_KEY in job["Meta"]
+
+
+def _listed_state(call: Call, job_id: str, namespace: str, *, details: bool) -> str:
     from orch.cli.run_lookup import read_listing
 
-    listing = read_listing(call, match=job_id, namespace=namespace, finished=1)
+    listing = read_listing(call, match=job_id, namespace=namespace, finished=1, details=details)
     return next((job.state for job in (listing.jobs if listing else ()) if job.id == job_id), "")
 
 
@@ -183,9 +208,11 @@ def _head(
     outcome: responses.Outcome | None,
     health: responses.Health | None,
     endpoint: responses.EndpointStatus | None,
+    *,
+    is_idle: bool,
 ) -> list[tuple[str, object]]:
     is_periodic, is_parameterized = job["Periodic"] is not None, job["ParameterizedJob"] is not None
-    detail = "sleeping" if endpoint and endpoint["State"] == "sleeping" else ""
+    detail = "sleeping" if endpoint and endpoint["State"] == "sleeping" else "idle" * is_idle
     facts: list[tuple[str, object]] = [
         ("ID", job["ID"]),
         ("Name", job["Name"]),

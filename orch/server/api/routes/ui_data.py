@@ -7,6 +7,7 @@ import re
 import time
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -16,6 +17,7 @@ from orch.core.state.rows.steps import Steps
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import collected_job
 from orch.model.errors import BadRequest
+from orch.model.jobs.job import Job
 from orch.model.record import Record
 from orch.model.spec.files.parse_file import api_document
 from orch.model.spec.files.to_hcl import to_hcl
@@ -30,6 +32,7 @@ from orch.server.api.http.query import Query
 from orch.server.api.http.routes import Found, call, read
 from orch.server.api.http.worker_process import ParseRequest, run_in_worker
 from orch.server.api.routes.job_checks import LARGE_FILE
+from orch.server.api.runs.item_counts import idle_fields
 from orch.server.api.summaries import alloc_lists, allocs, job_lists, jobs, nodes
 from orch.server.api.summaries.activity import activity
 from orch.server.api.summaries.gpus import gpu_holders
@@ -89,7 +92,10 @@ def overview(state: Snapshot, query: Query) -> Found:
 @read("/v1/ui/activity", needs=READ_JOB)
 def recent_activity(state: Snapshot, query: Query) -> Found:
     """What `orch overview` shows of the jobs and allocations that the caller may read."""
-    return Found(lambda: activity(state, time.time_ns()), state.index)
+    kept: list[Job] = []
+    return Found(
+        lambda: activity(state, time.time_ns(), into=kept), state.index, more_fields=partial(idle_fields, kept)
+    )
 
 
 @read("/v1/ui/jobs", needs=READ_JOB)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from typing import Final
 
 from orch.common.protocols import to_server
@@ -23,6 +24,14 @@ async def item_fields(job: Job, server: Server) -> dict[str, object]:
     """The field `Items`, or no field if the items cannot be counted now."""
     counts = await count_items(job, server)
     return {} if counts is None else {"Items": full(counts)}
+
+
+async def idle_fields(jobs: Sequence[Job], server: Server) -> dict[str, object]:
+    """The field `IdleJobs`: the namespaces and IDs of those of the jobs whose kept worker waits for a further call."""
+    pages = await asyncio.gather(*(read_counts(job, server) for job in jobs))
+    return {
+        "IdleJobs": [(job.namespace, job.id) for job, page in zip(jobs, pages, strict=True) if page and page.is_idle]
+    }
 
 
 async def count_items(job: Job, server: Server) -> ItemCounts | None:

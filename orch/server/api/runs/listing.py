@@ -58,6 +58,8 @@ async def list_jobs(server: Server, query: Query) -> JobListing:
         detailed = await asyncio.gather(*(_with_details(server, query, rows[at], run) for at, run in needy))
         for (at, _), row in zip(needy, detailed, strict=True):
             rows[at] = row
+        idle = sum(row.state == IDLE for row in detailed)
+        counts += Counter({"running": -idle, IDLE: idle})
     collected_count = len(rows) - len(listed) if wanted.is_filtered else found.collected_count
     return JobListing(jobs=tuple(rows), counts=counts, collected_count=collected_count)
 

@@ -6,11 +6,13 @@ from collections import Counter
 from heapq import nlargest
 from typing import Final
 
+from orch.core.broker.order import queue_reasons
 from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import PENDING, RUNNING, Allocation
 from orch.model.allocs.termination import termination_of
-from orch.model.jobs.job import DEAD
+from orch.model.jobs.job import DEAD, Job
+from orch.model.runs.arrays import keeps_worker
 from orch.model.values import MINUTE
 from orch.server.api.routes.multiregion import away_jobs
 from orch.server.api.summaries.allocs import crash_loop
@@ -19,8 +21,11 @@ from orch.server.api.summaries.job_index import ENDED, FAILURES, RECENT, STARTED
 MAX_LISTED: Final = 10
 
 
-def activity(state: Snapshot, now: int) -> Steps[dict[str, object]]:
-    """Jobs and allocations by the API's statuses, the last minute, the newest failures and the busiest nodes."""
+def activity(state: Snapshot, now: int, *, into: list[Job] | None = None) -> Steps[dict[str, object]]:
+    """Jobs and allocations by the API's statuses, the last minute, the newest failures and the busiest nodes.
+
+    `into` gets the jobs whose kept worker runs. Only the leader knows which of these workers are idle.
+    """
     indexes = yield from job_indexes(state, None, now)
     jobs, allocations = Counter(job.status for job in away_jobs(state, None)), Counter[str]()
     last_minute = {name: sum(index.count(name, now - MINUTE) for index in indexes) for name in (STARTED, ENDED)}
@@ -36,6 +41,8 @@ def activity(state: Snapshot, now: int) -> Steps[dict[str, object]]:
         for batch in batches(state.allocs_by_job(*key)):
             live = [alloc for alloc in batch if alloc.client_status in (PENDING, RUNNING)]
             allocations.update(alloc.client_status for alloc in batch)
+            if into is not None and job is not None and keeps_worker(job) and _has_running(live):
+                into.append(job)
             busiest.update(alloc.node_name for alloc in live)
             last_minute[STARTED] += sum(alloc.create_time > now - MINUTE for alloc in batch)
             last_minute[ENDED] += sum(
@@ -53,7 +60,22 @@ def activity(state: Snapshot, now: int) -> Steps[dict[str, object]]:
             for alloc, why in newest
         ],
         "Busiest": busiest.most_common(MAX_LISTED),
+        "Queued": (yield from _count_queued(state)),
     }
+
+
+def _has_running(allocs: list[Allocation]) -> bool:
+    return any(alloc.client_status == RUNNING and not alloc.is_server_terminal for alloc in allocs)
+
+
+def _count_queued(state: Snapshot) -> Steps[int]:
+    """The rows that `/v1/queue` has for the caller."""
+    count = 0
+    for item in queue_reasons(Snapshot(state._tables, state.index)):
+        if item is not None and state.job(item[0].namespace, item[0].id) is not None:
+            count += 1
+        yield
+    return count
 
 
 def _failure(alloc: Allocation, now: int) -> str:

@@ -10,6 +10,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.gang import latest_attempt, rank_of
 from orch.model.jobs.job import DEAD, Job
+from orch.model.runs.arrays import keeps_worker
 from orch.reconcile.facts import index_of
 from orch.server.api.http.query import Query
 from orch.server.api.runs.labels import is_run, label_of
@@ -29,6 +30,7 @@ def workload(state: Snapshot, query: Query, job: Job) -> dict[str, str | float]:
         "Command": label.command,
         "Commit": label.commit,
         "ItemCount": label.item_count,
+        "KeepsWorker": keeps_worker(job),
         "Owner": job.owner or submitter(state, query, job),
         "GPUs": gpu_count(job),
         "StartTime": start,

@@ -120,6 +120,16 @@ async def test_an_array_shows_its_items_and_their_files(page: Page, api: Secured
 
 
 @pytest.mark.extended
+async def test_the_list_shows_a_kept_worker_as_idle(page: Page, api: Secured) -> None:
+    cluster = orch.Cluster(orch.Client(api.cluster.address, token=api.root))
+    call = await asyncio.to_thread(orch.function(abs, cluster=cluster, cpu=50, memory=128, keep_warm="1h").submit, -1)
+    await asyncio.to_thread(call.result, 60)
+    await sign_in(page, api.root, "jobs")
+    await page.see("idle", row=call.id)
+    await purge(page, api, call.id)
+
+
+@pytest.mark.extended
 async def test_the_bar_of_a_map_fills_from_the_left(page: Page, api: Secured) -> None:
     cluster = orch.Cluster(orch.Client(api.cluster.address, token=api.root))
 

@@ -39,9 +39,20 @@ function Progress({ job }) {
   return html`<${Counts} counts=${itemCounts(data, job.ItemCount, job.EndTime > 0)} /><span class="muted">of ${count(job.ItemCount, "item")}</span>`;
 }
 
+/** Only the leader knows that a kept worker is idle, so the row of such a job asks. */
+function Status({ job }) {
+  const mayIdle = job.KeepsWorker && job.Status === "running";
+  const { data } = useApi(
+    mayIdle && "runs/counts",
+    { job: job.ID, namespace: job.Namespace },
+    { every: ITEMS_POLL_MS },
+  );
+  return chip(job.Status, data?.IsIdle ? "idle" : job.Status);
+}
+
 const COLUMNS = {
   Job: (job) => html`${jobLink(job.ID, job.Namespace)}${job.IsRun && runLabel(job)}`,
-  Status: (job) => chip(job.Status),
+  Status: (job) => html`<${Status} job=${job} />`,
   Namespace: (job) => job.Namespace,
   Owner: (job) => job.Owner,
   Type: (job) => job.Type,
