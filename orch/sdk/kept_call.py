@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import functools
+import html
 import math
 import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Self, final
+from typing import NoReturn, Self, final
 
-from orch.model.errors import BadRequest, NotFound
+from orch.model.errors import BadRequest, NotFound, OrchError
 from orch.model.runs.calls import Outcome, OutcomePage, PrintedOutput
 from orch.sdk import call_output
 from orch.sdk.call_results import R
@@ -156,6 +157,20 @@ class KeptCall(JobHandle[R]):
                 f"job {self.id!r} has the results of other calls too: purge it with `orch job stop -purge {self.id}`"
             )
         self.cancel_items(self.position)
+
+    def retry_failed(self, timeout: float | None = None, *, memory: int | str | None = None) -> NoReturn:
+        """Raises: BadRequest, because a retry would wait for the worker to leave, and repeat other calls too."""
+        raise BadRequest(f"call {self.position} shares job {self.id!r} with other calls: submit the call again")
+
+    def __repr__(self) -> str:
+        try:
+            status = self.status()
+        except OrchError as error:
+            status = str(error)
+        return f"<call {self.position} of job {self.id}: {status}>"
+
+    def _repr_html_(self) -> str:
+        return html.escape(repr(self))
 
     def logs(self, task: str = "", *, follow: bool = False, stderr: bool = False) -> Iterator[str]:
         """The lines that this call has printed. `follow` continues until the call has ended."""

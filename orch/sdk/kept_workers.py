@@ -8,9 +8,10 @@ import hashlib
 import secrets
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
-from orch.model.errors import BadRequest, NotFound, Unavailable
+from orch.model.errors import BadRequest, Forbidden, NotFound, Unavailable
 from orch.model.levels import FINALIZE
 from orch.model.run_data.names import ARGUMENTS_PREFIX, PART_BYTES
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, KEPT_FROM_LEVEL
@@ -36,7 +37,12 @@ def submit(client: Client, arguments: bytes, identify: Callable[[], str], start:
     """Add a call to the job whose fingerprint `identify` returns. `start` registers such a job. Raises: OrchError."""
     fingerprint = identify()
     job = _jobs.get(fingerprint)
-    position = None if job is None else _add_call(job, arguments)
+    position = None
+    if job is not None:
+        with suppress(
+            Forbidden
+        ):  # another token has scaled or retried the job, which now takes only that token's calls
+            position = _add_call(job, arguments)
     starts = 0
     while job is None or position is None:
         if starts == STARTS:

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 import orch
-from orch.model.errors import BadRequest, NotFound, Unavailable
+from orch.model.errors import BadRequest, Forbidden, NotFound, Unavailable
 from orch.model.runs.calls import PrintedOutput
 from orch.sdk import function_runs, kept_workers
 from orch.sdk.handle import JobHandle
@@ -46,10 +46,13 @@ class Servers:
         self.jobs = {}
         self.blobs = {}
         self.has_route = True
+        self.taken_over = set()
 
     def put(self, path, body, job="", namespace=""):
         if not self.has_route:
             raise NotFound("not found")
+        if job in self.taken_over:
+            raise Forbidden("Permission denied")
         if not job or len(self.jobs[job]) == self.calls_per_job:
             return SimpleNamespace(data={"Call": None})
         self.jobs[job].append(heads.join(b64decode(body["Arguments"]), self.blobs.__getitem__))
@@ -80,6 +83,15 @@ def test_a_call_goes_to_the_job_of_its_fingerprint_while_that_job_takes_calls(se
 
 def test_a_job_whose_files_changed_during_the_upload_gets_no_second_call(servers):
     assert [servers.submit("a", "b"), servers.submit("a"), servers.submit("b")] == [(f"job{n}", 0) for n in range(3)]
+
+
+def test_a_job_that_another_token_has_changed_is_replaced_but_only_once(servers):
+    servers.submit("a")
+    servers.taken_over = {"job0"}
+    assert servers.submit("a") == ("job1", 0)
+    servers.taken_over = {"job1", "job2"}
+    with pytest.raises(Forbidden):
+        servers.submit("a")
 
 
 def test_jobs_that_take_no_call_are_not_started_forever(servers):
@@ -124,3 +136,11 @@ def test_an_interrupt_says_how_to_rejoin_the_call_and_a_call_purges_no_job():
     assert continues(call, "result()").endswith("orch.job('job', call=3).result()")
     with pytest.raises(BadRequest, match="results of other calls"):
         call.stop(purge=True)
+
+
+def test_a_call_is_no_dependency_because_its_job_succeeds_without_it():
+    call = KeptCall(CLIENT, "job", position=0)
+    for after in (call, ["other", call]):
+        with pytest.raises(TypeError, match=r"call 0 with keep_warm.*result\(\)"):
+            orch.function(abs, after=after)
+    orch.function(abs, after=JobHandle(CLIENT, "job"))

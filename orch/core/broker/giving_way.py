@@ -50,6 +50,8 @@ def should_give_way(snapshot: Snapshot, job: Job, worker: Allocation, *, now: in
 
 def is_wanted(snapshot: Snapshot, worker: Allocation) -> bool:
     """Whether the end of this worker would have the queue try a waiting job again, whatever that job's priority."""
+    if snapshot.dependants(worker.namespace, worker.job_id):
+        return True
     node = snapshot.node(worker.node_id)
     namespace = snapshot.namespace(worker.namespace)
     quota = namespace.quota if namespace is not None else ""

@@ -7,18 +7,41 @@ call is accepted for a worker that was told to leave.
 
 Example: with `keep_warm="60s"`, a call finishes at 0 s. A call at 50 s finds the worker, and finishes at 51 s. The log
 closes at 111 s, or at any earlier moment at which a job waits for the worker's node or quota.
+
+A worker *retires* after half of its time limit, and when its node drains: its job takes no further call, and the worker
+leaves once it is idle. Otherwise the limit or the drain's deadline would end whichever short call of a loop runs then.
 """
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterable
 from typing import Final, final
 
+from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.calls import CallQueue
+from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import DEAD, Job
 from orch.model.runs.calls import MAX_CALLS, LogEntry, Submission
+from orch.model.values import SECOND
 
 FIRST_CALL_SECONDS: Final = 60.0
 """The caller registers the job before it sends the first call, and may have large arguments to upload in between."""
+
+
+def seconds_to_retirement(state: Snapshot, workers: Iterable[Allocation], *, now: int) -> float:
+    """The time until the first of these live workers retires; 0 if one has, and infinite if none is to."""
+    seconds = math.inf
+    for worker in workers:
+        if worker.is_terminal:
+            continue
+        node, job = state.node(worker.node_id), state.job_of(worker)
+        if node is not None and node.drain_strategy is not None:
+            return 0.0
+        group = job.group(worker.task_group) if job is not None else None
+        if group is not None and group.max_run_duration:
+            seconds = min(seconds, (worker.create_time + group.max_run_duration // 2 - now) / SECOND)
+    return max(seconds, 0.0)
 
 
 @final
@@ -52,24 +75,26 @@ class KeptCalls:
         """Whether the worker only waits for a further call."""
         return not self.is_closed and not self._queue.open_calls
 
-    def decide_submission(self, submission: Submission, job: Job, waiting_worker: str) -> LogEntry | None:
+    def decide_submission(
+        self, submission: Submission, job: Job, waiting_worker: str, *, is_retired: bool = False
+    ) -> LogEntry | None:
         """The entry that adds a call; None if the caller must start a new job.
 
         The same entry gives the call to a live worker that waits for one, which saves the write of a claim.
         """
         queue = self._queue
         # A job that fails before its first call takes that call, so that the caller learns the reason from the result.
-        has_ended = job.stop or (job.status == DEAD and queue.total > 0)
+        has_ended = job.stop or ((job.status == DEAD or is_retired) and queue.total > 0)
         if self.is_closed or has_ended or queue.total >= MAX_CALLS:
             return None
         if waiting_worker and not queue.open_calls:
             return LogEntry(round=queue.round, submission=submission, worker=waiting_worker, holding=(queue.total,))
         return LogEntry(round=queue.round, submission=submission)
 
-    def seconds_left(self, now: float, *, is_wanted: bool) -> float:
+    def seconds_left(self, now: float, *, is_wanted: bool, retires_in: float = math.inf) -> float:
         """How much longer an idle worker stays. `is_wanted`: a waiting job might use what the worker holds."""
         if not self._queue.total:
-            patience = FIRST_CALL_SECONDS
-        else:
-            patience = 0.0 if is_wanted else self._keep_seconds
-        return max(self._active_at + patience - now, 0.0)
+            return max(self._active_at + FIRST_CALL_SECONDS - now, 0.0)
+        if is_wanted:
+            return 0.0
+        return max(min(self._active_at + self._keep_seconds - now, retires_in), 0.0)

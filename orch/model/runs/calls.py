@@ -114,7 +114,8 @@ class Grant(Record):
 class LogEntry(Record):
     """One accepted exchange or submission; `previous` names the blob of the entry before it.
 
-    The fields after `outcomes` are only in the log of a kept worker. `closes`: the job takes no further call.
+    The fields after `outcomes` are only in the log of a kept worker. `output` is that of the first outcome's call.
+    `closes`: the job takes no further call.
     """
 
     previous: str = ""

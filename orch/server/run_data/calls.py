@@ -28,7 +28,7 @@ from orch.core.run_data.chunks import INLINE_BYTES
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.core.watchers.calls import CallQueue, Standing, standing
-from orch.core.watchers.kept_calls import KeptCalls
+from orch.core.watchers.kept_calls import KeptCalls, seconds_to_retirement
 from orch.model.allocs.alloc import DesiredTransition
 from orch.model.allocs.termination import Reason
 from orch.model.command import AllocUpdateDesiredTransition
@@ -161,10 +161,10 @@ class CallLogs:
             return await self._page(log, request)
         log, job = await self._open(request.job)
         if request.submission is not None:
-            return await self._submit(log, job, request.submission)
+            return self._if_leading(log, await self._submit(log, job, request.submission))
         exchange = request.exchange
         if exchange is None:
-            return await self._page(log, request)
+            return self._if_leading(log, await self._page(log, request))
         grant = await self._exchange(log, job, exchange)
         if log.kept is not None and exchange.wait > 0 and exchange.want and grant.should_wait and not grant.calls:
             await log.kept.wait(exchange.worker, min(exchange.wait, MAX_WAIT_SECONDS))
@@ -172,9 +172,16 @@ class CallLogs:
         if log.queue.succeeded == log.queue.total and item_publishing.lacks_candidates(self._store, job):
             await self._publish(log, job)
         await self._replica.read_barrier()
+        return self._if_leading(log, grant)
+
+    def _if_leading(self, log: _Log, response: R) -> R:
+        """The response, unless the log's term is over. Raises: NoLeader.
+
+        An entry that this server writes after its term is committed by the new leader, whose log may lack that entry.
+        """
         if self._term() != log.term:
             raise NoLeader
-        return grant
+        return response
 
     async def _exchange(self, log: _Log, job: Job, exchange: Exchange) -> Grant:
         async with log.lock:
@@ -183,6 +190,7 @@ class CallLogs:
                 await self._give_way(log, job, exchange)
                 workers = self._replica.store.snapshot().live_alloc_count(job.namespace, job.id)  # others may never fit
                 if (entry := log.queue.decide(exchange, workers, self._standing)) is not None:
+                    entry = entry if log.kept is None else log.kept.with_live_output(entry)
                     await self._append(log, replace(entry, previous=log.head))
                 if log.kept is None:
                     await self._record_dismissal(log, job, exchange)
@@ -215,12 +223,13 @@ class CallLogs:
         async with log.lock:
             if submission.key not in kept.calls.calls_by_key:
                 waiting_worker = kept.waiting if self._standing(kept.waiting) == "live" else ""
-                entry = kept.calls.decide_submission(submission, job, waiting_worker)
+                state = self._replica.store.snapshot()
+                workers = state.allocs_by_job(job.namespace, job.id, any_create_index=False)
+                is_retired = not seconds_to_retirement(state, workers, now=self._now())
+                entry = kept.calls.decide_submission(submission, job, waiting_worker, is_retired=is_retired)
                 if entry is None:
                     return Grant()
                 await self._append(log, replace(entry, previous=log.head))
-        if self._term() != log.term:
-            raise NoLeader
         return Grant(calls=(kept.calls.calls_by_key[submission.key],))
 
     async def _publish(self, log: _Log, job: Job) -> None:
@@ -322,6 +331,9 @@ class CallLogs:
             raise NoLeader
         return self._replica.core.status().term
 
+    def _now(self) -> int:
+        return self._context().now
+
     def _standing(self, worker: str) -> Standing:
         return standing(self._replica.store.snapshot().alloc(worker))
 
@@ -356,7 +368,8 @@ class CallLogs:
                 if not log.is_loaded:
                     log.reset(total if keep_ms is None else 0)
                     if keep_ms is not None:
-                        log.kept = IdleWorker(self._replica, KeptCalls(log.queue, keep_ms / 1000, time.monotonic()))
+                        calls = KeptCalls(log.queue, keep_ms / 1000, time.monotonic())
+                        log.kept = IdleWorker(self._replica, calls, self._now)
                     await self._load(log)
         return log
 
@@ -436,4 +449,5 @@ class CallLogs:
             return OutcomePage(is_logged=True, claimed=int(is_claimed), output=output, trouble=log.trouble)
         entry = await self._entry(log, kept.calls.reports[call])
         outcomes = tuple(outcome for outcome in entry.outcomes if outcome.call == call)
-        return OutcomePage(is_logged=True, outcomes=outcomes, output=entry.output or kept.live_output.get(call))
+        output = entry.output if entry.outcomes[0].call == call else None
+        return OutcomePage(is_logged=True, outcomes=outcomes, output=output or kept.live_output.get(call))

@@ -1,12 +1,17 @@
 """When the job of a kept worker takes a call, and how long its idle worker stays."""
 
+import math
 from types import SimpleNamespace
 
 import pytest
 
 from orch.core.watchers.calls import CallQueue
-from orch.core.watchers.kept_calls import FIRST_CALL_SECONDS, KeptCalls
+from orch.core.watchers.kept_calls import FIRST_CALL_SECONDS, KeptCalls, seconds_to_retirement
+from orch.model.allocs.alloc import Allocation
+from orch.model.jobs.job import Job, TaskGroup
+from orch.model.nodes.node import DrainStrategy, Node
 from orch.model.runs.calls import MAX_CALLS, LogEntry, Outcome, Submission
+from orch.model.values import SECOND
 
 CALL = LogEntry(submission=Submission(key="first"))
 DONE = LogEntry(outcomes=(Outcome(call=0),))
@@ -59,6 +64,28 @@ def test_whether_a_job_takes_a_call(kept, its_job, waiting_worker, claim):
 )
 def test_how_long_an_idle_worker_stays(entries, now, is_wanted, seconds):
     assert replayed(*entries).seconds_left(now, is_wanted=is_wanted) == seconds
+
+
+@pytest.mark.parametrize(
+    ("limit", "drain", "status", "seconds"),
+    [
+        (None, None, "running", math.inf),
+        (100 * SECOND, None, "running", 30),
+        (30 * SECOND, None, "running", 0),
+        (None, DrainStrategy(), "running", 0),
+        (30 * SECOND, DrainStrategy(), "lost", math.inf),
+    ],
+)
+def test_a_worker_retires_at_half_of_its_time_limit_or_at_a_drain(limit, drain, status, seconds):
+    its_job = Job(id="kept", task_groups=(TaskGroup(name="main", max_run_duration=limit),))
+    state = SimpleNamespace(node=lambda _: Node(drain_strategy=drain), job_of=lambda _: its_job)
+    worker = Allocation(task_group="main", desired_status="run", client_status=status, create_time=10 * SECOND)
+    assert seconds_to_retirement(state, [worker], now=30 * SECOND) == seconds
+
+
+def test_an_idle_worker_stays_only_until_it_retires_but_waits_for_its_first_call():
+    assert replayed(CALL, DONE).seconds_left(30, is_wanted=False, retires_in=5) == 5
+    assert replayed().seconds_left(0, is_wanted=False, retires_in=0) == FIRST_CALL_SECONDS
 
 
 @pytest.mark.parametrize(("entries", "is_idle"), [((CALL,), False), ((CALL, DONE), True), ((CALL, DONE, CLOSE), False)])

@@ -5,18 +5,26 @@ import pickle
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 import orch
 from orch.common.protocols.messages import CallRequest
 from orch.core.state.snapshot import Snapshot
-from orch.model.errors import BadRequest, Forbidden, OrchError, Timeout
-from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, Exchange, Outcome, PrintedOutput, Submission
+from orch.model.allocs.alloc import Allocation
+from orch.model.command import ApplyPlanResults
+from orch.model.errors import BadRequest, Forbidden, NoLeader, OrchError, Timeout
+from orch.model.run_data.names import INPUT_KEY
+from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, Exchange, LogEntry, Outcome, PrintedOutput, Submission
 from orch.model.runs.listing import ListedJob
+from orch.model.values import HOUR, MINUTE
 from orch.sdk.launch.task import heads
 from orch.server.api.runs import listing
 from orch.server.api.runs.summary import Run
 from orch.server.run_data import idle_workers
 from orch.server.run_data.calls import CallLogs
+from tests.support.cli import run as run
+from tests.support.cli import use_terminal
+from tests.support.history import batch
 from tests.support.wait import wait_until
 
 JOB = ("default", "kept")
@@ -49,6 +57,28 @@ class Kept:
 
     def await_waiting_worker(self):
         wait_until(lambda: any(log.kept and log.kept.waiting for log in tuple(self.logs._logs.values())))
+
+    def place(self, age=0, time_limit=None):
+        """Make the job a run, with a running worker `w`."""
+        server = self.world.parts.server
+        document = batch("kept", "true", Meta={**server.state().job(*JOB).meta, INPUT_KEY: "1"})
+        document["TaskGroups"][0]["MaxRunDuration"] = time_limit
+        self.world.client.put("/v1/jobs", {"Job": document})
+        job = server.state().job(*JOB)
+        worker = Allocation(
+            id="w",
+            name="kept[0]",
+            namespace="default",
+            job_id="kept",
+            job_version=job.version,
+            job_create_index=job.create_index,
+            task_group=job.task_groups[0].name,
+            node_id="0" * 36,
+            desired_status="run",
+            client_status="running",
+            create_time=server.clock.now() - age,
+        )
+        self.world.do(server.replica.propose(ApplyPlanResults(allocs_updated=(worker,))))
 
     def entries(self):
         state = self.world.parts.server.state()
@@ -96,7 +126,7 @@ def test_a_waiting_worker_is_dismissed_when_a_job_wants_its_place(single, monkey
     kept.exchange().result()
     waiting = kept.exchange(0, wait=10)
     kept.await_waiting_worker()
-    monkeypatch.setattr(Snapshot, "alloc", lambda _, alloc_id: object() if alloc_id == "w" else None)
+    monkeypatch.setattr(Snapshot, "alloc", lambda _, alloc_id: Allocation() if alloc_id == "w" else None)
     monkeypatch.setattr(idle_workers, "is_wanted", lambda *_: True)
     single.register("other")
     assert not waiting.result(8).should_wait
@@ -130,6 +160,26 @@ def test_the_page_of_a_call_has_only_that_outcome_and_what_the_call_has_printed(
     assert [([one.call for one in page.outcomes], page.output) for page in pages] == [([0], PRINTED), ([1], None)]
 
 
+@pytest.mark.parametrize(("age", "stays"), [(29 * MINUTE, True), (31 * MINUTE, False)])
+def test_a_worker_gets_no_further_call_after_half_of_its_time_limit(single, age, stays):
+    kept = Kept(single)
+    kept.place(age, time_limit=HOUR)
+    assert kept.submit("first") == kept.exchange().result().calls == (0,)
+    assert kept.submit("second") == ((1,) if stays else ())
+    assert kept.exchange(0, 1).result().should_wait == stays
+
+
+@pytest.mark.parametrize("cancelled", [(1,), (0, 1, 2)])
+def test_a_cancelled_call_keeps_what_it_has_printed(single, cancelled):
+    kept = Kept(single)
+    for key in "abcd":
+        kept.submit(key)
+    kept.exchange(holding=(1,), only_asks=True, output=PRINTED).result()
+    orch.Cluster(single.client).job("kept").cancel_items(cancelled)
+    kept.exchange(holding=(3,), only_asks=True, output=replace(PRINTED, stdout=b"no\n")).result()
+    assert [kept.serve(call=call).output for call in range(3)] == [None, PRINTED, None]
+
+
 def test_a_new_leader_knows_the_calls_their_keys_and_the_end(three):
     kept = Kept(three, milliseconds=1)
     assert [kept.submit("a"), kept.submit("b"), kept.exchange().result().calls] == [(0,), (1,), (0,)]
@@ -139,6 +189,23 @@ def test_a_new_leader_knows_the_calls_their_keys_and_the_end(three):
     assert not kept.exchange(1, wait=10).result(8).should_wait
     three.elect(3)
     assert (kept.submit("c"), kept.serve(counts_only=True).succeeded) == ((), 2)
+
+
+def test_an_earlier_leader_shows_no_outcome_that_it_has_written_too_late(three):
+    kept = Kept(three)
+    kept.submit("a")
+    earlier = kept.logs
+    (log,) = earlier._logs.values()
+    log.used = 0
+    readers = [kept.start(call=0, wait=10), kept.start(wait=10)]
+    wait_until(lambda: log.used)
+    three.elect(2)
+    kept.exchange(0, is_error=True, want=0).result()
+    three.do(earlier._append(log, LogEntry(previous=log.head, outcomes=(Outcome(call=0, head=b"late"),))))
+    assert kept.serve(call=0).outcomes[0].is_error
+    for reader in readers:
+        with pytest.raises(NoLeader):
+            reader.result(8)
 
 
 def test_what_the_routes_reject(single, monkeypatch):
@@ -182,6 +249,9 @@ def test_the_handle_of_a_call_concerns_that_call(single, capsys):
     assert capsys.readouterr().err == "hi\n"
     assert (list(finished.logs()), list(finished.logs(stderr=True)), list(finished.output())) == (["hi"], [], [b"hi\n"])
     assert finished.wait("complete") is finished
+    assert repr(finished) == "<call 1 of job kept: dead>" and "call 1" in finished._repr_html_()
+    with pytest.raises(BadRequest, match="submit the call again"):
+        cancelled.retry_failed(timeout=0.1)
     with pytest.raises(orch.RemoteError, match=r"(?s)call 0 of job.*cancelled"):
         cancelled.wait("complete")
     with pytest.raises(Timeout):
@@ -203,6 +273,26 @@ def test_a_list_shows_a_running_job_without_open_calls_as_idle(single, finished,
     assert listing._has_details(row, run.job)
     row = single.do(listing._with_details(server, None, row, run))
     assert (row.state, row.item_count, row.items_done) == (shown, 1, len(finished))
+
+
+def test_every_view_of_jobs_shows_an_idle_worker(single, run, monkeypatch):
+    kept = Kept(single)
+    kept.place()
+    kept.submit("a")
+    monkeypatch.setenv("ORCH_ADDR", single.cluster.address)
+    use_terminal(monkeypatch)
+    views = {
+        "status": "1 idle",
+        "status kept": "= idle",
+        "job status": "running (idle)",
+        "job status kept": "= running (idle)",
+        "overview": "running (1 idle)",
+        "top -n 1": "running (1 idle)",
+    }
+    assert [words for words in views if "idle" in run(*words.split()).out] == []
+    kept.exchange(0).result()
+    assert [words for words, text in views.items() if text not in run(*words.split()).out] == []
+    assert {row["ID"]: row["KeepsWorker"] for row in single.client.get("/v1/ui/jobs").data["Items"]}["kept"]
 
 
 @pytest.mark.parametrize("path", ["/v1/calls/submit", "/v1/blob/private-arguments-1"])

@@ -60,6 +60,17 @@ def names_of(given: Any) -> Any:
     return [getattr(one, "id", one) for one in (given if isinstance(given, list | tuple) else [given])]
 
 
+def _dependencies(given: Any) -> Any:
+    """The IDs of the jobs in `after`. Raises: TypeError for a kept worker's call, whose failure fails no job."""
+    for one in given if isinstance(given, list | tuple) else [given]:
+        if getattr(one, "position", None) is not None:
+            raise TypeError(
+                f"after takes jobs, and call {one.position} with keep_warm shares job {one.id!r} with other calls: "
+                "wait for the call's result() first, or submit that call with keep_warm=None"
+            )
+    return names_of(given)
+
+
 @final
 class Job:
     """A job: groups of tasks under one name, as it was written, without any defaults.
@@ -106,7 +117,7 @@ class Job:
             "stall_timeout": stall_timeout,
             "restore_own_files": restore_own_files,
             "yield_to_endpoints": yield_to_endpoints,
-            "after": names_of(after),
+            "after": _dependencies(after),
             "regions": names_of(regions),
             "notify": names_of(notify),
         }
