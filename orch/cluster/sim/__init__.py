@@ -8,7 +8,8 @@ There are four simulations (`worlds.py`):
 - `cluster`: the real actors, with their queues, watchers, schedulers, logs and snapshots, on a virtual-time event loop
   (`loop.py`). Nodes run fake tasks, and clients submit, scale, stop and drain (`cluster/`).
 - `regions`: three federated regions with multi-region rollouts and overflow jobs (`regions/`).
-- `rundata`: the real servers with their store of run data, and gangs that write and read checkpoints (`run_data/`).
+- `rundata`: the real servers with their store of run data, gangs that write and read checkpoints, and kept workers
+  (`run_data/`).
 
 `orch sim -seed N` replays a run with its trace, and minimizes the run if it fails. Three things make bugs visible:
 

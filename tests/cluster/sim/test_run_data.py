@@ -73,6 +73,15 @@ def test_a_service_has_exactly_the_releases_that_its_versions_name() -> None:
     assert events["release deleted"] and events["release expired"] and events["snapshot restored"], events
 
 
+CALLS = replace(short_run("crash_leader", "partition", "transfer", "restore"), has_calls=True, gangs=0)
+
+
+def test_each_call_of_a_kept_worker_has_exactly_one_outcome() -> None:
+    events = Counter(simulate_run_data(CALLS, None))
+    assert all(events[name] for name in ("call finished", "call rejected", "kept worker lost", "idle worker dismissed"))
+    assert events == Counter(simulate_run_data(CALLS, None))
+
+
 @pytest.mark.extended
 def test_the_invariants_hold() -> None:
     result = hunt(RUNDATA, range(60))

@@ -11,6 +11,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from orch.cluster.sim.cluster.world import BEGIN
+from orch.cluster.sim.run_data.calls import KEPT_PREFIX
 from orch.cluster.sim.run_data.checkers import NAMESPACE
 from orch.cluster.sim.run_data.client import Client
 from orch.cluster.sim.run_data.names import JOB_PREFIX
@@ -99,7 +100,7 @@ class Jobs:
         self._attempts = [attempt for attempt in self._attempts if not attempt.is_abandoned and not attempt.has_ended]
 
     def _gangs(self) -> list[Job]:
-        return [job for job in self._state().jobs() if not job.id.startswith((JOB_PREFIX, SERVICE_ID))]
+        return [job for job in self._state().jobs() if not job.id.startswith((JOB_PREFIX, KEPT_PREFIX, SERVICE_ID))]
 
     def _is_wanted(self, attempt: Attempt) -> bool:
         return not attempt.is_stopping and not attempt.is_lost

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from orch.cluster.sim.planted import Mutant, altered, always, called_with, instead
+from orch.cluster.sim.planted import Mutant, altered, always, called_with, first, instead, then
 from orch.common.run_data import disk
 from orch.common.run_data.bucket import Bucket
 from orch.core.run_data import cuts, index_objects, rules, swarm, tracker
@@ -19,6 +19,8 @@ from orch.core.state.apply import segments as apply_segments
 from orch.core.state.run_data import named_data, stored
 from orch.core.state.snapshots import restoring
 from orch.core.state.snapshots.undone_exits import UndoneExits
+from orch.core.watchers.calls import CallQueue
+from orch.core.watchers.kept_calls import KeptCalls
 from orch.model.run_data.stored import Chunk
 from orch.server.run_data import copies
 from orch.server.run_data.durability import Durability
@@ -53,6 +55,18 @@ def _deleting(read: Callable[..., bytes]) -> Callable[..., bytes]:
 
 def _asking_all(self: swarm.Swarm, digest: bytes, now: float) -> list[swarm.Ask]:
     return [swarm.Ask(peer) for peer in self._usable(now) if peer.node_id != self._node_id]
+
+
+def _reopen(kept: KeptCalls, *_: object, **__: object) -> None:
+    kept.is_closed = False
+
+
+def _deciding_again(decide: Callable[..., Any]) -> Callable[..., Any]:
+    def with_every_outcome(self: CallQueue, request: Any, *args: Any) -> Any:
+        entry = decide(self, request, *args)
+        return entry and replace(entry, outcomes=request.outcomes)
+
+    return with_every_outcome
 
 
 RUN_DATA_MUTANTS: Final = (
@@ -90,4 +104,9 @@ RUN_DATA_MUTANTS: Final = (
     Mutant("a server trusts an incomplete index", ChunkIndex, "_not_among", always([])),
     Mutant("a lost index object is not rebuilt", index_objects, "addresses_in", always({})),
     Mutant("pins do not delay a deletion", rules, "expiry", _with_first(pin_clock=None)),
+    Mutant("a closed call log takes a call", KeptCalls, "decide_submission", first(_reopen)),
+    Mutant(
+        "a call log forgets its keys", KeptCalls, "seconds_left", then(lambda kept, *_, **__: kept.calls_by_key.clear())
+    ),
+    Mutant("a call log takes a second outcome", CallQueue, "decide", _deciding_again),
 )

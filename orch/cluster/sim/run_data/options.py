@@ -47,6 +47,7 @@ class RunDataOptions:
     loss: float
     has_names: bool = False
     has_releases: bool = False
+    has_calls: bool = False
     peers: int = 0
     """Nodes that restore generations from each other."""
     fold_rows: int = 256
@@ -70,6 +71,7 @@ def draw_run_data_options(seed: int) -> RunDataOptions:
         loss=rng.choice((0.0, 0.0, 0.002, 0.02)),
         has_names=seed % 2 == 1,
         has_releases=seed % 4 == 2,
+        has_calls=seed % 4 == 3,
         peers=rng.choice((0, 3, 6)),
         fold_rows=rng.choice((2, 4, 256)),
     )

@@ -16,6 +16,7 @@ from orch.cluster.sim.cluster.memory import shared_memory
 from orch.cluster.sim.cluster.run import HEAL_SECONDS, MOST_CALLBACKS
 from orch.cluster.sim.cluster.world import _memory_disk
 from orch.cluster.sim.loop import Endless
+from orch.cluster.sim.run_data.calls import Calls, virtual_idle_times
 from orch.cluster.sim.run_data.checkers import Checkers
 from orch.cluster.sim.run_data.client import Client
 from orch.cluster.sim.run_data.faults import Nemesis
@@ -46,6 +47,7 @@ def simulate_run_data(options: RunDataOptions, story: Story | None) -> dict[str,
         stack.enter_context(patch.object(ChunkDirectory, "room", lambda directory: servers.room(directory)))
         stack.enter_context(servers.bad_io.installed())
         stack.enter_context(servers.members.installed())
+        stack.enter_context(virtual_idle_times(servers.loop))
         small = {"MIN_ROWS": options.fold_rows, "MIN_RECORD_ROWS": 1, "MAX_UNUSED_ROWS": options.fold_rows}
         stack.enter_context(patch.dict(vars(folds), small))
         stack.enter_context(patch.object(index_repair, "DOUBT_SECONDS", 40.0))
@@ -67,6 +69,7 @@ class _Run:
         self._jobs = Jobs(client)
         self._names = Names(client, self._jobs.offer)
         self._releases = Releases(client, self._jobs.offer)
+        self._calls = Calls(client, self._jobs.offer)
         self._peers = Peers(client)
         servers.on_server = lambda server: server.observe(lambda *_: self._applied(server))
 
@@ -80,15 +83,20 @@ class _Run:
             self._names.begin()
         if servers.options.has_releases:
             self._releases.begin()
+        if servers.options.has_calls:
+            self._calls.begin()
         servers.spawn(self._peers.run())
         nemesis = Nemesis(servers, checkers)
         faults = servers.spawn(nemesis.run())
         self._wait("liveness", lambda: [] if faults.done() else ["a restore is still pending"])
         self._jobs.calm()
+        self._calls.calm()
         self._wait("liveness", self._jobs.stalled)
         self._jobs.halt()
         self._names.halt()
         self._releases.halt()
+        self._wait("liveness", self._calls.unfinished)
+        self._calls.halt()
         self._peers.is_calm = True
         self._wait("liveness", self._peers.unfinished)
         damage = servers.spawn(nemesis.damage_at_rest())
@@ -106,6 +114,7 @@ class _Run:
                 self._releases.check(is_restore=restored != self._checkers.restored)
             except Violation as violation:
                 self._servers.errors.append(violation)
+            self._calls.follow_state()
             self._jobs.follow_state(is_restore=restored != self._checkers.restored)
 
     def _wait(self, rule: str, problems: Callable[[], Iterable[str]]) -> None:
