@@ -163,3 +163,17 @@ def test_the_outcome_of_a_gangs_attempt_is_recorded_and_leaves_the_call_open():
     entry = queue.decide(Exchange(worker="a", outcomes=(Outcome(is_error=True, attempt=1),)), 1, lambda _: "live")
     queue.apply(entry)
     assert (len(entry.outcomes), queue.is_open(0), queue.failed) == (1, True, 0)
+
+
+def test_a_new_round_forgets_the_claims_and_the_returned_calls():
+    run = Run(60)
+    assert run.exchange("a", want=4).calls == (0, 1, 2, 3)
+    run.exchange("a", finished=[0], holding=[1], is_error=True)
+    assert (run.queue.open_calls, list(run.queue.claimants)) == (59, ["a"])
+    run.queue.begin(1)
+    assert (run.queue.open_calls, list(run.queue.claimants)) == (60, [])
+    assert run.exchange("b", want=5).calls == (0, 1, 2, 3, 4)
+
+
+def test_a_job_that_is_scaled_to_no_workers_still_hands_out_calls():
+    assert CallQueue(9).decide(Exchange(worker="a", want=2), 0, lambda _: "live").holding == (0, 1)
