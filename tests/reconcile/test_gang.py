@@ -5,13 +5,14 @@ from msgspec.structs import replace
 
 from orch.model.allocs.alloc import DesiredTransition, GangAttempt, TaskEvent, TaskState
 from orch.model.allocs.gang import UNRECOVERABLE
+from orch.model.allocs.termination import Reason
 from orch.model.jobs.job import Task, TaskGroup
 from orch.model.jobs.policies import RestartPolicy
 from orch.model.nodes.node import Node
 from orch.model.values import HOUR, MINUTE
 from orch.reconcile import descriptions
 from orch.reconcile.allocs import NOTHING
-from orch.reconcile.gang import reconcile_gang
+from orch.reconcile.gang import NODE_FAULTS, reconcile_gang
 from orch.reconcile.reschedule import CLOCK_SLACK
 from orch.reconcile.view import UpdateDecisions
 from tests.reconcile.service_views import AT_ONCE, NOW, make_alloc, make_view, stopped_in, with_job_fields
@@ -134,3 +135,21 @@ def test_a_gang_of_one_member_restarts():
     member = make_alloc(0, "failed", gang=GangAttempt(number=1, size=1))
     view = make_view([member], count=1, restart_policy=TWICE)
     assert reconcile_gang(view, view.job).next.attempt.number == 2
+
+
+@pytest.mark.parametrize("reason", sorted(NODE_FAULTS - {Reason.QUARANTINED}))
+def test_a_member_does_not_return_to_a_node_that_may_be_at_fault(reason):
+    assert reconciled({"termination_reason": reason.value}).next.returning == {"web.api[1]", "web.api[2]"}
+
+
+def test_a_quarantine_uses_no_restart_unless_the_time_limit_has_ended_the_attempt():
+    quarantined = {"desired_transition": DesiredTransition(cause="a GPU has failed")}
+    assert not reconciled(ages=(2, 1)).next
+    following = reconciled(quarantined, ages=(2, 1)).next
+    assert (len(following.attempt.restarts), following.returning) == (2, {"web.api[1]", "web.api[2]"})
+    assert not reconciled({**quarantined, "termination_reason": Reason.TIME_LIMIT.value}, others="lost").next
+
+
+def test_a_member_on_a_deleted_node_is_marked_as_lost_and_the_others_are_stopped():
+    stops = reconciled(others="running", tainted={"n1": None}).changes.stops
+    assert [(stop.alloc.id, stop.client_status) for stop in stops] == [("a1", "lost"), ("a2", "")]

@@ -204,3 +204,20 @@ async def test_a_callee_that_misjudges_the_callers_clock_fails_the_call_and_the_
     with pytest.raises(TimeoutError):
         await wire.call("echo", b"dropped")
     assert not wire.link.is_usable and b"dropped" not in wire.served
+
+
+async def test_a_request_of_which_a_part_has_left_is_completed() -> None:
+    """The callee would otherwise keep the first parts for as long as the session lasts."""
+    queued = []
+    wire = Wire(queued.append)
+    size = 2 * batching.BURST * batching.BATCH_BYTES
+    left = wire.call("echo", bytes(size))
+    while not queued:
+        await asyncio.sleep(0)
+    left.cancel()
+    await turns()
+    wire.delay = asyncio.get_running_loop().call_soon
+    for transfer in queued:
+        transfer()
+    await until(lambda: wire.served)
+    assert list(map(len, wire.served)) == [size]

@@ -53,3 +53,33 @@ def test_only_a_namespace_within_its_share_gets_a_spare_seat():
     for namespace in ("second", "second", "third", "fourth"):
         pool.arrive(Ticket(Owner(namespace)), now=100)
     assert pool.running == {"team": 2, "second": 1, "third": 1}
+
+
+def test_a_crowd_loses_a_seat_for_each_slow_request_and_regains_seats_up_to_the_usual_number():
+    pool, tickets = arrived("abcdefghijkl", seats=2, shares_loop=True)
+    capacities = []
+    for ticket, now in zip(tickets, (103, 103, 105, 105, 105), strict=False):
+        pool.leave(ticket, now=now)
+        capacities.append(pool.capacity)
+    assert capacities == [1, 1, 1 + SEATS_STEP, 2, 2]
+
+
+@pytest.mark.parametrize(("callers", "capacity"), [("abcd", 2), ("abcde", 1)])
+def test_a_crowd_has_more_than_two_callers_for_each_seat(callers, capacity):
+    pool, tickets = arrived(callers, seats=2, shares_loop=True)
+    pool.leave(tickets[0], now=103)
+    assert pool.capacity == capacity
+
+
+@pytest.mark.parametrize(("has_given_up", "change"), [(False, 0), (True, -SEATS_STEP)])
+def test_a_lone_caller_gets_the_longer_target_only_while_it_is_patient(has_given_up, change):
+    pool, tickets = arrived("aaa", seats=2, target=1)
+    pool.leave(tickets[2], now=100, has_given_up=has_given_up)
+    pool.leave(tickets[0], now=102)
+    assert pool.capacity == 2 + change
+
+
+def test_a_later_arrival_does_not_restart_the_wait_of_the_queue():
+    pool, (_, waiting) = arrived("ab")
+    pool.arrive(Ticket(Owner("team", "c")), now=101.5)
+    assert waiting in pool.tick(now=102)[1]

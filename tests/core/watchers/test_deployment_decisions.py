@@ -60,6 +60,13 @@ REVERTED = ("failed", f"{MISSED_DEADLINE} - rolling back to job version 0", 2)
     "rows, expected",
     time_left=([*releases(), rolling(api=LATER), BLOCKED], ("running", "", 1)),
     no_progress=([*releases(), rolling()], REJECTED),
+    no_progress_without_auto_revert=([*releases(group(Update={"AutoRevert": False})), rolling()], REJECTED),
+    ended_before=([*releases(), replace(rolling(), status="cancelled")], ("cancelled", "", 1)),
+    only_a_stopped_unproven_slot=(
+        [*releases(group(**REVERTS)), rolling(), slot("a", None, desired_status="stop"), BLOCKED],
+        REVERTED,
+    ),
+    note_is_not_due=([*releases(), rolling(api=LATER), slot("a"), slot("b")], ("running", "", 1)),
     no_progress_with_auto_revert=([*releases(group(**REVERTS)), rolling()], REVERTED),
     auto_revert_in_one_of_two_groups=([*releases(group(), group("db", **REVERTS)), rolling(api=DUE, db=DUE)], REVERTED),
     auto_revert_in_a_finished_group=([*releases(group(), group("db", **REVERTS)), rolling(api=DUE, db={})], REJECTED),
@@ -86,8 +93,11 @@ REVERTED = ("failed", f"{MISSED_DEADLINE} - rolling back to job version 0", 2)
         ("running", STALLED, 1),
     ),
     healthy_canary_at_its_deadline=(
-        [*releases(), rolling(api={**DUE, "desired_canaries": 1, "placed_canaries": ("a",), "healthy_allocs": 1})]
-        + [slot("a", HEALTHY_CANARY)],
+        [
+            *releases(),
+            rolling(api={**DUE, "desired_canaries": 1, "placed_canaries": ("a",), "healthy_allocs": 1}),
+            slot("a", HEALTHY_CANARY),
+        ],
         ("running", WAITS + "promotion", 1),
     ),
     blocked_after_its_slots_were_healthy=(

@@ -88,3 +88,20 @@ def test_shortening_one_deadline_spares_the_rest_of_a_large_cluster() -> None:
     assert beats.silent(now=21 * SECOND) == ()
     assert beats.silent(now=22 * SECOND) == ("n1",)
     assert beats.silent(now=60 * SECOND) == ()
+
+
+def test_no_node_expires_and_no_time_counts_while_the_leader_is_behind() -> None:
+    beats = Heartbeats(rng=Random(1))
+    beats.look(now=0)
+    beats.hear("n1", now=0)
+    due = beats.next_wake()
+    assert not beats.has_late_nodes
+    beats.is_behind = True
+    assert (beats.silent(now=100 * SECOND), beats.next_wake(), beats.has_late_nodes) == ((), None, True)
+    beats = Heartbeats(rng=Random(1))
+    beats.look(now=0)
+    beats.hear("n1", now=0)
+    beats.is_behind = True
+    beats.look(now=SECOND)
+    beats.is_behind = False
+    assert beats.next_wake() == due + SECOND

@@ -1,5 +1,7 @@
 """When a result expires, who is told, and which limit evicts the result."""
 
+from types import SimpleNamespace
+
 from msgspec.structs import replace
 
 from orch.core.watchers import history
@@ -144,6 +146,16 @@ FULL_ARCHIVE = {**ARCHIVE, "max_pending_mb": 3000}
     low_space=([row()], 5, LOW, {**outputs_go(LOW_SPACE), "lost": {1: LOW_SPACE}}),
     low_space_with_an_archived_copy=([archived()], 5, {**ARCHIVE, **LOW}, {"evicted_outputs": [1]}),
     low_space_after_the_retention=([row()], MONTH, LOW, outputs_go(BUDGET)),
+    low_space_with_a_clock_in_doubt=(
+        [row()],
+        WEEK + 1,
+        {**LOW, "doubt": 1},
+        {**outputs_go(LOW_SPACE), "lost": {1: LOW_SPACE}},
+    ),
+    bucket_spares_no_row_without_a_result=(
+        [row(outputs=1, record=replace(row().record, size=2000 * MIB))],
+        *(MONTH, {"has_bucket": True}, {"evicted": [1], "evicted_outputs": [1]}),
+    ),
     level_5=([hooked()], MONTH, {"level": 5}, {"expiring": {1: MONTH + DAY}}),
     level_4_stores_no_reason=([row()], MONTH, {"level": 4}, {"evicted_outputs": [1]}),
 )
@@ -157,7 +169,7 @@ def test_trim_with(rows, now, policy, expected):
 
 
 def result(number, **fields):
-    return row(number, 10_000, record=None, **fields)
+    return replace(row(number, 10_000, record=None), **fields)
 
 
 def lost_to_the_quota(number):
@@ -182,6 +194,7 @@ TWINS = Segment(id=1, space="1-default", digest=b"", packed_sizes=b"", condition
     cache_that_fits=([*TWO_RESULTS, LOGS], 22_000, 0, 8000, {}),
     cache_that_fits_after_an_eviction=([*TWO_RESULTS, LOGS], 22_000, 8001, 9999, lost_to_the_quota(1)),
     logs_of_a_lost_result=([row(1, 10_000)], 12_000, 30_000, 0, {**lost_to_the_quota(1), "evicted": [1]}),
+    early_logs_are_no_loss=([row(1, 1)], 2001, 30_000, 0, {"evicted": [1], "evicted_outputs": [1]}),
     twins_after_a_restore=([*TWO_RESULTS, TWINS], 20_000, 10_001, 0, {}),
 )
 def test_quota_of_30_kb_with(rows, history_bytes, used, cached, expected):
@@ -225,3 +238,16 @@ def test_a_command_is_bounded_and_then_counts_as_full(monkeypatch, rows, policy,
     update = history.trim(state_of(*rows), HistoryPolicy(**policy), {}, now=MONTH)
     assert (len(getattr(update, part)), history.is_full(update)) == (count, True)
     assert not history.is_full(replace(update, **{part: getattr(update, part)[:1]}))
+
+
+def test_the_default_number_of_jobs_spares_the_retained_results(monkeypatch):
+    monkeypatch.setattr(history, "HISTORY_MAX_JOBS", SimpleNamespace(default=1))
+    state = state_of(row(1, MIB), row(2, MIB), row(3, 0), row(4, 0))
+    assert summary(history.trim(state, HistoryPolicy(), {}, now=5)) == {"purged": [3]}
+
+
+def test_an_evicted_result_frees_the_budget_for_other_namespaces():
+    namespace = Namespace(name="team", policy=replace(NO_POLICY, max_stored_bytes=1))
+    rows = result(1, namespace="team", output_bytes=MIB // 2), result(2, output_bytes=MIB)
+    state = state_of(*rows, namespace, DataUsage(namespace="team", total=MIB // 2))
+    assert summary(history.trim(state, HistoryPolicy(max_mb=1), {}, now=5)) == lost_to_the_quota(1)

@@ -5,18 +5,16 @@ from functools import partial
 from msgspec.structs import replace
 
 from orch.core.broker.verify import InflightPlans
-from orch.core.scheduling.evaluate import CreateEvals, Evaluator
-from orch.core.scheduling.views.view import ClusterView
+from orch.core.scheduling.evaluate import CreateEvals
 from orch.core.scheduling.waiting.gang_holds import binding, held_quota, takes_held_capacity
-from orch.core.state.workloads.bundles import eval_bundle
 from orch.model.scheduling.evaluation import Plan, PlanResult, PreemptionConfig, SchedulerConfig
 from orch.model.scheduling.waiting import QUOTA, RESERVED, RESOURCES, Claim, GangHold, QueueTerms, Reservation
 from orch.model.tenants.quota import QuotaStatus
 from orch.model.values import MINUTE
-from tests.support.broker_cluster import make_alloc, make_eval, make_job, make_node
+from tests.core.scheduling.scenes import first_request, job, node, scene
+from tests.support.broker_cluster import make_alloc, make_job, make_node
 from tests.support.cases import cases
-from tests.support.given_state import endpoint, group, state_of, store_of, version
-from tests.support.virtual_cluster import machine
+from tests.support.given_state import endpoint, state_of
 
 HOLD = GangHold(namespace="team", job_id="gang", priority=50, until=MINUTE, amounts={"cpu": 100})
 OWN = replace(HOLD, namespace="default", job_id="web")
@@ -27,7 +25,7 @@ BLOCKED, BORROWS = replace(HOLD, is_blocked=True), replace(HOLD, borrows=True)
 
 
 @cases(
-    "job, hold, settings, binds",
+    "bound, hold, settings, binds",
     service=(make_job(), HOLD, {}, True),
     batch_job=(make_job(Type="batch"), HOLD, {}, True),
     system_job=(make_job(Type="system"), HOLD, {}, False),
@@ -47,10 +45,10 @@ BLOCKED, BORROWS = replace(HOLD, is_blocked=True), replace(HOLD, borrows=True)
     only_the_other_gang_is_blocked=(make_job(), BLOCKED, {"own": OWN}, True),
     only_the_own_gang_is_blocked=(make_job(), HOLD, {"own": replace(OWN, is_blocked=True)}, True),
 )
-def test_a_hold_binds(job, hold, settings, binds):
+def test_a_hold_binds(bound, hold, settings, binds):
     holds = filter(None, (hold, settings.get("own")))
     config, quota, now = settings.get("config", PREEMPTS), settings.get("quota"), settings.get("now", 0)
-    assert binding(holds, job, config, quota, now) == [hold] * binds
+    assert binding(holds, bound, config, quota, now) == [hold] * binds
 
 
 @cases("quota, held", shared=(SHARED, {"cpu": 200}), separate=(SEPARATE, {"cpu": 100}), none=(None, {}))
@@ -82,21 +80,15 @@ def test_the_plan_applier_checks(rows, ahead, plan, is_taken):
     assert takes_held_capacity(state, plan, [replace(HOLD, members=members)], InflightPlans(ahead)) == is_taken
 
 
-def held(node="n1", cpu=600, **fields):
-    member = make_alloc(f"member-{node}", node, cpu=cpu, job_id="gang")
+def held(node_id="n1", cpu=600, **fields):
+    member = make_alloc(f"member-{node_id}", node_id, cpu=cpu, job_id="gang")
     return replace(HOLD, members=(member,), **fields)
 
 
 def first_step(*holds, rows=(), ahead=(), quota=None):
     """What the scheduler asks for first, for a job of 500 MHz on a node of 1000 MHz."""
-    task = {"Resources": {"CPU": 500, "MemoryMB": 10}}
-    job = version(0, group(count=1, task=task), Datacenters=["dc1"])
-    node = replace(machine(1), id="n1")
-    store, view = store_of(job, node, make_job("gang"), *rows), ClusterView()
-    view.apply(store.view_delta(0))
-    bundle = eval_bundle(store.snapshot(), make_eval("e", triggered_by="job-register"))
-    bundle = replace(bundle, quota=quota, terms=QueueTerms(holds=holds, ahead=ahead))
-    return Evaluator(bundle, view, now=1, seed="s").begin()
+    terms = QueueTerms(holds=holds, ahead=ahead)
+    return first_request(*scene(job(), node(1), make_job("gang"), *rows, quota=quota, terms=terms))
 
 
 RESERVATION = Reservation(claims=(Claim(node_id="n1", cpu=1000),))
@@ -144,3 +136,9 @@ def test_a_job_waits_for_a_hold_of(holds, settings, reason, message):
 def test_a_hold_is_not_blamed_on_a_full_node():
     waiting = first_step(held(cpu=100), rows=[alloc("other", cpu=600, job_id="gang")]).evals[0].waiting
     assert (waiting.reason, waiting.retry_at) == (RESOURCES, 0)
+
+
+@cases("free_nodes, chosen", free_node=([node(2)], "n2"), no_other_node=([], "n1"))
+def test_a_job_that_may_take_a_held_node_takes_it_last(free_nodes, chosen):
+    plan = first_step(held(borrows=True), rows=[*free_nodes, alloc("other", cpu=300, job_id="gang")])
+    assert list(plan.node_allocation) == [chosen]

@@ -3,8 +3,9 @@
 import pytest
 
 from orch.core.state.run_data import named_data, stored
-from orch.model.command import JobRegister, StateRestore
+from orch.model.command import ApplyPlanResults, HistoryUpdate, JobBatchDeregister, JobRef, JobRegister, StateRestore
 from orch.model.errors import BadRequest
+from orch.model.jobs.job_history import JobHistory
 from orch.model.run_data.named_data import PUBLICATIONS, candidate_name, items_writer
 from orch.model.run_data.stored import RESUME_AFTER, Content, Part
 from orch.model.runs.calls import ARRAY_KEY
@@ -12,7 +13,7 @@ from tests.core.state.run_data.name_log import Log, job_of
 from tests.core.state.run_data.name_world import World
 from tests.support.cases import cases
 from tests.support.snapshots import saved, upload
-from tests.support.state_commands import make_eval
+from tests.support.state_commands import make_alloc, make_eval
 
 TRAIN = "register", "train", {"publish": ["model"]}
 TRAINED = [TRAIN, ("run", "train", "model")]
@@ -164,3 +165,60 @@ def test_a_run_never_starts_from_nothing_or_from_a_guess(steps, message):
         resuming_world(*steps, SUCCEEDS).register("b", after=["train"])
     world = resuming_world(*steps).play(("register", "b", {"after": ["train"]}), SUCCEEDS)
     assert world.outcome("b").status == "failed" and message in world.outcome("b").message
+
+
+def collect(world, job_id, *dependencies):
+    """Garbage-collect a job that has a history. Returns the key of that history."""
+    index = world.state.job("default", job_id).create_index
+    row = JobHistory(namespace="default", job_id=job_id, job_index=index, after=dependencies)
+    world.apply(HistoryUpdate(added=(row,)))
+    world.apply(JobBatchDeregister(jobs=(JobRef(namespace="default", id=job_id, purge=True),)))
+    return row.key
+
+
+@cases("level", level_5=5, level_6=6)
+def test_a_publication_lasts_as_long_as_the_history_of_its_job(level):
+    log = Log(level=level)
+    log.register("train", publish=["model"])
+    log.run("train", "model")
+    key = collect(log, "train")
+    assert publications(log) == {"train": (False, (("model", 1),), ())}
+    log.apply(HistoryUpdate(purged=(key,)))
+    assert publications(log) == {}
+
+
+def test_a_collected_dependant_keeps_a_publication_until_its_own_history_ends():
+    world = World().play(*TRAINED, *DEPENDANT)
+    train, dependant = collect(world, "train"), collect(world, "b", "train")
+    world.apply(HistoryUpdate(purged=(train,)))
+    assert publications(world) == {"train": (True, MODEL, ())}
+    world.apply(HistoryUpdate(purged=(dependant,)))
+    assert publications(world) == {}
+
+
+def test_the_namesake_of_a_collected_job_starts_without_a_publication():
+    world = World().play(*TRAINED)
+    collect(world, "train")
+    assert publications(world.play(TRAIN)) == {}
+
+
+def test_each_group_publishes_its_own_files():
+    world, job = World(), job_of("train", publish=["model"])
+    helpers = job_of("train").task_groups[0].changed(name="helpers")
+    world.apply(JobRegister(job=job.changed(task_groups=(*job.task_groups, helpers)), eval=make_eval("e", "train")))
+    index = world.state.job("default", "train").create_index
+    helper = make_alloc("h", "train", task_group="helpers", name="train.helpers[0]", job_create_index=index)
+    world.apply(ApplyPlanResults(allocs_updated=(helper,)))
+    world.run("train", "model")
+    assert world.numbers("model") == (1, 2, 3)
+    world.finish("train", "h")
+    assert world.numbers("model") == (1, 2, 3, 4)
+
+
+def test_a_job_whose_input_is_no_longer_shared_can_be_stopped_but_not_started_again():
+    world, job = World().play(("share", "team")), job_of("j", inputs=["default/model@1"], Namespace="team")
+    world.apply(JobRegister(job=job))
+    world.play(("place", "j", "team"), ("share", "team", False))
+    world.apply(JobRegister(job=job.changed(stop=True)))
+    with pytest.raises(BadRequest):
+        world.apply(JobRegister(job=job))

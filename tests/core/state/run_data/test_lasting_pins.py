@@ -3,8 +3,10 @@
 import pytest
 
 from orch.core.state.run_data import explanations, named_data
+from orch.model.command import JobDeregister
 from orch.model.errors import BadRequest
 from tests.core.state.run_data.name_log import Log
+from tests.support.cases import cases
 
 
 def training(reference, level=6):
@@ -113,3 +115,39 @@ def test_a_deletion_names_the_service_that_could_revert_to_the_version():
     name = named_data.names(log.state)["default", "model"]
     notes = explanations.deletion_notes(log.state, name, named_data.versions_of(log.state, name)[:1])
     assert list(notes) == ["Job chat can no longer be reverted to its version 0"]
+
+
+@cases(
+    "level, before, change, inputs",
+    service=(6, {"inputs": ["corpus"], "Type": "service"}, {}, ["corpus@2"]),
+    other_tag_at_level_5=(5, {"inputs": ["corpus"]}, {"inputs": ["corpus@best"]}, ["corpus@2"]),
+    other_name_at_level_5=(5, {"inputs": ["corpus"]}, {"inputs": ["other"]}, ["other@1"]),
+    name_that_has_not_moved=(6, {"inputs": ["other"]}, {}, ["other@1"]),
+    stop_is_not_pinned=(6, {"inputs": ["corpus"]}, {"inputs": ["deleted"], "Stop": True}, ["deleted"]),
+)
+def test_a_second_submission_gives_no_warning_for(level, before, change, inputs):
+    log = Log(level)
+    log.put("corpus")
+    log.put("other")
+    log.submit("train", **before)
+    log.start("train")
+    log.put("corpus")
+    log.tag("corpus", "best", 2)
+    assert log.submit("train", **{**before, **change}) == ()
+    assert log.inputs("train") == inputs
+
+
+def test_a_job_that_is_stopping_pins_again():
+    log = training("corpus")
+    log.apply(JobDeregister(namespace="default", job_id="train"))
+    assert (log.submit("train", inputs=["corpus"]), log.inputs("train")) == ((), ["corpus@2"])
+
+
+def test_a_job_waits_for_a_dependency_that_runs_again():
+    log = Log()
+    log.register("a", publish=["model"])
+    log.run("a", "model")
+    log.submit("b", inputs=["model"], after=["a"])
+    log.start("b")
+    log.register("a", publish=["model"], Meta={"run": "2"})
+    assert (log.submit("b", inputs=["model"], after=["a"]), log.inputs("b")) == ((), ["model"])

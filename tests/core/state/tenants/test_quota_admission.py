@@ -7,11 +7,13 @@ from msgspec.structs import replace
 from orch.core.state.tenants.quota_admission import QuotaAdmission
 from orch.model.allocs.alloc import Allocation
 from orch.model.command import ApplyPlanResults, JobRegister, NamespaceUpsert, QuotaSpecUpsert
+from orch.model.nodes.node import DeviceAttribute, DeviceGroup
 from orch.model.scheduling.evaluation import PlanResult
-from orch.model.tenants.quota import RECLAIM, YIELD, QuotaLimit, QuotaResources, QuotaSpec
+from orch.model.tenants.quota import RECLAIM, YIELD, QuotaDevice, QuotaLimit, QuotaResources, QuotaSpec
 from orch.model.tenants.security import Namespace
 from tests.support.broker_cluster import Cluster, make_alloc, make_job, make_node
 from tests.support.cases import cases
+from tests.support.given_state import state_of
 
 
 def limited(cpu: int, *, borrow: bool = False) -> Cluster:
@@ -134,3 +136,21 @@ def test_stopping_allocation_lends_its_quota_to(job_id, is_admitted):
     cluster = limited(200)
     cluster.place(new("a", desired_status="stop", client_status="running"))
     assert QuotaAdmission().admits("default", placing(new(job_id=job_id)), cluster.store.snapshot()) == is_admitted
+
+
+@cases("card, is_admitted", same_card=("1", True), second_card=("2", False))
+def test_shares_of_two_plans_stay_within_the_cards_of_the_quota(card, is_admitted) -> None:
+    def share(name, card):
+        alloc = new(name, device=card)
+        task = alloc.allocated_resources.tasks["t"]
+        task = replace(task, devices=(replace(task.devices[0], memory_mb=1),))
+        return replace(alloc, allocated_resources=replace(alloc.allocated_resources, tasks={"t": task}))
+
+    cards = DeviceGroup(vendor="v", type="gpu", name="x", attributes={"memory": DeviceAttribute(int_=100, unit="MiB")})
+    node = make_node("n1")
+    node = replace(node, node_resources=replace(node.node_resources, devices=(cards,)))
+    limit = QuotaLimit(region_limit=QuotaResources(devices=(QuotaDevice(name="gpu", count=1),)))
+    state = state_of(node, QuotaSpec(name="q", limits=(limit,)), Namespace(name="default", quota="q"))
+    admission = QuotaAdmission()
+    admission.expect(1, placing(share("a", "1")), state)
+    assert admission.admits("default", placing(share("b", card)), state) == is_admitted

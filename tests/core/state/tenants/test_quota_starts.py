@@ -1,10 +1,11 @@
 """A replica starts on the quota of its victims only after their exit."""
 
+from orch.model.command import JobDeregister
 from orch.model.tenants.quota import QuotaLimit, QuotaResources, QuotaSpec
 from orch.model.tenants.security import Namespace
 from tests.support.broker_cluster import make_alloc, make_node
 from tests.support.cases import cases
-from tests.support.given_state import endpoint, state_of, version
+from tests.support.given_state import after, endpoint, state_of, store_of, version
 
 
 def victim(**fields):
@@ -37,3 +38,12 @@ def test_start_of_a_replica_with(job, rows, limit, waits):
     replica = make_alloc("r", "n1", awaits_quota=True, preempted_allocations=("v",))
     state = state_of(job, quota, Namespace(name="default", quota="q"), make_node("n1"), replica, *rows)
     assert state.alloc("r").awaits_quota == waits
+
+
+def test_a_replica_also_waits_for_a_victim_whose_job_is_purged():
+    quota = QuotaSpec(name="q", limits=(QuotaLimit(region_limit=QuotaResources(cpu=199)),))
+    replica = make_alloc("r", "n1", awaits_quota=True, preempted_allocations=("collected", "v"))
+    rows = endpoint(), version(0, job_id="run"), quota, Namespace(name="default", quota="q"), make_node("n1")
+    purge = JobDeregister(namespace="default", job_id="run", purge=True, awaits_nodes=True)
+    state = after(store_of(*rows, replica, victim()), purge)
+    assert state.alloc("v") is None and state.alloc("r").awaits_quota

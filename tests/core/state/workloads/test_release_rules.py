@@ -11,8 +11,10 @@ from orch.model.command import (
     DeploymentPromote,
     DeploymentStatusUpdateRequest,
     JobRegister,
+    JobStability,
 )
 from orch.model.errors import UserError
+from orch.model.jobs.history import JobSubmission
 from orch.model.scheduling.deployment import (
     ACCEPTED,
     FAILED_CAPACITY,
@@ -244,6 +246,7 @@ SIX_COUNTS = "z1 z2 z3 z4 z5 z6"
     unproven_count_keeps_both_ends=(history(f"a1! z7 z8 {SIX_COUNTS}"), [], 5, [1, 0]),
     unproven_count_of_an_earlier_release=(history("a1! b1 b2 c1 d1 e1 f1 g1 h1"), [], 5, [2, 1, 0]),
     stable_mark_and_last_count=(history("a1! a2 a3 b1 c1 d1 e1 f1 g1"), [], 5, [2, 0]),
+    stable_mark_in_the_middle=(history("a1 a2! a3 b1 c1 d1 e1 f1 g1"), [], 5, [2, 1]),
     version_of_the_deployment=(history(f"a1! z7 z8 z9 {SIX_COUNTS}"), [deployment(job_version=2)], 5, [2, 1, 0]),
     deployment_of_an_earlier_release=(history(f"a1 a2! z7 {SIX_COUNTS}"), [deployment(job_version=0)], 5, [2, 1]),
     deployment_of_a_stable_release=(history(f"a1 z7 z8 {SIX_COUNTS}!"), [deployment(job_version=2)], 5, [0]),
@@ -276,3 +279,29 @@ def test_an_endpoint_without_replicas_is_running_until_it_is_stopped():
     assert [job.id for job in state_of(endpoint(), version(0, job_id="b", Orch={"After": ["a"]})).endpoints()] == [
         "web"
     ]
+
+
+def test_pruning_deletes_the_job_files_and_keeps_the_versions_that_still_run():
+    store = store_of(make_node(), make_alloc("a", job_version=1))
+    for job in history("a1 b1 c1 d1 e1 f1 g1 h1"):
+        state = after(store, JobRegister(job=job, submission=JobSubmission(source="file")))
+    assert [number for number in range(8) if state.job_submission("default", "web", number)] == [2, 3, 4, 5, 6, 7]
+    assert [job.version for job in state.kept_versions("default", "web")] == [1]
+
+
+def test_a_rejected_group_keeps_the_first_version_of_its_failed_content():
+    jobs = [two_groups(number, "bad", str(number), rejected=("api",)) for number in range(2, 10)]
+    state = after(store_of(GOOD, BAD, *jobs[:-1]), JobRegister(job=jobs[-1]))
+    assert [job.version for job in state.job_versions("default", "web")][-2:] == [1, 0]
+
+
+def test_the_mark_stable_changes_neither_the_rejected_groups_nor_a_wait_for_capacity():
+    store = store_of(BAD, CARRIED, waiting(job_version=2))
+    state = after(store, JobStability(namespace="default", job_id="web", job_version=2, stable=True))
+    assert state.job("default", "web").rejected_groups == ("api",) and state.deployment("d").lacks_capacity
+
+
+@cases("rows", ended=[deployment("successful")], deleted=[])
+def test_a_status_update_is_rejected_for_a_deployment_that_is(rows):
+    with pytest.raises(UserError):
+        after(store_of(version(0), *rows), update_status("failed"))

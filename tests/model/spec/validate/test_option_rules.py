@@ -26,6 +26,7 @@ OPENS = "would open the endpoint's port"
 
 @cases(
     "document, message",
+    batch_job=({**CHAT, "Type": "batch"}, "endpoint needs a service job"),
     multiregion=({**CHAT, "Multiregion": REGIONS}, "runs in one region"),
     overflow_regions=({**CHAT, "Orch": {**CHAT["Orch"], "Regions": ["eu"]}}, "runs in one region"),
     two_groups=({**CHAT, "TaskGroups": [*CHAT["TaskGroups"], {**CHAT["TaskGroups"][0], "Name": "b"}]}, "one group"),
