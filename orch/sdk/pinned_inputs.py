@@ -21,6 +21,7 @@ def inputs_of(client: Client, job: Mapping[str, Any], namespace: str | None) -> 
     tasks = (task for group in job.get("TaskGroups") or () for task in group.get("Tasks") or ())
     if any((task.get("Orch") or {}).get("Inputs") for task in tasks):
         with suppress(OrchError):
+            namespace = namespace or client.namespace or None  # a request's None would mean the default namespace
             request = api.get_data_inputs(job=job.get("ID") or job.get("Name"), namespace=namespace)
             return msgspec.convert(request.send(client), list[InputInfo])
     return []

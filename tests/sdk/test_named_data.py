@@ -7,7 +7,7 @@ import pytest
 from orch.common.run_data.transfer import Sender
 from orch.model.errors import BadRequest, DataLost, NotFound, OrchError
 from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL
-from orch.sdk import bucket_import
+from orch.sdk import bucket_import, pinned_inputs
 from orch.sdk.launch.transfers import KEPT, PARTIAL
 from tests.sdk.spaces import Space, texts_below
 from tests.support.cases import cases
@@ -163,3 +163,8 @@ def test_an_import_is_purged_if_the_cluster_would_reject_its_base(space, monkeyp
 def test_an_import_that_fails_without_a_reason_of_its_own_gives_the_runs_error(node_space):
     with pytest.raises(OrchError, match=r"(?s)will not be complete.*killed"):
         bucket_import.follow_import(node_space.register(script="echo killed >&2; exit 9"))
+
+
+def test_the_inputs_of_a_job_without_a_namespace_are_found_in_the_clients(data, space):
+    job = space.register(task={"Orch": {"Inputs": ["corpus:local/data"]}}).describe()
+    assert [given.ref for given in pinned_inputs.inputs_of(space.cluster.client, job, None)] == ["corpus@2"]
