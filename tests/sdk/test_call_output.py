@@ -98,6 +98,15 @@ def test_a_log_that_does_not_end_is_left_with_the_command_for_the_rest(node_spac
         is_released.set()
 
 
+def test_the_output_is_complete_before_the_error_of_a_call_and_nothing_follows(node_space):
+    job = finished(node_space, "echo out")
+    with redirect_stderr(io.StringIO()) as screen:
+        with pytest.raises(ValueError), CallOutput(job, {}, is_on=True) as output:
+            raise ValueError
+        output._write("a line that the copier had read before the end\n")
+    assert screen.getvalue() == f"{WAITING}out\n"
+
+
 def test_a_notebook_is_watched_and_a_file_or_a_missing_stream_is_not(monkeypatch):
     monkeypatch.delitem(sys.modules, "ipykernel", raising=False)
     for stream in (io.StringIO(), None):

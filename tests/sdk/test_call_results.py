@@ -172,6 +172,12 @@ def test_a_retry_keeps_a_lower_number_of_workers(space):
     assert job.retry_failed().describe()["TaskGroups"][0]["Count"] == 1
 
 
+def test_a_retry_of_a_gang_keeps_all_of_its_nodes(space):
+    job = map_of(space, 1, group={"Count": 3}, Orch={"Nodes": 3})
+    space.stop(job)
+    assert job.retry_failed().describe()["TaskGroups"][0]["Count"] == 3
+
+
 def test_a_retry_without_failed_calls_changes_nothing(space):
     job = map_of(space, 1)
     space.report(value(0, "a"))

@@ -1,5 +1,7 @@
 """The submission of a release, and an endpoint's handle, on a real server with ACLs and an ingress."""
 
+from types import SimpleNamespace
+
 import pytest
 
 import orch
@@ -108,6 +110,25 @@ def test_a_job_that_is_no_endpoint_is_left_alone(serve, space):
     with pytest.raises(NotFound):
         endpoints.EndpointHandle(job).scale(2)
     assert job.describe()["Version"] == 0
+
+
+@cases(
+    "earlier, unplaced, canaries, warns",
+    a_canary_without_room=("running", {"main": {}}, 1, True),
+    a_canary_with_room=("running", None, 1, False),
+    no_canary=("running", {"main": {}}, 0, False),
+    a_sleeping_endpoint=("sleeping", {"main": {}}, 1, False),
+    a_stopped_endpoint=("stopped", {"main": {}}, 1, False),
+)
+def test_a_release_warns_if_requests_may_pause(serve, monkeypatch, caplog, earlier, unplaced, canaries, warns):
+    job = serve(replicas="0..1").job
+    document = job.describe()
+    document["TaskGroups"][0]["Count"] = int(earlier != "sleeping")
+    monkeypatch.setattr(serving, "_existing", lambda *_: {**document, "Stop": earlier == "stopped"})
+    plan = {"FailedTGAllocs": unplaced, "Annotations": {"DesiredTGUpdates": {"main": {"Canary": canaries}}}}
+    monkeypatch.setattr(serving.api, "put_job_plan", lambda *_, **__: SimpleNamespace(send=lambda _: plan))
+    serve(drain_timeout="9s")
+    assert ("requests wait up to 9s" in caplog.text) == warns
 
 
 def test_serve_follows_the_release_that_it_has_submitted(space, tmp_path, monkeypatch):

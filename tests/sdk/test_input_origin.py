@@ -35,7 +35,7 @@ def test_a_script_is_told_from_data(tmp_path, line, text, expected):
     options=("bash --norc -e +x", True),
     an_option_with_a_name=("bash -eo pipefail -O extglob", True),
     arguments_after_s=("sh -s -- word", True),
-    a_command=("bash -ec true", False),
+    a_command=("bash -sc true", False),
     an_interactive_shell=("zsh -i", False),
     a_script_file=("bash -e deploy.sh", False),
     another_program=("python", False),

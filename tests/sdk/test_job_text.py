@@ -48,6 +48,15 @@ def test_a_timeout_names_an_exhausted_quota(node_space):
         job.wait("running", 0)
 
 
+def test_a_timeout_shows_why_a_task_restarts(node_space):
+    restart = {"RestartPolicy": {"Attempts": 1, "Mode": "fail", "Delay": HOUR, "Interval": 24 * HOUR}}
+    job = node_space.register(script="echo no GPU >&2; exit 3", group=restart)
+    wait_until(lambda: job._progress()[0].culprit)
+    with pytest.raises(Timeout, match=r"(?s)run\.g\[0\]: task 'main': Exit Code: 3.*\nno GPU$"):
+        job.wait("complete", 0)
+    node_space.stop(job)
+
+
 def test_an_unknown_job_can_be_shown(node_space):
     assert repr(JobHandle(node_space.client, "gone")) == "<job gone: not found>"
 

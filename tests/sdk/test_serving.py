@@ -117,6 +117,7 @@ def follow(monkeypatch):
     the_job_has_ended=(state(Status="dead", StatusDescription="an input is gone"), "an input is gone"),
     only_further_replicas_lack_room=(state(allocs=[replica()], evals=BLOCKED), "ready"),
     a_draining_old_replica=(state(allocs=[replica(), old_replica(DesiredStatus="stop")], evals=BLOCKED), "ready"),
+    a_failed_old_replica=(state(allocs=[replica(), old_replica(ClientStatus="failed")], evals=BLOCKED), "ready"),
     the_minimum_lacks_room=(state(allocs=[replica()], evals=BLOCKED, least=2), "waits"),
     no_replica_has_room=(state(evals=BLOCKED, least=0), "waits"),
     the_only_replica_is_starting=(state(allocs=[replica(None)], evals=BLOCKED), "waits"),
@@ -153,6 +154,21 @@ def test_a_failed_release_shows_the_replica_at_fault(follow, is_reverted):
         ),
         "Waiting for replica replica1 to start: Pulling",
     ),
+    an_old_replica_has_stopped=(
+        state(
+            deployment("running"),
+            allocs=[
+                replica(None, ID="replica2", ClientStatus="failed"),
+                replica(None, ClientStatus="pending"),
+                old_replica(DesiredStatus="stop", ClientStatus="complete"),
+            ],
+        ),
+        "Waiting for replica replica1 to start",
+    ),
+    a_port_without_a_check=(
+        state(allocs=[replica(None)], Orch={"Endpoint": {"MinReplicas": 1, "Check": "", "Port": 8000}}),
+        "Waiting for replica replica1 to respond on port 8000; its log ends with: stderr of replica1",
+    ),
     a_check=(
         state(allocs=[replica(None), old_replica()]),
         "Waiting for replica replica1 to pass the check /health on port $PORT; its log ends with: stderr of replica1",
@@ -169,3 +185,23 @@ def test_a_rollout_without_room_for_a_canary_gets_one_warning(follow, caplog, ca
     assert serving.NO_ROOM not in caplog.messages
     follow(promoted, promoted)
     assert caplog.messages.count(serving.NO_ROOM) == count
+
+
+def test_a_replica_that_has_exited_is_shown_with_its_own_error(follow):
+    exited = {"Failed": True, "Restarts": 0, "Events": [{"Type": "Terminated", "DisplayMessage": "Exit Code: 3"}]}
+    message, _ = follow(state(deployment("failed"), allocs=[replica(False, TaskStates={"main": exited})]))
+    assert message.splitlines()[1] == "replica replica1: task 'main': Exit Code: 3"
+
+
+def test_a_release_that_fails_without_a_replica_has_the_deployments_reason(follow):
+    assert follow(state(deployment("failed")))[0].startswith("it is failed\nThe job keeps trying")
+
+
+def test_a_short_wait_tells_nothing(follow, monkeypatch):
+    monkeypatch.setattr(serving, "REMINDER_SECONDS", 3600)
+    assert follow(state(allocs=[replica(None)])) == ("waits", [])
+
+
+def test_a_wait_for_capacity_is_a_warning(follow, caplog):
+    assert follow(state(StatusDescription="the queue is held")) == ("waits", [])
+    assert caplog.messages == ["Waiting for the rollout: nothing was placed yet; the queue is held"]

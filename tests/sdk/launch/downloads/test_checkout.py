@@ -6,6 +6,7 @@ import random
 from contextlib import suppress
 
 import pytest
+from msgspec.structs import replace
 
 from orch.common.run_data.packing import Packer
 from orch.common.run_data.transfer import Sender
@@ -207,3 +208,52 @@ def test_a_long_download_shows_its_progress(tmp_path, monkeypatch, capsys):
     text = capsys.readouterr().err
     assert "Downloading: 0.0 of 9.0 MiB (0%)" in text
     assert text.endswith("Downloading: 9.0 of 9.0 MiB (100%)\n")
+
+
+def test_a_later_download_keeps_its_copies_apart_from_the_earlier_copies(tmp_path):
+    for text in ("first", "second"):
+        write(tmp_path, {"a": text})
+        notes = download(tmp_path, {}, removed={"a": text.encode()})
+    assert texts(tmp_path) == {".orch-kept/job-1/a": "first", ".orch-kept/job-2/a": "second"}
+    assert notes.endswith(f"Copies of the deleted files are in {tmp_path / '.orch-kept/job-2'}")
+    assert (tmp_path / ".orch-kept/.gitignore").is_file()
+
+
+def test_an_equal_file_is_not_fetched_again(tmp_path):
+    write(tmp_path, {"a": "same"})
+    store = Chunks()
+    assert Checkout(tmp_path, "job").apply(store, entries_of(store, {"a": b"same"}), {}) == ["a"]
+    assert store.fetched == []
+
+
+def test_a_link_is_not_equal_to_a_file_with_its_target_as_the_content(tmp_path):
+    (tmp_path / "a").symlink_to("target")
+    download(tmp_path, {"a": b"target"})
+    assert (tmp_path / "a").read_text() == "target"
+
+
+def test_an_unchanged_upload_joins_a_local_directory_but_replaces_no_file_above(tmp_path):
+    local = {"directory/mine": "mine", "directory/file": "mine", "resized": "longer"}
+    write(tmp_path, local)
+    store = Chunks()
+    unchanged = entries_of(store, dict.fromkeys(["directory/a", "directory/file/a", "resized"], b"old"))
+    unchanged["resized"] = replace(unchanged["resized"], mtime_ns=(tmp_path / "resized").stat().st_mtime_ns)
+    checkout = Checkout(tmp_path, "job")
+    assert checkout.apply(store, {}, {}, unchanged) == ["directory/a"]
+    assert texts(tmp_path) == {**local, "directory/a": "old"}
+    assert checkout.notes() == ["Unchanged by the run, but different here and so not replaced: resized"]
+
+
+def test_an_uploaded_file_that_became_a_directory_counts_as_deleted(tmp_path):
+    write(tmp_path, {"out": "old"})
+    checkout = Checkout(tmp_path, "job")
+    checkout.apply(Chunks(), {"out": Entry(b"out", Kind.DIRECTORY, uploaded_digest=digest_of(b"old"))}, {})
+    assert (tmp_path / "out").is_dir() and checkout.notes()[0] == "Deleted, as the run did: out"
+
+
+def test_a_mirror_that_is_a_mount_keeps_local_files_inside(tmp_path, monkeypatch):
+    write(tmp_path, {"volume/a": "mine"})
+    monkeypatch.setattr(os.path, "ismount", lambda path: path == tmp_path / "volume")
+    store = Chunks()
+    Checkout(tmp_path / "volume", "corpus", is_mirror=True).apply(store, entries_of(store, {"a": b"new"}), {})
+    assert texts(tmp_path) == {"volume/a": "new", "volume/.orch-kept/corpus-1/a": "mine"}

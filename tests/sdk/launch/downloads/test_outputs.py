@@ -137,6 +137,7 @@ def test_an_exit_that_changed_nothing_does_not_clear_a_suspicion(space):
     "before, after, is_taken",
     another_priority=({"Outputs": ["local/code/out"]}, {}, True),
     a_published_path=({"Publish": ["model:local/code/out"]}, {}, True),
+    only_a_checkpoint=({"Checkpoint": "local/code/ckpt"}, {}, True),
     another_input=({"Outputs": ["local/code/out"]}, {"Inputs": ["corpus:local/data"]}, False),
     another_output=({"Outputs": ["local/code/out"]}, {"Outputs": ["local/code/other"]}, False),
 )

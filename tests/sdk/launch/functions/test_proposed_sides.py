@@ -41,7 +41,7 @@ def propose(tmp_path, monkeypatch):
         (tmp_path / "script.py").write_text(f"import conf\n{script}")
         importlib.invalidate_caches()
         modules = {name: importlib.import_module(name) for name in ("conf", "script")}
-        environment = TaskEnvironment(secrets={"APP_TOKEN": "sesame"}, sides=sides)
+        environment = TaskEnvironment(secrets={"APP_TOKEN": "sesame", "EMPTY": "", "UNUSED": "barley"}, sides=sides)
         _, variables, _, _ = ModuleState(modules, environment, pickled).for_task({"use"})
         return next((variable for variable in variables if variable.name == "conf.X"), None), " ".join(warnings)
 
@@ -76,6 +76,24 @@ def propose(tmp_path, monkeypatch):
     unused_global=("X = time.time()\ndef use(): return 1", "", None, ""),
     global_behind_reflection=("X = time.time()\ndef use(): return globals()['X']", "", "caller", ""),
     attribute_of_an_argument=("X = time.time()\ndef use(module): return module.X", "", "caller", ""),
+    changed_literal_behind_a_computed_name=("X = []\ndef use(): return 1", "conf.X.append(1)", "caller", ""),
+    assigned_global_behind_a_computed_name=("X = time.time()\ndef use(): return 1", "conf.X = 1", "caller", ""),
+    assigned_in_a_notebook=("X = os.cpu_count()", "In = ['conf.X = 0']\nexec(In[0])", "caller", ""),
+    assigned_through_another_module=("X = os.cpu_count()", "import script\nscript.conf.X = 0", "caller", ""),
+    assigned_device=("class device: pass\nX = os.cpu_count() and device()", "conf.X = conf.device()", "caller", ""),
+    name_of_a_secret_without_a_read=("X = 'APP_TOKEN'.lower()", "", "caller", ""),
+    other_state_beside_a_connection=(
+        "X = time.time()\nDB = None\ndef connect():\n    global DB\n    DB = (n for n in ())\ndef use(): return X, DB",
+        "conf.connect()",
+        "caller",
+        "cannot be pickled",
+    ),
+    flag_beside_a_computed_value_that_cannot_travel=(
+        LAZY % "[]" + ", G\nG = (n for n in sys.argv)",
+        "conf.connect()",
+        "caller",
+        "cannot be pickled",
+    ),
     flag_with_its_state=(LAZY % "[]", "conf.connect()", "caller", ""),
     flag_without_its_connection=(LAZY % "(n for n in ())", "conf.connect()", None, "may belong to another variable"),
 )

@@ -17,6 +17,7 @@ GROUP = "[tool.poetry.group.Train.dependencies]\nsix = '*'\n"
 @cases(
     "text, other_files, groups, is_poetry, unread",
     only_standard_tables=(STANDARD + "[tool.poetry]\npackages = []\n", [], [], False, ""),
+    only_poetrys_table=("[tool.poetry]\nname = 'mine'\n", [], [], True, ""),
     poetrys_details=(STANDARD + POETRY, [], [], True, ""),
     poetrys_details_beside_uvs=(STANDARD + POETRY + UV, [], [], False, "[tool.poetry.dependencies]"),
     a_selected_group_of_poetry=(STANDARD + GROUP + UV, [], ["train"], True, ""),

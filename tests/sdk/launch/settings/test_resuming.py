@@ -1,5 +1,7 @@
 """Where a run that resumes from an earlier run starts."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
@@ -191,3 +193,22 @@ def test_a_run_is_submitted_before_the_dependency_that_it_resumes_from_has_files
         orch.run_command("true", **settings)
     with pytest.raises(NotFound, match="has no generation"):
         orch.run_command("true", after=["run"], generation="0123abcd", **settings)
+
+
+@pytest.mark.parametrize("is_elsewhere", [False, True])
+def test_a_job_that_only_another_region_has_is_named_with_that_region(space, monkeypatch, is_elsewhere):
+    """The job appears when the other region is asked, for which the only region stands."""
+
+    def in_region(client, region):
+        if region == "west" and is_elsewhere:
+            space.register()
+        return client
+
+    monkeypatch.setattr(resuming.api, "get_regions", lambda: SimpleNamespace(send=lambda _: ["global", "west"]))
+    monkeypatch.setattr(resuming, "in_region", in_region)
+    with pytest.raises(NotFound, match="has no such job") as caught:
+        start(space)
+    assert str(caught.value).endswith("add -region west") == is_elsewhere
+    with pytest.raises(NotFound) as caught:
+        start(space)
+    assert "-region" not in str(caught.value)

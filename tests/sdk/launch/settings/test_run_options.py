@@ -3,6 +3,7 @@
 import sys
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,6 +12,7 @@ from orch.model.errors import BadRequest, NotFound
 from orch.model.run_data.names import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY
 from orch.model.runs.calls import ITEM_DIRECTORIES_KEY
 from orch.model.values import HOUR, SECOND
+from orch.sdk.launch.pins import python
 from orch.sdk.launch.settings.run_checks import item_stop
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.run_root import DIRECTORY_KEY, rooted, top_for_download
@@ -93,6 +95,8 @@ DEFAULTS = {
         {"nodes": 3, "gang_within": "meta.rack"},
         {"group.Count": 3, "plan.nodes": 3, "Orch.GangWithin": "${meta.rack}"},
     ),
+    a_gang_within_a_variable=({"nodes": 2, "gang_within": "${meta.rack}"}, {"Orch.GangWithin": "${meta.rack}"}),
+    a_bridge=({"network": "bridge"}, {"group.Networks.0.Mode": "bridge"}),
     ray=({"ray": True}, {"plan.ray": True, "plan.nodes": 1, "task.Resources.MemoryMB": 4096}),
     ports_of_the_host=(
         {"ports": [8888, "web"]},
@@ -130,6 +134,10 @@ DEFAULTS = {
             f"Meta.{ITEM_DIRECTORIES_KEY}": None,
         },
     ),
+    directories_for_outputs=(
+        {"array": "0-1", "outputs": ["out"], "item_directories": True},
+        {f"Meta.{ITEM_DIRECTORIES_KEY}": "true"},
+    ),
     options_of_an_array=(
         {"array": "0-1", "publish": ["model:best"], "item_directories": True, "reuse": True, "kill_timeout": "9s"},
         {f"Meta.{ITEM_DIRECTORIES_KEY}": "true", "plan.reuse": True, "plan.stop": ["SIGINT", 9]},
@@ -158,6 +166,7 @@ def test_a_setting_reaches_the_job(run, settings, expected):
     a_root_beside_the_directory=({"root": "../other"}, BadRequest, "does not contain the working directory"),
     item_directories_without_an_array=({"item_directories": True, "outputs": ["out"]}, TypeError, "only to an array"),
     item_directories_without_outputs=({"item_directories": True, "array": "0-1"}, TypeError, "array with outputs"),
+    reuse_without_an_array=({"reuse": True}, TypeError, "reuse applies only to an array"),
     reuse_as_a_text=({"array": "0-1", "reuse": "yes"}, TypeError, "reuse is True or False"),
     a_file_as_the_checkpoint_of_items=({"array": "0-1", "checkpoint": "file"}, BadRequest, "checkpoint is a directory"),
     all_as_the_checkpoint_of_items=({"array": "0-1", "checkpoint": "."}, BadRequest, "checkpoint is a directory"),
@@ -292,3 +301,43 @@ def test_a_requirements_file_above_widens_the_upload_and_absolute_paths_stay(tmp
 )
 def test_a_download_goes_to_the_top_of_the_upload(directory, here, top):
     assert top_for_download(directory, Path(here)) == Path(top)
+
+
+@cases(
+    "given, moved",
+    inputs=({"inputs": ["corpus:data"]}, {"inputs": ["corpus:src/data"]}),
+    published_paths=({"publish": ["model:../out:fresh"]}, {"publish": ["model:out:fresh"]}),
+    requirements=({"pip": ["six", "-e .", "more.txt"]}, {"pip": ["six", "-e ./src", "./src/more.txt"]}),
+    a_path_object=({"project": Path("lib")}, {"project": "src/lib"}),
+    excluded_paths=({"exclude": ["*.log"]}, {"exclude": ["src/*.log"]}),
+)
+def test_the_paths_of_a_rooted_run_start_at_the_root(tmp_path, monkeypatch, given, moved):
+    (tmp_path / "src").mkdir()
+    monkeypatch.chdir(tmp_path / "src")
+    assert rooted({"root": "..", **given}).settings.items() >= {**moved, "working_dir": tmp_path}.items()
+
+
+def test_only_a_relative_path_that_leaves_the_directory_widens_the_upload(tmp_path):
+    settings = {"working_dir": tmp_path / "src", "include": ["../src/data", str(tmp_path / "other")]}
+    assert rooted(settings) == (settings, "", True)
+    assert rooted({**settings, "project": Path("../lib")})[1:] == ("src", False)
+
+
+def test_the_output_of_a_job_is_an_input_without_a_name(space):
+    space.register(task={"Orch": {"Outputs": ["local/code/out"]}})
+    options = RunOptions({"inputs": ["job:run:out:data"], "namespace": space.name})
+    prepared = options.prepare("true", {"command": ["true"]}, {}, (), shown_as="", connect=lambda: space.client)
+    assert prepared.document["TaskGroups"][0]["Tasks"][0]["Orch"]["Inputs"] == ["job:run:out:local/code/data"]
+
+
+def test_the_upload_records_the_command_line(run, space):
+    with space.world.node(run("echo", "a b")["ID"], space.name) as remote:
+        assert remote.describe().input.command == "echo 'a b'"
+
+
+def test_a_run_is_constrained_to_the_nodes_that_have_its_python(run, monkeypatch):
+    constraint = {"LTarget": "${attr.python}", "Operand": "=", "RTarget": "3.12"}
+    monkeypatch.setattr(python, "offers", lambda *_: ["a node"])
+    placement = SimpleNamespace(warning="", constraint=constraint, request={})
+    monkeypatch.setattr(python, "place", lambda *_, **__: placement)
+    assert constraint in run(python="3.12")["Constraints"]

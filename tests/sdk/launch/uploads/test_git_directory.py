@@ -362,3 +362,26 @@ def test_a_deleted_excluded_file_is_named_because_its_diff_fails(repository, tmp
     assert "`git diff` in the run fails unless its paths leave out: a.py" in caplog.text
     assert response(run, "diff") is None
     assert_same(repository, run, ("status -s", "diff -- :!a.py"))
+
+
+def test_a_run_gets_the_remote_without_its_credentials(repository, tmp_path):
+    git(repository, "remote", "add", "origin", "https://me:secret@example.com/a.git")
+    assert git(as_in_a_run(repository, tmp_path / "run"), "remote", "get-url", "origin") == "https://example.com/a.git"
+
+
+def test_a_run_gets_no_repository_if_git_fails(repository, tmp_path, monkeypatch, caplog):
+    script = (
+        f'#!/bin/sh\ncase "$*" in *pack-objects*) echo no space >&2; exit 1;; esac\nexec {shutil.which("git")} "$@"'
+    )
+    write(tmp_path, {"bin/git": script})
+    (tmp_path / "bin/git").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.defpath}")
+    assert git_directory(repository, state_of(repository), survey(repository)) == {}
+    assert "the run gets no git repository: git pack-objects failed" in caplog.text and "no space" in caplog.text
+
+
+def test_a_cached_repository_follows_a_link_that_changes_again(repository, tmp_path):
+    shell(repository, "ln -s a.py link && git add link && git commit -m link")
+    for target in ("a0", "a"):
+        shell(repository, f"ln -sfn {target} link")
+        assert_same(repository, as_in_a_run(repository, tmp_path / f"run-{target}"))
