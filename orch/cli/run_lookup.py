@@ -89,6 +89,7 @@ def jobs_to_stop(call: Call, word: str) -> Sequence[ListedJob]:
         return named
     if own := [job for job in _jobs(call, match=word, mine=True) if not job.is_finished]:
         return own
+    named = _named_jobs(call, word)  # a job of the user may have finished since the first list
     if others := [job.id for job in named if not job.is_finished]:
         raise Failure(f'"{word}" names only jobs of other users, which are stopped by ID: {", ".join(others[:10])}')
     return named
