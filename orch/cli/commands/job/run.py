@@ -56,7 +56,7 @@ def run(call: Call) -> int:
     with showing_places(call, found):
         response = _register(call, _request(call, found), place)
     show_warnings(call, response["Warnings"], found)
-    name_pins(call, found.job, place.get("namespace"))
+    name_pins(call, found.job, place.get("namespace") or call.client.namespace)
     is_template = found.job.get("Periodic") or found.job.get("ParameterizedJob")
     has_no_eval = is_template if regions.spans(found.job) else not response["EvalID"]
     page = f"jobs/{quote(job_id, safe='')}@{place.get('namespace') or call.namespace or 'default'}"
