@@ -24,8 +24,6 @@ from tests.support.marks import needs_isolation
 from tests.support.secured import job_of, shell_task
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def root(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
@@ -136,7 +134,7 @@ def test_a_new_team_cannot_request_all_of_the_disk(team: Run, root: Client) -> N
     (node,) = root.get("/v1/nodes", resources=True).data
     offered = node["NodeResources"]["Disk"]["DiskMB"]
     assert f"with {offered * 9 // 10} MiB of disk" in team("create", "greedy").out
-    job = job_of("sleeper", shell_task("sleep 300", Driver="exec")) | {"Namespace": "greedy"}
+    job = job_of("sleeper", shell_task("exec sleep 300", Driver="exec")) | {"Namespace": "greedy"}
     job["TaskGroups"][0]["EphemeralDisk"] = {"SizeMB": offered - 100}
     root.put("/v1/jobs", {"Job": job}, namespace="greedy")
     evaluations = "/v1/job/sleeper/evaluations"
@@ -288,6 +286,7 @@ def test_a_job_without_an_owner_is_found_by_its_token(team: Run, root: Client, m
     assert "`orch job stop -namespace upgraded of-a`" in team("revoke", "upgraded", "a").err
 
 
+@pytest.mark.slow
 @needs_isolation
 def test_a_member_sees_when_a_checkpoint_was_stored(team: Run, run: Run, root: Client) -> None:
     actions(team, "saving", "-network", "host")
@@ -306,7 +305,7 @@ def test_a_member_sees_when_a_checkpoint_was_stored(team: Run, run: Run, root: C
 def test_a_member_sees_the_capacity_that_other_teams_hold(team: Run, run: Run, root: Client) -> None:
     actions(team, "looking")
     token = ("-token", invited(team, "looking", "m").token)
-    task = shell_task("sleep 300", Resources={"CPU": 4321, "MemoryMB": 77})
+    task = shell_task("exec sleep 300", Resources={"CPU": 4321, "MemoryMB": 77})
     root.put("/v1/jobs", {"Job": job_of("private", task)})
     (alloc,) = wait_until(lambda: root.get("/v1/job/private/allocations").data)
     status = ("node", "status", alloc["NodeID"])
@@ -364,11 +363,12 @@ def test_a_denied_volume_cannot_be_deleted(team: Run, root: Client, pattern: str
     assert Path(member.get(path).data["HostPath"]).is_dir()
 
 
+@pytest.mark.slow
 @needs_isolation
 def test_a_volume_that_is_used_through_per_alloc_cannot_be_deleted(root: Client) -> None:
     volume = root.put("/v1/volume/host/create", {"Volume": {"Name": "shard[0]", "PluginID": "mkdir"}}).data["Volume"]
     group = {"Volumes": {"v": {"Type": "host", "Source": "shard", "PerAlloc": True}}}
-    task = shell_task("sleep 300", Driver="exec", VolumeMounts=[{"Volume": "v", "Destination": "/data"}])
+    task = shell_task("exec sleep 300", Driver="exec", VolumeMounts=[{"Volume": "v", "Destination": "/data"}])
     root.put("/v1/jobs", {"Job": job_of("sharded", task, group=group)})
     wait_until(lambda: any(one["ClientStatus"] == "running" for one in root.get("/v1/job/sharded/allocations").data))
     with pytest.raises(OrchError, match="is still used"):

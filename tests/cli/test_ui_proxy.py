@@ -30,8 +30,6 @@ from tests.support.manual.shell import cluster_shell
 from tests.support.secured import job_of, shell_task
 from tests.support.wait import TIMEOUT, wait_until
 
-pytestmark = pytest.mark.slow
-
 
 class Site(NamedTuple):
     """`environment` selects a context in the namespace `vision`, where the job `web` has the allocation `alloc`."""
@@ -74,7 +72,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         client.token = client.put("/v1/acl/bootstrap", {}).data["SecretID"]
         contexts.save("vision", replace(context, token=client.token))
         client.put("/v1/namespace", {"Name": "vision"})
-        client.put("/v1/jobs", {"Job": job_of("web", shell_task("echo started; sleep 600"), Namespace="vision")})
+        client.put("/v1/jobs", {"Job": job_of("web", shell_task("echo started; exec sleep 600"), Namespace="vision")})
         (alloc,) = wait_until(
             lambda: [one for one in client.get("/v1/allocations").data if one["ClientStatus"] == "running"]
         )
@@ -215,6 +213,7 @@ def test_the_link_has_the_commands_namespace_and_region(
         assert f"/ui/{page}" in run("ui", *flags, *words.split()).out, flags
 
 
+@pytest.mark.slow
 @pytest.mark.extended
 @pytest.mark.skipif(not BINARY, reason="Chromium is not installed")
 async def test_a_browser_without_certificates_is_signed_in(site: Site, started: Started, tmp_path: Path) -> None:

@@ -100,7 +100,7 @@ def _activity(call: Call) -> _Activity:
 
 
 def activity_from_lists(call: Call) -> _Activity:
-    """For a token that may only list jobs, and for a server of release 0.5.0, which does not count."""
+    """For a server of release 0.5.0, which does not count."""
     jobs = call.read(api.get_jobs(namespace="*"))
     allocs = call.send(api.get_allocations(namespace="*"))
     minute_ago = time.time_ns() - MINUTE

@@ -7,8 +7,10 @@ import pytest
 
 from orch.model.runs.stacks import AllocStacks, ThreadStack, named, odd_ones
 from orch.sdk.client.sync_client import Client
+from tests.support.secured import shell_task
 from tests.support.wait import wait_until
 
+SLEEPER = shell_task("exec sleep 300")
 PROGRAM = """
 import os, subprocess, sys, time
 def wait():
@@ -60,3 +62,15 @@ def test_ranks_are_named_in_ranges_and_only_a_minority_is_odd():
 
     assert odd_ones(ranks(*"aa"), "rank") == odd_ones(ranks(*"ab"), "rank") == ""
     assert odd_ones(ranks(*"aba"), "rank") == "the stacks of rank 1 differ from the others"
+
+
+def test_a_job_without_a_stack_is_an_error_that_names_each_rank(member):
+    member.submit("waiting", Type="batch", NodePool="empty")
+    assert "has no running allocation" in member("job stacks waiting", code=1).err
+    groups = [{"Name": name, "Count": count, "Tasks": [SLEEPER]} for name, count in (("chief", 1), ("assistant", 2))]
+    job = member.submit("gang", Type="batch", Orch={"Gang": True}, TaskGroups=groups)
+    wait_until(lambda: [alloc["ClientStatus"] for alloc in job.allocations()] == ["running"] * 3)
+    reader = member.colleague("reader", f'namespace "{member.namespace}" {{ policy = "read" }}')
+    denied = reader("job stacks gang", code=1).out
+    assert denied.startswith("ranks 0-2: ") and "needs alloc-exec" in denied
+    assert 'has no task "other"' in member(f"job stacks -token {member.root.token} -task other gang", code=1).out

@@ -1,0 +1,115 @@
+"""The lists of `ls` and `status`, and the lookup of a run by its name."""
+
+import json
+import re
+
+from orch.cli.commands import ls
+from orch.cli.display import job_listing
+from tests.cli.commands.members import fields, rows
+from tests.support.cli import use_terminal
+from tests.support.wait import wait_until
+
+
+def listed(member, words=""):
+    return [job["ID"] for job in json.loads(member(f"ls -json {words}").out)]
+
+
+def test_unfinished_jobs_come_first_and_a_failed_job_has_its_cause(member):
+    waiting = member.queue("waiting", gpus=2)
+    bad = member.finish("exit 3", name="lr=0.1")
+    first, second = rows(member("ls").out)
+    assert (first["ID"], first["Name"], first["GPUs"], first["Duration"]) == (waiting.id, "-", "2", "-")
+    assert (second["ID"], second["Name"], second["GPUs"], second["State"]) == (bad.id, "lr=0.1", "-", "failed")
+    assert (second["Command"], second["Cause"]) == ("sh -c 'exit 3'", "exited with code 3")
+    assert first.keys().isdisjoint({"Owner", "Namespace"})
+
+
+def test_a_name_a_prefix_a_pattern_and_mine_filter_the_list(member):
+    short, long = member.queue("train").id, member.queue("training").id
+    other = member.colleague("other").queue("eval").id
+    assert listed(member, "train") == [short]
+    assert listed(member, "trai") == listed(member, "-mine") == [long, short]
+    assert listed(member, "'*val'") == [other]
+    assert listed(member, "'*va'") == []
+    assert 'No job matches "absent"' in member("ls absent", code=1).err
+    assert [row["Owner"].partition("/")[2] for row in rows(member("ls").out)] == ["other", "member", "member"]
+    assert {row["Namespace"] for row in rows(member("ls -namespace '*'").out)} == {member.namespace}
+
+
+def test_only_a_terminal_gets_a_short_list(member, monkeypatch):
+    monkeypatch.setattr(ls, "SHOWN_FINISHED", 1)
+    monkeypatch.setattr(job_listing, "SHOWN_FINISHED", 1)
+    live, old, new = (member.queue(name) for name in ("live", "old", "new"))
+    for job in (old, new):
+        member.stop(job)
+    assert len(rows(member("ls").out)) == 3
+    use_terminal(monkeypatch)
+    scope = f"-namespace {member.namespace}"
+    for line, advice in (("ls -mine", "ls -all -mine"), (f"status {scope}", f"ls -all {scope}")):
+        shown = member(line).out
+        assert re.findall(r"(?m)^\w+-[0-9a-f]{12}", shown) == [live.id, new.id]
+        assert shown.endswith(f"Showing 2 of 3 jobs. `orch {advice}` lists all.\n")
+    everything = member("ls -all").out
+    assert old.id in everything and "Showing" not in everything
+    assert len(listed(member)) == len(json.loads(member("status -json").out)) == 3
+
+
+def test_an_empty_list_prints_only_to_a_terminal(member, monkeypatch):
+    assert member("ls").out == ""
+    use_terminal(monkeypatch)
+    assert member("ls").out.startswith("No jobs.")
+
+
+def test_a_terminal_shows_what_a_run_lacks(member, gpus, monkeypatch):
+    member.start("true", gpus=64)
+    wait_until(lambda: "cannot fit" in member("ls").out)
+    use_terminal(monkeypatch)
+    assert "\n    needs 64 GPUs; the largest node has 2\n" in member("ls").out
+
+
+def test_lists_count_the_items_of_an_array(member, monkeypatch):
+    job = member.queue("grid", array="0-4")
+    job.cancel_items("0-1")
+    assert "(0 of 5 items done, 2 failed)" in member("ls").out
+    assert "items done" not in member("job status").out
+    use_terminal(monkeypatch)
+    monkeypatch.setenv("COLUMNS", "200")
+    assert "(0 of 5 items done, 2 failed)" in member("job status").out
+    assert "items done" not in member("job status", program="nomad").out
+
+
+def test_a_token_that_may_only_list_jobs_gets_the_list_of_job_status(member, monkeypatch):
+    job, lister = member.queue("a"), member.lister()
+    assert "try `orch job status`" in lister("ls", code=1).err
+    assert "Name a job" in lister("logs", code=1).err
+    use_terminal(monkeypatch)
+    shown = lister("status").out
+    assert job.id in shown and "Priority" in shown
+
+
+def test_a_shared_name_means_the_own_newest_run_or_else_the_newest(member):
+    other = member.colleague("other")
+    member.queue("lr=1")
+    own, newest = member.queue("lr=1"), other.queue("lr=1")
+    mine, theirs = member("status lr=1"), member.colleague("third")("status lr=1")
+    assert fields(mine.out)["ID"] == own.id and mine.err.startswith(f"Your newest match: {own.id}")
+    assert fields(theirs.out)["ID"] == newest.id and theirs.err.startswith(f"The newest match: {newest.id}")
+
+
+def test_an_id_comes_before_a_name(member):
+    member.submit("train", Type="batch", NodePool="empty")
+    member.queue("train")
+    assert fields(member("status train").out)["ID"] == "train"
+    assert 'job "train"' in member("logs train", code=1).err
+    member("cancel train")
+    assert member.stopped() == {"train"}
+
+
+def test_only_a_person_gets_the_plain_state(member, monkeypatch):
+    job = member.queue("a")
+    member.stop(job)
+    assert fields(member(f"status {job.id}").out)["Status"] == "dead (stopped)"
+    use_terminal(monkeypatch)
+    assert fields(member(f"status {job.id}").out)["Status"] == "stopped"
+    assert fields(member(f"job status {job.id}").out)["Status"] == "dead (stopped)"
+    assert fields(member(f"status {job.id}", program="nomad").out)["Status"] == "dead (stopped)"

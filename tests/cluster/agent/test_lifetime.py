@@ -1,0 +1,128 @@
+"""What the process of `orch agent` does at its start and at a signal. One of five server hosts starts no Ray."""
+
+import asyncio
+import signal
+from dataclasses import replace
+
+import msgspec
+import pytest
+
+from orch.cluster.agent import handover, lifetime
+from orch.cluster.agent.auto_mode import MODE_FILE, must_follow, with_last_mode
+from orch.cluster.agent.daemon import Agent
+from orch.cluster.agent.election import Vote
+from orch.cluster.agent.handover import Handover, ray_settings
+from orch.cluster.agent.node_starter import LOG_FILE
+from orch.cluster.agent.settings import FLAGS_FILE
+from orch.cluster.agent.status import Status
+from tests.support.cases import cases
+from tests.support.host_settings import OLD, settings_of
+from tests.support.projects import write
+
+DRAINS = {"drain_on_shutdown": "1", "leave_on_terminate": "true"}
+
+
+@pytest.fixture
+def settings(tmp_path):
+    return replace(settings_of(tmp_path), servers=5, config_paths=())
+
+
+@pytest.fixture
+def live(monkeypatch):
+    """Runs an agent that receives one of these signals in each step, and returns the number of steps."""
+
+    async def run(settings, *signals):
+        steps = []
+
+        async def step(_):
+            signal.raise_signal(signals[len(steps)])
+            steps.append(1)
+
+        monkeypatch.setattr(Agent, "step", step)
+        monkeypatch.setattr(Agent, "pause", 60)
+        async with asyncio.timeout(60):
+            await lifetime.run_agent(settings)
+        return len(steps)
+
+    return run
+
+
+async def test_the_stored_flags_are_those_of_the_last_start(settings, live):
+    await live(replace(settings, flags=b'{"name": "a"}'), signal.SIGTERM)
+    assert (settings.ray_dir / FLAGS_FILE).read_bytes() == b'{"name": "a"}'
+    assert settings.ray_dir.stat().st_mode & 0o777 == 0o700
+    await live(settings, signal.SIGINT)
+    assert not (settings.ray_dir / FLAGS_FILE).exists()
+
+
+@cases(
+    ("head", "signals", "is_drained"),
+    the_configured_signal_and_a_second_signal=(OLD, (signal.SIGTERM, signal.SIGTERM), True),
+    another_signal=(OLD, (signal.SIGINT,), False),
+    a_host_that_has_not_joined=(None, (signal.SIGTERM,), False),
+)
+async def test_a_drain_on_shutdown(settings, live, monkeypatch, head, signals, is_drained):
+    events = []
+
+    class Drain:
+        is_over = False
+
+        def __init__(self, _, head, plan):
+            events.append(head)
+
+        def close(self):
+            events.append("closed")
+
+    monkeypatch.setattr(Agent, "head", head)
+    monkeypatch.setattr(lifetime, "ShutdownDrain", Drain)
+    assert await live(replace(settings, leave=DRAINS), *signals) == len(signals)
+    assert events == ([OLD, "closed"] if is_drained else [])
+
+
+@pytest.mark.parametrize("has_changed", [False, True])
+async def test_a_restarted_agent_keeps_its_ray_unless_rays_settings_have_changed(
+    settings, live, monkeypatch, has_changed
+):
+    before = replace(settings, ray_port=1, ray_dir=settings.ray_dir.with_name("old")) if has_changed else settings
+    left = Handover(
+        ray_settings=ray_settings(before), ray_dir=str(before.ray_dir), head=OLD, term=1, ray_pid=0, ray_run="1"
+    )
+    resumed, killed = [], []
+
+    async def kill(directory):
+        killed.append(directory)
+
+    monkeypatch.setenv(handover.VARIABLE, msgspec.json.encode(left).decode())
+    monkeypatch.setattr(Agent, "resume", lambda _, given: resumed.append(given))
+    monkeypatch.setattr(lifetime, "kill_own_ray", kill)
+    await live(settings, signal.SIGTERM)
+    assert (resumed, killed) == (([], [before.ray_dir, settings.ray_dir]) if has_changed else ([left], []))
+
+
+@cases(
+    ("files", "is_dedicated"),
+    a_new_host=({}, True),
+    an_earlier_shared_host=({"data/node-a/x": ""}, False),
+    an_earlier_dedicated_host=({"data/node-a/x": "", f"ray/{LOG_FILE}": ""}, True),
+    a_stored_mode=({f"data/{MODE_FILE}": "shared", f"ray/{LOG_FILE}": ""}, False),
+)
+def test_the_mode_in_which_an_automatic_host_starts(settings, tmp_path, files, is_dedicated):
+    write(tmp_path, files)
+    assert with_last_mode(replace(settings, follows_cluster=True)).is_dedicated == is_dedicated
+    assert with_last_mode(settings) == settings
+
+
+def status(**fields):
+    return Status(**{"vote": Vote(host="a"), "address": ("", 1), "is_server": True, "versions": "", **fields})
+
+
+@cases(
+    ("own", "is_other_open", "follows"),
+    a_decided_host=({"is_mode_open": False, "is_dedicated": True}, False, False),
+    a_decided_cluster=({}, False, True),
+    of_two_open_servers_the_dedicated=({"is_dedicated": True}, True, True),
+    of_two_open_servers_the_shared=({}, True, False),
+    a_client_waits_for_the_servers=({"is_dedicated": True, "is_server": False}, True, False),
+)
+def test_which_host_changes_its_mode(own, is_other_open, follows):
+    assert must_follow(status(**{"is_mode_open": True, **own}), status(is_mode_open=is_other_open)) == follows
