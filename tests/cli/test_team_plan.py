@@ -1,8 +1,8 @@
-"""What `team create -unisolated` changes in a team's namespace."""
+"""What `team create` changes in a team's namespace, quota and policy."""
 
 import pytest
 
-from orch.cli.teams.plan import UNISOLATED, Present, Team, _namespace
+from orch.cli.teams.plan import UNISOLATED, Present, Team, _namespace, plan_team
 
 ALLOWED = {"Meta": {UNISOLATED: "true"}, "Policy": {"DefaultNetwork": "host"}}
 GUARDED = {"Capabilities": {"DisabledTaskDrivers": ["raw_exec"]}, "Policy": {"DefaultNetwork": "bridge"}}
@@ -27,3 +27,37 @@ def test_guards(before, unisolated, after):
     drivers = (rules.get("DisabledTaskDrivers", []), rules.get("EnabledTaskDrivers", []))
     is_marked = UNISOLATED in (namespace.get("Meta") or {})
     assert (*drivers, namespace["Policy"]["DefaultNetwork"], is_marked) == after
+
+
+def test_unisolated_allows_only_raw_exec_and_names_it_once():
+    rules = {"DisabledTaskDrivers": ["java", "raw_exec"], "EnabledTaskDrivers": ["raw_exec"]}
+    present = Present(region="global", namespace={"Name": "pods", "Capabilities": rules}, policy={})
+    namespace, _ = _namespace(Team(name="pods", unisolated=True), present)
+    assert namespace["Capabilities"] == {"DisabledTaskDrivers": ["java"], "EnabledTaskDrivers": ["raw_exec"]}
+
+
+def test_a_policy_in_json_gets_no_rule_in_hcl():
+    policy = {"Name": "team-pods", "Rules": '{"namespace": {"pods": {"policy": "write"}}}'}
+    steps = plan_team(Team(name="pods"), Present(region="global", namespace={"Name": "pods"}, policy=policy))
+    assert steps[-1] == ("keep", 'ACL policy "team-pods"', None)
+
+
+@pytest.mark.parametrize(
+    ("before", "disk"),
+    [
+        pytest.param({}, [900], id="a new team"),
+        pytest.param({"quota": {"Name": "pods", "Limits": None}}, [], id="a quota that exists"),
+        pytest.param(
+            {
+                "namespace": {"Name": "pods"},
+                "policy": {"Name": "team-pods", "Rules": 'namespace "pods" { policy = "read" }'},
+            },
+            [],
+            id="a team that exists",
+        ),
+    ],
+)
+def test_only_a_new_quota_of_a_new_team_gets_a_limit_of_disk(before, disk):
+    request = plan_team(Team(name="pods"), Present(region="global", disk_mb=1000, **before))[0].request
+    limits = (request and request.body["Limits"]) or ()
+    assert [limit["RegionLimit"]["DiskMB"] for limit in limits] == disk

@@ -197,7 +197,9 @@ def test_an_invitation_is_repeated_replaced_and_revoked(team: Run, run: Run, roo
     assert run("context", "add", str(file)).code == 0
     assert "Permission denied" in run("team", "invite", "speech", "friend").err
     assert "Permission denied" in run("team", "revoke", "speech", "m").err
+    namespace = root.get("/v1/namespace/speech").data
     team("revoke", "speech", "m", "-dry-run")
+    assert root.get("/v1/namespace/speech").data == namespace
     assert run("job", "status").code == 0
     team("revoke", "speech", "m")
     actions(team, "speech")

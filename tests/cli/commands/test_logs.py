@@ -25,7 +25,8 @@ def test_the_flags_choose_the_streams_and_their_ends(member):
     }.items():
         assert member(f"logs {flags} talk").out == text, flags
     assert member("job logs -stdout talk").out == "g[0] t | one\ng[0] t | two\n"
-    assert "positive number" in member("logs -c -1 talk", code=1).err
+    for flag in ("-n", "-c"):
+        assert "positive number" in member(f"logs {flag} -1 talk", code=1).err
     assert "whole log" in member("logs -item 0 -tail talk", code=1).err
 
 

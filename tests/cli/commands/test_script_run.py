@@ -27,7 +27,9 @@ def test_a_run_streams_its_output_and_brings_back_and_publishes_its_files(member
     assert Path("result").read_text() == "r\n" and not Path("stray").exists()
     assert "Published weights@1 (2 B)" in ran.err and "-resume" not in ran.err
     assert "job outputs -new " in ran.err.splitlines()[-1] and "names them: stray" in ran.err
-    assert fields(member(f"job status {job.id}").out)["Published"] == "weights@1 (2 B); versions never expire"
+    shown = fields(member(f"job status {job.id}").out)
+    assert shown["Published"] == "weights@1 (2 B); versions never expire"
+    assert re.fullmatch(r"\w+ queued, \w+ restoring, \w+ running, 0s lost", shown["Time"])
 
 
 def test_a_failed_run_has_its_exit_code_a_hint_and_a_way_to_resume(member):
@@ -72,7 +74,9 @@ def test_a_detached_run_warns_only_if_it_cannot_fit(member, gpus):
     ran = member(f"run {SMALL} -detach -gpus 64 true")
     assert ran.out == f"{only_job(member).id}\n"
     assert "cannot fit the cluster: it needs 64 GPUs; the largest node has 2" in ran.err
-    assert "cannot fit" not in member(f"run {SMALL} -detach -after {ran.out} true").err
+    follower = member(f"run {SMALL} -detach -after {ran.out[:-3]} true")
+    assert "cannot fit" not in follower.err
+    assert member.cluster.job(follower.out.strip()).describe()["Orch"]["After"] == [ran.out.strip()]
 
 
 def test_a_terminal_says_once_why_a_run_waits_until_the_run_is_stopped(member, monkeypatch):
@@ -110,8 +114,9 @@ def test_an_array_has_the_highest_exit_code_and_can_be_retried(member, monkeypat
     assert job.describe()["TaskGroups"][0]["Tasks"][0]["Resources"]["MemoryMB"] == 99
 
 
-def test_an_array_without_a_failure_publishes(member):
-    ran = member(f"run {SMALL} -array 0-0 -publish parts:out sh -c 'mkdir -p out; echo > out/a'")
+def test_an_array_without_a_failure_publishes_and_names_its_other_files(member):
+    ran = member(f"run {SMALL} -array 0-0 -publish parts:out sh -c 'mkdir -p out; echo > out/a; touch stray'")
+    assert "stray" in ran.err and "out/a" not in ran.err
     assert "Published parts@1" in ran.err and "job retry" not in ran.err
 
 
@@ -121,11 +126,12 @@ def test_an_array_without_a_failure_publishes(member):
     a_flag_of_runs=("-gpus 1 web.hcl", "-gpus applies only to Python scripts\n"),
     a_missing_program=("-gpus 1 bin/tool", "there is no file bin/tool; put -- before"),
     a_file_without_interpreter=("train.R", "train.R is neither a job file nor executable"),
+    a_job_file_with_another_name=("web.txt", "web.txt:1"),
     a_module=("-m lab.fit", "write `python -m MODULE`"),
     an_unknown_earlier_run=("-after absent true", "cannot wait for job 'absent'"),
 )
 def test_a_wrong_line_starts_nothing(member, line, error):
-    write(Path.cwd(), {"train.R": "print(1)", "t.py": ""})
+    write(Path.cwd(), {"train.R": "print(1)", "t.py": "", "web.txt": "job {"})
     assert error in member(f"run {line}", code=1).err
     assert not member.cluster.jobs()
 
@@ -134,7 +140,8 @@ def test_a_shell_has_the_exit_code_of_its_session_and_names_new_files(member, tm
     (tmp_path / "keys").write_text("echo $((6 * 7)); touch made; exit 4\n")
     with (tmp_path / "keys").open() as keys:
         monkeypatch.setattr(sys, "stdin", keys)
-        ran = member(f"shell {SMALL} -meta own=1", code=4)
+        ran = member(f"shell -token {member.root.token} {SMALL} -meta own=1", code=4)
     job = only_job(member)
     assert "42" in ran.out and "names them: made" in ran.err
-    assert job.status() == "dead" and {"own": "1", SHELL_KEY: "true"}.items() <= job.describe()["Meta"].items()
+    member.await_end(job)
+    assert {"own": "1", SHELL_KEY: "true"}.items() <= job.describe()["Meta"].items()

@@ -9,6 +9,7 @@ import pytest
 
 import orch
 from tests.cli.commands.members import SMALL, fields, rows
+from tests.support.cli import use_terminal
 from tests.support.serving import PROGRAM, endpoint_job, ingresses, status_of
 from tests.support.wait import wait_until
 
@@ -54,6 +55,14 @@ def test_flags_set_the_endpoint_and_scale_changes_its_range(member):
     assert "-help" in member("endpoint scale chat many", code=1).err
     block = member.cluster.job("chat").describe()["Orch"]["Endpoint"]
     assert (block["MinReplicas"], block["MaxReplicas"], block["Concurrency"]) == (2, 5, 7)
+
+
+def test_the_logs_of_a_replica_name_its_allocation(member, monkeypatch):
+    task = {"Config": {"command": "/bin/sh", "args": ["-c", "echo loading; exec sleep 300"]}}
+    job = member.cluster.submit({**endpoint_job("chat", task=task), "Namespace": member.namespace}).wait("running")
+    wait_until(lambda: "loading" in job.logs())
+    use_terminal(monkeypatch)
+    assert member("logs -stdout chat").out == f"main[0] main ({job.allocations()[0]['ID'][:8]}) | loading\n"
 
 
 def test_a_wrong_line_serves_nothing(member):

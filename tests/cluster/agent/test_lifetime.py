@@ -3,6 +3,7 @@
 import asyncio
 import signal
 from dataclasses import replace
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -126,3 +127,25 @@ def status(**fields):
 )
 def test_which_host_changes_its_mode(own, is_other_open, follows):
     assert must_follow(status(**{"is_mode_open": True, **own}), status(is_mode_open=is_other_open)) == follows
+
+
+async def test_a_finished_drain_needs_no_second_signal(settings, live, monkeypatch):
+    monkeypatch.setattr(Agent, "head", OLD)
+    monkeypatch.setattr(lifetime, "ShutdownDrain", lambda *_: SimpleNamespace(is_over=True, close=bool))
+    assert await live(replace(settings, leave=DRAINS), signal.SIGTERM) == 1
+
+
+async def test_a_requested_restart_waits_for_a_handover_and_happens_once(settings, live, monkeypatch):
+    requested, offers, executed = asyncio.Event(), iter([None, "first", "second"]), []
+    requested.set()
+    signals = iter([0, 0, 0, signal.SIGTERM])
+
+    async def step(*_):
+        return next(signals)
+
+    monkeypatch.setattr(lifetime, "_step", step)
+    monkeypatch.setattr(lifetime, "accept_requests", lambda _: requested)
+    monkeypatch.setattr(lifetime, "re_execute", executed.append)
+    monkeypatch.setattr(Agent, "handover", lambda _: next(offers))
+    await live(settings)
+    assert executed == ["first"]
