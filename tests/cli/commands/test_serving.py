@@ -8,6 +8,7 @@ from contextlib import contextmanager
 import pytest
 
 import orch
+from orch.common.platform import certificates
 from tests.cli.commands.members import SMALL, fields, rows
 from tests.support.cli import use_terminal
 from tests.support.serving import PROGRAM, endpoint_job, ingresses, status_of
@@ -63,6 +64,14 @@ def test_the_logs_of_a_replica_name_its_allocation(member, monkeypatch):
     wait_until(lambda: "loading" in job.logs())
     use_terminal(monkeypatch)
     assert member("logs -stdout chat").out == f"main[0] main ({job.allocations()[0]['ID'][:8]}) | loading\n"
+
+
+def test_advice_repeats_a_namespace_flag_and_names_no_needless_ca(member, tmp_path):
+    (ca := tmp_path / "ca").write_text(certificates.new_ca("test", 1).certificate)
+    waiting(member)
+    scope = f"-namespace {member.namespace}"
+    assert f"`orch endpoint revoke {scope} chat app`" in member(f"endpoint token {scope} chat app").err
+    assert "--cacert" not in member(f"endpoint status -ca-cert {ca} chat").out
 
 
 def test_a_wrong_line_serves_nothing(member):
