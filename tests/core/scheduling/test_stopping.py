@@ -43,3 +43,12 @@ def test_a_single_copy_is_awaited_until_its_node_must_have_stopped_the_copy():
     assert not is_lost and HOUR < end < HOUR + 10 * MINUTE
     assert attempted(SELF_STOPPING, nodes, now=end - 1) == (False, [end])
     assert attempted(SELF_STOPPING, nodes, now=end) == (True, [])
+
+
+@cases(
+    "group",
+    single_copy_that_runs_on=SINGLE,
+    copy_that_may_have_a_successor={"Disconnect": {"Replace": True, "StopOnClientAfter": HOUR}},
+)
+def test_no_time_is_set_for_a(group):
+    assert attempted(group, [node(1, "disconnected")], now=1) == (False, [])
