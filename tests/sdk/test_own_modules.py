@@ -149,7 +149,7 @@ def test_a_coroutine_is_awaited_and_errors_are_clear(found):
 
 @pytest.mark.extended
 def test_a_module_run_with_m_works_in_a_task_that_has_orch(running, tmp_path):
-    shutil.copytree(orch.__path__[0], tmp_path / "site/orch", ignore=shutil.ignore_patterns("__pycache__", "files"))
+    shutil.copytree(orch.__path__[0], tmp_path / "site/orch", ignore=shutil.ignore_patterns("__pycache__"))
     work = """
 import json, pathlib, pickle, sys, orch
 

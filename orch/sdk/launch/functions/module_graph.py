@@ -167,7 +167,7 @@ class ModuleGraph:
         """Record a top-level statement as a writer of its globals, or else as an effect."""
         values = vars(self.modules[module])
         written = _written(statement, unvisited=dict(functions))
-        # `random.seed(1)` looks like a change of the global `random`, but a module is no value that could travel.
+        # `torch.manual_seed(1)` looks like a change of the global `torch`, but a module is no value that could travel.
         names = [name for name in written if name and not isinstance(values.get(name), ModuleType)]
         for name in names:
             self.writers[module, name].append(statement)
