@@ -8,7 +8,9 @@ from typing import Any
 
 import pytest
 
+from orch.core.operations.system import RestoreSnapshot, UploadSnapshotPart
 from orch.model.errors import NotFound, OrchError
+from orch.server.api.backup import pack_snapshot
 from orch.server.server import Server
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import sleeper
@@ -66,6 +68,20 @@ async def test_concurrent_duplicates_of_a_request_are_applied_once(tmp_path: Pat
             await cluster.server.ask("namespace.delete", {"Names": ["nothing"]}, request_id="s")
         # A rejected request was not applied, so its ID can be used again.
         await cluster.server.ask("namespace.delete", {"Names": ["n"]}, request_id="s")
+
+
+async def test_a_restore_that_is_in_flight_twice_reports_its_success_twice(tmp_path: Path) -> None:
+    async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
+        server = cluster.server
+        await until(lambda: server.state().autopilot_config() and list(server.state().root_keys()))
+        status = server.replica.core.status()
+        with pack_snapshot(server.replica.store, index=status.applied, term=status.term)().file as saved:
+            await server.execute(UploadSnapshotPart("upload", number=0, data=saved.read()))
+        restore = RestoreSnapshot("upload", parts=1)
+        first, second = await asyncio.gather(*(server.execute(restore, request_id="r") for _ in range(2)))
+        assert first == second
+        with pytest.raises(NotFound, match="repeat the restore"):
+            await server.execute(restore, request_id="another")
 
 
 async def test_a_follower_forwards_the_leaders_error(tmp_path: Path) -> None:

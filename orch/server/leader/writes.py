@@ -13,7 +13,7 @@ from orch.core.operations import Context
 from orch.core.operations.stored import recorded_response
 from orch.model.command_base import IdempotencyRecord
 from orch.model.encoding.codec import together
-from orch.model.errors import NoLeader
+from orch.model.errors import NoLeader, UserError
 from orch.model.method import Packed
 from orch.server import large_writes
 from orch.server.consensus.replica import Replica
@@ -49,7 +49,12 @@ class Writes:
             response = request.pack_response(respond(replica.next_index))
             record = IdempotencyRecord(request_id=message.request_id, answer=response) if message.request_id else None
             command = together(commands, replica.store.snapshot().level)
-            await replica.propose(replace(command, receipt=record))
+            try:
+                await replica.propose(replace(command, receipt=record))
+            except UserError:
+                # The state rejects the duplicate of a restore, whose first copy has used up the upload.
+                if replica.store.snapshot().receipt(message.request_id) is None:
+                    raise
             # this write's record, or a concurrent duplicate's if the request was in flight twice
             written = replica.store.snapshot().receipt(message.request_id)
             return Packed(response if written is None else recorded_response(written))
