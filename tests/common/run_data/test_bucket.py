@@ -60,3 +60,18 @@ def test_a_key_is_a_json_object(content, tmp_path):
 )
 def test_a_failure_is_described_without_its_url(error, reason):
     assert failure_reason(error, "option") == reason
+
+
+def test_a_named_cluster_writes_to_a_store_of_release_0_4(tmp_path):
+    (tmp_path / "orch-run-data").write_bytes(b"Run data of an orch cluster.\n")
+    Bucket(BucketSettings(url=str(tmp_path), owner="b")).put(NAME, b"1")
+    assert (tmp_path / NAME).read_bytes() == b"1"
+
+
+def test_no_object_is_written_without_the_marker_or_for_another_cluster(store):
+    with pytest.raises(Unavailable, match="lacks its file"):
+        store.put(NAME, b"1")
+    Bucket(replace(store.settings, owner="a")).claim()
+    with pytest.raises(Unavailable, match="belongs to cluster a"):
+        store.put(NAME, b"1")
+    assert not store.has(NAME)

@@ -164,3 +164,17 @@ def test_seaweedfs_takes_checksums_and_conditions(tmp_path):
         store = Bucket(settings)
         store.put("chunk", bytes(5 << 20))
         assert (store.get("chunk"), store._writer._sends_checksums) == (bytes(5 << 20), True)
+
+
+def test_a_miswritten_object_is_written_again_and_an_intact_object_is_not(bucket):
+    writes = []
+
+    class Objects(dict):
+        def __setitem__(self, name, content):
+            super().__setitem__(name, content if writes else b"damaged")
+            writes.append(name)
+
+    bucket.objects = Objects({marker.NAME: marker.encode("first")})
+    for _ in range(2):
+        Bucket(settings_of(bucket)).put("chunk", b"1")
+    assert (writes, bucket.objects["chunk"]) == (["chunk"] * 2, b"1")

@@ -5,11 +5,13 @@ import os
 import shutil
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from orch.common.run_data import disk
 from orch.common.run_data.disk import ChunkDirectory
+from orch.common.run_data.shared_directory import SharedDirectory
 from orch.model.errors import DiskFull, StorageError
 
 NAMES = ["1-a/00/x", "1-a/00/y", "1-a/ff/x", "2-b/00/x"]
@@ -95,3 +97,21 @@ def test_only_an_index_object_may_take_a_part_of_the_reserve(tmp_path, monkeypat
     ChunkDirectory(tmp_path).put(name, b"123")
     with pytest.raises(DiskFull, match=f"less than {disk.RESERVED_BYTES >> 30} GiB"):
         ChunkDirectory(tmp_path).put(name, b"1234")
+
+
+def test_a_file_that_is_deleted_during_a_listing_leaves_no_gap_in_the_page(chunks, monkeypatch):
+    monkeypatch.setattr(chunks, "names", lambda _: iter(["1-a/00/deleted", *NAMES]))
+    assert [one.name for one in chunks.page("", 2)] == NAMES[:2]
+
+
+@pytest.mark.parametrize(("uid", "owner"), [(4321, (4321, 7)), (0, None)])
+def test_new_files_and_directories_go_to_the_user_who_wrote_the_marker(tmp_path, monkeypatch, uid, owner):
+    def stat(path, original=Path.stat, **settings):
+        is_marker = path.name == "orch-run-data"
+        return SimpleNamespace(st_uid=uid, st_gid=7) if is_marker else original(path, **settings)
+
+    given = []
+    monkeypatch.setattr(Path, "stat", stat)
+    monkeypatch.setattr("orch.common.platform.users.give", lambda _, user: given.append(user))
+    SharedDirectory(tmp_path).put(NAMES[0], b"1")
+    assert given == [owner] * 3

@@ -7,9 +7,12 @@ from msgspec.structs import replace
 
 from orch.common.run_data import packing, transfer
 from orch.common.run_data.packing import FileShrank, Packer, Salvage, digest_of_file, unpack
-from orch.common.run_data.transfer import Sender, read_content
-from orch.core.run_data.manifest import Entry
+from orch.common.run_data.transfer import Sender, read_content, read_files
+from orch.core.run_data.chunks import digest_of
+from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.reuse import PackedFiles
 from orch.model.errors import BadRequest
+from orch.model.run_data.stored import split_digests
 from tests.support.memory_store import Memory
 
 LARGE = b"0123456789abcdefghijABCDE"
@@ -100,3 +103,20 @@ def test_short_content_is_inline(size):
         sender.flush()
     assert b"".join(read_content(store, content)) == LARGE[:size]
     assert bool(store) == (size > 4)
+
+
+def test_a_stored_small_file_is_not_packed_again_and_counts_as_done():
+    (store, (_, earlier)), done = pack(b"aa", b"bbb"), []
+    with Sender(store, done.append) as sender:
+        packer = Packer(sender, PackedFiles([earlier]))
+        packer.add_file(Entry(b"moved", size=3), short_reads(b"bbb"))
+        assert (packer.entries(), done) == ((replace(earlier, path=b"moved"),), [3])
+
+
+def test_a_record_needs_the_chunks_of_its_unchanged_and_edited_files_and_each_rank_is_read():
+    written, unchanged, edited = (Entry(name, size=1, chunks=digest_of(name)) for name in (b"a", b"b", b"c"))
+    ranks, store = [Manifest(entries=(written,), unchanged=(unchanged,), edited=(edited,)), Manifest()], Memory()
+    with Sender(store) as sender:
+        records = [sender.finish(manifest, "generation", "g") for manifest in ranks]
+    assert split_digests(records[0].needs) == [written.chunks, unchanged.chunks, edited.chunks]
+    assert read_files(store, [record.content for record in records]) == ranks

@@ -1,6 +1,9 @@
 """The options of a bucket's client, and the errors of an index file and of a shared directory."""
 
+import sqlite3
 import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -79,3 +82,29 @@ def test_a_file_system_may_reject_owners_and_advice(tmp_path, monkeypatch):
     monkeypatch.setattr("orch.common.platform.disk.drop_cache", reject)
     SharedDirectory(tmp_path).put("space/chunk", b"1")
     assert (tmp_path / "space/chunk").read_bytes() == b"1"
+
+
+def test_an_index_file_with_a_damaged_schema_is_discarded(tmp_path):
+    with closing(sqlite3.connect(tmp_path / "index.sqlite")) as database:
+        database.execute("CREATE TABLE keys (other)")
+    with closing(IndexFile(tmp_path)) as file:
+        with pytest.raises(Damaged, match="no such column"):
+            file.find([bytes(32)], False)
+        assert file.find([bytes(32)], False) == ({}, set())
+
+
+def test_closing_an_index_file_interrupts_its_work_and_keeps_the_file(tmp_path, monkeypatch):
+    file, is_running = IndexFile(tmp_path), threading.Event()
+    file.open()
+    file._database.set_progress_handler(is_running.set, 1000)
+    lasting = (
+        "WITH RECURSIVE n (i) AS (VALUES (:width) UNION ALL SELECT i + 1 FROM n WHERE i < 1e8) SELECT max(i) FROM n"
+    )
+    monkeypatch.setattr("orch.common.run_data.index_file._FIND", lasting)
+    with ThreadPoolExecutor(1) as pool:
+        search = pool.submit(file.find, [bytes(32)], False)
+        assert is_running.wait(30)
+        file.close()
+        with pytest.raises(StorageError, match=r"cannot use the index .*interrupted"):
+            search.result()
+    assert (tmp_path / "index.sqlite").exists()

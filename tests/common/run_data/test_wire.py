@@ -165,3 +165,18 @@ def test_the_whole_greeting_has_one_deadline(ends, monkeypatch):
     caller.socket.sendall(wire.PREFACE + bytes(wire.SALT_BYTES))
     with pytest.raises(BlockingIOError):
         wire.receive_greeting(server.socket)
+
+
+def test_a_late_transfer_ends_within_a_frame_in_both_directions(ends):
+    caller, server = ends
+    caller.send(Header())
+    server.is_late = iter([False, True]).__next__  # after the frame's length
+    caller.is_late = lambda: True
+    for transfer in (server.receive_header, lambda: caller.send(Header(), b"body")):
+        with pytest.raises(TooSlow):
+            transfer()
+
+
+def test_a_port_listens_in_the_family_of_its_address(monkeypatch):
+    monkeypatch.setattr(socket, "create_server", lambda _, family, backlog: (family, backlog))
+    assert [wire.listen((host, 0), 7) for host in ("::1", "127.0.0.1")] == [(socket.AF_INET6, 7), (socket.AF_INET, 7)]

@@ -149,3 +149,36 @@ def test_a_short_new_file_is_cut_off_only_by_a_kill_just_after_its_last_write(en
     activity = starting_with({b"c/w1": Status(size=100)})
     observe(activity, {b"c/w2": NEW}, 97.5)
     assert activity.cut_off_save(ending, (), 0) == evidence
+
+
+@pytest.mark.parametrize(
+    ("name", "is_log"),
+    [(b"c/train_log", True), (b"c/log", True), (b"c/run-logs.txt", True), (b"c/a.jsonl", True), (b"c/catalog", False)],
+)
+def test_a_log_by_its_name(name, is_log):
+    assert starting_with({}).is_log(name) == is_log
+
+
+def test_a_save_is_compared_with_the_newest_good_generation():
+    activity = starting_with({b"c/w": Status(size=100_000)})
+    observe(activity, {b"c/w": OLD})
+    assert "is shorter" in activity.save_in_progress(100)
+    activity.note_stored(GoodFiles(activity.listing))
+    observe(activity, {b"c/w": NEW})
+    assert activity.save_in_progress(100) == ""
+
+
+def test_a_deletion_ends_the_knowledge_that_a_file_is_replaced_as_a_whole():
+    activity, replaced = starting_with({b"c/w": OLD}), Status(size=20, inode=6)
+    observe(activity, {b"c/w": replaced})
+    assert activity.cut_off_save("killed", [b"c/w"], 0) == ""
+    for files in ({}, {b"c/w": replaced}):
+        observe(activity, files)
+    assert activity.cut_off_save("killed", [b"c/w"], 0) == "c/w may be incomplete"
+
+
+def test_a_save_needs_only_the_files_that_every_earlier_save_has():
+    files = dict.fromkeys((b"c/1/model", b"c/1/best", b"c/2/model"), OLD)
+    activity = starting_with(files)
+    observe(activity, files | {b"c/3/model": NEW})
+    assert activity.save_in_progress(100) == ""

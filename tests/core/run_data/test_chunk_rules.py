@@ -132,3 +132,19 @@ def test_a_loss_counts_the_bytes_that_each_record_lacks():
     assert losses([chunk(9, size=3), member(2)]) == [("run", "blob", 13), ("", "history", 3)]
     assert losses([member(3)]) == [("other", "blob", 10)]
     assert losses([], [segment(*[Use()] * 4)]) == [("run", "blob", 20), ("other", "blob", 20)]
+
+
+def test_a_namesake_in_another_namespace_keeps_no_upload():
+    assert len(sweep(DAY, namespace="other", job_id="overflowing", job_index=0).records) == 1
+    assert sweep(DAY, namespace="other", job_id="evicted", is_history=True) is None
+
+
+def test_one_command_deletes_a_bounded_number_of_records_and_chunks(monkeypatch):
+    monkeypatch.setattr(rules, "MAX_DELETIONS", 2)
+    records = [record(name, job_index=0) for name in "abc"]
+    plan = rules.plan_sweep(records, map(chunk, range(3)), [], [], clock=DAY, delay=0, is_full=False)
+    assert (len(plan.records), len(plan.chunks), rules.sweep_of([], 5).decided_index) == (2, 2, 5)
+
+
+def test_a_loss_damages_no_record_of_another_space():
+    assert rules.lost_records([record("a", chunk(9), space="2-other")], [chunk(9)]) == []

@@ -49,3 +49,20 @@ def test_a_link_to_a_sibling_with_a_longer_name_leads_outside():
     link = Entry(b"local/out/x", Kind.SYMLINK, target=b"../outside")
     with pytest.raises(BadRequest, match="outside local/out"):
         subtree(Manifest(entries=(link,)), b"local/out")
+
+
+def test_an_uploaded_file_an_uploaded_link_and_a_deletion_move_with_the_tree():
+    link = Entry(b"local/out/link", Kind.SYMLINK, target=b"../out/kept")
+    generation = Manifest(
+        unchanged=(*GENERATION.unchanged, link), removed=(Entry(b"local/out/gone"), Entry(b"local/x"))
+    )
+    assert subtree(generation, b"local/out") == Manifest(
+        unchanged=(Entry(b"kept"), Entry(b"link", Kind.SYMLINK, target=b"kept")), removed=(Entry(b"gone"),)
+    )
+    assert tree_entries([generation], "out/kept") == [Entry(b"kept")]
+
+
+def test_the_working_directory_beats_local_and_a_written_file_beats_its_upload():
+    written = (Entry(b"local/out/other"), Entry(b"local/code/out/a", size=2))
+    generation = Manifest(entries=written, unchanged=(Entry(b"local/code/out/a", size=1),))
+    assert tree_entries([generation], "out") == [Entry(b"a", size=2)]

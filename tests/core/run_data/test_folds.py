@@ -60,3 +60,16 @@ def test_the_users_of_rows_and_members_are_of_one_space():
 def test_a_record_with_members_of_several_segments_uses_each_of_them():
     elsewhere = chunk(5, address=member(5).address + STRIDE)
     assert [key[3] for key in folds.users_of([record("both", member(1), elsewhere)], [elsewhere])] == ["both"]
+
+
+def test_equal_chunks_of_two_spaces_get_a_segment_each():
+    foreign = [chunk(number, space="2-other", references=1) for number in range(4)]
+    records = [record("own", *foreign), record("foreign", *foreign, space="2-other")]
+    found = folds.plan([*ROWS[:4], *foreign], records)
+    assert found == [(ROWS[:4], {records[0].key}), (foreign, {records[1].key})]
+    assert folds.plan([*ROWS[:2], *foreign[:2]], [record("own", *ROWS[:2])]) == []
+
+
+def test_unused_rows_count_for_each_space_and_a_plan_takes_a_bounded_number():
+    assert planned([chunk(number, space=f"{number % 2}-a") for number in range(6)]) == []
+    assert planned(list(map(chunk, range(9)))) == [([0, 1, 2, 3, 4, 5], ""), ([6, 7], "")]

@@ -76,3 +76,12 @@ def test_a_link_takes_its_files_only_from_the_input_that_it_leads_into():
     found = linked_files(manifest, b"local/out", [b"local/a", b"local/b"], lambda _: files)
     assert found == {b"local/b": [Entry(b"local/out/x", size=3)]}
     assert with_files(manifest, found[b"local/b"]) == Manifest(entries=(Entry(b"local/out/x", size=3),))
+
+
+def test_a_linked_file_says_nothing_about_its_earlier_run_and_other_uploads_stay():
+    manifest = Manifest(entries=(link(b"local/out/x", b"../in/f"),), unchanged=(Entry(b"local/out/kept"),))
+    files = {b"f": Entry(b"f", mode=0o700, uploaded_digest=b"u", is_restored=True, creator=2)}
+    found = linked_files(manifest, b"local/out", [b"local/in"], lambda _: files)
+    assert with_files(manifest, found[b"local/in"]) == Manifest(
+        entries=(Entry(b"local/out/x", mode=0o700),), unchanged=manifest.unchanged
+    )

@@ -20,3 +20,9 @@ def test_files_of_one_name_get_free_names_and_links_follow_them():
 
 def test_a_file_makes_way_for_the_directory_of_another_item():
     assert with_item_names([(1, Entry(b"a")), (2, Entry(b"a/b"))])[1] == {(1, b"a"): b"a.item-1"}
+
+
+def test_a_new_name_avoids_an_implied_directory_and_a_link_follows_only_its_own_item():
+    link = Entry(b"last", Kind.SYMLINK, target=b"a")
+    entries, _ = with_item_names([(1, Entry(b"a")), (2, Entry(b"a")), (3, Entry(b"a.item-1/x")), (3, link)])
+    assert entries == [Entry(b"a.item-1-2"), Entry(b"a.item-2"), Entry(b"a.item-1/x"), link]

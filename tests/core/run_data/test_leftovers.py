@@ -69,3 +69,10 @@ def test_warning(version, has_checkpoint, origin, finding):
     ):
         warning = leftovers.warning_of("model", root, version, has_checkpoint=has_checkpoint)
         assert warning.endswith(f"{finding}. To leave them out, {advice}") if finding else not warning
+
+
+@cases("checkpoint, warns", with_a_checkpoint=(b"local/c", False), without_a_checkpoint=(b"", True))
+def test_the_leftovers_of_a_finished_run(checkpoint, warns):
+    generation = Manifest(entries=(Entry(b"local/out/a", is_restored=True),), checkpoint=checkpoint)
+    files, warning = leftovers.named_afterwards("model", generation, "out")
+    assert (files.entries, bool(warning)) == ((Entry(b"a", is_restored=True),), warns)

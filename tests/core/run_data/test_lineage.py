@@ -101,3 +101,12 @@ def test_unchanged_files_make_a_generation_only_if_they_gain_trust(base, moment,
     before = replace(Lineage(base="1", digest=b"same"), **base)
     after = lineage.after_commit(before, lineage.described(Part(), before, moment, b"same"), "2", b"same")
     assert (after.base, after.is_base_torn) == (("1", before.is_base_torn) if repeats else ("2", False))
+
+
+def test_the_removal_of_an_old_numbered_save_is_not_suspect():
+    assert ended(files(model2=2), good=files(model1=1, model2=2)).suspicion == ""
+
+
+def test_the_largest_files_stand_for_a_save(monkeypatch):
+    monkeypatch.setattr(lineage, "MAX_AWAITED", 2)
+    assert ended(files(lock=2, model=2, optimizer=2)).awaited == ((b"model",), (b"optimizer",))

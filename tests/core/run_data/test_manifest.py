@@ -93,3 +93,31 @@ def test_edited_uploads_and_new_files_are_told_apart_by_the_uploaded_digest():
     edited, new = Entry(b"edited", uploaded_digest=b"u" * 32), Entry(b"new")
     both = Manifest(edited=(edited, new))
     assert (both.edited_uploads, both.new_files) == ((edited,), (new,))
+
+
+@pytest.mark.parametrize("field", ["entries", "unchanged", "edited", "removed"])
+def test_no_list_of_a_manifest_leaves_its_directory_or_misstates_a_size(field):
+    for entry in [Entry(b"../up")] + [Entry(b"a", size=1)] * (field != "removed"):
+        with pytest.raises(BadRequest):
+            decode(encode(Manifest(**{field: (entry,)})))
+
+
+def test_a_merge_keeps_what_each_rank_says_about_its_files():
+    first = Manifest(awaited=((b"a",),), unstored=(b"a", b"b"), unstored_count=2, local_directories=(b"/a",))
+    second = Manifest(
+        awaited=((b"a",), (b"b",)), unstored=(b"b", b"c"), unstored_count=2, local_directories=(b"/b",), hidden_edits=4
+    )
+    assert merge([first, second]) == Manifest(
+        awaited=second.awaited,
+        unstored=(b"a", b"b", b"c"),
+        unstored_count=3,
+        local_directories=(b"/a", b"/b"),
+        hidden_edits=4,
+    )
+    assert merge([first, Manifest(unstored_count=9, edited=(Entry(b"e"),))]).unstored_count == 9
+    assert merge([first, Manifest(edited=(Entry(b"e"),))]).edited == (Entry(b"e"),)
+
+
+def test_a_directory_with_the_name_of_a_database_displaces_no_file():
+    ranks = [Manifest(entries=(Entry(b"a", Kind.DIRECTORY),)), Manifest(entries=(Entry(b"a-wal"),))]
+    assert {entry.path for entry in merge(ranks).entries} == {b"a", b"a-wal"}

@@ -7,6 +7,7 @@ from orch.core.run_data import lineage
 from orch.core.run_data.lineage import Lineage, Moment, tree_digest
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.core.run_data.tree import Status
+from orch.model.run_data.generations import generation_id
 from orch.model.run_data.stored import DataRecord, Part
 
 
@@ -55,3 +56,28 @@ def test_progress_counts_from_the_first_change_of_this_start():
     saves = {b"w": Status(), b"a": Status(ctime_ns=101)}
     later = [lineage.after_changes(state, saves | {b"b": Status(ctime_ns=time)}, 50) for time in (150, 151, 203)]
     assert [one.suspicion for one in later] == ["torn", "", ""]
+
+
+def test_a_restore_takes_all_that_the_generation_says_about_its_files():
+    generation = (DataRecord(name="g", part=Part(suspicion="cut off", origin="failure", is_torn=True)),)
+    manifest = Manifest(entries=(Entry(b"w"),), awaited=((b"w",),))
+    assert lineage.restored(generation, manifest, is_own=True) == Lineage(
+        base=generation_id(generation),
+        digest=tree_digest(manifest),
+        base_origin="failure",
+        is_base_torn=True,
+        suspicion="cut off",
+        awaited=manifest.awaited,
+    )
+
+
+def test_a_running_generation_stores_no_exit_and_the_first_start_is_no_restart():
+    assert not lineage.after_commit(Lineage(is_exit_stored=True), Part(), "1", b"").is_exit_stored
+    assert lineage.after_commit(Lineage(), Part(is_torn=True), "1", b"").is_base_torn
+    assert lineage.started(Lineage(), 5).restarts == 0
+
+
+def test_the_digest_of_a_tree_ignores_order_and_new_files_outside_the_outputs():
+    a, b = Entry(b"a"), Entry(b"b")
+    first = Manifest(entries=(a, b), removed=(a, b))
+    assert tree_digest(first) == tree_digest(Manifest(entries=(b, a), removed=(b, a), edited=(Entry(b"new"),)))

@@ -28,3 +28,7 @@ def test_a_pack_is_kept_while_half_of_it_is_used(kept, wasteful):
 def test_the_size_of_a_pack_includes_its_last_file():
     last = Entry(b"last", size=30, digest=b"last", chunks=PACK, offset=10)
     assert PackedFiles([FILES[0], last]).wasteful_packs(FILES[:1]) == {PACK}
+
+
+def test_a_small_file_that_spans_two_chunks_is_not_found():
+    assert PackedFiles([Entry(b"f", size=2, digest=b"f", chunks=PACK + OTHER)]).find(b"f") is None

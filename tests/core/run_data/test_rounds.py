@@ -5,6 +5,7 @@ import pytest
 from orch.core.run_data.cuts import EXPIRY, Coordinator
 from orch.core.run_data.protocol import CutOrder, CutReport, Stage
 from orch.model.run_data.stored import FINAL_NUMBER, DataRecord, Part
+from tests.support.cases import cases
 
 READY = {"is_ready": True, "is_due": True, "has_changes": True}
 
@@ -122,6 +123,54 @@ def test_the_records_of_exits_are_no_stored_round():
 
 def test_the_report_of_a_gang_that_is_not_heard_from_expires():
     gang = Gang()
+    gang.report(0, **READY)
+    gang.now += EXPIRY + 1
+    assert gang.report(1, **READY).awaited_rank == 0
+
+
+@cases(
+    "job, slot, attempt",
+    namespace=(("other", "run"), "", 5),
+    job=(("team", "other"), "", 5),
+    slot=(("team", "run"), "other", 5),
+    attempt=(("team", "run"), "", 6),
+)
+def test_a_gang_does_not_count_the_rank_of_another(job, slot, attempt):
+    gang = Gang()
+    stranger = CutReport(job=job, part=Part(slot=slot, attempt=attempt, ranks=2), **READY)
+    gang.coordinator.report(stranger, (), now=gang.now)
+    assert gang.report(1, **READY).awaited_rank == 0
+
+
+def test_an_exit_in_another_slot_is_no_exit_of_this_gang():
+    gang = Gang()
+    gang.records.append(DataRecord(name="", part=Part(slot="other", attempt=5, number=FINAL_NUMBER, ranks=2)))
+    assert gang.report(1, **READY).awaited_rank == 0
+
+
+def test_numbers_rise_past_the_reported_and_the_last_round():
+    gang = Gang()
+    gang.report(0, 10**15, **READY)
+    assert gang.report(1, **READY).number == 10**15 + 1
+    for rank in (0, 1):
+        gang.report(rank, 10**15 + 1, Stage.CONFIRMED)
+    assert gang.begin() == 10**15 + 2
+
+
+def test_each_round_needs_new_reports_and_has_its_own_kind():
+    gang = Gang()
+    gang.report(0, is_declared=True)
+    number = gang.report(1, is_declared=True).number
+    for rank in (0, 1):
+        gang.report(rank, number, Stage.CONFIRMED)
+    assert gang.report(0, number, **READY) == CutOrder(is_wanted=True, awaited_rank=1)
+    assert gang.report(1, number, **READY) == CutOrder(number=number + 1, is_wanted=True)
+
+
+def test_reports_expire_also_after_the_clock_was_set_back():
+    gang = Gang()
+    gang.report(0)
+    gang.now = 0
     gang.report(0, **READY)
     gang.now += EXPIRY + 1
     assert gang.report(1, **READY).awaited_rank == 0

@@ -58,3 +58,8 @@ def test_an_allocation_commits_only_for_its_own_job(job, alloc_id):
 def test_an_allocation_of_a_purged_namesake_is_no_successor():
     state = two_attempts(STOPPED, {"job_create_index": 99})
     assert rules.writer_index(state, JOB, "first", is_generation=True) == state.job(*JOB).create_index
+
+
+def test_a_system_job_has_a_slot_on_each_node():
+    state = two_attempts(STOPPED, {}, "system")
+    assert rules.writer_index(state, JOB, "first", is_generation=True) == state.job(*JOB).create_index

@@ -4,7 +4,8 @@ import pytest
 
 from orch.core.run_data import tracker
 from orch.core.run_data.protocol import Announce
-from orch.core.run_data.tracker import Tracker, read_ticket
+from orch.core.run_data.tracker import Tracker, read_ticket, topic_of
+from orch.model.run_data.stored import Content, DataRecord
 
 
 def announce(leader, node, now=1000, **topics):
@@ -47,3 +48,26 @@ def test_a_ticket_states_its_topic_and_expiry():
     response = announce(Tracker(b"secret"), "a", fetching=(b"t",))
     ((peer,),) = response.views
     assert read_ticket(response.secret, peer.ticket) == (b"t", 1000 + tracker.TICKET_SECONDS, peer.key)
+
+
+def test_a_topic_depends_on_the_files_and_the_selection_and_not_on_the_job():
+    def topic(content=b"1", selection="", **fields):
+        return topic_of([DataRecord(name="", content=Content(inline=content), **fields)], selection)
+
+    assert len({topic(), topic(b"2"), topic(selection="out"), topic(space="2-b")}) == 4
+    assert topic(job_id="other") == topic()
+
+
+def test_a_node_keeps_its_arrival_appears_once_and_has_its_own_secret():
+    leader = Tracker(b"secret")
+    responses = [announce(leader, node, fetching=(b"t",), held=(b"t",)) for node in "aba"]
+    ((own, other),) = responses[-1].views
+    assert [(peer.node_id, peer.arrival) for peer in (own, other)] == [("a", 0), ("b", 1)]
+    assert [bool(read_ticket(response.secret, other.ticket)) for response in responses] == [False, True, False]
+
+
+def test_a_holder_expires_behind_an_older_holder_that_keeps_announcing():
+    leader = Tracker(b"secret")
+    for node, now in (("steady", 0), ("gone", 1), ("steady", 100)):
+        announce(leader, node, now, held=(b"t",))
+    assert view(leader, "new", 2 + tracker.HOLDER_SECONDS).keys() == {"steady", "new"}

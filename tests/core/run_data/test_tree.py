@@ -145,3 +145,13 @@ def test_removed_entries_name_their_origin_and_no_chunks():
         Entry(b"d", Kind.DIRECTORY, is_restored=True),
         Entry(b"e"),
     ]
+
+
+def test_a_moved_generation_keeps_its_edits_and_its_declarations():
+    generation = Manifest(edited=entries(b"local/code/train.py"), declares=True)
+    assert tree.mapped(generation, Paths()) == generation
+
+
+def test_a_new_file_has_no_uploaded_digest_and_a_journal_has_either_separator():
+    assert [entry.uploaded_digest for entry in tree.edited_entries({b"new": FILE}, {}, Baseline())] == [b""]
+    assert tree.companion_prefixes([b"db"]) == (b"db-", b"db.")

@@ -296,3 +296,24 @@ def test_a_cut_off_save_stays_torn_at_level_4():
 
 def test_retention_without_a_good_generation():
     assert [numbers(kept(history(text), Room.PLENTY)) for text in ("", "failure torn")] == [[], [1, 0]]
+
+
+def test_an_id_names_the_slot_the_attempt_and_the_number_but_no_rank():
+    assert len(set(map(id_of, (Part(), Part(slot="a"), Part(attempt=1), Part(number=1), Part(rank=1))))) == 4
+
+
+def test_a_row_has_the_time_of_the_last_rank_and_a_running_rank_outweighs_a_declaration():
+    parts = [Part(rank=rank, ranks=2, origin=origin) for rank, origin in enumerate(("declared", "running"))]
+    ranks = tuple(DataRecord(name="", part=part, time=5 + part.rank, alloc_id=f"a{part.rank}") for part in parts)
+    row = module.StoredGeneration(id=id_of(Part()), time=6, origin="running", size=2, alloc_id="a0", is_default=True)
+    assert list(listed([ranks], (), len)) == [row]
+
+
+def test_the_oldest_generation_within_ten_minutes_an_hour_and_a_day_stays():
+    minutes_ago = (0, 1, 9, 10, 11, 60, 61, 24 * 60, 24 * 60 + 1)
+    generations = [generation(10_000 - age, "running") for age in minutes_ago]
+    assert [10_000 - number for number in numbers(kept(generations, Room.PLENTY))] == [0, 1, 10, 60, 24 * 60]
+
+
+def test_an_unchanged_exit_takes_no_place_of_a_good_generation():
+    assert numbers(kept(history("running running exit=1"), Room.SOME)) == [2, 1, 0]

@@ -1,7 +1,9 @@
 """What the leader tells the workers of an array besides their calls, and what the leader publishes for an array."""
 
+import asyncio
 import io
 import os
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,15 +11,20 @@ from orch.common.protocols.messages import CallRequest
 from orch.common.run_data.packing import Packer
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation, DesiredTransition
 from orch.model.command import AllocClientUpdate, AllocUpdateDesiredTransition, ApplyPlanResults
-from orch.model.errors import BadRequest, DataLost, Unavailable
+from orch.model.errors import BadRequest, DataLost, NoLeader, Unavailable
 from orch.model.run_data.stored import Part
 from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ROUND_KEY, Exchange, Grant, Outcome
 from orch.server.run_data import calls, item_publishing
+from tests.server.run_data.parts import raising
 from tests.support.cases import cases
+from tests.support.cluster import until
 from tests.support.state_commands import make_alloc
-from tests.support.store_world import files_of, send, world_of
+from tests.support.store_world import files_of, saved, send, world_of
+from tests.support.thread_calls import calls_of
+from tests.support.wait import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -263,3 +270,102 @@ def test_a_repeated_request_publishes_after_a_failure(world):
     array.store_outputs("values-late", {"6/out/same": b"6"})
     array.exchange("a")
     assert array.candidates() == {"publish.model/items-0/0": {"same": b"6"}}
+
+
+def test_a_namesake_in_another_namespace_is_neither_stopped_nor_dismissed(world, monkeypatch):
+    monkeypatch.setattr(calls, "should_give_way", lambda *_, now: True)
+    array = Array(world, 3)
+    world.client.put("/v1/namespace/team", {"Name": "team"})
+    world.register(array.name, "team")
+    namesake = world.cluster.read(lambda state: state.job("team", array.name))
+    foreign = make_alloc(array.id_of("foreign"), array.name, namespace="team", task_group="g")
+    array.propose(ApplyPlanResults(job=namesake, allocs_updated=(foreign,)))
+    array.exchange("a")
+    for call in (1, 2):
+        array.exchange("foreign", call)
+    assert array.transition("foreign") == DesiredTransition()
+
+
+def test_no_dismissal_is_recorded_below_level_5(world, monkeypatch):
+    array = Array(world, 2)
+    array.exchange("a")
+    array.exchange("b")
+    monkeypatch.setattr(Snapshot, "level", 4)
+    assert (array.exchange("a", 0).level, array.transition("a")) == (4, DesiredTransition())
+
+
+def test_a_batch_is_a_share_among_the_live_workers_and_not_among_the_wanted_workers(world):
+    array = Array(world, 40)
+    array.scale(10)
+    assert len(array.exchange("a", want=12).calls) == 40 // (2 * 2) + 1
+
+
+def test_the_replacement_of_the_failed_worker_fails_the_job_in_its_place(world):
+    array = Array(world, 2)
+    assert array.exchange("a", 0, 1, is_error=True).has_errors
+    array.end("a", "failed")
+    fields = {"task_group": "g", "client_status": "running", "previous_allocation": array.id_of("a")}
+    array.propose(ApplyPlanResults(job=array.job, allocs_updated=(make_alloc(array.id_of("c"), array.name, **fields),)))
+    assert array.exchange("c").has_errors
+
+
+def test_an_interrupted_replay_repeats_no_outcome(world, monkeypatch):
+    array = Array(world, 3)
+    for call in range(3):
+        array.exchange("a", call)
+    with monkeypatch.context() as patch:
+        patch.setattr(calls, "IDLE_SECONDS", -1)
+        world.parts.server.call_logs.trim()
+        patch.setattr(calls, "LOAD_AT_ONCE", 2)
+        pauses = iter([asyncio.sleep, raising(Unavailable("interrupted"))])  # while it reads, and while it replays
+        patch.setattr(calls, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": lambda time: next(pauses)(time)}))
+        with pytest.raises(Unavailable, match="interrupted"):
+            array.serve()
+    assert [outcome.call for outcome in array.serve().outcomes] == [0, 1, 2]
+
+
+def test_a_restore_replaces_the_log_that_the_leader_has_loaded(single):
+    array = Array(single, 3)
+    array.exchange("a", 0)
+    restore = saved(single)
+    array.exchange("a", 1)
+    single.purge(array.name)
+    restore()
+    assert array.serve(counts_only=True).succeeded == 1
+
+
+def test_an_exchange_is_acknowledged_only_after_a_quorum_has_confirmed_the_leader(world, monkeypatch):
+    array, server = Array(world, 2), world.parts.server
+
+    async def write_and_lose_the_quorum(*arguments, write=server.run_data.contents.write, **settings):
+        await write(*arguments, **settings)
+        monkeypatch.setattr(server.replica, "read_barrier", raising(NoLeader()))
+
+    monkeypatch.setattr(server.run_data.contents, "write", write_and_lose_the_quorum)
+    with pytest.raises(NoLeader):
+        array.exchange("a")
+
+
+def test_publishing_outlasts_its_request_and_runs_once(world, monkeypatch):
+    array, runs, may_commit = Array(world, 2, publish=["model:items/out"]), [], asyncio.Event()
+    array.store_outputs("values-first", {"6/out/same": b"6"})
+
+    async def commit_late(*arguments, commit=item_publishing.commit_candidates):
+        runs.append(None)
+        await may_commit.wait()
+        await commit(*arguments)
+
+    async def abandon_a_request(worker):
+        outcomes = tuple(Outcome(call=call, head=head_of(6, "values-first")) for call in (0, 1))
+        request = CallRequest(job=("default", array.name), exchange=Exchange(worker=worker, outcomes=outcomes))
+        waits = calls_of(monkeypatch, calls.CallLogs, "_publish")
+        serving = asyncio.ensure_future(world.parts.server.call_logs.serve(request))
+        await until(lambda: waits)
+        serving.cancel()
+
+    monkeypatch.setattr(item_publishing, "commit_candidates", commit_late)
+    for worker in "ab":
+        world.do(abandon_a_request(array.id_of(worker)))
+    world.cluster.loop.call_soon_threadsafe(may_commit.set)
+    wait_until(array.candidates)
+    assert len(runs) == 1

@@ -1,19 +1,26 @@
 """What the leader concludes from the copies that the servers and the bucket report."""
 
+import asyncio
 import os
 import time
+from contextlib import closing
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
 from orch.common.run_data.disk import ChunkDirectory
+from orch.core.raft.messages import ConfState
 from orch.core.run_data.chunks import digest_of
 from orch.model.errors import DiskFull, Unavailable
+from orch.model.run_data.stored import Chunk
 from orch.sdk.launch.retries import patiently
 from orch.server.run_data.durability import Durability
+from orch.server.run_data.host import Workers
 from tests.server.run_data.parts import SIZED, bucket_world, found, parts_of, raising, reserved, segments_of
 from tests.server.run_data.segments import store
+from tests.support.cases import cases
 from tests.support.store_world import DAY, MIB
 
 
@@ -118,3 +125,26 @@ def test_a_listing_names_the_newest_object_of_a_digest_and_no_draft(tmp_path):
             os.utime(path, (0, time.time() + days * DAY))
         find = partial(parts_of(world).listings.find, chunk.space, [chunk.digest, bytes(32)], needs_all_voters=True)
         assert [world.do(find(is_in_bucket=place)) for place in (True, False)] == [{chunk.digest: "0"}, {}]
+
+
+@cases("conf", voter=ConfState(voters=(1, 2, 3)), non_voter=ConfState(voters=(1, 2), learners=(3,)))
+async def test_the_only_copy_counts_although_its_server_responds_last(conf):
+    async def survey(server, _, request, __):
+        for _ in range(20 if server == 3 else 0):
+            await asyncio.sleep(0)
+        return [] if server == 3 or request.fetch else [0]
+
+    chunk = Chunk(space="1-a", digest=bytes(32), size=1, incarnation="i", references=1)
+    copies = SimpleNamespace(lost={}, is_in_cloud=False, absent_from_bucket=lambda _: asyncio.sleep(0, []))
+    with closing(Workers()) as workers:
+        durability = Durability(SimpleNamespace(conf=lambda: conf, call=survey), workers, copies)
+        assert await durability.spread([chunk], [conf.voters]) == ([], [])
+        assert await durability.absent([chunk]) == [chunk] * (3 not in conf.voters)
+
+
+def test_a_change_of_the_voters_casts_no_doubt_on_the_members_of_a_bucket(tmp_path, monkeypatch):
+    monkeypatch.setattr("orch.core.run_data.folds.MIN_ROWS", 2)
+    with bucket_world(tmp_path) as world:
+        (segment,), durability = segments_of(world), parts_of(world).durability
+        durability.next_groups = ((1, 2), (2,))
+        assert durability.doubted({segment.id: 0b11}) == {}

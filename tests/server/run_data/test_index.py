@@ -14,16 +14,27 @@ from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.protocol import Unreadable
 from orch.core.run_data.rules import DISCARDED_SECONDS
 from orch.core.state.run_data import stored
+from orch.core.state.snapshot import Snapshot
 from orch.model.errors import ChunksMissing, DataLost, DiskFull, NotFound, PreconditionFailed, Unavailable
 from orch.model.run_data.segments import SegmentCreate
-from orch.model.run_data.stored import Part
+from orch.model.run_data.stored import DataRecord, Part
 from orch.server.run_data.copies import Copies
 from orch.server.run_data.folding import Folding
 from orch.server.run_data.index import ChunkIndex
 from orch.server.run_data.listings import Listings
 from orch.server.run_data.sweeps import Sweeps
 from orch.server.run_data.tours import Tour
-from tests.server.run_data.parts import SIZED, bucket_world, found, mark, parts_of, raising, reserved, segments_of
+from tests.server.run_data.parts import (
+    SIZED,
+    add_non_voter,
+    bucket_world,
+    found,
+    mark,
+    parts_of,
+    raising,
+    reserved,
+    segments_of,
+)
 from tests.server.run_data.segments import health, rows, store, store_as_rows
 from tests.support.many_chunks import send_apart, shards
 from tests.support.store_world import DAY, flip, saved
@@ -243,3 +254,112 @@ def test_a_restore_rewrites_only_twins_and_discards_no_object_that_twins_share(t
         world.do(parts_of(world).repair.settle(before[0].space))
         assert [chunk.address for chunk in found(world)] == [chunk.address for chunk in before]
         assert [one.garbage for _, one in commands if isinstance(one, SegmentCreate)] == [()]
+
+
+def test_a_key_that_damage_hides_neither_fails_a_reader_nor_lets_a_file_be_deleted(single):
+    store(single, SIZED)
+    (member, *_), parts = found(single), parts_of(single)
+    for lookup, expected in (
+        (lambda: parts.index.unknown([member.name]), []),
+        (lambda: parts.copies.get(member.key), b"1"),
+    ):
+        parts.index._file._database.execute("DELETE FROM keys")
+        assert single.do(lookup()) == expected
+
+
+def test_an_unreadable_index_object_holds_up_no_other_segment(single, tmp_path, monkeypatch):
+    monkeypatch.setattr("orch.server.run_data.index.LOAD_SEGMENTS", 1)
+    store(single, SIZED)
+    store(single, shards(range(4)), 2)
+    space = found(single)[0].space
+    with new_index(single, tmp_path / "index") as index:
+        first, _ = index.unloaded(space)
+        next(tmp_path.rglob(f"{first.digest.hex()}-*")).unlink()
+        with pytest.raises(Unreadable):
+            single.do(index.load(space))
+        assert index.unloaded(space) == [first]
+
+
+def test_a_follower_loads_the_index_in_its_round_and_fetches_the_members_of_a_rebuilt_segment(single):
+    store(single, SIZED)
+    member, *_ = found(single)
+    other = add_non_voter(single)
+    follower, upkeep = parts_of(single, other), single.parts.servers[other].run_data.upkeep
+    assert follower.index.unloaded(member.space)
+    single.do(upkeep.round(0))
+    assert not follower.index.unloaded(member.space) and single.do(upkeep.status()).error == ""
+    mark(single, "lost")
+    single.do(follower.host.read_barrier())
+    follower.copies.disk.delete(member.name)
+    single.do(follower.copies.fetch([member]))
+    assert follower.copies.disk.get(member.name) == b"1"
+
+
+def test_nothing_is_folded_below_level_5_and_a_fold_waits_for_no_other_space(single, monkeypatch):
+    folding = parts_of(single).folding
+    with monkeypatch.context() as patch:
+        patch.setattr(Snapshot, "level", 4)
+        store(single, SIZED)
+        single.do(folding.fold_rows())
+    assert not segments_of(single)
+
+    async def fold_beside_a_request():
+        with folding.yielding("9-other"):
+            await asyncio.wait_for(folding.fold_rows(), 30)
+
+    monkeypatch.setattr("orch.server.run_data.folding.YIELD_SECONDS", 60)
+    single.do(fold_beside_a_request())
+    assert rows(single) == []
+
+
+def test_a_moved_member_must_be_durable_and_a_foreign_bucket_gets_no_garbage(single, monkeypatch):
+    store(single, SIZED)
+    (member, *_), (row,), parts = found(single), reserved(single, b"row"), parts_of(single)
+
+    async def spread(wanted, _):
+        return [chunk for chunk in wanted if chunk == member], []
+
+    monkeypatch.setattr(parts.durability, "spread", spread)
+    with pytest.raises(Unavailable, match="not on a quorum"):
+        single.do(parts.folding.create([(member,)], (), 0))
+    commands, foreign = calls_of(monkeypatch, parts.host, "propose"), replace(member, is_in_bucket=True)
+    with pytest.raises(PreconditionFailed):
+        single.do(parts.folding.create([(row, foreign)], (), 0))
+    assert [one.garbage for (one,) in commands if isinstance(one, SegmentCreate)] == [()]
+
+
+def test_a_sweep_follows_the_configured_delay_and_hurries_on_a_full_disk(single, monkeypatch):
+    store(single, SIZED)
+    reserved(single, b"unsent")
+    parts = parts_of(single)
+    sweeps = Sweeps(parts.host, parts.workers, parts.copies, {"run_data.deletion_delay": "2h"})
+    for seconds, stays in ((7199, True), (1, False)):
+        single.do(sweeps.sweep(seconds, is_full=False))
+        assert any(found(single, b"unsent")) == stays
+    single.purge()
+    single.do(sweeps.sweep(0, is_full=True))
+    assert single.cluster.read(lambda state: list(stored.chunks(state))) == []
+
+
+def test_a_sweep_ends_although_unmerged_twins_block_its_deletions(single, monkeypatch):
+    store(single, SIZED)
+    reserved(single, b"unsent")
+    mark(single, "restored")
+    monkeypatch.setattr("orch.core.run_data.rules.MAX_DELETIONS", 1)
+    parts, proposals = parts_of(single), [parts_of(single).host.propose]
+    monkeypatch.setattr(parts.host, "propose", lambda command: proposals.pop()(command))
+    single.do(Sweeps(parts.host, parts.workers, parts.copies, {}).sweep(DAY, is_full=False))
+    assert all(found(single, b"unsent")) and not proposals
+
+
+def test_a_node_reads_no_manifest_that_cannot_tell_it_an_address(single, monkeypatch):
+    for number in (1, 2):
+        store(single, SIZED, number)
+    store(single, {"row": b"row"}, 3)
+    digests, unknown = list(map(digest_of, SIZED.values())), [bytes([number]) * 32 for number in range(4)]
+    with single.node() as remote, Sender(remote) as sender:
+        remote.commit(DataRecord(name="blob", needs=b"".join(digests)))
+        assert [record.part.number for record in remote.folded_records()] == [1, 2]
+        reads = calls_of(monkeypatch, increments, "read_manifest")
+        assert increments.Increments(0).keep(remote, sender, digests + unknown) == set(unknown)
+        assert [record.part.number for _, record in reads] == [2]

@@ -3,15 +3,22 @@
 import asyncio
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from orch.core.run_data.chunks import digest_of
 from orch.core.state.run_data import stored
-from orch.model.errors import DataLost, NotFound, Unavailable
+from orch.model.errors import DataLost, NotFound, PreconditionFailed, Unavailable
+from orch.model.run_data.stored import Content, DataRecord
+from orch.server.run_data import index_repair
 from orch.server.run_data.index import ChunkIndex
-from tests.server.run_data.segments import FILES, store, store_as_rows
+from orch.server.run_data.index_repair import DOUBT_SECONDS
+from tests.server.run_data.parts import found, mark, parts_of, raising, reserved, segments_of
+from tests.server.run_data.segments import FILES, health, store, store_as_rows
 from tests.support.store_world import DAY, flip, saved, world_of
+from tests.support.thread_calls import calls_of
 
 
 @pytest.fixture(autouse=True)
@@ -79,3 +86,121 @@ def test_of_two_twins_reads_and_the_merge_take_the_twin_with_an_object(tmp_path,
         assert world.generations() == [FILES]
         world.rounds()
         assert (world.generations(), world.usage()) == ([FILES], {"default": size})
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    """The clock of the repair's doubts."""
+    made = SimpleNamespace(now=0, time=lambda: made.now)
+    monkeypatch.setattr(index_repair, "asyncio", SimpleNamespace(get_running_loop=lambda: made, wait=asyncio.wait))
+    return made
+
+
+def file_of(world, digest):
+    return next(path for path in world.copies(1) if digest.hex() in path.name)
+
+
+def settle_without_own_copy(world, segment):
+    parts = parts_of(world)
+    parts.index._file.remove([segment.id])
+    world.do(parts.repair.settle(segment.space))
+
+
+def store_with_manifest(world):
+    """Returns the segment, and the file of the manifest."""
+    store(world, FILES)
+    (segment,), (record,) = segments_of(world), world.cluster.read(lambda state: list(stored.records(state).values()))
+    return segment, file_of(world, record.content.chunks)
+
+
+def test_a_good_read_of_an_index_object_starts_its_doubt_again(single, clock):
+    segment, _ = store_with_manifest(single)
+    for _ in range(2):
+        flip(file_of(single, segment.digest))
+        with pytest.raises(Unavailable, match="lasts 10 min longer"):
+            settle_without_own_copy(single, segment)
+        flip(file_of(single, segment.digest))
+        settle_without_own_copy(single, segment)
+        clock.now += DOUBT_SECONDS
+
+
+def test_a_rebuild_waits_for_a_manifest_that_reads_badly_and_leaves_room_for_a_lost_member(single, monkeypatch):
+    segment, manifest = store_with_manifest(single)
+    for digest in (segment.digest, digest_of(FILES["shard-00003"])):
+        file_of(single, digest).unlink()
+    flip(manifest)
+    with pytest.raises(Unavailable, match="reads as damaged"):
+        settle_without_own_copy(single, segment)
+    flip(manifest)
+    listings, quorum_is_enough = parts_of(single).listings, []
+
+    async def find(*arguments, original=listings.find, **settings):
+        quorum_is_enough.append(not settings["needs_all_voters"])
+        return await original(*arguments, **settings)
+
+    monkeypatch.setattr(listings, "find", find)
+    settle_without_own_copy(single, segment)
+    assert set(quorum_is_enough) == {False}, "a server that is down may have the last copy"
+    assert (store(single, FILES, 2), single.generations()) == (len(FILES["shard-00003"]), [FILES] * 2)
+
+
+def test_lost_manifests_are_looked_for_once_in_each_interval(single, tmp_path, clock):
+    segment, manifest = store_with_manifest(single)
+    file_of(single, segment.digest).unlink()
+    away = manifest.rename(tmp_path / "away")
+    mark(single, "lost")
+    lost = segments_of(single)
+
+    def revive(now):
+        clock.now = now
+        single.do(parts_of(single).repair.revive(segment.space))
+        return segments_of(single)
+
+    assert revive(0) == revive(DOUBT_SECONDS) == lost
+    away.rename(manifest)
+    assert revive(2 * DOUBT_SECONDS - 1) == lost
+    assert [one.condition for one in revive(2 * DOUBT_SECONDS)] == ["restored"], "its members may have twins"
+
+
+def test_the_chunks_of_a_blob_need_no_manifest_and_may_return_only_as_a_whole(single, monkeypatch):
+    monkeypatch.setattr("orch.server.run_data.contents.CHUNK_BYTES", 1)
+    run_data, content = single.parts.server.run_data, b"01234567"
+    owner = single.do(run_data.owner(("default", "run")))
+    single.do(run_data.contents.write(owner, {"blob": content, "inline": b"x"}, inline_bytes=1))
+    (segment,) = segments_of(single)
+    file_of(single, segment.digest).unlink()
+    settle_without_own_copy(single, segment)
+    assert single.do(run_data.read(owner, "blob")) == content
+
+    (segment,) = segments_of(single)
+    mark(single, "lost")
+    for digest, may_return in ((segment.digest, True), (digest_of(b"7"), False)):
+        file_of(single, digest).unlink()
+        assert single.do(parts_of(single).repair.may_return(segment.space)) == may_return
+
+
+def test_a_malformed_manifest_loses_its_segment_and_blocks_nothing(single):
+    contents = [b"%d" % number for number in range(8)]
+    with single.node() as remote:
+        for chunk, content in zip(reserved(single, *contents), contents, strict=True):
+            remote.put(chunk.digest, content)
+        needs = b"".join(map(digest_of, contents))
+        remote.commit(DataRecord(name="odd", content=Content(size=1, inline=b"?"), needs=needs))
+    (segment,) = segments_of(single)
+    file_of(single, segment.digest).unlink()
+    settle_without_own_copy(single, segment)
+    assert [loss.missing_bytes for loss in health(single).lost] == [8]
+
+
+def test_a_merge_keeps_the_twin_with_the_newest_pin_and_starts_again_after_a_change(single, monkeypatch):
+    segment, _ = store_with_manifest(single)
+    parts, (member,) = parts_of(single), found(single, FILES["shard-00003"])
+    twin = replace(member, address=0, incarnation="pinned", pin_clock=9)
+    parts.copies.own_copy(twin, FILES["shard-00003"])
+    searches = [{}, {member.digest: [member, twin]}]
+    mark(single, "restored")
+    monkeypatch.setattr(parts.index, "search", lambda *_: asyncio.sleep(0, searches.pop()))
+    monkeypatch.setattr(parts.folding, "create", raising(PreconditionFailed("a record was deleted")))
+    merges = calls_of(monkeypatch, parts.folding, "create")
+    single.do(parts.repair.settle(segment.space))
+    assert ([members for members, *_ in merges], segments_of(single)[0].condition) == ([[[twin, member]]], "")

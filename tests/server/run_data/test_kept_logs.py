@@ -12,7 +12,7 @@ from orch.common.protocols.messages import CallRequest
 from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation
 from orch.model.command import ApplyPlanResults
-from orch.model.errors import BadRequest, Forbidden, NoLeader, OrchError, Timeout
+from orch.model.errors import BadRequest, DiskFull, Forbidden, NoLeader, OrchError, Timeout
 from orch.model.run_data.names import INPUT_KEY
 from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, Exchange, LogEntry, Outcome, PrintedOutput, Submission
 from orch.model.runs.listing import ListedJob
@@ -22,9 +22,11 @@ from orch.server.api.runs import listing
 from orch.server.api.runs.summary import Run
 from orch.server.run_data import idle_workers
 from orch.server.run_data.calls import CallLogs
+from tests.server.run_data.parts import raising
 from tests.support.cli import run as run
 from tests.support.cli import use_terminal
 from tests.support.history import batch
+from tests.support.thread_calls import calls_of
 from tests.support.wait import wait_until
 
 JOB = ("default", "kept")
@@ -301,3 +303,57 @@ def test_only_the_submitter_sends_calls_and_arguments(single, monkeypatch, path)
     monkeypatch.setattr(Snapshot, "job", lambda *_: SimpleNamespace(nomad_token_id="other", create_index=1))
     with pytest.raises(Forbidden):
         single.client.put(path, {"Key": "k", "Arguments": "YQ=="}, job="kept")
+
+
+@pytest.mark.parametrize("milliseconds", [0, 3_600_000])
+def test_a_worker_that_only_reports_is_neither_held_nor_dismissed(single, milliseconds):
+    kept = Kept(single, milliseconds)
+    kept.submit("a")
+    kept.exchange().result()
+    assert kept.exchange(0, want=0, wait=10).result(8).should_wait
+    assert kept.submit("b") == (1,)
+
+
+def test_a_waiting_worker_that_is_being_stopped_gets_no_call(single, monkeypatch):
+    kept = Kept(single)
+    waiting = kept.exchange(wait=10)
+    kept.await_waiting_worker()
+    monkeypatch.setattr(CallLogs, "_standing", lambda *_: "stopping")
+    kept.submit("a")
+    assert (waiting.result(8).calls, kept.serve(call=0).claimed) == ((), 0)
+
+
+def test_a_call_shows_a_full_disk_and_a_deposed_leader_acknowledges_no_submission(single, monkeypatch):
+    kept, contents = Kept(single), single.parts.server.run_data.contents
+    kept.submit("a")
+    with monkeypatch.context() as patch, pytest.raises(DiskFull):
+        patch.setattr(contents, "write", raising(DiskFull("no room")))
+        kept.exchange(0).result()
+    assert kept.serve(call=0).trouble == "no room"
+
+    async def write_in_the_next_term(*arguments, write=contents.write, **settings):
+        term = kept.logs._term()
+        monkeypatch.setattr(kept.logs, "_term", lambda: term + 1)
+        await write(*arguments, **settings)
+
+    monkeypatch.setattr(contents, "write", write_in_the_next_term)
+    with pytest.raises(NoLeader):
+        kept.submit("b")
+
+
+def test_the_queue_is_searched_again_for_another_worker_an_evaluation_or_a_hold(single, monkeypatch):
+    kept, indexes = Kept(single), dict.fromkeys(("evals", "job_holds", "nodes"), 1)
+    kept.place()
+    kept.submit("a")
+    (log,), searches = kept.logs._logs.values(), calls_of(monkeypatch, idle_workers, "is_wanted")
+
+    async def searches_after(table, worker="w"):
+        indexes[table] = max(indexes.values()) + 1
+        del searches[:]
+        with monkeypatch.context() as patch:
+            patch.setattr(Snapshot, "table_index", lambda _, *tables: max(map(indexes.get, tables)))
+            log.kept.seconds_left(worker)
+        return len(searches)
+
+    assert [single.do(searches_after(table)) for table in ("evals", "nodes", "job_holds", "evals")] == [1, 0, 1, 1]
+    assert [single.do(searches_after("nodes", worker)) for worker in ("unknown", "w")] == [0, 1]

@@ -43,3 +43,21 @@ def test_a_client_at_a_limit_waits_for_its_own_transfer(monkeypatch, limit):
         order.append("first")
     wait_until(lambda: len(order) > 1)
     assert order == ["first", "second"]
+
+
+def test_the_nodes_of_a_namespace_share_a_lane_and_each_client_has_its_own(monkeypatch):
+    monkeypatch.setattr(lanes, "TRANSFERS", 1)
+    monkeypatch.setattr(lanes, "WAIT_SECONDS", 600)
+    port, done = lanes.Lanes(lambda *_: None), []
+    waits = calls_of(monkeypatch, port._changed, "wait")
+
+    def transfer(space, client):
+        with port.turn(object(), space, client):
+            done.append((space, client))
+
+    with port.turn("node", "1-a", ""), port.turn("user", "1-a", "first"):
+        for owner in (("1-a", ""), ("1-a", "first"), ("2-b", ""), ("1-a", "second"), ("2-b", "first")):
+            threading.Thread(target=transfer, args=owner, daemon=True).start()
+        wait_until(lambda: waits and len(done) >= 3)
+        assert sorted(done) == [("1-a", "second"), ("2-b", ""), ("2-b", "first")]
+    wait_until(lambda: len(done) == 5)

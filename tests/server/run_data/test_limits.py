@@ -7,13 +7,15 @@ from contextlib import suppress
 import pytest
 
 from orch.core.run_data import protocol
+from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest, DiskFull
 from orch.model.jobs.job_history import DIRECTORY
-from orch.model.run_data.stored import Content, DataRecord
+from orch.model.run_data.stored import Content, DataRecord, Part
 from orch.server.run_data.copies import Copies
 from orch.server.run_data.unfinished import IDLE_SECONDS
 from tests.server.run_data.parts import SIZED, found, parts_of, reserved
 from tests.server.run_data.segments import store
+from tests.support.many_chunks import send_apart
 from tests.support.tar_archives import OUTPUT, blobs_of, member, packed
 
 
@@ -93,3 +95,42 @@ def test_idle_members_of_an_unfinished_upload_are_dropped(single, monkeypatch):
         single.rounds(seconds)
         single.do(single.parts.server.run_data.ask(protocol.DROP_UNFINISHED, protocol.Done()))
         assert len([chunk for chunk in found(single) if chunk and chunk.address]) == left
+
+
+def test_caches_count_against_a_commit_and_history_counts_against_nothing(single, monkeypatch):
+    monkeypatch.setattr(parts_of(single).host, "cached_bytes", lambda _: asyncio.sleep(0, 30))
+    single.do(single.parts.server.run_data.contents.write(("default", DIRECTORY, 0), {"piece": bytes(5000)}))
+    limit(single, 100)
+    with single.node(only_adds=True) as remote:
+        assert remote.reserve([(bytes(32), 70)], 0)
+        with pytest.raises(BadRequest, match="30 bytes of caches"):
+            remote.commit(blob(71))
+        remote.commit(blob(70))
+
+
+def test_no_spare_generation_makes_way_for_another_namespace_or_below_level_5(single, monkeypatch):
+    for number in (1, 2, 3):
+        store(single, {"w": bytes([number]) * 500}, number)
+    single.client.put("/v1/namespace/team", {"Name": "team", "Policy": {"MaxStoredBytes": 10}})
+    with single.node(namespace="team") as remote, pytest.raises(BadRequest):
+        remote.commit(blob(11))
+    limit(single, single.usage()["default"])
+    monkeypatch.setattr(Snapshot, "level", 4)
+    with single.node("other") as remote, pytest.raises(BadRequest):
+        remote.commit(blob(100))
+    monkeypatch.setattr(Copies, "room", lambda _: 1)
+    single.rounds()
+    assert len(single.generations()) == 3
+
+
+def test_a_namespace_over_its_share_may_still_replace_a_lost_chunk(single, monkeypatch):
+    single.client.put("/v1/namespace/team", {"Name": "team"})
+    with single.node() as remote:
+        remote.commit(send_apart(remote, SIZED, Part(number=1))[0])
+        (lost, *_), (unsent,) = found(single), reserved(single, b"unsent")
+        parts_of(single).copies.disk.delete(lost.name)
+        monkeypatch.setattr(Copies, "room", lambda _: 1)
+        with pytest.raises(DiskFull, match="its share"):
+            remote.put(unsent.digest, b"unsent")
+        remote.put(lost.digest, b"1")
+    assert single.generations() == [SIZED]

@@ -1,14 +1,21 @@
 """Only the cluster that a store names writes and deletes there."""
 
+import asyncio
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
 from orch.cli.main import main
 from orch.common.clock import Sources
 from orch.core.run_data import marker
+from orch.core.state.snapshot import Snapshot
 from orch.model.errors import Conflict, Unavailable
 from orch.model.levels import Release
+from orch.server.run_data.owner_rule import confirm_owner
+from orch.server.run_data.ownership import Ownership
+from orch.server.run_data.sweeps import Sweeps
+from tests.server.run_data.parts import bucket_world, parts_of
 from tests.support.bucket import bucket  # noqa: F401
 from tests.support.store_world import DAY, MIB, noise, send, world_of
 
@@ -84,3 +91,31 @@ def test_a_damaged_marker_still_counts_as_a_marker_and_gives_a_printable_owner()
         content = bytearray(marker.encode("0123456789abcdef"))
         content[rng.randrange(len(content))] = rng.randrange(256)
         assert marker.owner_in(bytes(content)).isprintable()
+
+
+def test_queued_deletions_expect_the_marker_and_an_unnamed_store_is_no_problem_at_level_4(tmp_path, monkeypatch):
+    with bucket_world(tmp_path) as world:
+        world.purge()
+        parts = parts_of(world)
+        world.do(Sweeps(parts.host, parts.workers, parts.copies, {}).sweep(DAY, is_full=False))
+        after_a_restart = Ownership(parts.host, parts.copies)
+        assert after_a_restart.expects_marker()
+        (tmp_path / "shared" / marker.NAME).write_bytes(OLD_MARKER)
+        assert world.do(after_a_restart.problem(expects_marker=True))
+        monkeypatch.setattr(Snapshot, "level", 4)
+        assert world.do(after_a_restart.problem(expects_marker=True)) == ""
+
+
+async def test_a_store_that_a_concurrent_write_has_claimed_is_not_taken_for_unmounted():
+    owners = ["own", None]
+    store = SimpleNamespace(
+        owner=lambda: asyncio.sleep(0, owners.pop()),
+        has_unmarked_data=lambda: asyncio.sleep(0, True),
+        expects_marker=lambda: True,
+        rejection=lambda owner: marker.rejection("s3://ml", owner, "own"),
+    )
+    assert await confirm_owner(store, lambda: SimpleNamespace(level=6), lambda: asyncio.sleep(0), will_write=True)
+
+
+def test_a_marker_with_windows_line_ends_names_its_owner():
+    assert marker.owner_in(marker.encode("a-1").replace(b"\n", b"\r\n")) == "a-1"

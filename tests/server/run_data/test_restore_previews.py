@@ -1,5 +1,7 @@
 """What the servers say that a restore would do."""
 
+import asyncio
+
 import msgspec
 import pytest
 
@@ -7,9 +9,10 @@ from orch.core.run_data import protocol
 from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.protocol import RestorePreview
 from orch.model.jobs.job_history import DIRECTORY
-from tests.server.run_data.parts import SIZED, mark
+from orch.server.run_data.sweeps import Sweeps
+from tests.server.run_data.parts import SIZED, bucket_world, mark, parts_of, reserved
 from tests.server.run_data.segments import store
-from tests.support.store_world import world_of
+from tests.support.store_world import DAY, world_of
 
 OLD = {"a": b"old", "b": b"shared"}
 
@@ -90,4 +93,26 @@ def test_a_job_without_data_in_the_snapshot_has_nothing_to_rewind_to(single, tmp
     snapshot = snapshot_of(single)
     store(single, OLD)
     lose(tmp_path, b"old")
+    assert preview(single, snapshot).rewound == ()
+
+
+def test_an_object_that_waits_for_its_deletion_is_missing_and_an_unsent_member_is_not(tmp_path, monkeypatch):
+    with bucket_world(tmp_path) as world:
+        monkeypatch.setattr("orch.core.run_data.folds.MIN_ROWS", 2)
+        monkeypatch.setattr("orch.core.run_data.folds.MAX_UNUSED_ROWS", 1)
+        assert len(reserved(world, b"unsent", b"also unsent")) == 2
+        parts = parts_of(world)
+        world.do(parts.folding.fold_rows())
+        snapshot = snapshot_of(world)
+        assert preview(world, snapshot).missing == ()
+        world.purge()
+        world.do(Sweeps(parts.host, parts.workers, parts.copies, {}).sweep(DAY, is_full=False))
+        assert {digest for _, digest in preview(world, snapshot).missing} >= set(map(digest_of, SIZED.values()))
+
+
+def test_no_job_is_rewound_for_a_chunk_that_only_seems_absent(single, monkeypatch):
+    store(single, OLD)
+    snapshot = snapshot_of(single)
+    store(single, SIZED, 2)
+    monkeypatch.setattr(parts_of(single).durability, "absent", lambda wanted: asyncio.sleep(0, wanted))
     assert preview(single, snapshot).rewound == ()

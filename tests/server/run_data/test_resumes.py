@@ -3,12 +3,15 @@
 import pytest
 from msgspec.structs import replace
 
+from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
+from orch.model.command import ApplyPlanResults
 from orch.model.errors import NotFound
 from orch.model.run_data.generations import id_of
-from orch.model.run_data.stored import RESUME_AFTER, Part
+from orch.model.run_data.stored import RESUME_AFTER, DataRecord, Part
 from orch.server.run_data.commits import MAX_WARNING_LENGTH
 from tests.support.cases import cases
+from tests.support.state_commands import make_alloc
 from tests.support.store_world import send
 
 FIRST = Part(slot="0" * 8, attempt=1, number=1)
@@ -53,3 +56,29 @@ def test_origins_and_warnings_are_stored_only_from_level_6_and_are_passed_on(
     resumed(single)
     (inherited,) = single.cluster.read(lambda state: state.data_records(("default", "next", 0)))
     assert inherited.inputs == inputs
+
+
+def test_below_level_6_a_dependency_gives_only_its_present_checkpoint(single, monkeypatch):
+    single.store({"step": b"1"})
+    monkeypatch.setattr(Snapshot, "level", 5)
+    assert resumed(single, has_after=True) == ([1], [])
+
+
+def test_a_generation_without_inputs_gets_those_of_its_run(single):
+    def inputs(job):
+        records = single.cluster.read(lambda state: state.data_records(stored.owner_of(state, ("default", job))))
+        return {record.name: record.inputs for record in records}
+
+    with single.node() as remote:
+        remote.commit(DataRecord(name="g", kind="generation", part=FIRST, inputs=("images@1",)))
+    resumed(single)
+    single.register("next")
+    job = single.cluster.read(lambda state: state.job("default", "next"))
+    alloc = make_alloc("a", "next", task_group="g")
+    single.do(single.parts.server.replica.propose(ApplyPlanResults(job=job, allocs_updated=(alloc,))))
+    with single.node("next") as remote:
+        remote.commit(DataRecord(name="blob"), DataRecord(name="new", kind="generation", part=FIRST), alloc_id="a")
+        remote.commit(DataRecord(name="old", kind="generation", part=replace(FIRST, number=2)))
+    assert inputs("next") == {"resume.0": ("images@1",), "new": ("images@1",), "blob": (), "old": ()}
+    single.do(single.parts.server.run_data.resume(("default", "third"), "next"))
+    assert inputs("third") == {"resume.0": ("images@1",)}

@@ -5,12 +5,17 @@ from itertools import combinations
 import pytest
 
 from orch.core.run_data import protocol
+from orch.core.state.run_data.input_pins import kept_prefix
+from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest, Conflict, DataLost, DiskFull, NotFound
+from orch.model.run_data.data_refs import OutputRef
 from orch.model.run_data.generations import generation_id
-from orch.model.run_data.stored import DataRecord, Part, upload_name
+from orch.model.run_data.stored import Content, DataRecord, Part, upload_name
+from orch.server.run_data.contents import stream_content
 from orch.server.run_data.copies import Copies
 from orch.server.run_data.upkeep import LOW_BYTES
 from tests.server.run_data.segments import health
+from tests.support.memory_store import Memory
 from tests.support.store_world import files_of
 
 
@@ -114,3 +119,37 @@ def test_a_namespace_exceeds_its_share_only_while_a_quarter_of_the_disk_stays_fr
         with pytest.raises(DiskFull, match=f'"{namespace}" has used up its share'):
             reserve(namespace, b"2", most + 1, room)
         assert reserve(namespace, b"2", most, room)
+
+
+def test_a_node_learns_what_the_level_and_the_limit_allow(single, monkeypatch):
+    def described(level):
+        with monkeypatch.context() as patch, single.node() as remote:
+            patch.setattr(Snapshot, "level", level)
+            data = remote.describe()
+        return data.level, data.hides_edits, data.takes_choices, data.resumes_after, data.takes_new_files
+
+    assert list(map(described, (4, 5, 6))) == [
+        (4, False, False, False, False),
+        (5, True, True, False, False),
+        (6, True, True, True, True),
+    ]
+    single.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 5000}})
+    assert described(6) == (6, True, True, True, False)
+
+
+def test_an_input_from_another_job_is_the_readers_own_copy_of_that_output(single):
+    sources = [OutputRef("train", "out", index) for index in (7, 8)]
+    names = [kept_prefix("default", source) + "0" for source in sources]
+    with single.node() as remote:
+        remote.commit(*(DataRecord(name=name) for name in names))
+        request = protocol.FindInputs(job=("default", "run"), sources=tuple(map(str, sources)))
+        inputs = remote.call(protocol.FIND_INPUTS, request)
+    assert [[record.name for record in files.records] for files in inputs] == [[name] for name in names]
+
+
+def test_a_stream_reads_no_more_chunks_than_the_stated_size_needs(monkeypatch):
+    monkeypatch.setattr("orch.server.run_data.contents.CHUNK_BYTES", 3)
+    source = Memory({bytes(32): b"abc"})
+    streams = [stream_content(source, Content(size=size, chunks=bytes(32 * 9))) for size in (3, 4)]
+    assert list(map(b"".join, streams)) == [b"abc", b"abcabc"]
+    assert b"".join(stream_content(source, Content(size=2, inline=b"ab"))) == b"ab"

@@ -7,6 +7,7 @@ import pytest
 from orch.common.run_data.disk import ChunkDirectory
 from orch.core.raft.messages import Change, ChangeKind
 from orch.model.errors import Conflict, CopiesPending, DiskFull, OrchError, Unavailable
+from orch.model.jobs.job_history import DIRECTORY
 from orch.server.run_data.index import ChunkIndex
 from tests.server.run_data.parts import SIZED, add_non_voter, found, parts_of, raising, reserved
 from tests.server.run_data.segments import store
@@ -102,3 +103,12 @@ def test_a_non_voter_stays_while_it_has_or_may_have_the_only_copy_of_a_chunk_in_
     own.disk.put(chunk.name, data)
     change(single, ChangeKind.REMOVE, other)
     assert not own.lost
+
+
+def test_the_loss_of_job_history_is_named_as_such(single):
+    other = add_non_voter(single)
+    single.stop(other)
+    single.do(single.parts.server.run_data.contents.write(("default", DIRECTORY, 0), {"piece": bytes(5000)}))
+    single.copies(1)[0].unlink()
+    with pytest.raises(Conflict, match=r"\(job history\): start that server"):
+        change(single, ChangeKind.REMOVE, other)
