@@ -91,3 +91,28 @@ def test_a_program_that_declares_actors_keeps_its_event_loops(monkeypatch):
     monkeypatch.delenv("RAY_USE_UVLOOP", raising=False)
     supervisor._actor_class.__wrapped__(supervisor.OrchNode)
     assert "RAY_USE_UVLOOP" not in os.environ
+
+
+def test_an_actor_that_ray_creates_gets_the_standard_event_loop(monkeypatch):
+    calls = []
+    monkeypatch.setenv("RAY_USE_UVLOOP", "1")
+    monkeypatch.setattr(supervisor, "use_standard_loops", lambda: calls.append(os.environ["RAY_USE_UVLOOP"]))
+    Shell(f"{__name__}:make_echo", b"")
+    assert calls == []
+    supervisor.OrchNode.__new__(supervisor.OrchNode)
+    assert calls == ["0"]
+
+
+def test_a_suspended_actor_may_restart_and_may_be_missing(monkeypatch):
+    killed = []
+
+    def get_actor(name, namespace):
+        if (name, namespace) != ("orch-server-1", supervisor.RAY_NAMESPACE):
+            raise ValueError(name)
+        return "handle"
+
+    monkeypatch.setattr("ray.get_actor", get_actor)
+    monkeypatch.setattr("ray.kill", lambda handle, no_restart=True: killed.append((handle, no_restart)))
+    for name in ("broker-1", "server-1"):
+        supervisor.suspend_actor(name)
+    assert killed == [("handle", False)]

@@ -6,10 +6,11 @@ import pytest
 
 from orch.actors.config.labels import from_labels
 from orch.actors.config.layers import Setting
+from orch.actors.hosts.dedicated import LABEL
 from orch.actors.hosts.survey import Report, withheld_capacity
 from orch.actors.supervisor import Host
 from orch.cluster.placement import founding_plan, is_spot
-from orch.cluster.ray_checks import check_server_hosts, check_withheld
+from orch.cluster.ray_checks import check_ray, check_server_hosts, check_withheld
 
 GROUP = ("ray.io/node-group", "group")
 SPOT = Host("node:1", "1", labels=(GROUP, ("ray.io/market-type", "spot")))
@@ -72,3 +73,24 @@ def test_spot_instances_are_known_by_rays_label(market, expected):
 )
 def test_what_a_host_withholds_from_ray(resources, has_gpus, has_mask, withheld):
     assert withheld_capacity(resources, has_gpus=lambda: has_gpus, has_affinity_mask=has_mask) == withheld
+
+
+def test_no_capacity_is_withheld_on_a_dedicated_host_or_a_host_without_a_node():
+    ray = {"withheld": "--num-cpus=0"}
+    dedicated = Host("node:5", "5", labels=((LABEL, "true"),))
+    disabled = Report(ray=ray, layer=from_labels({"orch/enabled": "false"}))
+    assert not list(check_withheld({dedicated: Report(ray=ray), PLAIN: disabled}))
+
+
+def test_each_kind_of_withheld_capacity_names_its_own_hosts():
+    reports = {HEAD: Report(ray={"withheld": "--num-cpus=0"}), PLAIN: Report(ray={"withheld": "--num-gpus=0"})}
+    named = [check.text.split()[4:7] for check in check_withheld(reports)]
+    assert named == [["--num-cpus=0", "on", "4,"], ["--num-gpus=0", "on", "3,"]]
+
+
+@pytest.mark.parametrize(
+    ("labels", "is_named"), [({}, True), ({"orch/server": "false"}, False), ({"orch/enabled": "false"}, False)]
+)
+def test_only_a_pod_that_may_run_a_server_needs_a_lasting_name(labels, is_named):
+    pod = Report(ray={"auth": "token", "kuberay": "1"}, layer=from_labels(labels))
+    assert any("KubeRay pods" in check.text for check in check_ray({PLAIN: pod})) == is_named

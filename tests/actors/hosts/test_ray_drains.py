@@ -13,6 +13,7 @@ from orch.actors.hosts.ray_drains import Departure, RayDrains, plan_departure
 from orch.actors.supervisor import Host
 from orch.common.protocols.status import ServerFacts
 from orch.common.rpc import ray_internals
+from orch.model.errors import NotFound, Timeout
 from orch.model.values import HOUR, MILLISECOND, SECOND
 from tests.support.cluster import local_cluster, until
 from tests.support.small_jobs import sleeper
@@ -33,6 +34,7 @@ SOON, NEVER = 30, 0
         pytest.param({"a": SOON, "c": SOON}, [B, C], True, Departure(successor=2), id="no draining successor"),
         pytest.param({"a": NEVER, "x": SOON}, [B, C], False, Departure(exit_after=("a",)), id="spare follower"),
         pytest.param({"a": SOON, "x": NEVER}, [B, DEAD_C], False, Departure(exit_after=("a", "x")), id="needed"),
+        pytest.param({"a": NEVER}, [B, DEAD_C], False, Departure(), id="needed, without a deadline"),
         pytest.param({"a": SOON}, [B], False, Departure(exit_after=("a",)), id="one of two"),
         pytest.param({"a": SOON}, [], True, Departure(exit_after=("a",)), id="the only server"),
         pytest.param({"a": NEVER}, [], True, Departure(), id="the only server, without a deadline"),
@@ -114,3 +116,51 @@ async def test_the_only_server_warns_once_of_a_drain_that_it_holds_up(tmp_path, 
         await until(lambda: ray.polls > 3)
         assert caplog.text.count("its server keeps running") == 1
         assert ray.suspended == []
+
+
+async def follow(monkeypatch, rounds, *, is_leader=True):
+    """Run a server whose own host stays. Returns what the agents were told, and the number of counted faults."""
+    told, faults, left = [], [], list(rounds)
+
+    def draining_nodes():
+        if not left:
+            raise SystemExit
+        if isinstance(left[0], Exception):
+            raise left.pop(0)
+        return left.pop(0)
+
+    async def send(_, target, __, deadline, timeout):
+        told.append((target, deadline))
+        raise NotFound("the host has no agent")
+
+    async def to_thread(function):
+        return function()
+
+    telemetry = SimpleNamespace(fault=lambda *_, **__: faults.append(None))
+    server = SimpleNamespace(replica=SimpleNamespace(is_leader=is_leader, telemetry=telemetry))
+    monkeypatch.setattr(ray_drains, "POLL_SECONDS", 0)
+    monkeypatch.setattr(ray_drains, "send", send)
+    monkeypatch.setattr(ray_drains, "asyncio", SimpleNamespace(**{**vars(asyncio), "to_thread": to_thread}))
+    monkeypatch.setattr(ray_internals, "draining_nodes", draining_nodes)
+    with pytest.raises(SystemExit):
+        await RayDrains(server, None, "h1").run()
+    return told, len(faults)
+
+
+@pytest.mark.parametrize("is_leader", [True, False])
+async def test_only_the_leader_tells_the_agents_their_deadlines_in_ns(ray, monkeypatch, is_leader):
+    expected = [("node-n1", 7 * MILLISECOND), ("node-n2", 0)] * is_leader
+    assert await follow(monkeypatch, [{"id-n1": 7, "id-n2": 0}], is_leader=is_leader) == (expected, 0)
+
+
+async def test_the_hosts_are_listed_again_only_for_an_unknown_host(monkeypatch):
+    lists = iter([[Host("orch_host_n1", "", "first")], [Host("orch_host_n1", "", "second")]])
+    monkeypatch.setattr(supervisor, "hosts", lists.__next__)
+    assert await follow(monkeypatch, [{}, {"first": 0}, {"first": 0}, {"second": 0}]) == ([("node-n1", 0)] * 3, 0)
+
+
+async def test_an_error_is_logged_once_in_a_row_and_only_a_bug_counts_as_a_fault(ray, monkeypatch, caplog):
+    outage = Timeout("the head is away")
+    rounds = [outage, outage, {}, outage, KeyError("a bug"), {"id-n1": 0}]
+    assert await follow(monkeypatch, rounds) == ([("node-n1", 0)], 1)
+    assert caplog.text.count("cannot follow the hosts") == 3

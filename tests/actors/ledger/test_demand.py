@@ -66,6 +66,8 @@ def test_jobs_share_what_their_quota_leaves_and_a_gang_asks_for_all_or_nothing()
         ({"device": {"name": "nvidia/gpu", "count": 8}}, {}, {"Devices": [{"Name": "nvidia/gpu", "Count": 4}]}, [2]),
         ({"device": {"name": "gpu", "count": 8}}, {}, {"Devices": [{"Name": "nvidia/gpu/H100", "Count": 4}]}, [2]),
         ({"device": {"name": "nvidia/gpu", "count": 8}}, {"GPUs": 4}, {}, [5]),  # another vendor's cards may come
+        ({"device": {"name": "gpu", "count": 1}}, {"GPUMemory": "8GiB"}, {"CPU": 5000}, [5]),
+        ({"device": {"name": "gpu", "count": 0}}, {"GPUMemory": "8GiB"}, {"CPU": 5000}, []),
         ({"cores": 100}, {}, {"Cores": 40, "CPU": 0}, [2]),
     ],
 )
@@ -169,3 +171,48 @@ def test_progress_ends_a_stall() -> None:
     assert demand.stalled() == {"a": 900}
     demand.groups({"a": Need({"GPU": 1}, count=1, queued=1)}, 910)
     assert demand.stalled() == {}
+
+
+def test_namespaces_with_one_quota_share_what_is_left_and_may_use_the_same_job_id() -> None:
+    world = QuotaWorld(gpu_node(1))
+    world.limit("ml", cpu=15_000)
+    world.attach("vision", "ml")
+    for namespace, priority in (("ml", 60), ("vision", 50)):
+        world.submit(namespace, "train", 2, job={"Type": "batch", "Priority": priority}, CPU=5000)
+    assert demand_of(world) == [2, 1]
+
+
+def test_a_quota_below_its_use_leaves_nothing() -> None:
+    world = QuotaWorld(gpu_node(1))
+    world.limit("ml", cpu=10_000)
+    world.submit("ml", "array", 5, job={"Type": "batch"}, CPU=3000)
+    world.limit("ml", cpu=1000)
+    assert [(need.count, need.queued, need.withheld) for need in blocked_needs(world.state).values()] == [(0, 0, 4)]
+
+
+@pytest.mark.parametrize(("cpu", "demand"), [(20_000, [4]), (15_000, [])])
+def test_the_groups_of_a_gang_fit_into_the_quota_together(cpu, demand) -> None:
+    world = QuotaWorld(gpu_node(1))
+    world.limit("ml", cpu=cpu)
+    task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "x"}, "Resources": {"CPU": 5000}}
+    groups = [{"Name": name, "Count": 2, "Tasks": [task]} for name in "ab"]
+    world.submit("ml", "gang", job={"Type": "batch", "Orch": {"Gang": True}, "TaskGroups": groups})
+    assert demand_of(world) == demand
+
+
+def test_a_new_version_is_a_new_need() -> None:
+    world, keys = QuotaWorld(gpu_node(1)), []
+    for cpu in (5000, 6000):
+        world.submit("default", "train", job={"Type": "batch"}, CPU=cpu)
+        keys += blocked_needs(world.state)
+    assert len(set(keys)) == 2
+
+
+@cases("change", a_stopped_job={"stop": True}, a_system_job={"type": "system"}, a_sysbatch_job={"type": "sysbatch"})
+def test_no_host_is_asked_for(change, monkeypatch) -> None:
+    world = QuotaWorld(gpu_node(1))
+    world.submit("default", "train", CPU=5000)
+    assert demand_of(world) == [1]
+    jobs = [job.changed(**change) for job in world.state.jobs()]
+    monkeypatch.setattr(type(world.state), "jobs", lambda _: jobs)
+    assert blocked_needs(world.state) == {}

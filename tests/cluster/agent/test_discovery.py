@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -166,3 +167,18 @@ async def test_a_new_host_backs_off_while_no_server_host_responds_in_time(tmp_pa
         for writer in writers:
             writer.close()
     assert pauses == [1, 2, 4, 8, 16, 16]
+
+
+async def test_a_new_host_backs_off_only_for_a_timeout_of_its_last_round(tmp_path, monkeypatch):
+    pauses, errors = [], [TimeoutError, ConnectionRefusedError, TimeoutError]
+    monkeypatch.setattr(discovery, "jittered", lambda pause: pauses.append(pause) or 0.0)
+    host = Host(replace(settings_of(tmp_path), is_server=False, join=(("127.0.0.1", 1),)))
+
+    async def open_connection(*_, **__):
+        raise errors.pop(0)
+
+    monkeypatch.setattr(discovery, "asyncio", SimpleNamespace(**{**vars(asyncio), "open_connection": open_connection}))
+    monkeypatch.setattr(discovery, "ROUND_PAUSE", 0)
+    for _ in range(3):
+        await host.discovery.poll()
+    assert (errors, pauses) == ([], [1, 2])

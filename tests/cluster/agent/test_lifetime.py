@@ -1,7 +1,10 @@
 """What the process of `orch agent` does at its start and at a signal. One of five server hosts starts no Ray."""
 
 import asyncio
+import hmac
+import resource
 import signal
+import socket
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -9,13 +12,15 @@ import msgspec
 import pytest
 
 from orch.cluster.agent import handover, lifetime
-from orch.cluster.agent.auto_mode import MODE_FILE, must_follow, with_last_mode
+from orch.cluster.agent.auto_mode import MODE_FILE, must_follow, store_mode, with_last_mode
 from orch.cluster.agent.daemon import Agent
 from orch.cluster.agent.election import Vote
 from orch.cluster.agent.handover import Handover, ray_settings
 from orch.cluster.agent.node_starter import LOG_FILE
 from orch.cluster.agent.settings import FLAGS_FILE
-from orch.cluster.agent.status import Status
+from orch.cluster.agent.status import Status, sign, verify
+from orch.model.errors import StorageError, UserError
+from orch.model.levels import Release
 from tests.support.cases import cases
 from tests.support.host_settings import OLD, settings_of
 from tests.support.projects import write
@@ -149,3 +154,51 @@ async def test_a_requested_restart_waits_for_a_handover_and_happens_once(setting
     monkeypatch.setattr(Agent, "handover", lambda _: next(offers))
     await live(settings)
     assert executed == ["first"]
+
+
+def test_a_mode_that_cannot_be_stored_is_only_a_warning(settings, caplog):
+    settings.data_dir.touch()
+    store_mode(settings)
+    assert "cannot store this host's mode" in caplog.text
+
+
+async def test_only_a_server_host_needs_rays_port_and_many_open_files(settings, live, monkeypatch):
+    limits = []
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (1024, 4096))
+    monkeypatch.setattr(resource, "setrlimit", lambda _, limit: limits.append(limit))
+    with socket.create_server((settings.ip, settings.ray_port)):
+        assert await live(replace(settings, is_server=False), signal.SIGTERM) == 1
+        with pytest.raises(UserError, match="Ray cannot listen"):
+            await live(settings)
+    assert (limits, settings.data_dir.stat().st_mode & 0o777) == ([], 0o711)
+    await live(settings, signal.SIGTERM)
+    assert limits == [(4096, 4096)]
+
+
+async def test_a_second_agent_cannot_use_the_same_ray_directory(settings, monkeypatch):
+    async def start_second_agent(*_):
+        with pytest.raises(StorageError):
+            await lifetime.run_agent(replace(settings, is_server=False))
+        return signal.SIGTERM
+
+    monkeypatch.setattr(lifetime, "_step", start_second_agent)
+    await lifetime.run_agent(settings)
+
+
+def test_a_status_needs_its_token_its_direction_and_its_form():
+    line = sign(status(), b"token", b"request")
+    assert verify(line, b"token", b"request") == status()
+    assert verify(line, b"other", b"request") is verify(line, b"token", b"response") is None
+    assert verify(hmac.digest(b"token", b"request[]", "sha256").hex().encode() + b" []", b"token", b"request") is None
+
+
+@cases(
+    ("other", "runs_beside"),
+    the_next_release=({"release": Release(oldest=5, newest=6)}, True),
+    another_ray=({"runtime": "Ray 3"}, False),
+    a_release_without_a_common_level=({"release": Release(oldest=6, newest=7)}, False),
+    the_same_versions_without_levels=({"versions": "own", "runtime": "", "release": Release()}, True),
+)
+def test_a_host_beside(other, runs_beside):
+    own = {"versions": "own", "runtime": "Ray 2", "release": Release(oldest=4, newest=5)}
+    assert status(**own).runs_beside(status(**{**own, "versions": "other", **other})) == runs_beside

@@ -4,11 +4,13 @@ import json
 import os
 import subprocess
 import sys
+from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 
-from orch.cluster.dev_ray import forked_workers
-from orch.cluster.dev_ray.forked_workers import ACTOR_MODULES, fork_server
+from orch.cluster.dev_ray import forked_workers, ray_daemons
+from orch.cluster.dev_ray.forked_workers import ACTOR_MODULES, ForkServer, fork_server
 from orch.common.rpc.ray_internals import WORKER_COMMAND_FLAG, with_worker_stub
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
@@ -113,3 +115,24 @@ print("threads:", len(os.listdir("/proc/self/task")))
 """
     variables = {**os.environ, "OPENBLAS_NUM_THREADS": "1"}
     assert subprocess.check_output([sys.executable, "-c", program], env=variables, text=True) == "threads: 1\n"
+
+
+def test_the_server_exits_when_its_parent_is_gone(directory):
+    with forked_workers._start(directory / "fork", []) as process:
+        try:
+            process.stdin.close()
+            assert process.wait(60) == 0
+        finally:
+            process.kill()
+
+
+@pytest.mark.parametrize("has_server", [True, False])
+def test_the_raylet_starts_its_workers_through_the_fork_server(directory, monkeypatch, has_server):
+    import ray
+
+    started, forks = [], ForkServer(directory / "fork") if has_server else None
+    services = SimpleNamespace(start_ray_process=started.extend)
+    monkeypatch.setattr(ray_daemons, "find", lambda _: services)
+    worker = f"{WORKER_COMMAND_FLAG}{sys.executable} {ray.__path__[0]}/_private/workers/setup_worker.py worker.py"
+    ray_daemons._start_raylet(ExitStack(), forks, lambda _: services.start_ray_process(["raylet", worker]), None)
+    assert (started[0], str(directory / "fork") in started[1]) == ("raylet", has_server)

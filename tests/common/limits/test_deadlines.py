@@ -1,14 +1,20 @@
 """Calls that a file system does not answer."""
 
 import errno
+import os
 import threading
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
 from types import SimpleNamespace
 
 import pytest
 
-from orch.common.limits import deadlines
-from orch.common.limits.deadlines import PathHangs, responds, within_deadline
+from orch.common.limits import deadlines, prepare_lock
+from orch.common.limits.deadlines import PathHangs, responds, which, within_deadline
+from orch.common.limits.prepare_lock import hold_prepare_lock
 from orch.common.limits.threads import SharedThreads
+from tests.support.cases import cases
+from tests.support.hung_path import hung_path
 from tests.support.wait import wait_until
 
 
@@ -82,3 +88,82 @@ def test_a_response_is_trusted_briefly(monkeypatch):
         clock.monotonic = lambda passed=passed: 100 + passed * deadlines.RECENT
         assert responds(path)
     assert [path for path in probed if path in "ab"] == ["a", "b", "a", "b"]
+
+
+def test_a_probe_that_has_failed_is_no_response(tmp_path):
+    with hung_path(tmp_path):
+        assert [responds(tmp_path) for _ in range(2)] == [False, False]
+
+
+def test_only_recent_responses_are_remembered(monkeypatch):
+    monkeypatch.setattr(deadlines, "_responded", {"expired": 0.0, "recent": float("inf")})
+    assert responds("probed")
+    assert {"expired", "recent", "probed"} & deadlines._responded.keys() == {"recent", "probed"}
+
+
+def test_the_wait_for_a_cpu_does_not_count(tmp_path, monkeypatch):
+    released, checks = threading.Event(), count()
+
+    def waits_for_cpu(_):
+        if next(checks) == 5:
+            released.set()
+        return True
+
+    monkeypatch.setattr(deadlines, "TICK", 0.001)
+    monkeypatch.setattr(deadlines, "_waits_for_cpu", waits_for_cpu)
+    assert within_deadline(tmp_path, lambda: released.wait(60), seconds=0.001)
+
+
+def test_work_that_waits_for_a_path_releases_the_prepare_lock(tmp_path, monkeypatch):
+    monkeypatch.setattr(deadlines, "TICK", 0.001)
+    monkeypatch.setattr(prepare_lock, "_lock", lock := threading.Lock())
+    with hold_prepare_lock():
+        assert within_deadline(tmp_path, lambda: lock.acquire(timeout=20), seconds=60)
+
+
+def test_the_callers_of_one_path_take_turns(tmp_path, monkeypatch):
+    first_runs, second_waits, order = threading.Event(), threading.Event(), []
+
+    def first():
+        first_runs.set()
+        order.append(second_waits.wait(20))
+
+    monkeypatch.setattr(deadlines, "TICK", 0.001)
+    caller = threading.current_thread()
+    monkeypatch.setattr(deadlines, "give_way", lambda: threading.current_thread() is caller and second_waits.set())
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(within_deadline, tmp_path, first, seconds=60)
+        assert first_runs.wait(60)
+        assert within_deadline(tmp_path, order.copy, seconds=60) == [True]
+
+
+@pytest.fixture
+def programs(tmp_path, monkeypatch):
+    """The program `tool` is in the current directory and in `bin`. The directory `hung` does not respond."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(deadlines, "RECENT", 0.0)
+    (tmp_path / "bin").mkdir()
+    for name in ("tool", "bin/tool"):
+        (tmp_path / name).touch(0o755)
+    with hung_path("hung"), hung_path("hung/tool"):
+        yield
+
+
+@cases(
+    "command, given, own, found",
+    a_directory_before_the_hung_directory=("tool", "absent:bin:hung", "", "bin/tool"),
+    the_own_path=("tool", None, "bin", "bin/tool"),
+    an_empty_entry_of_the_own_path=("tool", None, ":bin", "./tool"),
+    an_empty_entry_of_a_given_path=("tool", ":bin", "", "bin/tool"),
+    an_empty_given_path=("tool", "", "bin", None),
+    a_program_with_a_directory=("./tool", "hung", "", "./tool"),
+)
+def test_which_with(programs, monkeypatch, command, given, own, found):
+    monkeypatch.setenv("PATH", own)
+    assert which(command, given) == found
+
+
+@pytest.mark.parametrize(("command", "hung"), [("tool", "hung"), ("hung/tool", "hung/tool")])
+def test_which_names_a_hung_place_that_comes_first(programs, command, hung):
+    with pytest.raises(PathHangs, match=f"of {hung} does"):
+        which(command, os.pathsep.join(["hung", "bin"]))

@@ -43,3 +43,15 @@ async def test_the_count_of_a_namespace_includes_its_running_work():
     async with turns.turn("a"):
         assert (turns.count("a"), turns.count("b")) == (1, 0)
     assert turns.count("a") == 0
+
+
+def test_finished_work_is_never_overdue():
+    with SharedThreads(1, "test", blocked=1) as pool:
+        for _ in range(2):
+            pool.submit(int).result(60)
+        released = threading.Event()
+        slow = pool.submit(released.wait, 20)
+        wait_until(slow.running)
+        pool.release_overdue(0)
+        assert pool.submit(released.set).result(60) is None and slow.result()
+    assert not pool._backlog.running and not pool._blocked

@@ -5,6 +5,7 @@ import gc
 import json
 import subprocess
 import sys
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -89,3 +90,30 @@ async def test_the_switch_leaves_the_allocator_alone(monkeypatch):
         await memory_tuning.reclaim(set)
         await memory_tuning.release_large_buffers()
     assert memory_tuning.proxy_environment() == {"ORCH_MEMORY_TUNING": "off"}
+
+
+@pytest.mark.parametrize(
+    ("thaws", "steps"), [(False, ["collect", "freeze"]), (True, ["unfreeze", "collect", "freeze"])]
+)
+def test_garbage_is_collected_before_the_heap_is_frozen(monkeypatch, thaws, steps):
+    done = []
+    collector = SimpleNamespace(**{name: partial(done.append, name) for name in ("unfreeze", "collect", "freeze")})
+    monkeypatch.setattr(memory_tuning, "gc", collector)
+    monkeypatch.setattr(memory_tuning, "is_on", lambda: True)
+    memory_tuning.freeze_heap(thaws=thaws)
+    monkeypatch.setattr(memory_tuning, "is_on", lambda: False)
+    memory_tuning.freeze_heap(thaws=thaws)
+    assert done == steps
+
+
+def test_a_server_that_retries_its_start_gets_one_pacer(monkeypatch):
+    thresholds, timers = [], []
+    collector = SimpleNamespace(callbacks=[print], set_threshold=lambda *given: thresholds.append(given))
+    monkeypatch.setattr(memory_tuning, "gc", collector)
+    monkeypatch.setattr(memory_tuning, "is_on", lambda: True)
+    monkeypatch.setattr(memory_tuning, "bound_young", lambda: timers.append(None))
+    memory_tuning.shorten_pauses()
+    memory_tuning.shorten_pauses()
+    assert ([type(one) for one in collector.callbacks[1:]], len(timers)) == ([memory_tuning.Pacer], 1)
+    assert set(thresholds) == {(*memory_tuning.YOUNG, memory_tuning.NEVER)}
+    assert memory_tuning.proxy_environment() == memory_tuning.READ_BUFFERS_ON_HEAP

@@ -108,3 +108,6 @@ def test_unkept_buffers_suspend_the_threshold_of_a_transfer_only_for_their_block
     with unkept_buffers():
         assert sizes[-1] == LARGE_BUFFER
     assert sizes[-1] == LARGEST_KEPT
+    with pytest.raises(ValueError, match="literal"), unkept_buffers():
+        int("no number")
+    assert sizes[-1] == LARGEST_KEPT

@@ -13,6 +13,7 @@ from orch.common.rpc import batching
 from orch.common.rpc.batching import BULK_BYTES, Link, Sessions
 from orch.model.work import WorkClass
 from tests.support.cluster import until
+from tests.support.stepped_clock import SteppedClock
 
 RAY_INLINE_BYTES = 100 * 1024
 
@@ -221,3 +222,33 @@ async def test_a_request_of_which_a_part_has_left_is_completed() -> None:
         transfer()
     await until(lambda: wire.served)
     assert list(map(len, wire.served)) == [size]
+
+
+async def test_responses_leave_in_the_order_of_their_classes() -> None:
+    wire, deadline, order = Wire(), asyncio.get_running_loop().time() + 60, []
+
+    async def call(work):
+        await wire.link.call("poll", b"", deadline=deadline, work=work)
+        order.append(work)
+
+    calls = []
+    for work in reversed(WorkClass):
+        calls.append(asyncio.create_task(call(work)))
+        await turns()
+    wire.release.set()
+    await asyncio.gather(*calls)
+    assert order == list(WorkClass)
+
+
+async def test_a_class_of_a_later_release_is_served_last() -> None:
+    wire, deadline = Wire(), asyncio.get_running_loop().time() + 60
+    assert await wire.link.call("echo", b"new", deadline=deadline, work=len(WorkClass) + 5) == b"new"
+
+
+async def test_a_caller_whose_clock_runs_slightly_slower_keeps_its_requests(monkeypatch) -> None:
+    wire, clock = Wire(), SteppedClock(monkeypatch)
+    await wire.call("echo")
+    [session] = wire.sessions._sessions.values()
+    await clock.advance(300)
+    session.clock._offset -= 300 * batching.CLOCK_DRIFT / 2  # as if the caller's clock had fallen behind meanwhile
+    assert await wire.call("echo", b"served", timeout=0.01) == b"served"

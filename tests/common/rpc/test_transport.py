@@ -13,11 +13,15 @@ import pytest
 from ray.core.generated.gcs_pb2 import ActorTableData
 from ray.exceptions import ActorDiedError, ActorUnavailableError
 
+from orch.common.protocols import to_any
 from orch.common.rpc.batching import Sessions
-from orch.common.rpc.transport import PROBE_NAME, RayPeers
+from orch.common.rpc.transport import PROBE_NAME, STALLED_SECONDS, RayPeers, send
 from orch.model.errors import NotFound, Timeout
+from orch.model.method import Method
+from orch.model.work import WorkClass
 from orch.server.leader.watchdog import is_responsive
 from tests.support.cluster import until
+from tests.support.stepped_clock import SteppedClock
 
 
 class Head:
@@ -172,3 +176,78 @@ async def test_an_actor_that_replies_to_earlier_calls_is_alive(head: Head, repli
     if replies:
         await peers.call("server-2", "ping")
     assert await check == replies
+
+
+async def test_only_the_oldest_open_lookup_shortens_the_wait_for_an_agent(head, monkeypatch):
+    peers = RayPeers(head.find)
+    await peers.call("server-1", "ping")
+    now = asyncio.get_running_loop().time()
+    clock = SteppedClock(monkeypatch)
+    clock.now = now + 100
+    head.here.clear()
+
+    async def error_of(target, seconds, timeout=30):
+        call = asyncio.create_task(peers.call(target, "ping", timeout=timeout))
+        await clock.advance(seconds + 0.001)
+        assert call.done()
+        return str(call.exception())
+
+    assert "node-a within 0.5 s" in await error_of("node-a", 0.5, timeout=0.5)
+    assert f"node-b within {STALLED_SECONDS:g} s" in await error_of("node-b", STALLED_SECONDS)
+    for target in ("node-c", "node-d"):
+        assert f"{target} within 1 s" in await error_of(target, 1)
+
+
+async def test_a_message_travels_in_its_own_class():
+    served = []
+
+    async def respond(method, _):
+        served.append(method)
+        return b"+"
+
+    sessions = Sessions(respond)
+
+    def exchange(batch):
+        result = Future()
+        sessions.exchange(batch).add_done_callback(lambda reply: result.set_result(reply.result()))
+        return SimpleNamespace(future=lambda: result)
+
+    handle = SimpleNamespace(exchange=SimpleNamespace(remote=exchange), _get_local_state=lambda: ActorTableData.ALIVE)
+    peers = RayPeers(lambda _: handle)
+    await peers.call("server-2", "first")
+    methods = [Method(work.label, None, None, omits_none=True, work=work) for work in reversed(WorkClass)]
+    await asyncio.gather(*(send(peers, "server-2", method, None) for method in methods))
+    assert served == ["first", *(work.label for work in WorkClass)]
+
+
+@pytest.mark.parametrize(("replier", "is_alive"), [("server-2", True), ("server-3", False)])
+async def test_only_the_actors_own_replies_stand_in_for_its_pulse_also_on_a_new_link(
+    head, monkeypatch, replier, is_alive
+):
+    queued_pulse = SimpleNamespace(remote=asyncio.get_running_loop().create_future)
+    handles = {name: head.find(name) for name in ("server-2", "server-3")}
+    handles["server-2"].pulse = SimpleNamespace(options=lambda **_: queued_pulse)
+    peers = RayPeers(handles.get)
+    for name in handles:
+        await peers.call(name, "ping")
+    with pytest.raises(Timeout):
+        await peers.call(replier, "poll", timeout=0.001)
+    now = asyncio.get_running_loop().time()
+    clock = SteppedClock(monkeypatch)
+    clock.now = now
+    check = asyncio.create_task(is_responsive(peers, "server-2", 5))
+    await clock.advance()
+    await peers.call(replier, "ping")
+    await clock.advance(6)
+    assert check.result() == is_alive
+
+
+async def test_a_pulse_bypasses_the_batches_and_returns_the_actors_response(head):
+    async def pulse():
+        return b"+own"
+
+    groups = []
+    handle = head.find("server-2")
+    handle.pulse = SimpleNamespace(options=lambda **given: groups.append(given) or SimpleNamespace(remote=pulse))
+    assert await RayPeers(lambda _: handle).call("server-2", to_any.PULSE.name) == b"own"
+    assert groups == [{"concurrency_group": to_any.PULSE.name}]

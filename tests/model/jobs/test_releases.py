@@ -87,3 +87,14 @@ def test_a_failed_group_sees_no_new_release_in_the_changes_of_other_groups():
 def test_repair_goes_back_to(jobs, pruned, expected):
     candidates = repair_candidates(releases_of(jobs[0], jobs[1:], pruned), "api")
     assert [release.newest.version for release in candidates] == expected
+
+
+@cases(
+    "earlier",
+    other_content_of_the_group=version(0, group(code="good"), group("db")),
+    other_content_of_the_job=version(0, group(), group("db"), Meta={"a": "b"}),
+    no_such_group=version(0, group("db")),
+)
+def test_a_failed_groups_release_ends_at(earlier):
+    releases = releases_of(version(1, group(), group("db", code="b"), rejected=("api",)), [earlier])
+    assert numbers(group_releases(releases, "api")) == [[1], [0]]

@@ -8,11 +8,11 @@ from tests.support.state_commands import make_alloc, make_job
 
 
 def task(history, state="running"):
-    """A word of the history is an event's type, or `Quiet:THRESHOLD`."""
+    """A word of the history is an event's type with `_` for a space, or `Quiet:THRESHOLD`."""
     events = []
     for word in history.split():
         kind, _, threshold = word.partition(":")
-        events.append(TaskEvent(type=kind, details={stalls.QUIET_FOR: threshold}))
+        events.append(TaskEvent(type=kind.replace("_", " "), details={stalls.QUIET_FOR: threshold}))
     return TaskState(state=state, events=tuple(events))
 
 
@@ -36,6 +36,9 @@ def test_watch_of_a(fields, is_watched):
     active_again=(task("Started Quiet:5 Active"), 0, False),
     stalled_task=(task("Started Quiet:5 Stalled"), 0, True),
     killed_task=(task("Started Quiet:5 Killing"), 0, True),
+    signalled_task=(task("Started Quiet:5 Restart_Signaled"), 0, True),
+    exited_task=(task("Started Quiet:5 Terminated"), 0, True),
+    started_again=(task("Quiet:5 Started"), 0, False),
     restarted_task=(task("Quiet:5 Terminated Started"), 0, False),
     redacted_threshold=(task("Started Quiet:***"), 0, False),
     task_that_does_not_run=(task("Started Quiet:5", "pending"), 0, False),

@@ -87,3 +87,17 @@ def test_the_program_learns_its_port_and_prefix_with(fields, ports, port):
     variables = endpoint_variables(prepare(endpoint_job("chat", **fields)).job, alloc)
     assert variables == {"PORT": str(port), "ORCH_URL_PREFIX": endpoint_path("default", "chat")}
     assert endpoint_variables(version(0), alloc) == {}
+
+
+def test_the_jobs_own_blocks_win_field_by_field():
+    own = {"Update": {"AutoPromote": False, "MinHealthyTime": 9 * SECOND}, "Reschedule": {"Delay": 6 * SECOND}}
+    (group,) = prepare({**endpoint_job("chat"), **own}).job.task_groups
+    assert (group.update.auto_promote, group.update.min_healthy_time, group.update.canary) == (False, 9 * SECOND, 1)
+    assert (group.reschedule_policy.delay, group.reschedule_policy.max_delay) == (6 * SECOND, MINUTE)
+
+
+def test_the_groups_own_ports_stay():
+    own = {"Mode": "host", "ReservedPorts": [{"Label": "admin", "Value": 82}], "DynamicPorts": [{"Label": "metrics"}]}
+    (network,) = group_of(Port=81, group={"Networks": [own]}).networks
+    labels = [port.label for port in (*network.reserved_ports, *network.dynamic_ports)]
+    assert labels == ["admin", PROGRAM_PORT, "metrics", RELAY_PORT]

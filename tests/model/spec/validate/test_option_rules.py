@@ -1,5 +1,6 @@
 """Which values and combinations of a job's `orch` block are accepted, one row for each rule."""
 
+from orch.model.run_data.data_refs import ITEMS
 from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY
 from orch.model.spec.intake.prepare import prepare
 from orch.model.spec.intake.settings import ANY_CLUSTER
@@ -44,6 +45,12 @@ OPENS = "would open the endpoint's port"
     origins=(chat(AllowedOrigins=["*", "https://app.example.com", "http://localhost:8080"]), ""),
     origin_with_a_path=(chat(AllowedOrigins=["https://app.example.com/"]), "allowed_origins"),
     origin_with_the_default_port=(chat(AllowedOrigins=["*", "https://app.example.com:443"]), "allowed_origins"),
+    origin_with_the_default_port_of_http=(chat(AllowedOrigins=["http://app.example.com:80"]), "allowed_origins"),
+    negative_port=(chat("bridge", Port=-1), "port must be from 1 to 65535"),
+    longest_name=({**CHAT, "ID": "a" * 128}, ""),
+    name_too_long=({**CHAT, "ID": "a" * 129}, "a part of its URL"),
+    name_with_a_leading_dot=({**CHAT, "ID": ".a"}, "a part of its URL"),
+    default_port_on_the_host=(chat(static=[{"Label": "web", "Value": 8000}]), ""),
     origin_in_upper_case=(chat(AllowedOrigins=["https://App.example.com"]), "allowed_origins"),
     size_without_a_number=(chat(MaxRequestSize="large"), "max_request_size"),
     other_network_mode=(chat("none"), 'needs the network mode "bridge" or "host"'),
@@ -78,6 +85,14 @@ NO_LOGS = {"LogConfig": {"Disabled": True}}
     stall_timeout_of_a_service=(batch(STALL, Type="service"), "stall_timeout needs a batch job"),
     stall_timeout_of_a_map=(batch(STALL, Meta=MAP), "cannot watch the items"),
     stall_timeout_without_logs=(batch(STALL, task=NO_LOGS), 'needs the logs of task "main"'),
+    stall_timeout_without_a_sidecars_logs=(
+        batch(STALL, more_tasks=[{**NO_LOGS, "Lifecycle": {"Hook": "prestart", "Sidecar": True}}]),
+        "",
+    ),
+    fresh_path_of_an_array=(
+        batch(data={"Publish": [f"a:{ITEMS}out"], "Fresh": [f"{ITEMS}out"]}, Meta=ARRAY),
+        "that the task publishes",
+    ),
     no_logs_without_a_stall_timeout=(batch({"Gang": True}, task=NO_LOGS), ""),
     requeue_with_a_time_limit=(batch({"RequeueAtTimeLimit": True}, group={"MaxRunDuration": HOUR}), ""),
     requeue_without_a_time_limit=(batch({"RequeueAtTimeLimit": True}), "needs a time limit"),
