@@ -1,5 +1,8 @@
 """What the proxy of `orch endpoint open` sends to an ingress, and whom it lets in."""
 
+import gzip
+from urllib.parse import unquote
+
 import aiohttp
 import pytest
 from aiohttp import web
@@ -8,11 +11,20 @@ from yarl import URL
 from orch.cli.endpoint_proxy import AT_ROOT_HEADER, LOGIN, Upstream, serve
 from orch.cli.loopback_proxy import listening
 from tests.support.cases import cases
+from tests.support.ports import refusing_address
 
 
 async def ingress(request):
     if request.path.endswith("/denied"):
         return web.Response(status=401)
+    if request.path.endswith("/moved"):
+        headers = {"Location": "/elsewhere", "Set-Cookie": "session=1", "Content-Encoding": "gzip", "Keep-Alive": "1"}
+        return web.Response(status=302, headers=headers, body=gzip.compress(b"packed"))
+    if request.path.endswith("/binary"):
+        await (socket := web.WebSocketResponse(protocols=["second"], max_msg_size=0)).prepare(request)
+        await socket.send_bytes(await socket.receive_bytes())
+        await socket.close()
+        return socket
     if request.path.endswith("/cut"):
         await (response := web.StreamResponse()).prepare(request)
         await response.write(b"half")
@@ -79,3 +91,66 @@ async def test_a_websocket_passes_text_its_end_and_a_rejection(browser):
         assert (await socket.receive())[1:] == (4001, "done")
     with pytest.raises(aiohttp.WSServerHandshakeError, match="401"):
         await browser.ws_connect("/denied")
+
+
+@cases(
+    "headers",
+    another_host={"Host": "rebound.example"},
+    another_origin={"Origin": "http://127.0.0.1:9"},
+    a_link_with_another_origin={"Origin": "null", "Sec-Fetch-Site": "cross-site", "Sec-Fetch-Dest": "document"},
+    another_port_of_the_host={"Sec-Fetch-Site": "same-site"},
+)
+async def test_the_cookie_does_not_admit(browser, headers):
+    async with browser.get("/", headers=headers) as response:
+        assert response.status == 403
+
+
+@pytest.mark.parametrize("value", ["guess", "é"])
+async def test_a_wrong_cookie_is_rejected(browser, value):
+    (cookie,) = browser.cookie_jar
+    browser.cookie_jar.clear()
+    async with browser.get("/", headers={"Cookie": f"{cookie.key}={value}"}) as response:
+        assert response.status == 403
+
+
+@pytest.mark.parametrize(("path", "seen"), [("/team/chat/a?b=%2F", "/team/chat/a?b=/"), ("/team/chat", "/team/chat/")])
+async def test_a_link_with_the_prefix_gets_no_second_prefix(browser, path, seen):
+    async with browser.get(path) as response:
+        assert unquote((await response.json())["path"]) == seen
+
+
+async def test_the_program_gets_no_key_of_any_proxy_and_no_header_of_the_first_hop(browser):
+    headers = {"Keep-Alive": "1", "X-Forwarded-Proto": "https"}
+    async with browser.get("/", headers=headers, cookies={"orch_open_other": "key"}) as response:
+        seen = await response.json()
+    assert seen.keys().isdisjoint({"Cookie", "Keep-Alive"})
+    assert (seen["Host"], seen["X-Forwarded-Proto"]) == (f"{response.url.host}:{response.url.port}", "http")
+
+
+async def test_a_redirect_a_cookie_and_a_compressed_body_are_left_to_the_browser(browser):
+    async with browser.get("/moved", allow_redirects=False) as response:
+        assert (response.status, await response.text(), "Keep-Alive" in response.headers) == (302, "packed", False)
+    browser.cookie_jar.clear(lambda cookie: cookie.key == "session")
+    async with browser.get("/") as response:
+        assert "Cookie" not in await response.json()
+
+
+async def test_a_websocket_passes_its_protocol_and_large_binary_messages(browser):
+    message = bytes(5 << 20)
+    async with browser.ws_connect("/binary", protocols=["first", "second"], max_msg_size=0) as socket:
+        await socket.send_bytes(message)
+        assert (socket.protocol, await socket.receive_bytes() == message) == ("second", True)
+    with pytest.raises(aiohttp.WSServerHandshakeError, match="502"):
+        await browser.ws_connect("/plain")
+
+
+async def test_each_proxy_has_its_own_address_and_names_an_ingress_that_is_down():
+    upstream = Upstream(URL(f"http://{refusing_address()}/team/chat"))
+    async with (
+        serve(upstream) as first,
+        serve(upstream) as second,
+        aiohttp.ClientSession(cookie_jar=aiohttp.CookieJar(unsafe=True)) as session,
+        session.get(first.link) as response,
+    ):
+        assert (response.status, f"cannot reach {upstream.url}" in await response.text()) == (502, True)
+        assert URL(first.link).host != URL(second.link).host

@@ -2,7 +2,8 @@
 
 import pytest
 
-from orch.cli.teams.plan import UNISOLATED, Present, Team, _namespace, plan_team
+from orch.cli.teams.plan import RULES, UNISOLATED, Present, Team, _namespace, plan_team
+from orch.model.errors import BadRequest
 
 ALLOWED = {"Meta": {UNISOLATED: "true"}, "Policy": {"DefaultNetwork": "host"}}
 GUARDED = {"Capabilities": {"DisabledTaskDrivers": ["raw_exec"]}, "Policy": {"DefaultNetwork": "bridge"}}
@@ -61,3 +62,37 @@ def test_only_a_new_quota_of_a_new_team_gets_a_limit_of_disk(before, disk):
     request = plan_team(Team(name="pods"), Present(region="global", disk_mb=1000, **before))[0].request
     limits = (request and request.body["Limits"]) or ()
     assert [limit["RegionLimit"]["DiskMB"] for limit in limits] == disk
+
+
+def test_the_guards_return_without_the_loss_of_the_operators_meta():
+    before = {"Name": "pods", **ALLOWED, "Meta": {UNISOLATED: "true", "owner": "a"}}
+    present = Present(region="global", namespace=before, policy={})
+    assert _namespace(Team(name="pods", unisolated=False), present)[0]["Meta"] == {"owner": "a"}
+    assert _namespace(Team(name="pods", unisolated=True), present)[0]["Meta"] == before["Meta"]
+
+
+@pytest.mark.parametrize(
+    ("before", "team", "network"),
+    [
+        pytest.param({**GUARDED, "Policy": {"DefaultNetwork": "host"}}, {"unisolated": False}, "host", id="no change"),
+        pytest.param(GUARDED, {"unisolated": True, "network": "bridge"}, "bridge", id="a flag"),
+    ],
+)
+def test_a_chosen_network_stays(before, team, network):
+    present = Present(region="global", namespace={"Name": "pods", **before}, policy={})
+    assert _namespace(Team(name="pods", **team), present)[0]["Policy"]["DefaultNetwork"] == network
+
+
+def test_a_namespace_that_becomes_a_team_gets_the_guards_beside_its_named_drivers():
+    present = Present(region="global", namespace={"Name": "pods", **NAMED}, unisolated_drivers=frozenset({"java"}))
+    assert _namespace(Team(name="pods"), present)[0]["Capabilities"]["DisabledTaskDrivers"] == ["java", "raw_exec"]
+
+
+@pytest.mark.parametrize(
+    "rules", ['{"namespace": {"pods": {"policy": "write"}}}', RULES % "pods" + 'host_volume "v" { policy = "deny" }']
+)
+def test_an_edited_policy_gets_no_rule_for_a_volume(rules):
+    policy = {"Name": "team-pods", "Rules": rules}
+    present = Present(region="global", namespace={"Name": "pods"}, policy=policy)
+    with pytest.raises(BadRequest, match="the ACL policy of the team was edited"):
+        plan_team(Team(name="pods", volumes={"v": False}), present)

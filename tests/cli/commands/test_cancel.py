@@ -3,8 +3,10 @@
 import pytest
 
 from orch.cli import run_lookup
+from tests.cli.commands.responses import record_requests, respond, with_fields
 from tests.support.cases import cases
 from tests.support.cli import use_terminal
+from tests.support.secured import job_of, shell_task
 
 BOTH = pytest.mark.parametrize("stop", ["cancel", "stop -detach"])
 
@@ -152,3 +154,36 @@ def test_items_after_an_array_are_cancelled_alone(member):
     member.queue("grid", array="0-5")
     assert 'Several jobs are named "grid"' in member("cancel grid 0", code=1).err
     assert (job.progress().failed, member.stopped()) == (3, set())
+
+
+def test_cancel_stops_a_job_in_all_regions_and_shows_the_servers_warning(member, monkeypatch):
+    job, sent = member.queue("a"), record_requests(monkeypatch)
+    respond(monkeypatch, f"/v1/job/{job.id}", with_fields(Warnings="region eu is away"), "DELETE")
+    assert member(f"cancel {job.id}").err == "region eu is away\n"
+    assert [params["global"] for method, _, params in sent if method == "DELETE"] == [True]
+
+
+@BOTH
+def test_namesakes_in_two_namespaces_are_both_stopped(member, stop):
+    stranger = member.stranger()
+    for owner in (member, stranger):
+        member.root.put(
+            "/v1/jobs", {"Job": job_of("web", shell_task("true"), Namespace=owner.namespace, NodePool="empty")}
+        )
+    member(f"{stop} -token {member.root.token} -namespace '*' -yes 'we*'")
+    assert member.stopped() == stranger.stopped() == {"web"}
+
+
+def test_items_are_those_of_the_unfinished_array_and_all_takes_no_items(member):
+    member.stop(member.queue("grid", array="0-5"))
+    job = member.queue("grid", array="0-5")
+    assert (
+        member(f"cancel {job.id[:-2]} 0").out == member("cancel grid 1").out == f'Cancelled 1 item of job "{job.id}"\n'
+    )
+    member("cancel -all -yes grid 2", code=1)
+    assert job.progress().failed == 2
+
+
+def test_verbose_follows_the_evaluation_of_a_stopped_run(member, monkeypatch):
+    use_terminal(monkeypatch)
+    assert "Stopped " not in member(f"stop -verbose {member.queue('a').id}").out

@@ -1,6 +1,14 @@
 """`logs` and `job logs`: whose output is printed, and in which form."""
 
+import pytest
+
+import orch
+from orch.cli.commands.job import logs
 from orch.cli.display.terminal import Output
+from orch.sdk.client.logs import ARCHIVE_UNREADABLE, IN_ARCHIVE
+from tests.cli.commands.responses import respond, with_fields
+from tests.support.cases import cases
+from tests.support.cli import use_terminal
 from tests.support.secured import shell_task
 from tests.support.wait import wait_until
 
@@ -81,3 +89,94 @@ def test_no_argument_means_the_own_latest_run(member):
     member.colleague("other").queue("theirs")
     member.submit("no-run", Type="batch", NodePool="empty")
     assert member("logs") == (0, "latest\n", f"Your latest run: {latest.id} (succeeded)\n")
+
+
+def alloc(alloc_id, status="complete", index=1, name="talk.g[0]"):
+    states = {"t": {"StartedAt": "2027-01-01T00:00:00Z"}}
+    return {"ID": alloc_id, "Name": name, "TaskGroup": "g", "ClientStatus": status, "CreateIndex": index} | {
+        "JobType": "batch",
+        "JobVersion": 0,
+        "TaskStates": states,
+    }
+
+
+@pytest.fixture
+def given(member, monkeypatch):
+    """Gives the job `talk` these allocations, each of which has logged its ID, or else the `chunks`."""
+
+    def give(*allocs, chunks=None, **fields):
+        member.submit("talk", **{"Type": "batch", "NodePool": "empty", **fields})
+        respond(monkeypatch, "/v1/job/talk/allocations", list(allocs))
+        monkeypatch.setattr(logs, "log_chunks", lambda _, alloc_id, *__, **___: chunks or [f"{alloc_id}\n".encode()])
+
+    return give
+
+
+@cases(
+    "fields, name",
+    a_system_job=({"Type": "sysbatch", "group": {"ReschedulePolicy": None}}, "g[0]"),
+    a_job_that_had_more_allocations=({}, "g[1]"),
+)
+def test_one_task_keeps_its_prefix_in(member, given, fields, name):
+    given(alloc("a", name=f"talk.{name}"), **fields)
+    assert member("logs -stdout talk").out == f"{name} t | a\n"
+
+
+@pytest.mark.parametrize(("is_terminal", "again"), [(True, "g[0] t | "), (False, "")])
+def test_a_redrawn_line_repeats_its_prefix_only_on_a_terminal(member, given, monkeypatch, is_terminal, again):
+    given(alloc("a", "running"), chunks=[b"1%\r2%", b"\r3%\r\n", b"done\n"])
+    respond(monkeypatch, "/v1/job/talk", with_fields(Status="dead"))
+    if is_terminal:
+        use_terminal(monkeypatch)
+    assert member("job logs -f -stdout talk").out == f"g[0] t | 1%\r{again}2%\r{again}3%\r\ng[0] t | done\n"
+
+
+def test_a_log_whose_start_is_in_an_unreadable_archive_is_an_error(member, given):
+    given(alloc("a"), chunks=[ARCHIVE_UNREADABLE, b"end\n"])
+    shown = member("logs -stdout talk", code=1)
+    assert shown.out.endswith("end\n") and IN_ARCHIVE in shown.err
+
+
+@cases(
+    "fields, polls",
+    a_service=({"Type": "service"}, 1),
+    a_batch_job=({}, 2),
+    an_endpoint=({"Type": "service", "Orch": {"Endpoint": {}}}, 2),
+)
+def test_following_outlasts_the_allocations_unless_the_job_is(member, given, monkeypatch, fields, polls):
+    given(alloc("a"), **fields)
+    asked, has_finished = [], logs._has_finished
+
+    def finishes_at_the_second_poll(*arguments):
+        asked.append(None)
+        return len(asked) == 2 or has_finished(*arguments)
+
+    monkeypatch.setattr(logs, "DISCOVERY_SECONDS", 0)
+    monkeypatch.setattr(logs, "_has_finished", finishes_at_the_second_poll)
+    assert (member("job logs -f -stdout talk").out, len(asked)) == ("g[0] t | a\n", polls)
+
+
+def test_the_ended_replicas_of_an_endpoint_come_first_and_only_once(member, given, monkeypatch):
+    live, ended, collected = alloc("live", "running", 1), alloc("ended", index=3), alloc("collected", index=2)
+    given(live, ended, Type="service", Orch={"Endpoint": {}})
+    request = orch.Client.request
+
+    def with_history(client, method, path, body, params):
+        reply = request(client, method, path, body, params)
+        return reply._replace(data=[ended, collected]) if params.get("ended_replicas") else reply
+
+    monkeypatch.setattr(orch.Client, "request", with_history)
+    assert member("logs -stdout talk").out.replace("g[0] t | ", "").split() == ["collected", "ended", "live"]
+
+
+def test_a_token_that_cannot_list_allocations_gets_the_error_of_alloc_logs(member, monkeypatch):
+    member.submit("decaffed", Type="batch", NodePool="empty")
+    respond(monkeypatch, "/v1/allocations", orch.Forbidden("Permission denied"))
+    assert "Permission denied" in member("logs decaffed", code=1).err
+
+
+def test_one_hexadecimal_digit_and_a_name_with_brackets_are_names_of_jobs(member):
+    member.submit("a", Type="batch", NodePool="empty")
+    job = member.queue("seed[1]")
+    for word, job_id in (("a", "a"), ("'seed[1]'", job.id)):
+        assert f'No logs found for job "{job_id}"' in member(f"logs {word}", code=1).err

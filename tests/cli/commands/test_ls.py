@@ -3,9 +3,12 @@
 import json
 import re
 
+import orch
 from orch.cli.commands import ls
 from orch.cli.display import job_listing
+from orch.model.runs.calls import KEEP_WARM_KEY
 from tests.cli.commands.members import fields, rows
+from tests.cli.commands.responses import record_requests, respond, with_fields
 from tests.support.cli import use_terminal
 from tests.support.wait import wait_until
 
@@ -113,3 +116,81 @@ def test_only_a_person_gets_the_plain_state(member, monkeypatch):
     assert fields(member(f"status {job.id}").out)["Status"] == "stopped"
     assert fields(member(f"job status {job.id}").out)["Status"] == "dead (stopped)"
     assert fields(member(f"status {job.id}", program="nomad").out)["Status"] == "dead (stopped)"
+
+
+def test_a_cause_is_one_short_line_and_collected_jobs_count(member, monkeypatch):
+    member.queue("a")
+
+    def with_cause(listing):
+        return {**listing, "Jobs": with_fields(Cause="long\n  " * 99)(listing["Jobs"]), "CollectedCount": 4}
+
+    respond(monkeypatch, "/v1/runs/list", with_cause)
+    shown = member("ls -region global").out
+    assert rows(shown)[0]["Cause"] == ("long " * 99)[:197] + "..."
+    assert shown.endswith("Showing 1 of 5 jobs. `orch ls -all -region global` lists all.\n")
+
+
+def test_a_token_that_may_not_read_nodes_gets_the_schedulers_cause(member, monkeypatch):
+    member.queue("a")
+    unfit = with_fields(State="cannot fit", Cause="no node")
+    respond(monkeypatch, "/v1/runs/list", lambda listing: {**listing, "Jobs": unfit(listing["Jobs"])})
+    respond(monkeypatch, "/v1/nodes", orch.Forbidden("Permission denied"))
+    use_terminal(monkeypatch)
+    assert "\n    no node" in member("ls").out
+
+
+def test_a_kept_worker_without_a_call_is_idle(member, monkeypatch):
+    member.submit("worker", Type="batch", NodePool="empty")
+    respond(monkeypatch, "/v1/job/worker", with_fields(Status="running", Meta={KEEP_WARM_KEY: "60"}))
+    respond(monkeypatch, "/v1/jobs", with_fields(Status="running"))
+    respond(monkeypatch, "/v1/ui/activity", with_fields(IdleJobs=[[member.namespace, "worker"]]))
+    respond(monkeypatch, "/v1/runs/list", lambda listing: {"Jobs": with_fields(State="idle")(listing["Jobs"])})
+    sent = record_requests(monkeypatch)
+    assert fields(member("job status -short worker").out)["Status"] == "running (idle)"
+    assert [params["details"] for _, path, params in sent if path == "/v1/runs/list"] == [True]
+    assert fields(member("job status -short worker", program="nomad").out)["Status"] == "running"
+    assert "(1 idle)" in member("overview").out
+    use_terminal(monkeypatch)
+    monkeypatch.setenv("COLUMNS", "200")
+    assert "running (idle)" in member("job status").out
+    assert "Owner" not in member("job status", program="nomad").out
+
+
+def test_the_only_prefix_of_an_id_comes_before_a_name_and_nomad_takes_no_name(member):
+    member.submit("lr=1-baseline", Type="batch", NodePool="empty")
+    member.queue("lr=1")
+    member.queue("lr=2")
+    assert fields(member("status lr=1").out)["ID"] == "lr=1-baseline"
+    assert "Nothing has an ID" in member("status lr=2", code=1, program="nomad").err
+
+
+def test_a_run_of_any_namespace_is_read_in_its_own_namespace(member):
+    job = member.queue("lr=3")
+    assert fields(member("status -namespace '*' lr=3").out)["ID"] == job.id
+
+
+def test_a_rejected_token_gets_no_advice_on_capabilities(member):
+    assert "try `orch job status`" not in member("ls -token 00000000-0000-0000-0000-000000000000", code=1).err
+
+
+def test_status_names_results_that_will_expire_and_lost_named_data(member, monkeypatch):
+    expiring = [{"Namespace": "team", "JobID": "old"}]
+    respond(monkeypatch, "/v1/history/health", {"Expiring": expiring, "ExpiringCount": 3})
+    loss = {"Namespace": "team", "JobID": "data corpus@1", "Kind": "input", "MissingBytes": 7}
+    respond(monkeypatch, "/v1/run-data/health", {"Losses": [loss], "LossCount": 1})
+    use_terminal(monkeypatch)
+    shown = " ".join(member("status").out.split())
+    assert "orch job keep -namespace team old" in shown and "data corpus@1 has lost 7 B of its files" in shown
+    assert "2 more" in shown
+
+
+def test_only_the_newest_arrays_are_counted_and_a_count_may_be_missing(member, monkeypatch):
+    member.queue("older", array="0-1").cancel_items("0")
+    member.queue("newer", array="0-2").cancel_items("0")
+    member.queue("script")
+    monkeypatch.setattr("orch.cli.display.run_summary.COUNTED_JOBS", 1)
+    use_terminal(monkeypatch)
+    monkeypatch.setenv("COLUMNS", "200")
+    assert re.findall(r"of (\d) items done", member("job status").out) == ["3"]
+    respond(monkeypatch, "/v1/runs/counts", orch.Forbidden("Permission denied"))
+    assert "items done" not in member("job status").out

@@ -2,9 +2,12 @@
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
+from orch.sdk.named_data import NamedData
 from tests.cli.commands.members import fields, rows
 from tests.support.projects import write
 from tests.support.secured import shell_task
@@ -81,3 +84,28 @@ def test_a_job_names_the_version_that_it_reads_and_keeps_that_version(member):
     assert "corpus@2" in fields(member("job status reader").out)["Input"]
     assert fields(member("data show corpus@2").out)["Used By"] == "reader"
     member("data delete corpus@2", code=1)
+
+
+def test_a_summary_is_short_and_printable_and_warnings_and_origins_are_shown(member, monkeypatch):
+    member(f"data note corpus@1 '\x1b{'x' * 99}'")
+    show = NamedData.show
+
+    def of_a_run(data, ref):
+        name = show(data, ref)
+        return replace(name, versions=[replace(one, job_id="run", warnings=("stale",)) for one in name.versions])
+
+    monkeypatch.setattr(NamedData, "show", of_a_run)
+    monkeypatch.setattr(NamedData, "inherited_files", lambda _, ref: {"a": f"before {ref}"})
+    shown = member("data show corpus")
+    assert shown.out.endswith(f" \\x1b{'x' * 53}...\n") and "Warning about corpus@1: stale" in shown.err
+    assert fields(member("data show corpus@1").out)["Warning"] == "stale"
+    assert member("data show -files corpus").out.splitlines()[1].endswith("before corpus@2")
+    assert [name["Ref"] for name in json.loads(member("data list -json").out)] == ["corpus"]
+
+
+def test_the_flags_of_an_import_are_passed_on(run, monkeypatch):
+    given = []
+    monkeypatch.setattr(NamedData, "put", lambda _, *__, **options: given.append(options) or SimpleNamespace(ref="a@1"))
+    for flags in ((), ("-anonymous", "-disk", "9GiB")):
+        assert run("data", "put", *flags, "a", "s3://bucket/a").out == "a@1\n"
+    assert [(one["anonymous"], one["disk"]) for one in given] == [(False, None), (True, "9GiB")]

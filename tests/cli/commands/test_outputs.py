@@ -1,10 +1,15 @@
 """`outputs` and `job outputs`: which files of a run come back, and where to."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+import orch
+from orch.sdk.launch.downloads import outputs as downloads
 from tests.cli.commands.members import SMALL
+from tests.cli.commands.responses import respond, with_fields
+from tests.support.cases import cases
 from tests.support.projects import write
 
 
@@ -81,3 +86,35 @@ def test_missing_files_are_an_error_that_says_why(member):
 def test_flags_that_exclude_each_other(run, flags):
     ran = run("job", "outputs", *flags.split(), "job")
     assert ran.code == 1 and ran.err.startswith("Pass either {} or {}".format(*flags.split()))
+
+
+@cases(
+    "status, allocs, is_queued",
+    a_node_that_prepares_the_run=("running", ["pending"], True),
+    a_second_attempt=("running", ["failed", "pending"], False),
+    a_run_that_was_stopped_before_its_start=("dead", ["pending"], False),
+    an_error=("pending", orch.Forbidden("Permission denied"), False),
+)
+def test_the_advice_for_missing_outputs_with(member, monkeypatch, status, allocs, is_queued):
+    job = member.queue("a")
+    respond(monkeypatch, f"/v1/job/{job.id}", with_fields(Status=status))
+    stubs = allocs if isinstance(allocs, Exception) else [{"ClientStatus": one} for one in allocs]
+    respond(monkeypatch, f"/v1/job/{job.id}/allocations", stubs)
+    error = member(f"job outputs -checkpoint -list {job.id}", code=1).err
+    assert "has stored no checkpoint" in error and ("has not started" in error) == is_queued
+
+
+def test_files_that_are_only_on_the_node_count_as_new_files(member, monkeypatch):
+    member.queue("a")
+    stored = SimpleNamespace(new_files={}, left_files=["large"], edits={}, changes_note="", lost_changes_note="")
+    stored.sizes = lambda **_: {}
+    monkeypatch.setattr(downloads, "describe", lambda *_, **__: stored)
+    monkeypatch.setattr("orch.sdk.item_outputs.describe", lambda *_, **__: stored)
+    for flags in ("-new -list", "-list"):
+        assert member(f"outputs {flags}").out.split() == ["on", "the", "node", "large"]
+    member("outputs -list -item-directories", code=1)
+    nothing = SimpleNamespace(names=[], has_changes=False, stored=stored)
+    monkeypatch.setattr("orch.sdk.item_outputs.download", lambda *_, **__: nothing)
+    taken = SimpleNamespace(names=["large"], stored=stored)
+    monkeypatch.setattr("orch.sdk.launch.downloads.new_files.download_new_files", lambda *_, **__: taken)
+    assert member(f"job outputs -o out {member.cluster.jobs()[0].id}").err == "Downloaded out/large\n"

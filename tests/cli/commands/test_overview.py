@@ -4,6 +4,10 @@ import json
 import re
 
 import orch
+from orch.cli.display.devices import device_rows
+from tests.cli.commands.members import rows
+from tests.cli.commands.responses import respond, with_fields
+from tests.support.cases import cases
 from tests.support.cli import use_terminal
 from tests.support.secured import shell_task
 from tests.support.wait import wait_until
@@ -40,3 +44,83 @@ def test_a_held_gpu_is_not_free_and_only_its_team_sees_the_holder(member, gpus, 
     for line in ("node status", "node pool nodes default"):
         assert re.search(r"2 x .+ \(1 free\)", " ".join(stranger(f"{line} -token {member.root.token}").out.split()))
     assert "GPUs" not in member("node status", program="nomad").out
+
+
+def test_the_commands_work_without_the_routes_of_the_web_ui(member, monkeypatch):
+    respond(monkeypatch, "/v1/ui/.*", orch.NotFound("no such route"))
+    respond(monkeypatch, "/v1/metrics", {"Gauges": [{"Name": "nomad.raft.appliedIndex", "Value": 77.0}]})
+    respond(monkeypatch, "/v1/queue", [{}, {}])
+    seen = json.loads(member("overview -json").out)
+    assert (seen["Writes"], seen["Queued"]) == (77, 2)
+    respond(monkeypatch, "/v1/queue", [])
+    assert "n1" in member("top -n 1").out
+    assert "Allocated Resources" in member(f"node status {member.client.nodes()[0]['ID']}").out
+    use_terminal(monkeypatch)
+    assert "GPUs" not in member("node status").out
+
+
+@cases(
+    "columns, cell",
+    a_node_that_is_down=({"Status": ["down"], "GPUModels": ["8 x A100"]}, "8 x A100"),
+    a_server_that_names_no_models=({}, "8 (5 free)"),
+    a_node_without_gpus=({"GPUs": [0], "GPUModels": [""]}, "0"),
+)
+def test_the_gpus_of(member, monkeypatch, columns, cell):
+    usual = {"ID": [member.client.nodes()[0]["ID"]], "Status": ["ready"], "GPUs": [8], "GPUsReserved": [3]}
+    respond(monkeypatch, "/v1/ui/capacity", {"Columns": usual | columns})
+    use_terminal(monkeypatch)
+    monkeypatch.setenv("COLUMNS", "200")
+    assert rows(member("node status").out)[0]["GPUs"] == cell
+
+
+def test_hidden_allocations_count_except_under_the_name_nomad_and_leave_the_utilization_unknown(member, monkeypatch):
+    respond(monkeypatch, "/v1/node/.*/allocations", [])
+    respond(monkeypatch, "/v1/ui/node/.*", with_fields(Hidden=[[100, 200, 300], [1, 2, 3]]))
+    line = f"node status {member.client.nodes()[0]['ID']}"
+    shown, of_nomad = member(line).out, member(line, program="nomad").out
+    allocated = r"Alloc Count\n(\d+)/\d+ MHz +(\d+) \w+/.+? {2,}(\d+) \w+/.+? {2,}(\d+)\n"
+    assert re.search(allocated, shown).groups() == ("101", "202", "303", "2")
+    assert re.search(allocated, of_nomad).groups() == ("0", "0", "0", "0")
+    assert ["Allocation Resource Utilization" in text for text in (shown, of_nomad)] == [False, True]
+
+
+def test_what_ray_holds_is_allocated_and_a_node_that_is_down_offers_nothing(member, monkeypatch):
+    def beside_a_lost_node(nodes):
+        nodes[0]["ReservedResources"]["Ray"] = {"CPU": 7700, "MemoryMB": 1}
+        return [*nodes, {**nodes[0], "ID": "lost", "Status": "down"}]
+
+    respond(monkeypatch, "/v1/nodes", beside_a_lost_node)
+    respond(monkeypatch, "/v1/ui/capacity", lambda data: {"Columns": data["Columns"] | {"Allocations": [0]}})
+    assert re.search(r"7\.7 GHz of 20(\.0)? GHz", member("top -n 1").out)
+
+
+MEMORY = {"IntNumeratorVal": 1, "IntDenominatorVal": 8, "Unit": "MiB"}
+
+
+@cases(
+    "device, cells",
+    a_summary=({"Summary": {"StringVal": "up"}}, ("up", "-")),
+    a_summary_that_is_the_memory=(
+        {"Summary": MEMORY, "Stats": {"Attributes": {"Memory state": MEMORY}}},
+        ("-", "1/8 MiB"),
+    ),
+    an_idle_gpu=({"Summary": MEMORY, "Stats": {"Attributes": {"GPU utilization": {"IntNumeratorVal": 0}}}}, ("0", "-")),
+)
+def test_the_utilization_and_memory_of(device, cells):
+    (row,) = device_rows([{"Vendor": "a", "Type": "b", "Name": "c", "InstanceStats": {"d": device}}], {})
+    assert row[3:5] == cells
+
+
+def test_usage_has_the_stored_cached_and_unfinished_bytes_of_each_namespace(member, monkeypatch):
+    request = orch.Client.request
+
+    def with_storage(client, method, path, body, params):
+        reply = request(client, method, path, body, params)
+        size = 2 if params.get("caches") else 3 if params.get("unfinished") else 1
+        return reply._replace(data={member.namespace: size}) if path == "/v1/usage/storage" else reply
+
+    assert "Unfinished" not in member("usage").out
+    monkeypatch.setattr(orch.Client, "request", with_storage)
+    (account,) = json.loads(member("usage -json").out)["Namespaces"]
+    assert [account[f"{name}Bytes"] for name in ("Stored", "Cached", "Unfinished")] == [1, 2, 3]
+    assert member("usage").out.endswith(f"Unfinished uploads: {member.namespace} 3 B\n")

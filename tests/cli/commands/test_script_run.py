@@ -4,8 +4,11 @@ import io
 import re
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
+from orch.cli.commands import script_run, shell
 from orch.cli.commands.shell import SHELL_KEY
+from orch.model.allocs import exit_rules
 from orch.sdk.handle import JobHandle
 from tests.cli.commands.members import SMALL, fields, rows
 from tests.support.cases import cases
@@ -127,6 +130,9 @@ def test_an_array_without_a_failure_publishes_and_names_its_other_files(member):
     a_missing_program=("-gpus 1 bin/tool", "there is no file bin/tool; put -- before"),
     a_file_without_interpreter=("train.R", "train.R is neither a job file nor executable"),
     a_job_file_with_another_name=("web.txt", "web.txt:1"),
+    a_flag_of_runs_for_a_file=("-gpus 1 web.txt", "-gpus applies only to Python scripts; put -- before a command"),
+    a_flag_of_runs_for_the_standard_input=("-gpus 1 -", "-gpus applies only to Python scripts"),
+    a_flag_of_runs_for_a_url=("-gpus 1 file://web", "-gpus applies only to Python scripts"),
     a_module=("-m lab.fit", "write `python -m MODULE`"),
     an_unknown_earlier_run=("-after absent true", "cannot wait for job 'absent'"),
 )
@@ -145,3 +151,60 @@ def test_a_shell_has_the_exit_code_of_its_session_and_names_new_files(member, tm
     assert "42" in ran.out and "names them: made" in ran.err
     member.await_end(job)
     assert {"own": "1", SHELL_KEY: "true"}.items() <= job.describe()["Meta"].items()
+
+
+def test_under_the_name_nomad_any_file_is_a_job_file(member):
+    write(Path.cwd(), {"train.R": "print(1)"})
+    assert "train.R:1" in member("run train.R", code=1, program="nomad").err
+    member("run true", code=1, program="nomad")
+    assert not member.cluster.jobs()
+
+
+def test_an_interrupt_says_how_to_resume_in_the_runs_region_and_to_find_later_files(member, monkeypatch):
+    def interrupt(call, job, *_, **__):
+        assert call.client.region == "global"
+        raise KeyboardInterrupt
+
+    def start_in_a_region(call, start, settings):
+        job = member.queue("a")
+        job.client.region = "global"
+        return job, object()
+
+    monkeypatch.setattr("orch.cli.runs.run_streams.start_with_streams", start_in_a_region)
+    monkeypatch.setattr(script_run, "announce", interrupt)
+    monkeypatch.setattr("orch.sdk.launch.settings.resuming.start_of", lambda *_: SimpleNamespace(checkpoint=True))
+    monkeypatch.setattr(JobHandle, "_allocations", lambda _: [{"ClientStatus": "running"}])
+    shown = member("run true", code=130).err
+    assert "put `-region global -resume a-" in shown and "Once the run has stopped" in shown
+
+
+@cases(
+    "events, cause",
+    an_exit_code=([], "exited with a code"),
+    the_time_limit=([exit_rules.OUT_OF_TIME], "reached its time limit"),
+    a_failed_disk=([exit_rules.HOST_FAULT], "the disk of the run's host has failed"),
+    a_reboot=([exit_rules.REBOOTED], "has rebooted"),
+)
+def test_a_requeue_names(events, cause):
+    states = {"a": {"Events": None}, "main": {"Events": [{"Type": kind} for kind in ("Started", *events)]}}
+    assert cause in script_run._requeue_cause({"TaskStates": states})
+
+
+@cases(
+    "session, log, code",
+    a_session_that_the_end_of_the_task_has_killed=(shell.KILLED, [f"{shell.EXITED}4"], 4),
+    a_killed_shell=(shell.KILLED, [], shell.KILLED),
+    a_session_that_has_ended=(3, [f"{shell.EXITED}4"], 3),
+)
+def test_the_exit_code_of(monkeypatch, session, log, code):
+    released = []
+    job = SimpleNamespace(
+        wait=lambda *_: None,
+        output=lambda **_: (),
+        logs=lambda **_: [shell.READY, *log],
+        allocations=lambda: [{"ID": "second", "Name": "shell[1]"}, {"ID": "first", "Name": "shell[0]"}],
+    )
+    monkeypatch.setattr(shell, "run_in", lambda *_: session)
+    monkeypatch.setattr(shell, "has_terminal", bool)
+    monkeypatch.setattr(shell, "_release", lambda _, alloc_id: released.append(alloc_id))
+    assert (shell._attach(SimpleNamespace(environment={}), job), released) == (code, ["first"])

@@ -34,6 +34,15 @@ def limit(text, region='region = "global"'):
     ("before", "after", "keys"),
     nothing=("", "", []),
     a_weight=("fair_share_weight = 2", "", ["fair_share_weight"]),
+    a_weight_that_becomes_the_default=("fair_share_weight = 2", "fair_share_weight = 1", ["fair_share_weight"]),
+    the_default_weight=("fair_share_weight = 1", "", []),
+    meta=('meta { a = "b" }', "", ["meta"]),
+    an_empty_allow_list=(pools("allowed = []"), pools('default = "default"'), ["node_pool_config.allowed"]),
+    a_network_mode=(
+        'capabilities { disabled_network_modes = ["host", "none"] }',
+        'capabilities { disabled_network_modes = ["none"] }',
+        ["capabilities.disabled_network_modes[0]"],
+    ),
     a_changed_weight=("fair_share_weight = 2", "fair_share_weight = 3", []),
     a_policy_that_the_file_lacks_is_kept=("policy { max_priority = 60 }", "", []),
     an_allow_list=(pools('allowed = ["a"]'), pools('default = "default"'), ["node_pool_config.allowed"]),
@@ -49,6 +58,11 @@ def test_of_a_namespace(removed, before, after, keys):
     changed_limits=(limit(f"cpu = 5\n{GPU}"), limit(f"cpu = 9\n{GPU}"), []),
     a_limit_without_a_region_is_for_this_region=(limit("cpu = 5"), limit("cpu = 5", ""), []),
     a_removed_limit=(limit("cpu = 5\nmemory = 7"), limit("cpu = 5"), ['limit["global"].memory']),
+    cores_and_memory_max=(
+        limit("cores = 1\nmemory = 7\nmemory_max = 9"),
+        limit("memory = 7"),
+        ['limit["global"].cores', 'limit["global"].memory_max'],
+    ),
     a_removed_region=(limit(GPU), "", ['limit["global"].device["gpu"]']),
 )
 def test_of_a_quota(removed, before, after, keys):

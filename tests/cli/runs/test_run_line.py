@@ -19,6 +19,16 @@ FILES = {
     "self": f"#!/usr/bin/env -S orch run\n{JOB}",
     "my job": JOB,
     "my script.py": "",
+    "json.sh": '{"Job": {}}',
+    "submits": "#!/usr/bin/env -S nomad job run\n",
+    "commented.sh": f"/* a\njob */\n// two\n{JOB}",
+    "marked": "\ufeff#!/bin/sh\n",
+    "elf": "\x7fELF",
+    "binary": "",
+    "venv/pyvenv.cfg": "",
+    "venv/bin/tool": "#!/bin/sh\n",
+    ".git/hook": "#!/bin/sh\n",
+    "a=b": "#!/bin/sh\n",
 }
 
 
@@ -26,8 +36,12 @@ FILES = {
 def directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for name, text in FILES.items():
-        (tmp_path / name).write_text(text)
-    (tmp_path / "self").chmod(0o755)
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text, "utf-8")
+    (tmp_path / "wide.sh").write_text(JOB, "utf-16")
+    (tmp_path / "link").symlink_to("train")
+    for name in ("self", "binary"):
+        (tmp_path / name).chmod(0o755)
     (tmp_path / "pytest").mkdir()
 
 
@@ -60,6 +74,23 @@ def read(line, **options):
         ("python -c pass t.py", "-- python -c pass t.py"),
         ("wc t.py", "-- wc t.py"),
         ("-- python t.py", "-- python t.py"),
+        ("marked", "--include=marked -- marked"),
+        ("elf", "--include=elf -- elf"),
+        ("binary", "--include=binary -- binary"),
+        ("venv/bin/tool", "-- venv/bin/tool"),
+        (".git/hook", "-- .git/hook"),
+        ("link", "-- link"),
+        ("job.txt a", "-- job.txt a"),
+        ("a=b", "--include=a=b -- a=b"),
+        ("/opt/tool", "-- /opt/tool"),
+        ("'cat a.json'", "-- sh -c 'cat a.json'"),
+        ("'curl http://a/b'", "-- sh -c 'curl http://a/b'"),
+        ("URL=http://a/b tool", "-- env URL=http://a/b tool"),
+        ("python 'my script.py'", "-- python 'my script.py'"),
+        ("/usr/bin/python3 t.py", "--name=t -- /usr/bin/python3 t.py"),
+        ("-- train", "-- train"),
+        ("-- binary", "-- binary"),
+        ("-- job.txt a", "-- job.txt a"),
         ("-- find . -name x", "-- find . -name x"),
     ],
 )
@@ -83,6 +114,19 @@ def test_all_after_a_program_is_the_programs(line, expected):
         ("/dev/null", "-- /dev/null"),
         ("http://127.0.0.1:9/job", "-- http://127.0.0.1:9/job"),
         ("-- job.txt", "-- job.txt"),
+        ("json.sh", "-- json.sh"),
+        ("submits", "-- submits"),
+        ("commented.sh", "-- commented.sh"),
+        ("wide.sh", "-- wide.sh"),
+        ("'absent job.hcl'", "-- 'absent job.hcl'"),
+        ("jobs/absent", "-- jobs/absent"),
+        ("./pytest", "-- ./pytest"),
+        ("-", "-- -"),
+        ("-- -", "-- -"),
+        ("-- absent.hcl", "-- absent.hcl"),
+        ("-- file://job", "-- file://job"),
+        ("-- hcl.sh", "-- hcl.sh"),
+        ("-- submits", "-- submits"),
     ],
 )
 def test_a_job_file_remains_a_job_file(line, expected):
@@ -103,6 +147,8 @@ def test_under_the_name_nomad_a_command_needs_two_dashes():
         ("t.py --verbose --json --var x", "-- t.py --verbose --json --var x", ""),
         ("t.py -output out -checkpoint=c", "-- t.py -output out -checkpoint=c", "script gets -output, -checkpoint"),
         ("t.py -- -output out", "-- t.py -output out", ""),
+        ("-- t.py a", "-- t.py a", ""),
+        ("T.PY", "-- T.PY", ""),
         ("'my script.py'", "-- 'my script.py'", ""),
         ("python t.py -gpus 1", "--command=true --name=t -- python t.py -gpus 1", "program gets -gpus"),
         ("-command tool -gpus 1", "--command=true --command=true --gpus=1 -- tool", "orch takes -gpus"),

@@ -17,6 +17,7 @@ from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.run_root import rooted
 from orch.sdk.launch.task.commands import find_program
 from orch.sdk.launch.task.packages import pip_flags
+from tests.support.projects import write
 
 ENV = """# comment\nexport A=1 # note\nB = 'x # y'\n\nC="two\nlines\\t\\""\nURL=a#b=c\nEMPTY=\nOWN\n"""
 
@@ -29,7 +30,7 @@ def test_an_env_file_is_read_however_it_was_saved(tmp_path, encoding, ending):
     assert read_env_file(str(tmp_path / "env"), {"OWN": "mine"}) == expected
 
 
-@pytest.mark.parametrize("line", ['A="private', "A='private'x", "private", "1=private", "A: private"])
+@pytest.mark.parametrize("line", ['A="private', "A='private'x", "private", "1=private", "A: private", "A=private\0"])
 def test_an_error_names_the_line_but_no_value(tmp_path, line):
     (tmp_path / "env").write_text(f"B=1\n{line}\n")
     with pytest.raises(Failure, match="env, line 2") as error:
@@ -93,6 +94,11 @@ def test_a_shortage_has_numbers(wanted, text):
         ("No module named 'shared'", {}, "`-root ..`"),
         ("No such file or directory: '../shared.py'", {}, "`-root ..`"),
         ("No such file or directory: '../absent'", {}, None),
+        ("No such file or directory: '../shared.py'", {"root": ".."}, None),
+        ("read '../shared.py'", {}, None),
+        ("No module named 'humanize'", {"pip": ["own.txt"]}, None),
+        ("No module named 'humanize'", {"requirements": ["own"]}, None),
+        ("No module named 'humanize'", {"project": ".."}, None),
     ],
 )
 def test_a_hint_names_the_flag_that_helps(tmp_path, stderr, settings, advice):
@@ -163,3 +169,24 @@ def test_paths_start_at_the_top_of_the_upload(tmp_path):
     assert (settings["outputs"], settings["inputs"]) == (["sub/out"], ["corpus@2:sub/data"])
     assert settings["pip"] == ["-e ./.", "numpy", "./sub/r.txt"]
     assert rooted({"working_dir": tmp_path / "sub", "include": ["../sub/x", "y"]}).directory == ""
+
+
+@pytest.mark.parametrize(
+    ("files", "module", "settings", "advice"),
+    [
+        pytest.param(["own/a.py"], "own.a", {}, "`-pip PACKAGE`", id="no repository"),
+        pytest.param([".git", "own/a.py"], "own.a", {}, "`-root ..`", id="a package above"),
+        pytest.param([".git", "own/a.py"], "own", {"root": ".."}, "`-pip PACKAGE`", id="nothing to install"),
+        pytest.param([".git", "pyproject.toml"], "other", {}, "`-project ..`", id="a project's packages"),
+        pytest.param([".git", "pyproject.toml", "src/own/a.py"], "own", {"root": ".."}, "`-pip ..`", id="src layout"),
+        pytest.param([".git", "setup.py", "own.py"], "own", {"root": "..", "project": ".."}, "", id="installed"),
+    ],
+)
+def test_a_hint_follows_the_projects_layout(tmp_path, files, module, settings, advice):
+    write(tmp_path, dict.fromkeys([*files, "sub/train.py"], ""))
+    hint = hint_for(f"No module named '{module}'", settings, tmp_path / "sub")
+    assert advice in hint if advice else not hint
+
+
+def test_only_double_quotes_have_escapes():
+    assert parse(r"""A='\n'""" + "\n" + r'B="\$\\\q"', {}) == {"A": r"\n", "B": r"$\\q"}

@@ -16,8 +16,6 @@ from tests.support.backups import lose_copies
 from tests.support.history import batch, world_of
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def world(tmp_path):
@@ -41,6 +39,7 @@ def chunk_files(directory):
     return sorted(directory.glob("chunks/*/*/*"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_bucket", [(False, True), (True, False), (True, True)])
 def test_a_backup_moves_to_new_hosts_and_the_other_store(tmp_path, command, has_bucket):
     backup = tmp_path / "backup"
@@ -132,6 +131,7 @@ def test_a_restore_replaces_lost_copies_and_names_what_stays_lost(world, tmp_pat
     assert world.client.get("/v1/blobs", job="train").data == ["part-0"]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/mem").exists(), reason="needs a file whose reads fail with EIO")
 def test_a_bad_sector_in_a_backup_costs_only_its_chunk(world, tmp_path, command):
     def damage_smallest():
@@ -152,6 +152,7 @@ def test_a_bad_sector_in_a_backup_costs_only_its_chunk(world, tmp_path, command)
     assert read(world, "train") == data
 
 
+@pytest.mark.slow
 def test_a_restore_names_newer_data_and_can_be_undone(world, tmp_path, command):
     queue(world, "train")
     printed = command(world, "operator snapshot save", tmp_path / "a")
@@ -170,6 +171,7 @@ def test_a_restore_names_newer_data_and_can_be_undone(world, tmp_path, command):
     assert read(world, "newer") == data
 
 
+@pytest.mark.slow
 def test_a_restored_node_is_ready_at_its_heartbeat_and_keeps_its_single_copy_task(world, tmp_path, command):
     disconnect = {"Disconnect": {"LostAfter": HOUR, "Replace": False}}
     world.submit(batch("single", "sleep 60", group=disconnect))
@@ -186,6 +188,7 @@ def test_a_restored_node_is_ready_at_its_heartbeat_and_keeps_its_single_copy_tas
         assert (missed[0].status, heard[0].status) == ("disconnected", "ready")
 
 
+@pytest.mark.slow
 def test_a_snapshot_of_an_earlier_release_says_that_it_has_no_records(world, command):
     snapshot = Path(__file__).parents[2] / "compat/0.3.0/cluster.snap"
     assert "has no records of run data" in command(world, "operator snapshot restore", "-dry-run", snapshot).err

@@ -3,10 +3,14 @@
 import shutil
 import sys
 
+import msgspec
 import pytest
 
+import orch
 from orch.model.runs.stacks import AllocStacks, ThreadStack, named, odd_ones
 from orch.sdk.client.sync_client import Client
+from tests.cli.commands.responses import respond
+from tests.support.cases import cases
 from tests.support.secured import shell_task
 from tests.support.wait import wait_until
 
@@ -74,3 +78,41 @@ def test_a_job_without_a_stack_is_an_error_that_names_each_rank(member):
     denied = reader("job stacks gang", code=1).out
     assert denied.startswith("ranks 0-2: ") and "needs alloc-exec" in denied
     assert 'has no task "other"' in member(f"job stacks -token {member.root.token} -task other gang", code=1).out
+
+
+def listed(*names, status="running"):
+    """Allocations whose IDs are their names without brackets, such as `a1`."""
+    return [
+        {"ID": name[0] + name[2], "Name": f"j.{name}", "TaskGroup": name[0], "ClientStatus": status, "NodeName": "n"}
+        for name in names
+    ]
+
+
+@cases(
+    "groups, is_gang, allocs, head",
+    a_gang=("ba", True, listed("a[1]", "b[1]", "b[0]"), "rank 3: main thread"),
+    one_group=("a", False, listed("a[1]", "a[3]", "a[4]") + listed("a[0]", status="failed"), "allocation 1: main"),
+    two_groups=(
+        "ba",
+        False,
+        listed("a[1]", "b[1]", "b[0]"),
+        "allocation 0: b0 j.b[0]\nallocation 1: b1 j.b[1]\nallocation 2: a1 j.a[1]\n\nallocation 2: main",
+    ),
+    a_canary_with_the_same_index=(
+        "a",
+        False,
+        listed("a[1]", "a[3]", "a[3]"),
+        "allocation 0: a1 j.a[1]\nallocation 1: a3 j.a[3]\nallocation 2: a3 j.a[3]\n\nallocation 0: main",
+    ),
+)
+def test_the_numbers_of(member, monkeypatch, groups, is_gang, allocs, head):
+    task_groups = [{"Name": name, "Count": 2, "Tasks": [SLEEPER]} for name in groups]
+    member.submit("j", Type="batch", NodePool="empty", Orch={"Gang": is_gang}, TaskGroups=task_groups)
+    respond(monkeypatch, "/v1/job/j/allocations", allocs)
+    for pattern, frame in ((".*", "train"), ("a1", "load")):
+        stacks = AllocStacks(threads=(ThreadStack(task="t", pid=1, thread="MainThread", frames=(frame,)),))
+        respond(monkeypatch, f"/v1/client/allocation/{pattern}/stacks", msgspec.to_builtins(stacks))
+    shown = member("job stacks j").out
+    assert shown.startswith(head) and shown.endswith(" differ from the others.\n")
+    respond(monkeypatch, "/v1/client/allocation/a1/stacks", orch.Timeout("no response"))
+    assert "cannot read the stacks on node n: no response" in member("job stacks j").out
