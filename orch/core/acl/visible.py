@@ -36,7 +36,7 @@ MANY: Final = (
     "namespaces", "variables", "node_pools", "nodes", "nodes_by_pool", "quotas", "daily_usage", "stopping_allocs",
     "data_records", "system_jobs", "present_allocs", "changed_allocs", "kept_histories", "unfinished_chunks",
     "data_segments", "restored_segments", "endpoints", "endpoint_tokens", "changed_jobs", "versions_published_by",
-    "versions_made_from", "data_names", "lost_histories", "unarchived_histories", "results_until",
+    "versions_made_from", "data_names", "lost_histories", "unarchived_histories", "results_until", "described_jobs",
 )  # fmt: skip
 """Methods that return several records."""
 OF_JOB: Final[Mapping[str, Any]] = {

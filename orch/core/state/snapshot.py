@@ -139,6 +139,10 @@ class Snapshot:
         """The system jobs that are not stopped."""
         return self._tables.system_jobs.find(True)
 
+    def described_jobs(self) -> tuple[Job, ...]:
+        """The jobs with a status description, which says why a job waits or why it will never start."""
+        return self._tables.described_jobs.find(True)
+
     def endpoints(self) -> tuple[Job, ...]:
         """The jobs that are endpoints, even if stopped."""
         return self._tables.endpoints.find(True)

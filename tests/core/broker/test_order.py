@@ -1,7 +1,7 @@
 """The queue as the state shows it, and the terms that the leader derives from that state."""
 
 from orch.core.broker.job_queue import RELEASE_TIMEOUT, REVIEW_INTERVAL, JobQueue
-from orch.core.broker.order import Standing, list_queue, queue_reasons, with_stored_terms
+from orch.core.broker.order import Standing, list_queue, queue_in_steps, queue_reasons, with_stored_terms
 from orch.core.state.workloads.bundles import eval_bundle
 from orch.model.scheduling.waiting import RESERVED, RESOURCES, Claim, Reservation
 from tests.core.broker.states import State
@@ -63,6 +63,20 @@ def test_the_order_and_the_messages_of_the_queue():
     assert [one.position for one in entries] == list(range(1, 11)) and entries[6].reason == RESERVED
     reasons = sorted((job.id, reason, since) for job, _, reason, since in filter(None, queue_reasons(state.snapshot)))
     assert reasons == sorted((one.job.id, one.reason, one.since) for one in entries)
+
+
+def test_the_steps_of_a_listing_do_not_grow_with_the_jobs_that_do_not_wait():
+    state, _ = queued(first=({}, {}))
+    state.register("held", Orch={"After": ["first"]})
+
+    def steps():
+        return len(list(queue_in_steps(state.snapshot, now=0))), len(list(queue_reasons(state.snapshot)))
+
+    with_few = steps()
+    for number in range(20):
+        state.register(f"other{number}")
+    assert steps() == with_few
+    assert [one.job.id for one in list_queue(state.snapshot, now=0)] == ["first", "held"]
 
 
 def test_a_job_no_longer_blames_a_reservation_that_has_ended():

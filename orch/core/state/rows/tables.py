@@ -372,6 +372,7 @@ class Tables:
         self.nodes_by_pool = self.nodes.by(attrgetter("node_pool"))
         self.jobs_by_parent = self.jobs.by(lambda r: (r.namespace, r.parent_id) if r.parent_id else None)
         self.system_jobs = self.jobs.by(lambda r: r.type == SYSTEM and not r.stop)
+        self.described_jobs = self.jobs.by(lambda r: bool(r.status_description))
         self.endpoints = self.jobs.by(lambda r: True if r.orch is not None and r.orch.endpoint is not None else None)
         self.jobs_by_token = self.jobs.by(
             lambda r: (

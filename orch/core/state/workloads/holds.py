@@ -32,10 +32,10 @@ def held_jobs(view: Snapshot) -> Steps[list[tuple[Job, Held]]]:
     """All jobs that wait for a dependency, a concurrency limit or their gang."""
 
     def with_reason(job: Job) -> tuple[Job, Held] | None:
-        held = why_held(view, job) if job.status_description and not job.is_template else None
+        held = None if job.is_template else why_held(view, job)
         return None if held is None else (job, held)
 
-    return in_steps(view.jobs(), with_reason)
+    return in_steps(view.described_jobs(), with_reason)
 
 
 def why_held(view: Snapshot, job: Job) -> Held | None:
