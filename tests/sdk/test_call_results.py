@@ -1,18 +1,31 @@
 """Reading, cancelling and retrying the calls of a map and the items of an array, whose outcomes the test reports."""
 
 import asyncio
+import io
+import itertools
+import os
 import pickle
+import sys
+import time
+from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 import orch
-from orch.model.errors import BadRequest, OrchError, Timeout
-from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, ROUND_KEY, Outcome
-from orch.sdk import call_results, item_cancel
+from orch.common.run_data.remote import Remote
+from orch.model.errors import BadRequest, Forbidden, OrchError, Timeout, Unavailable
+from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, KEEP_WARM_KEY, ROUND_KEY, Outcome, OutcomePage, PrintedOutput
+from orch.sdk import call_output, call_results, handle, item_cancel, sweeps
 from orch.sdk.handle import JobHandle
+from orch.sdk.kept_call import KeptCall
+from orch.sdk.launch import retries
 from orch.sdk.launch.task import heads
 from orch.sdk.launch.task.item_record import Head
+from orch.sdk.results import OutcomeReader
+from tests.sdk.scripted_logs import in_turn
 from tests.support.cases import cases
+from tests.support.wait import wait_until
 
 
 def value(call, result):
@@ -224,3 +237,241 @@ def test_a_kept_call_that_its_stopped_job_left_has_ended(space):
     ]
     with pytest.raises(OrchError, match="has no task or group 'other'"):
         call.output("other")
+
+
+def kept_job(space, calls):
+    job = space.register(Meta={CALLS_KEY: "0", KEEP_WARM_KEY: "60000"})
+    for _ in range(calls):
+        add_call(space)
+    return job
+
+
+def add_call(space):
+    submission = {"Key": os.urandom(8).hex(), "Arguments": "YQ=="}
+    space.client.put("/v1/calls/submit", submission, job="run", namespace=space.name)
+
+
+def test_each_interrupted_wait_says_how_to_rejoin_its_job(space, monkeypatch):
+    def interrupt(*_, **__):
+        raise KeyboardInterrupt
+
+    job, call = map_of(space, 1), KeptCall(space.client, "run", space.name, position=0)
+    monkeypatch.setattr(JobHandle, "_progress", interrupt)
+    monkeypatch.setattr(OutcomeReader, "read_call", interrupt)
+    monkeypatch.setattr(handle, "follow_logs", interrupt)
+    for wait, method in (
+        (job.result, "result()"),
+        (job.results, "results()"),
+        (iter(job).__next__, "results()"),
+        (job.as_completed().__next__, "as_completed()"),
+        (job.wait, "wait('running')"),
+        (job.retry_failed, "retry_failed()"),
+        (job.download, "download()"),
+        (job.logs(follow=True).__next__, "logs(follow=True)"),
+        (lambda: call.wait("complete"), "wait('complete')"),
+    ):
+        with pytest.raises(KeyboardInterrupt) as caught:
+            wait()
+        assert str(caught.value).endswith(f").{method}")
+
+
+@pytest.mark.parametrize("is_watched", [False, True])
+async def test_a_wait_is_shown_on_request_or_else_to_a_person(space, monkeypatch, capsys, is_watched):
+    def is_shown():
+        return "Waiting for job run" in capsys.readouterr().err
+
+    monkeypatch.setattr(handle, "is_watched", lambda: is_watched)
+    job = map_of(space, 1)
+    space.report(value(0, "a"))
+    assert (list(job), is_shown()) == (["a"], is_watched)
+    for progress, expected in ((None, is_watched), (not is_watched, not is_watched)):
+        assert (job.result(progress=progress), is_shown()) == ("a", expected)
+        assert (await job.result_async(progress=progress), is_shown()) == ("a", expected)
+        assert (list(job.as_completed(progress=progress)), is_shown()) == ([(0, "a")], expected)
+
+
+def test_the_waits_of_one_handle_share_what_they_have_shown():
+    job = JobHandle(orch.Client("http://127.0.0.1:1"), "run")
+    assert job._output(True)._positions is job._output(True)._positions
+
+
+@cases("seconds, drawn", slow_calls=(-1, [0, 1, 2, 3]), quick_calls=(3600, [0, 3]))
+def test_the_bar_is_redrawn_at_a_limited_rate(space, monkeypatch, seconds, drawn):
+    monkeypatch.setattr(sweeps, "BAR_SECONDS", seconds)
+    job, bars = map_of(space, 3), []
+    space.report(*(value(call, "") for call in range(3)))
+    job._sweep(None).values(return_errors=False, show_bar=bars.append)
+    assert [bar.split()[-1] for bar in bars] == [f"{done}/3" for done in drawn]
+
+
+def test_a_job_without_calls_has_no_results_and_no_bar(space, capsys):
+    assert kept_job(space, 0).results(progress=True) == []
+    assert capsys.readouterr().err == "Waiting for job run\n"
+
+
+def test_a_wait_for_a_kept_workers_job_covers_the_calls_that_the_job_had_at_its_start(space):
+    completed = kept_job(space, 1).as_completed(10)
+    add_call(space)
+    space.report(value(1, "later"), value(0, "a"))
+    assert list(completed) == [(0, "a")]
+
+
+def test_an_outcome_that_comes_again_counts_once(space, monkeypatch):
+    pages = [(value(0, "a"),), (value(0, "a"), value(1, "b"))]
+    monkeypatch.setattr(OutcomeReader, "read", lambda *_: pages.pop(0))
+    assert list(map_of(space, 2).as_completed()) == [(0, "a"), (1, "b")]
+
+
+def test_a_call_that_did_not_finish_has_the_evidence_of_its_worker(space, monkeypatch):
+    monkeypatch.setattr(sweeps, "evidence", lambda *_: "; the end of stderr")
+    job = map_of(space, 1)
+    space.stop(job)
+    with pytest.raises(orch.RemoteError, match="it was stopped; the end of stderr"):
+        job.result()
+
+
+def test_a_retry_of_a_map_without_workers_starts_a_worker(space):
+    job = map_of(space, 3, group={"Count": 0})
+    space.stop(job)
+    assert job.retry_failed().describe()["TaskGroups"][0]["Count"] == 1
+
+
+def test_a_retry_does_not_replace_its_submission_but_another_program_does(space):
+    job = map_of(space, 2)
+    job.submitted_index = job.describe()["JobModifyIndex"]
+    space.stop(job)
+    with pytest.raises(Timeout):
+        job.retry_failed(memory=64).wait("complete", 0)
+    map_of(space, 2, script="false")
+    with pytest.raises(OrchError, match="replaced it"):
+        job.wait("complete", 0)
+
+
+@pytest.mark.parametrize("was_seen", [False, True])
+def test_an_equal_job_that_was_registered_after_a_purge_is_another_submission(space, was_seen):
+    job = space.register()
+    job.submitted_index = job.describe()["JobModifyIndex"]
+    if was_seen:
+        list(job.logs())
+    job.stop(purge=True)
+    space.register()
+    with pytest.raises(OrchError, match="replaced it"):
+        job.wait("complete", 0)
+
+
+def test_inputs_that_the_servers_pin_later_do_not_replace_a_submission(space):
+    job = space.register()
+    unpinned, pinned = job.describe(), job.describe()
+    pinned["TaskGroups"][0]["Tasks"][0]["Orch"] = {"Inputs": ["model@1:local/model"]}
+    job.submitted_index = pinned["JobModifyIndex"]
+    for document in (unpinned, pinned):
+        job._get = document.copy
+        with pytest.raises(Timeout):
+            job.wait("complete", 0)
+
+
+def test_a_wait_continues_through_an_outage_until_its_own_timeout(space, monkeypatch):
+    monkeypatch.setattr(retries, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(retries, "RETRY_SECONDS", 0)
+    job = space.register()
+    space.stop(job)
+    responses = [Unavailable("no leader"), Unavailable("no leader"), job._progress()]
+    job._progress = lambda *_: in_turn(responses)
+    with pytest.raises(Timeout, match="was not seen complete after 0 s: no leader"):
+        job.wait("complete", 0)
+    with pytest.raises(OrchError, match="it was stopped"):
+        job.wait("complete", 60)
+
+
+@cases("seconds, warnings", a_long_wait=(-1, 1), a_short_wait=(3600, 0))
+def test_a_wait_for_capacity_gives_its_reason_once(space, monkeypatch, caplog, seconds, warnings):
+    monkeypatch.setattr(handle, "QUIET_SECONDS", seconds)
+    job = space.register()
+    wait_until(lambda: job._progress()[0].unplaced)
+    list(itertools.islice(job._watch("running", 60, time.monotonic(), blocks=False), 3))
+    assert caplog.text.count("job 'run' is waiting: nothing was placed yet") == warnings
+
+
+@cases("goal, followed", health=("healthy", 7), a_start=("running", 0))
+def test_only_a_wait_for_health_blocks_on_the_deployment(goal, followed):
+    job, asked = JobHandle(orch.Client("http://127.0.0.1:1"), "web"), []
+    progress = SimpleNamespace(job={}, is_waiting=False, rollout_index=7, dead_end=lambda _: "")
+    job._progress = lambda index, _, rollout_index: asked.append((index, rollout_index)) or (progress, 5)
+    list(itertools.islice(job._watch(goal, 60, time.monotonic()), 2))
+    assert asked == [(0, 0), (5, followed)]
+
+
+def test_a_garbage_collected_job_gets_no_cancellation_and_no_retry(space):
+    job = map_of(space, 2)
+    space.stop(job)
+    job._is_stored = lambda: False
+    for change in (job.retry_failed, lambda: job.cancel_items(0)):
+        with pytest.raises(BadRequest, match="was garbage-collected"):
+            change()
+
+
+def test_an_ordinary_job_has_no_items_to_cancel(space):
+    with pytest.raises(BadRequest, match="neither an array nor a map"):
+        space.register().cancel_items(0)
+
+
+def test_the_cancellation_of_too_many_items_reads_no_further(space, monkeypatch):
+    monkeypatch.setattr(item_cancel, "MAX_ITEMS", 2)
+    items = iter(range(9))
+    with pytest.raises(BadRequest, match="has no item 2"):
+        map_of(space, 2).cancel_items(items)
+    assert next(items) == 3
+
+
+def test_cancelling_items_names_the_capability_that_reads_the_upload(space, monkeypatch):
+    describe = Remote.describe
+    monkeypatch.setattr(Remote, "describe", lambda remote: replace(describe(remote), input=None))
+    with pytest.raises(Forbidden, match="needs the capability read-fs"):
+        space.register(Meta={ARRAY_KEY: "true", CALLS_KEY: "2"}).cancel_items(0)
+
+
+@pytest.fixture
+def printing_call(space, monkeypatch):
+    """A kept call that prints in two steps, and then returns."""
+
+    def page(stdout, stderr=b"", *outcomes):
+        output = PrintedOutput(stdout=stdout, stdout_size=len(stdout), stderr=stderr, stderr_size=len(stderr))
+        return OutcomePage(outcomes=outcomes, output=output)
+
+    kept_job(space, 1)
+    pages = [page(b"a\nb"), page(b"a\nbc\n"), page(b"a\nbc\nd", b"!", value(0, 7))]
+    monkeypatch.setattr(OutcomeReader, "read_call", lambda *_: pages.pop(0))
+    return KeptCall(space.client, "run", space.name, position=0)
+
+
+@cases(
+    "settings, lines",
+    so_far=({}, ["a", "b"]),
+    until_the_end=({"follow": True}, ["a", "bc", "d"]),
+    stderr=({"follow": True, "stderr": True}, ["!"]),
+)
+def test_the_lines_of_a_kept_call(printing_call, settings, lines):
+    assert list(printing_call.logs(**settings)) == lines
+
+
+@cases("stderr, chunks", stdout=(False, [b"a\nb", b"c\n", b"d"]), stderr=(True, [b"!"]))
+def test_the_output_of_a_kept_call_is_followed(printing_call, stderr, chunks):
+    assert list(printing_call.output("main", stderr=stderr)) == chunks
+
+
+def test_a_person_sees_one_announcement_and_both_streams_of_a_kept_call(printing_call, monkeypatch, capsys):
+    monkeypatch.setattr(call_output, "is_watched", lambda: True)
+    monkeypatch.setattr(handle, "is_watched", lambda: True)
+    assert printing_call.result() == 7
+    assert capsys.readouterr().err == "Waiting for call 0 of job run\na\nbc\nd!"
+
+
+def test_a_closed_stderr_does_not_fail_the_wait_for_a_kept_call(printing_call, monkeypatch):
+    monkeypatch.setattr(sys, "stderr", io.StringIO())
+    sys.stderr.close()
+    assert printing_call.result(progress=True) == 7
+
+
+def test_a_kept_call_of_an_unknown_job_can_be_shown(space):
+    text = KeptCall(space.client, "gone", space.name, position=0)._repr_html_()
+    assert text.startswith("&lt;call 0 of job gone: ") and "submit it again" in text

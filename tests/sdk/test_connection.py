@@ -9,9 +9,12 @@ import pytest
 import orch
 from orch.model.errors import BadRequest, SystemFailure
 from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY
-from orch.sdk import cluster, connection
+from orch.sdk import cluster, connection, kept_workers
+from orch.sdk.client.base import NEEDS_TLS, error_of
 from orch.sdk.launch.task.standin import IN_CALL
+from tests.support.cases import cases
 from tests.support.ports import refusing_address
+from tests.support.web_server import Reply, serve
 
 
 @pytest.fixture(autouse=True)
@@ -72,3 +75,45 @@ def test_a_call_submits_only_to_a_cluster_that_it_has_named(space, monkeypatch):
         orch.function(abs).submit(1)
     orch.connect(space.client.address, namespace=space.name)
     assert orch.function(abs).submit(1).namespace == space.name
+
+
+def test_a_call_submits_to_the_cluster_in_its_settings(space, monkeypatch):
+    monkeypatch.setenv(IN_CALL, "1")
+    assert orch.function(abs, cluster=space.cluster).submit(1).namespace == space.name
+
+
+def test_kept_calls_and_endpoints_use_the_connected_cluster(space, monkeypatch, tmp_path):
+    monkeypatch.setattr(kept_workers, "_jobs", {})
+    orch.connect(space.client.address, namespace=space.name)
+    assert orch.function(abs, keep_warm=60).submit(1).namespace == space.name
+    orch.serve("app", name="chat", network="host", working_dir=tmp_path, wait=False)
+    assert orch.endpoint("chat").job.describe()["Namespace"] == space.name
+
+
+def test_a_server_that_denies_the_first_request_is_connected(tmp_path):
+    with serve(tmp_path, lambda _: Reply(403)) as site:
+        assert orch.connect(site.url).client.address == site.url
+    assert len(site.requests) == 1
+
+
+@cases(
+    "statuses, given, address",
+    the_own_host_comes_first=({1: 200, 2: 200}, "", "http://127.0.0.1:4646"),
+    another_host=({2: 200, 3: 200}, "", "http://127.0.0.2:4646"),
+    a_server_with_tls=({3: NEEDS_TLS}, "", "https://127.0.0.3:4646"),
+    only_a_dead_node_has_a_server=({4: 200}, "", "http://127.0.0.9:1"),
+    a_given_address=({1: 200}, "http://127.0.0.8:1", "http://127.0.0.8:1"),
+)
+def test_which_host_of_ray_has_the_server(monkeypatch, statuses, given, address):
+    """`statuses` has the responses by the last number of the host. No request is sent."""
+
+    def greet(client):
+        status = statuses.get(int(client.url.hostname[-1]), 503)
+        if client.url.scheme == "http" and client.port == connection.API_PORT and status != 200:
+            raise error_of(status, b"")
+
+    nodes = [{"NodeManagerAddress": f"127.0.0.{number}", "Alive": number != 4} for number in (4, 3, 2)]
+    monkeypatch.setitem(sys.modules, "ray", SimpleNamespace(is_initialized=lambda: True, nodes=lambda: nodes))
+    monkeypatch.setattr("orch.sdk.client.settings.DEFAULT_ADDRESS", "http://127.0.0.9:1")
+    monkeypatch.setattr(connection, "_greet", greet)
+    assert orch.connect(given).client.address == address

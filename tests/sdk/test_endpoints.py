@@ -5,12 +5,14 @@ from types import SimpleNamespace
 import pytest
 
 import orch
-from orch.model.errors import BadRequest, Conflict, NotFound, OrchError
+from orch.common.run_data.remote import Remote
+from orch.model.errors import BadRequest, ChunksMissing, Conflict, Forbidden, JobFileError, NotFound, OrchError
 from orch.model.run_data.names import INPUT_KEY
 from orch.model.serving.endpoints import token_digest
 from orch.model.values import SECOND
 from orch.sdk import endpoints, runs, serving
 from orch.sdk.launch.settings.serve_options import ServeOptions, replica_range
+from orch.sdk.launch.uploads import upload
 from tests.sdk.spaces import Space, small_world
 from tests.support.cases import cases
 from tests.support.projects import write
@@ -198,3 +200,49 @@ def test_a_range_without_a_replica_is_rejected(given):
 def test_a_name_must_fit_in_a_url(name):
     with pytest.raises(TypeError, match="needs a name for its URL"):
         ServeOptions({"name": name})
+
+
+def test_a_replica_gets_a_network_of_its_own_if_a_node_offers_a_bridge(serve, monkeypatch):
+    offers = {"HasBridge": True, "NeedsToken": True}
+    monkeypatch.setattr(serving.api, "get_ingress", lambda **_: SimpleNamespace(send=lambda _: offers))
+    assert serve(network="").job.describe()["TaskGroups"][0]["Networks"][0]["Mode"] == "bridge"
+
+
+def test_an_invalid_release_is_rejected_before_its_upload(serve, monkeypatch):
+    monkeypatch.setattr(serving, "submit_run", lambda _: pytest.fail("the upload has begun"))
+    with pytest.raises(JobFileError):
+        serve(priority=-1)
+
+
+def test_a_release_does_not_need_its_plan(serve, space, monkeypatch):
+    def deny(name, body, namespace):
+        planned.append((name, namespace))
+        raise Forbidden("denied")
+
+    planned = []
+    serve()
+    monkeypatch.setattr(serving.api, "put_job_plan", deny)
+    assert serve(replicas=None, check=None).job.describe()["Version"] > 0
+    assert planned == [("chat", space.name)]
+
+
+def test_the_last_try_of_an_upload_still_belongs_to_its_release(serve, space, monkeypatch):
+    def commit(remote, record, commit=Remote.commit):
+        if errors:
+            raise errors.pop()
+        commit(remote, record)
+
+    errors = [ChunksMissing("collected")] * (upload.TRIES - 1)
+    monkeypatch.setattr(Remote, "commit", commit)
+    assert "code/app.py" in space.upload("chat", serve().job.describe()["Meta"][INPUT_KEY])
+
+
+def test_the_logs_of_an_endpoint_include_its_ended_replicas(serve, monkeypatch):
+    def allocations(job_id, ended_replicas=False, get=serving.api.get_job_allocations, **params):
+        return SimpleNamespace(send=lambda _: [ended]) if ended_replicas else get(job_id, **params)
+
+    identity = {"ID": "ended", "Name": "chat.main[0]", "TaskGroup": "main", "JobType": "service", "CreateIndex": 1}
+    ended = {**identity, "JobVersion": 0, "ClientStatus": "complete", "TaskStates": {"main": {"StartedAt": "then"}}}
+    job = serve().job
+    monkeypatch.setattr(serving.api, "get_job_allocations", allocations)
+    assert list(job._sources("")[0]) == [("ended", "main")]

@@ -8,6 +8,7 @@ import pytest
 
 from orch.sdk import input_origin
 from tests.support.cases import cases
+from tests.support.projects import write
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 
@@ -72,3 +73,28 @@ def test_a_pipe_is_of_a_pipeline_only_if_the_parent_has_no_end_of_it(tmp_path, m
         descriptors = [stream.fileno() for stream in (parent.stdin, parent.stdout, other_pipe, file)]
         assert list(map(input_origin.is_input_of_parent, descriptors)) == [True, False, False, False]
         assert list(map(input_origin.is_from_pipeline, descriptors)) == [False, False, True, False]
+
+
+@cases(
+    "script, expected",
+    a_command_that_another_script_starts=("bash probe", "True"),
+    a_subshell_that_reads_rows=("(read header; bash probe; true) <rows", "False"),
+    a_shell_with_job_control=("trap '' TTOU; { read header; bash probe; } <rows", "False"),
+)
+def test_only_an_ancestor_that_reads_its_commands_from_the_input_makes_a_script(tmp_path, script, expected):
+    write(tmp_path, {"script": f"{script}\n# rest\n", "probe": f"{PROBE}\ntrue\n", "rows": "n\n1\n"})
+    with (tmp_path / "script").open() as file:
+        assert subprocess.check_output(["bash"], stdin=file, cwd=tmp_path, text=True).strip() == expected
+
+
+def test_the_own_command_is_found_at_the_end_of_a_long_script(tmp_path):
+    with (tmp_path / "file").open("w+b", buffering=0) as file:
+        file.write(b"\n" * input_origin.SCRIPT_BYTES + b"orch run a.py\n")
+        assert input_origin.is_script(file.fileno())
+
+
+def test_an_input_has_no_known_origin_where_the_parent_cannot_be_inspected(monkeypatch):
+    monkeypatch.setattr(os, "getppid", lambda: 0)
+    reader, writer = os.pipe()
+    with os.fdopen(reader), os.fdopen(writer, "w"):
+        assert not (input_origin.is_input_of_parent(reader) or input_origin.is_from_pipeline(reader))

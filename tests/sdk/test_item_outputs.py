@@ -3,14 +3,20 @@
 import base64
 import hashlib
 import json
+from types import SimpleNamespace
 
 import pytest
 
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data import manifest as manifests
-from orch.model.errors import BadRequest, DataLost
+from orch.core.run_data.chunks import CHUNK_BYTES
+from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound
+from orch.model.run_data.stored import split_digests
 from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ITEM_OUTPUTS_KEY, ITEM_WORK, Outcome
+from orch.model.runs.item_records import ItemFile, Span
 from orch.sdk import item_outputs
+from orch.sdk.handle import JobHandle
+from orch.sdk.item_listings import ListedBlocks
 from orch.sdk.launch.task.item_record import Head
 from tests.sdk.spaces import packed, texts_below
 from tests.support.cases import cases
@@ -134,3 +140,61 @@ def test_a_damaged_listing_writes_nothing(space, tmp_path, row, error):
     with pytest.raises(error, match=r"is damaged|invalid path"):
         download(space, tmp_path / "target")
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_large_listed_file_is_read_in_blocks_and_keeps_its_mode_and_time():
+    digests = [bytes([number]) * 32 for number in (1, 2)]
+    blocks = ListedBlocks(SimpleNamespace(read=lambda span: [repr(tuple(span)).encode()]))
+    row = ItemFile("out/model", "file", 0o700, 9, CHUNK_BYTES + 5, "", b"".join(digests).hex())
+    entry = blocks.add(row, Span("blob.0", 3, row.size))
+    assert (entry.mode, entry.mtime_ns, list(split_digests(entry.chunks))) == (0o700, 9, digests)
+    spans = [("blob.0", 3, CHUNK_BYTES), ("blob.0", 3 + CHUNK_BYTES, 5)]
+    assert [blocks.get(digest).decode() for digest in digests] == list(map(repr, spans))
+
+
+def test_a_listed_file_goes_to_its_items_directory(space, tmp_path):
+    register(space, 1)
+    finish_with_listing(space, 0, [("out/a", "file", 1, "", hashlib.sha256(b"a").hexdigest())], b"a")
+    assert download(space, tmp_path, item_directories=True) == ({"item-0/out/a": "a"}, [])
+
+
+def test_the_interrupted_items_of_all_workers_are_downloaded(space, tmp_path):
+    register(space, 2)
+    interrupt(space, {"0/out/a": "zero"})
+    interrupt(space, {"1/out/b": "one"}, slot="1" * 8)
+    assert download(space, tmp_path)[0] == {"out/a": "zero", "out/b": "one"}
+
+
+def test_a_download_continues_without_a_generation_that_a_running_item_has_replaced(space, tmp_path, monkeypatch):
+    def replaced(*_):
+        raise NotFound("no such chunk")
+
+    register(space, 2)
+    finish(space, [0], {"0/out/a": "final"})
+    interrupt(space, {"1/out/b": "partial"})
+    monkeypatch.setattr(item_outputs, "read_generation", replaced)
+    assert download(space, tmp_path) == ({"out/a": "final"}, [])
+
+
+def test_a_token_that_cannot_read_the_job_gets_an_ordinary_download(space, tmp_path, monkeypatch):
+    def deny(_):
+        raise Forbidden("denied")
+
+    space.register()
+    space.store({"out/a": "a"})
+    monkeypatch.setattr(item_outputs.api, "get_job", lambda *_, **__: SimpleNamespace(send=deny))
+    assert download(space, tmp_path)[0] == {"out/a": "a"}
+
+
+def test_the_checkpoint_of_an_array_is_listed_without_the_items_outputs(space):
+    register(space, 1)
+    space.store({"ckpt/b": "state"})
+    assert item_outputs.describe(space.client, space.key, checkpoint=True).sizes(checkpoint=True) == {"ckpt/b": 5}
+
+
+def test_a_long_log_of_an_item_is_read_from_its_blob(space):
+    register(space, 1)
+    space.client.put("/v1/blob/values-0", b"." * 100_000 + b"outerr", job="run", namespace=space.name)
+    space.report(Outcome(call=0, head=Head(0, 0, 3, 3, "values-0.100000").encode()))
+    (item,) = JobHandle(space.client, "run", space.name).items()
+    assert (item.log(), item.log(stderr=True)) == ("out", "err")

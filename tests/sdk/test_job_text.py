@@ -4,17 +4,19 @@ import asyncio
 import sys
 import time
 import traceback
+from types import SimpleNamespace
 
 import pytest
 
 import orch
-from orch.model.errors import OrchError, Timeout
+from orch.model.errors import Forbidden, OrchError, Timeout, Unavailable
 from orch.model.run_data.data_info import InputInfo
 from orch.model.values import HOUR, MINUTE
 from orch.sdk import pinned_inputs
 from orch.sdk.handle import JobHandle
-from orch.sdk.interrupts import shorten_asyncio_interrupt
-from orch.sdk.job_text import command_for
+from orch.sdk.interrupts import Interruptible, shorten_asyncio_interrupt
+from orch.sdk.job_text import command_for, state_text
+from tests.sdk.scripted_client import ScriptedClient
 from tests.support.cases import cases
 from tests.support.wait import wait_until
 
@@ -117,3 +119,65 @@ def test_only_the_interrupt_of_a_cancelled_wait_loses_asyncios_frames(monkeypatc
     sys.excepthook(error, caught.value, caught.tb)
     ((_, shown, frames),) = printed
     assert (len(traceback.extract_tb(frames)) == 1, shown.__suppress_context__) == (is_short, is_short)
+
+
+def test_a_shortened_interrupt_keeps_the_frames_of_the_program(monkeypatch):
+    async def main():
+        raise KeyboardInterrupt from None
+
+    def program():
+        try:
+            raise asyncio.CancelledError
+        finally:
+            asyncio.run(main())
+
+    monkeypatch.setattr(sys, "excepthook", lambda *_: None)
+    shorten_asyncio_interrupt.__wrapped__()
+    with pytest.raises(KeyboardInterrupt) as caught:
+        program()
+    sys.excepthook(KeyboardInterrupt, caught.value, caught.tb)
+    assert [frame.name for frame in traceback.extract_tb(caught.tb)[1:]] == ["program"]
+
+
+@cases("error, is_changed", an_interrupt=(KeyboardInterrupt, True), another_error=(ValueError, False))
+def test_only_an_interrupt_of_a_wait_gets_a_message_and_loses_its_context(error, is_changed):
+    with pytest.raises(error) as caught, Interruptible(JobHandle(ScriptedClient(), "run"), "result()"):
+        raise error
+    assert (bool(caught.value.args), caught.value.__suppress_context__) == (is_changed, is_changed)
+
+
+def test_a_job_can_be_shown_during_an_outage():
+    job = JobHandle(ScriptedClient(Unavailable("no <leader>")), "run")
+    assert repr(job) == "<job run: no <leader>>" and "no &lt;leader&gt;" in job._repr_html_()
+
+
+def explanation(name, missing):
+    return {"Group": name, "Missing": missing, "Obstacles": None, "Remedies": None, "Fits": 0, "Nodes": 0}
+
+
+@cases(
+    "report, text",
+    only_the_group_that_waits=(
+        {"Groups": [explanation("placed", 0), explanation("large", 2)]},
+        "\ngroup 'large' has 2 unplaced allocation(s):\n  no node is ready",
+    ),
+    a_report_that_is_denied=(Forbidden("denied"), ""),
+)
+def test_the_state_has_the_placement_report_of_the_jobs_namespace(report, text):
+    job = JobHandle(ScriptedClient(report), "run", "vision")
+    progress = SimpleNamespace(newest=[], description="", unplaced={"ID": "e", "FailedTGAllocs": {}}, culprit=None)
+    assert state_text(job, progress) == f"nothing was placed yet{text}"
+    assert [params["namespace"] for _, params in job.client.sent] == ["vision"]
+
+
+@cases(
+    "fields, inputs, asked",
+    a_job_with_an_id=({"ID": "id", "Name": "name"}, ["corpus:local/data"], ["id"]),
+    a_job_with_only_a_name=({"Name": "name"}, ["corpus:local/data"], ["name"]),
+    a_job_without_inputs=({"ID": "id"}, [], []),
+)
+def test_a_submission_succeeds_although_its_inputs_cannot_be_listed(fields, inputs, asked):
+    client = ScriptedClient(Forbidden("denied"))
+    job = {**fields, "TaskGroups": [{"Tasks": [{}, {"Orch": {"Inputs": inputs}}]}]}
+    assert list(pinned_inputs.submission_lines(client, job, None)) == []
+    assert [params["job"] for _, params in client.sent] == asked

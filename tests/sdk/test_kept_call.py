@@ -1,6 +1,7 @@
 """The caller's side of kept workers: the settings, the choice of a job, and a call's output."""
 
 from base64 import b64decode
+from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
@@ -12,7 +13,9 @@ from orch.sdk import function_runs, kept_workers
 from orch.sdk.handle import JobHandle
 from orch.sdk.interrupts import continues
 from orch.sdk.kept_call import KeptCall, OutputCursor
+from orch.sdk.launch import retries
 from orch.sdk.launch.task import heads
+from tests.sdk.scripted_client import ScriptedClient
 
 CLIENT = orch.Client("http://127.0.0.1:1")
 
@@ -144,3 +147,31 @@ def test_a_call_is_no_dependency_because_its_job_succeeds_without_it():
         with pytest.raises(TypeError, match=r"call 0 with keep_warm.*result\(\)"):
             orch.function(abs, after=after)
     orch.function(abs, after=JobHandle(CLIENT, "job"))
+
+
+@pytest.mark.parametrize("earlier_calls", [0, 2], ids=["no job", "a full job"])
+def test_a_call_joins_the_job_that_another_thread_has_just_started(servers, monkeypatch, earlier_calls):
+    @contextmanager
+    def after_another_thread():
+        monkeypatch.setattr(kept_workers, "_starting", lock)
+        calls.append(servers.submit("a"))
+        yield
+
+    calls, lock = [servers.submit("a") for _ in range(earlier_calls)], kept_workers._starting
+    monkeypatch.setattr(kept_workers, "_starting", after_another_thread())
+    calls.append(servers.submit("a"))
+    assert calls[earlier_calls:] == [(f"job{earlier_calls // 2}", position) for position in (0, 1)]
+
+
+def test_a_replaced_job_is_the_last_to_be_forgotten(servers, monkeypatch):
+    monkeypatch.setattr(kept_workers, "MAX_REMEMBERED", 2)
+    assert [servers.submit(fingerprint) for fingerprint in "aabaca"][-1] == ("job2", 1)
+
+
+def test_a_call_that_is_sent_again_after_an_outage_keeps_its_key(servers, monkeypatch):
+    monkeypatch.setattr(retries, "PAUSE_SECONDS", 0)
+    outage = Unavailable("no leader")
+    client = ScriptedClient(outage, {"Call": None}, outage, {"Call": 4})
+    assert kept_workers.submit(client, b"a", lambda: "a", lambda: JobHandle(client, "job")).position == 4
+    (first, _), (second, _) = client.sent[2:]
+    assert first == second

@@ -1,15 +1,28 @@
 """`Cluster.data` on a real server. `tests/named_data` has the runs that read and publish data."""
 
+import itertools
 import os
+from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import asdict, replace
 
+import orch
+from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import Sender
-from orch.model.errors import BadRequest, DataLost, NotFound, OrchError
-from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL
-from orch.sdk import bucket_import, pinned_inputs
+from orch.core.state.snapshot import Snapshot
+from orch.model.errors import BadRequest, ChunksMissing, DataLost, Forbidden, NotFound, OrchError
+from orch.model.run_data.data_refs import LIST_ADVICE, DataRef
+from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL, UPLOAD_PREFIX
+from orch.sdk import bucket_import, named_data, pinned_inputs
+from orch.sdk.launch.downloads import versions
+from orch.sdk.launch.imports.copy_objects import ERROR
+from orch.sdk.launch.settings.nearest_names import suggesting_names
 from orch.sdk.launch.transfers import KEPT, PARTIAL
-from tests.sdk.spaces import Space, texts_below
+from orch.sdk.launch.uploads.data_upload import DataUpload
+from orch.sdk.launch.uploads.upload import TRIES
+from tests.sdk.scripted_client import ScriptedClient
+from tests.sdk.spaces import Space, packed, texts_below
 from tests.support.cases import cases
 from tests.support.projects import write
 
@@ -168,3 +181,166 @@ def test_an_import_that_fails_without_a_reason_of_its_own_gives_the_runs_error(n
 def test_the_inputs_of_a_job_without_a_namespace_are_found_in_the_clients(data, space):
     job = space.register(task={"Orch": {"Inputs": ["corpus:local/data"]}}).describe()
     assert [given.ref for given in pinned_inputs.inputs_of(space.cluster.client, job, None)] == ["corpus@2"]
+
+
+def raising(error):
+    def fail(*_, **__):
+        raise error
+
+    return fail
+
+
+@cases(
+    "base, error, message",
+    an_unknown_base=("corpse", NotFound, "the nearest name is corpus"),
+    a_level_without_bases=("corpus", BadRequest, "a base needs feature level"),
+)
+def test_an_import_onto_an_impossible_base_leaves_no_run(data, space, monkeypatch, base, error, message):
+    """The cluster has no node, so no import starts."""
+    monkeypatch.setattr(bucket_import, "ORIGINS_FROM_LEVEL", ORIGINS_FROM_LEVEL + 100)
+    monkeypatch.setattr(bucket_import, "follow_import", raising(AssertionError("the import is awaited")))
+    with pytest.raises(error, match=message):
+        data.put("corpus", "s3://bucket", base=base, anonymous=True)
+    assert space.cluster.jobs() == []
+
+
+def test_a_failed_import_gives_the_reason_of_its_last_attempt(node_space):
+    run = node_space.register(script=f"(echo '{ERROR}first'; echo '{ERROR}last'; echo noise) >&2; exit 1")
+    with pytest.raises(OrchError, match=r"^last \(run run\)$"):
+        bucket_import.follow_import(run)
+
+
+def test_a_wrong_name_and_an_earlier_feature_level_are_rejected_before_the_upload(space, tmp_path, monkeypatch):
+    write(tmp_path, {"rows": "a"})
+    monkeypatch.setattr(DataUpload, "store", raising(AssertionError("the upload has begun")))
+    with pytest.raises(BadRequest, match="name"):
+        space.cluster.data.put("a b", tmp_path)
+    monkeypatch.setattr(Snapshot, "level", 4)
+    with pytest.raises(BadRequest, match="feature level"):
+        space.cluster.data.put("corpus", tmp_path)
+
+
+@cases("error, remains", a_rejection=(BadRequest("rejected"), False), an_unknown_result=(OrchError("lost"), True))
+def test_the_upload_of_a_rejected_version_is_removed(space, tmp_path, monkeypatch, error, remains):
+    write(tmp_path, {"rows": "a"})
+    monkeypatch.setattr(named_data, "secrets", SimpleNamespace(token_hex=lambda _: "0" * 32))
+    monkeypatch.setattr(named_data.api, "put_data_name", raising(error))
+    with pytest.raises(type(error)):
+        space.cluster.data.put("corpus", tmp_path)
+    owner = (space.name, UPLOAD_PREFIX + "0" * 32, 0)
+    assert space.world.cluster.read(lambda state: bool(list(state.data_records(owner)))) == remains
+
+
+def test_an_upload_is_sent_again_if_its_chunks_were_collected(space, tmp_path, monkeypatch):
+    def commit(remote, record, commit=Remote.commit):
+        if errors:
+            raise errors.pop()
+        commit(remote, record)
+
+    write(tmp_path, {"rows": "a"})
+    errors = [ChunksMissing("collected")] * (TRIES - 1)
+    monkeypatch.setattr(Remote, "commit", commit)
+    assert space.cluster.data.put("corpus", tmp_path).size == 1
+
+
+def test_a_file_that_vanishes_before_its_upload_is_named(space, tmp_path):
+    write(tmp_path, {"rows": "a"})
+    files = DataUpload(tmp_path)
+    (tmp_path / "rows").unlink()
+    with pytest.raises(BadRequest, match=r"cannot read .*rows: No such file"):
+        files.store(space.client, space.key)
+
+
+def test_a_loop_through_two_outer_directories_is_rejected(tmp_path):
+    for name, target in (("data", "first"), ("first", "second"), ("second", "first")):
+        write(tmp_path, {f"{name}/rows": "a"})
+        (tmp_path / name / "next").symlink_to(tmp_path / target)
+    with pytest.raises(BadRequest, match="leads to a directory that contains it"):
+        DataUpload(tmp_path / "data")
+
+
+def test_a_link_from_an_outer_directory_back_into_the_data_stays_valid(space, tmp_path):
+    write(tmp_path, {"data/rows": "a", "far/outer/own": "b"})
+    (tmp_path / "data/outer").symlink_to(tmp_path / "far/outer")
+    (tmp_path / "far/outer/back").symlink_to(tmp_path / "data/rows")
+    space.cluster.data.get(space.cluster.data.put("corpus", tmp_path / "data").ref, tmp_path / "copy")
+    assert texts_below(tmp_path / "copy") == {"rows": "a", "outer/own": "b", "outer/back": "a"}
+
+
+def test_an_added_directory_or_link_replaces_its_namesake_in_the_base(data, tmp_path):
+    write(tmp_path, {"directory/deep/rows/part": "abc", "link/other": "a"})
+    (tmp_path / "link/deep").symlink_to("other")
+    assert data.files(data.put("corpus", tmp_path / "directory", base="corpus@1").ref) == {"deep/rows/part": 3}
+    assert data.files(data.put("corpus", tmp_path / "link", base="corpus@1").ref) == {"deep": 0, "other": 1}
+
+
+@pytest.mark.parametrize("error", [DataLost, BadRequest])
+def test_a_version_can_follow_a_version_that_cannot_be_read(data, tmp_path, monkeypatch, error):
+    monkeypatch.setattr(versions, "own_manifests", raising(error("unreadable")))
+    assert data.put("corpus", tmp_path / "corpus").number == 3
+
+
+def test_a_named_output_has_the_newest_files_and_only_its_first_version_inherits_files(node_space, tmp_path):
+    script = "mkdir -p local/code/out; echo a > local/code/out/first"
+    node_space.register(script=script, task={"Orch": {"Outputs": ["local/code/out"]}}).wait("complete", 60)
+    with node_space.world.node("run", node_space.name) as remote, Sender(remote) as sender:
+        first = remote.describe().generations[0][0].part
+        restored = tuple(replace(entry, is_restored=True) for entry in packed(sender, {"out/restored": "abc"}))
+        sender.flush()
+    node_space.store(entries=restored, part={**asdict(first), "number": first.number + 1})
+    data = node_space.cluster.data
+    write(tmp_path, {"added": "a"})
+    data.put("model", tmp_path, base=data.put("model", "job:run:out").ref)
+    assert data.files("model") == {"restored": 3, "added": 1}
+    assert [data.inherited_files(ref) for ref in ("model@1", "model@2")] == [{"restored": "earlier attempt"}, {}]
+
+
+def test_a_download_leaves_the_files_of_another_teams_namesake(data, space, tmp_path, caplog):
+    other = Space(space.world)
+    write(tmp_path, {"theirs/deep/theirs": "b"})
+    other.cluster.data.put("corpus", tmp_path / "theirs")
+    other.cluster.data.share("corpus", space.name)
+    for ref in ("corpus", f"{other.name}/corpus"):
+        data.get(ref, tmp_path / "both")
+    assert texts_below(tmp_path / "both") == {"deep/rows": "ab", "deep/theirs": "b"}
+    assert caplog.messages[-1].endswith("/corpus: deep/rows")
+
+
+def test_the_list_of_a_shared_version_may_arrive_in_any_parts(data, space, monkeypatch):
+    def read(client, path, read=orch.Client.read, **query):
+        return (bytes([byte]) for byte in itertools.chain(*read(client, path, **query)))
+
+    other = Space(space.world)
+    data.share("corpus", other.name)
+    monkeypatch.setattr(orch.Client, "read", read)
+    assert other.cluster.data.files(f"{space.name}/corpus") == {"deep/rows": 2}
+
+
+def test_a_reader_is_warned_of_files_on_which_the_ranks_differ(data, monkeypatch, caplog):
+    monkeypatch.setattr(named_data, "contest_warning", lambda ref, ranks: f"{ref} has only one")
+    data.files("corpus")
+    assert caplog.messages == ["corpus@2 has only one"]
+
+
+def test_a_job_has_published_nothing_that_was_put(data):
+    assert (len(data.list()), data.list(job="run")) == (1, [])
+
+
+def test_a_deletion_needs_no_permission_to_read(data, monkeypatch):
+    monkeypatch.setattr(named_data.api, "get_data_deletion", raising(Forbidden("denied")))
+    data.delete("corpus", all=True)
+    assert data.list() == []
+
+
+@cases(
+    "names, advice",
+    namesakes_of_other_teams=(
+        [{"Ref": ref} for ref in ("models", "b/model", "a/model", "c/model")],
+        "the nearest names are a/model, b/model, c/model",
+    ),
+    a_list_that_is_denied=(Forbidden("denied"), LIST_ADVICE),
+)
+def test_at_most_three_of_the_names_that_the_token_can_list_are_suggested(names, advice):
+    with pytest.raises(NotFound) as caught, suggesting_names(ScriptedClient(names), DataRef("model")):
+        raise NotFound(LIST_ADVICE)
+    assert str(caught.value) == advice

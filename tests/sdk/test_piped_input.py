@@ -2,16 +2,22 @@
 
 import os
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from threading import Event
 
 import pytest
 
+from orch.model.errors import NotFound, Unavailable
 from orch.sdk import piped_input
+from orch.sdk.handle import JobHandle
+from orch.sdk.launch import retries
 from orch.sdk.launch.task.standard_input import DROPPED, FILE, RECEIPT, SEGMENT, STREAMED, unread_bytes
 from orch.sdk.piped_input import AS_PIPE, FAILS_ON_READ, INHERITED, NOT_PASSED, REST_SENT, PipedInput
+from tests.sdk.scripted_client import ScriptedClient
 from tests.support.cases import cases
+from tests.support.wait import wait_until
 
 ROWS = b"header\nrow\n"
 SCRIPT = b"orch run a.py\nexport TOKEN=secret\n"
@@ -153,3 +159,53 @@ def test_the_sender_stays_a_few_segments_ahead_and_leaves_an_inherited_pipe_alon
     segments, warnings = send(space, caller.take(is_inherited=True), [0])
     assert (b"".join(segments), warnings) == (bytes(range(12)), [INHERITED])
     assert unread_bytes(caller.descriptor) == 20
+
+
+@cases("is_readable, is_copied", a_readable_file=(True, False), a_file_that_another_user_has_opened=(False, True))
+def test_a_whole_file_is_copied_only_if_it_cannot_be_opened_again(caller, monkeypatch, is_readable, is_copied):
+    caller.file(ROWS)
+    monkeypatch.setattr(os, "access", lambda *_: is_readable)
+    piped = caller.take()
+    assert (uploaded(piped), not piped.files[FILE].is_relative_to("/proc")) == ({FILE: ROWS}, is_copied)
+
+
+@pytest.mark.parametrize("offset", [0, 3])
+def test_a_file_without_a_size_is_read_to_its_end(caller, offset):
+    path = Path("/proc/version")
+    caller._use(os.open(path, os.O_RDONLY))
+    os.read(caller.descriptor, offset)
+    piped = caller.take()
+    assert uploaded(piped) == {FILE: path.read_bytes()[offset:]} and not piped.files[FILE].is_relative_to("/proc")
+
+
+@cases(
+    "responses, bodies, is_read",
+    a_receipt_at_the_end_of_the_run=([None, NotFound("no receipt"), {}], [b"h"], True),
+    an_outage_beyond_the_end_of_the_run=([Unavailable("no leader")], [b"h", b"h"], False),
+)
+def test_the_end_of_the_run_ends_the_sending_after_one_more_request(caller, monkeypatch, responses, bodies, is_read):
+    monkeypatch.setattr(retries, "RETRY_SECONDS", 0)
+    caller.pipe(ROWS, has_ended=False)
+    piped, client = caller.take(), ScriptedClient(*responses)
+    caller.writer.close()
+    piped.send(JobHandle(client, "run"), EndsAtFirstWait(), pytest.fail)
+    assert ([body for body, _ in client.sent if body], piped.has_been_read()) == (bodies, is_read)
+    assert unread_bytes(caller.descriptor) == len(ROWS) - is_read
+
+
+def test_a_pipe_that_cannot_be_peeked_at_is_sent_whole(caller, monkeypatch):
+    monkeypatch.setattr(PipedInput, "_can_peek", False)
+    monkeypatch.setattr(piped_input, "_is_typed_command", lambda: True)
+    caller.pipe(ROWS, has_ended=True)
+    client = ScriptedClient({})
+    caller.take().send(JobHandle(client, "run"), Event(), pytest.fail)
+    assert [body for body, _ in client.sent if body is not None] == [ROWS[:1], ROWS[1:], b""]
+
+
+def test_a_sender_that_waits_for_data_is_idle(caller):
+    caller.pipe(b"", has_ended=False)
+    piped = caller.take()
+    with ThreadPoolExecutor(1) as thread, caller.writer:
+        sending = thread.submit(piped.send, JobHandle(ScriptedClient({}), "run"), Event(), pytest.fail)
+        wait_until(lambda: piped.idle_since, timeout=10)
+    assert (sending.result(), piped.idle_since) == (None, None)

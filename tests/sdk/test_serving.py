@@ -4,11 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.model.errors import OrchError
+from orch.model.errors import OrchError, Unavailable
 from orch.model.run_data.names import INPUT_KEY
 from orch.sdk import serving
 from orch.sdk.handle import JobHandle
+from orch.sdk.launch import retries
 from orch.sdk.progress import Progress
+from tests.sdk.scripted_logs import in_turn
 from tests.support.cases import cases
 
 SUBMITTED = 10
@@ -205,3 +207,45 @@ def test_a_short_wait_tells_nothing(follow, monkeypatch):
 def test_a_wait_for_capacity_is_a_warning(follow, caplog):
     assert follow(state(StatusDescription="the queue is held")) == ("waits", [])
     assert caplog.messages == ["Waiting for the rollout: nothing was placed yet; the queue is held"]
+
+
+def test_the_wait_blocks_on_the_running_deployment_and_continues_after_an_outage(monkeypatch):
+    def progress(index, seconds, rollout_index):
+        asked.append((index, rollout_index))
+        return in_turn(responses)
+
+    monkeypatch.setattr(retries, "PAUSE_SECONDS", 0)
+    rolling = Progress(job(), (), (), {**deployment("running"), "JobCreateIndex": 1, "ModifyIndex": 17})
+    responses, asked = [(rolling, 5), Unavailable("no leader"), StillWaiting()], []
+    scripted = ScriptedJob([])
+    scripted._progress, scripted._deployments = progress, []
+    with pytest.raises(StillWaiting):
+        serving.follow_release(SimpleNamespace(job=scripted), "new", print)
+    assert asked == [(0, 0), (5, 17), (5, 17)]
+
+
+def test_a_reverted_release_is_described_with_its_own_check(follow):
+    earlier_block = {"Endpoint": {"MinReplicas": 1, "Check": "/earlier", "Port": 0}}
+    reverted = {"release": "old", "Version": 2, "JobModifyIndex": SUBMITTED + 9, "Orch": earlier_block}
+    message, _ = follow(state(), state(deployment("failed"), allocs=[replica(False)], **reverted))
+    assert "did not pass the check /health" in message
+
+
+def test_an_empty_log_is_left_out(follow, monkeypatch):
+    monkeypatch.setattr(serving, "log_tail", lambda client, source, kind: "loading" * (kind == "stdout"))
+    message, (told,) = follow(state(allocs=[replica(None)]), state(deployment("failed"), allocs=[replica(False)]))
+    assert told.endswith("its log ends with: loading")
+    assert "the end of its stdout:\nloading" in message and "stderr" not in message
+
+
+def test_the_first_reason_comes_early_and_later_reasons_come_at_intervals(follow, monkeypatch):
+    def progress(scripted, *_, read=ScriptedJob._progress):
+        clock.now += 4
+        return read(scripted)
+
+    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(serving, "time", clock)
+    monkeypatch.setattr(serving, "REMINDER_SECONDS", 15)
+    monkeypatch.setattr(ScriptedJob, "_progress", progress)
+    states = (state(allocs=[replica(None, [f"at {now}"], ClientStatus="pending")]) for now in range(4, 28, 4))
+    assert [text.rpartition(": ")[2] for text in follow(*states)[1]] == ["at 4", "at 20"]

@@ -5,11 +5,14 @@ import random
 import pytest
 
 import orch
-from orch.model.errors import BadRequest, NotFound, Unavailable
+from orch.model.errors import BadRequest, JobFileError, NotFound, Unavailable
+from orch.model.run_data.names import ARGUMENTS_PREFIX, COMMIT_KEY
 from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY
 from orch.sdk import function_runs, kept_workers, runs
+from orch.sdk.launch.task.item_plan import LINES
+from orch.sdk.launch.uploads import upload
 from tests.support.cases import cases
-from tests.support.projects import write
+from tests.support.projects import git, write
 
 
 def function(space, code="lambda value: value", **settings):
@@ -160,3 +163,75 @@ def test_a_package_above_the_upload_needs_a_root(space, tmp_path):
     with pytest.raises(BadRequest, match=r"put `-root \.\.` before"):
         orch.run_command("true", **settings)
     assert space.plan(orch.run_command("true", root="..", **settings).id)["pip"] == ["-e ./lib"]
+
+
+def test_kept_calls_and_their_large_arguments_go_to_the_namespace_of_the_settings(space, monkeypatch):
+    monkeypatch.setattr(kept_workers, "_jobs", {})
+    kept = orch.function(len, cluster=orch.Cluster(space.client), namespace=space.name, keep_warm=0.0001)
+    call = kept.submit(bytes(1 << 17))
+    assert (call.namespace, call.position, call.describe()["Meta"][KEEP_WARM_KEY]) == (space.name, 0, "1")
+    blobs = space.client.get("/v1/blobs", job=call.id, namespace=space.name).data
+    assert sum(name.startswith(ARGUMENTS_PREFIX) for name in blobs) == 1
+
+
+@cases(
+    "pickle, settings",
+    a_single_call=("pickle_calls", {}),
+    a_kept_call=("pickle_kept_call", {"keep_warm": 60}),
+)
+@pytest.mark.parametrize("uploads", [False, True])
+def test_a_function_is_pickled_with_its_setup_and_its_uploaded_directory(
+    tmp_path, monkeypatch, pickle, settings, uploads
+):
+    def stop(*_, setup, working_dir, environment):
+        raise LookupError(setup, working_dir)
+
+    monkeypatch.setattr(function_runs.bundle, pickle, stop)
+    directory = tmp_path if uploads else None
+    with pytest.raises(LookupError) as caught:
+        orch.function(abs, setup=dict, working_dir=directory, **settings).submit(1)
+    assert caught.value.args == (dict, directory)
+
+
+@cases(
+    "settings, message",
+    the_sides_of_globals=({"globals": 3}, "globals"),
+    a_port=({"ports": [0]}, "ports are numbers"),
+    a_field_of_the_task=({"memory": "much"}, "memory"),
+    one_input=({"input": "corpus:data"}, r"write inputs=\["),
+    inputs_without_a_list=({"inputs": "corpus:data"}, "inputs is a list"),
+    publishing_without_a_list=({"publish": "model:out"}, "publish is a list"),
+)
+def test_a_wrong_setting_is_rejected_where_it_is_written(settings, message):
+    with pytest.raises(TypeError, match=message):
+        orch.function(abs, **settings)
+
+
+def test_a_function_without_a_working_directory_has_no_commit(space, tmp_path, monkeypatch):
+    write(tmp_path, {"a": ""})
+    for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "first")):
+        git(tmp_path, *words)
+    monkeypatch.chdir(tmp_path)
+    assert COMMIT_KEY not in function(space).submit(1).describe()["Meta"]
+
+
+@pytest.mark.parametrize("start", [runs.start_script, runs.start_command])
+def test_an_array_uploads_its_lines_and_the_callers_files_and_its_program_is_checked(
+    tmp_path, monkeypatch, caplog, start
+):
+    write(tmp_path, {"main.py": "SLURM_ARRAY_TASK_ID", "list": "a\nb\n"})
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(runs, "start", lambda options, name, plan, files, needed: files)
+    files = start({"each": "list"}, {"stdin": b"rows"}, "main.py")
+    assert (files[LINES], files["stdin"]) == (b"ab", b"rows")
+    assert "does not set SLURM_ARRAY_TASK_ID" in caplog.text
+
+
+@pytest.mark.parametrize("is_large", [False, True])
+def test_an_invalid_job_is_explained_and_a_large_upload_does_not_begin(space, tmp_path, monkeypatch, is_large):
+    uploads = []
+    monkeypatch.setattr(upload.Upload, "is_large", is_large)
+    monkeypatch.setattr(upload.Upload, "store", lambda *_: uploads.append("stored"))
+    with pytest.raises(JobFileError):
+        orch.run_command("true", cluster=space.cluster, working_dir=tmp_path, priority=-1)
+    assert bool(uploads) != is_large

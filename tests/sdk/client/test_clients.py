@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 import orch
+from orch.model.errors import BadRequest
 from orch.sdk.client import async_calls, calls
 from scripts.client.generate import files
 from tests.sdk.client.connections import Connect
@@ -236,3 +237,11 @@ def test_a_token_with_a_line_ending_is_rejected_without_being_quoted(connect: Co
     with pytest.raises(orch.BadRequest, match="token has a line ending") as caught:
         connect(refusing_address(), token=f"SECRET{ending}").get("/v1/jobs")
     assert "SECRET" not in str(caught.value)
+
+
+def test_a_csi_secret_with_a_line_ending_is_rejected_without_being_quoted() -> None:
+    client = orch.Client("http://127.0.0.1:1")
+    client.plugin_secrets = {"key": "private\n"}
+    with pytest.raises(BadRequest, match="a CSI secret has a line ending") as caught:
+        client.headers()
+    assert "private" not in str(caught.value)

@@ -6,10 +6,12 @@ import time
 import pytest
 
 from orch.model.error_codes import ErrorCode
-from orch.model.errors import DiskFull, Forbidden, NoLeader, NotFound, Timeout, Unavailable
+from orch.model.errors import DiskFull, Forbidden, NoLeader, NotFound, Timeout, Unavailable, UserError
 from orch.sdk.client.base import BUSY_SECONDS
-from orch.sdk.launch import retries
+from orch.sdk.launch import retries, threads
 from orch.sdk.launch.retries import NO_DEADLINE, patiently
+from orch.sdk.launch.transfers import open_store
+from tests.sdk.scripted_client import ScriptedClient
 
 
 @pytest.fixture(autouse=True)
@@ -65,3 +67,34 @@ def test_a_busy_server_gets_a_longer_pause():
     over.wait = pauses.append
     assert patiently(failing(Unavailable, Busy), NO_DEADLINE, over=over) == "response"
     assert pauses == [0, BUSY_SECONDS]
+
+
+def test_a_caller_that_names_no_deadline_gets_the_default(monkeypatch):
+    monkeypatch.setattr(retries, "RETRY_SECONDS", 0)
+    with pytest.raises(Timeout):
+        patiently(failing(Timeout))
+
+
+def test_no_pause_outlasts_the_deadline(monkeypatch):
+    monkeypatch.setattr(retries, "PAUSE_SECONDS", 3600)
+    pauses, over = [], threading.Event()
+    over.wait = pauses.append
+    patiently(failing(Timeout), time.monotonic() + 60, over=over)
+    assert 0 < pauses[0] <= 60
+
+
+def test_a_cancelled_wait_ends_its_retries_and_its_transfers(monkeypatch):
+    monkeypatch.setattr(threads, "checker", lambda: failing(UserError))
+    with pytest.raises(UserError):
+        patiently(failing(Timeout))
+    with open_store(ScriptedClient({}), ("default", "run"), 60) as remote, pytest.raises(UserError):
+        remote.describe()
+
+
+def test_a_store_waits_out_an_outage_only_while_the_store_is_open():
+    client = ScriptedClient(Timeout("outage"), {})
+    with open_store(client, ("default", "run"), 60) as remote:
+        remote.describe()
+    with pytest.raises(Unavailable, match="the transfer has ended"):
+        remote.describe()
+    assert len(client.sent) == 2

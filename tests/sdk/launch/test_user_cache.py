@@ -3,6 +3,7 @@
 import os
 import stat
 import time
+from pathlib import Path
 
 import pytest
 
@@ -41,4 +42,23 @@ def test_the_cache_is_private_and_a_damaged_file_is_absent(directory):
     assert user_cache.load("other", b"key") == b""
     (path,) = directory.iterdir()
     path.write_bytes(path.read_bytes()[:-1])
+    assert user_cache.load("kind", b"key") == b""
+
+
+def test_a_failed_save_leaves_no_draft(directory):
+    user_cache.save("kind", b"key", b"data")
+    (path,) = directory.iterdir()
+    path.unlink()
+    path.mkdir()
+    user_cache.save("kind", b"key", b"data")
+    assert list(directory.iterdir()) == [path]
+
+
+def test_a_user_without_a_home_directory_has_no_cache(monkeypatch):
+    def home():
+        raise RuntimeError("no home directory")
+
+    monkeypatch.delenv("XDG_CACHE_HOME", raising=False)
+    monkeypatch.setattr(Path, "home", home)
+    user_cache.save("kind", b"key", b"data")
     assert user_cache.load("kind", b"key") == b""

@@ -3,7 +3,9 @@
 import io
 import os
 import random
+import time
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -14,6 +16,9 @@ from orch.core.run_data.chunks import CHUNK_BYTES, digest_of
 from orch.core.run_data.manifest import Entry, Kind
 from orch.model.errors import DataLost, OrchError
 from orch.sdk.launch.downloads.checkout import Checkout, why_unwritable
+from orch.sdk.launch.downloads.mirror import update_directory
+from orch.sdk.launch.transfers import MAX_NAMED
+from tests.support.memory_store import Memory
 from tests.support.projects import Chunks, write
 
 
@@ -257,3 +262,110 @@ def test_a_mirror_that_is_a_mount_keeps_local_files_inside(tmp_path, monkeypatch
     store = Chunks()
     Checkout(tmp_path / "volume", "corpus", is_mirror=True).apply(store, entries_of(store, {"a": b"new"}), {})
     assert texts(tmp_path) == {"volume/a": "new", "volume/.orch-kept/corpus-1/a": "mine"}
+
+
+def test_each_of_many_lost_files_is_named_and_the_intact_files_are_counted(tmp_path):
+    lost = [f"lost{number}" for number in range(MAX_NAMED + 1)]
+    store = Memory()
+    entries = entries_of(Memory(), dict.fromkeys(lost, b"gone")) | entries_of(store, {"a": b"1", "b": "a", "c": "/"})
+    checkout = Checkout(tmp_path, "job")
+    with pytest.raises(DataLost, match=r"downloaded 2 intact file\(s\)"):
+        checkout.apply(store, entries, {})
+    assert checkout.notes()[1:] == [f"Not downloaded (lost): {name}" for name in lost]
+    assert texts(tmp_path) == {"a": "1", "b": "1"}
+
+
+def test_an_equal_file_gets_the_time_of_the_run(tmp_path):
+    write(tmp_path, {"a": "same"})
+    store = Chunks()
+    entry = replace(entries_of(store, {"a": b"same"})["a"], mtime_ns=10**18)
+    Checkout(tmp_path, "job").apply(store, {"a": entry}, {})
+    assert (tmp_path / "a").stat().st_mtime_ns == 10**18
+
+
+def test_an_unchanged_upload_is_compared_only_with_a_file_that_has_another_time(tmp_path):
+    write(tmp_path, {"untouched": "new", "directory/mine": "", "link": "a file"})
+    store = Chunks()
+    unchanged = entries_of(store, {"untouched": b"old", "directory": b"old", "link": "untouched"})
+    unchanged["untouched"] = replace(unchanged["untouched"], mtime_ns=(tmp_path / "untouched").stat().st_mtime_ns)
+    checkout = Checkout(tmp_path, "job")
+    assert (checkout.apply(store, {}, {}, unchanged), checkout.notes()) == ([], [])
+
+
+def test_what_one_task_wrote_beats_what_another_task_left_unchanged(tmp_path):
+    store = Chunks()
+    Checkout(tmp_path, "job").apply(store, entries_of(store, {"a": b"new"}), {}, entries_of(store, {"a": b"old"}))
+    assert texts(tmp_path) == {"a": "new"}
+
+
+def test_a_link_that_the_run_deleted_is_deleted(tmp_path):
+    (tmp_path / "last").symlink_to("step-1")
+    assert download(tmp_path, {}, removed={"last": "step-1"}).startswith("Deleted, as the run did: last")
+
+
+def test_a_copy_never_replaces_another_copy(tmp_path):
+    write(tmp_path, {"out/uploaded": "old", "out/local": "mine", "out.2": "other"})
+    download(tmp_path, {"out": b"new"}, removed={"out/uploaded": b"old", "out.2": b"other"})
+    assert texts(tmp_path / ".orch-kept/job-1") == {"out/uploaded": "old", "out.2": "other", "out.3/local": "mine"}
+
+
+def test_a_chain_of_links_that_cannot_be_resolved_counts_as_leaving(tmp_path, monkeypatch):
+    def overflow(*_, **__):
+        raise RecursionError
+
+    store, checkout = Chunks(), Checkout(tmp_path, "job")
+    links = entries_of(store, {"link": "target"})
+    with monkeypatch.context() as patch:
+        patch.setattr(os.path, "realpath", overflow)
+        assert checkout.apply(store, links, {}) == []
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_mirror_whose_parent_is_read_only_keeps_local_files_inside(tmp_path, monkeypatch):
+    write(tmp_path, {"data/a": "mine"})
+    monkeypatch.setattr(os, "access", lambda path, _: path != tmp_path)
+    store, checkout = Chunks(), Checkout(tmp_path / "data", "corpus", is_mirror=True)
+    checkout.apply(store, entries_of(store, {"a": b"new"}), {})
+    assert texts(tmp_path) == {"data/a": "new", "data/.orch-kept/corpus-1/a": "mine"}
+    assert checkout.notes() == [f"Local files with other content are in {tmp_path}/data/.orch-kept/corpus-1: a"]
+
+
+def test_a_staged_file_is_not_used_for_a_file_with_another_mode(tmp_path):
+    store = Chunks()
+    tool = entries_of(store, {"tool": b"code"})["tool"]
+    with pytest.raises(KeyError):
+        Checkout(tmp_path, "job").apply(store, {"tool": tool, "z": Entry(b"z", size=1, chunks=b"\xff" * 32)}, {})
+    Checkout(tmp_path, "job").apply(store, {"tool": replace(tool, mode=0o755)}, {})
+    assert os.access(tmp_path / "tool", os.X_OK)
+
+
+@pytest.fixture
+def mirror(tmp_path_factory, monkeypatch):
+    """Downloads a version of `corpus`."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path_factory.mktemp("cache")))
+
+    def mirror(directory, files):
+        store = Chunks()
+        update_directory(directory, "team/corpus", store, entries_of(store, files), print)
+
+    return mirror
+
+
+def test_a_mirror_knows_the_earlier_download_of_its_own_directory_by_any_path(tmp_path, mirror):
+    mirror(tmp_path / "first", {"a": b"old", "last": "a"})
+    write(tmp_path, {"second/a": "old"})
+    (tmp_path / "alias").symlink_to("first")
+    for name in ("second", "alias"):
+        mirror(tmp_path / name, {"b": b"new", "last": "b"})
+    assert texts(tmp_path / "first") == {"b": "new", "last": "new"}
+    assert texts(tmp_path / "second") == {"a": "old", "b": "new", "last": "new"}
+    assert not (tmp_path / ".orch-kept").exists()
+
+
+def test_a_mirror_remembers_a_download_for_more_than_a_year(tmp_path, mirror):
+    mirror(tmp_path / "first", {"a": b"old"})
+    (memory,) = Path(os.environ["XDG_CACHE_HOME"]).glob("*/*/*")
+    os.utime(memory, (time.time() - 400 * 24 * 3600,) * 2)
+    for name in ("second", "first"):
+        mirror(tmp_path / name, {"b": b"new"})
+    assert texts(tmp_path / "first") == {"b": "new"}

@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.model.errors import DataLost
 from orch.sdk.launch.downloads import new_files
 from tests.sdk.spaces import in_code, texts_below
@@ -62,3 +63,21 @@ def test_a_large_file_comes_from_the_attempt_of_the_chosen_generation(node_space
 def test_a_run_without_new_files_has_no_changes(node_space, attempt, tmp_path):
     node_space.store({"out/a": "a"}, part=attempt)
     assert download(node_space, tmp_path)[:2] == ([], False)
+
+
+def test_each_file_comes_from_the_allocation_that_has_it_and_a_long_file_is_announced(
+    node_space, tmp_path, monkeypatch
+):
+    """No allocation is the generation's attempt, so all are asked."""
+    script = (
+        f"(printf start; head -c $((NOMAD_ALLOC_INDEX * {CHUNK_BYTES})) /dev/zero; printf end) > $NOMAD_ALLOC_INDEX"
+    )
+    node_space.register(script=f"mkdir -p local/code; cd local/code; {script}", group={"Count": 2}).wait("complete", 60)
+    node_space.store(left=in_code("0", "1"), left_count=2)
+    monkeypatch.setattr(new_files, "ANNOUNCED_BYTES", CHUNK_BYTES)
+    warnings = []
+    download(node_space, tmp_path, warnings.append)
+    for rank in (0, 1):
+        content = (tmp_path / str(rank)).read_bytes()
+        assert (len(content), content[:5], content[-3:]) == (8 + rank * CHUNK_BYTES, b"start", b"end")
+    assert warnings == ["Downloading 1 from the node: 8 MiB"]

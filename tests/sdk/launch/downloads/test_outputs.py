@@ -1,5 +1,6 @@
 """Which stored files a download takes, and what it says about the others."""
 
+import asyncio
 import os
 
 import pytest
@@ -181,3 +182,17 @@ def test_the_short_command_is_named_only_if_it_downloads_the_same_files(fields, 
 def test_the_note_after_a_download_of_edits_still_names_the_lost_changes():
     note = stored(edited=(EDIT,), unstored=in_code("gone"), unstored_count=1).unstored_note
     assert note.endswith("names them: gone") and "book.ipynb" not in note
+
+
+@pytest.mark.parametrize("suspect", [0, 1])
+def test_the_suspicion_of_any_task_is_reported(space, suspect):
+    space.register()
+    for number in (0, 1):
+        suspicion = {"origin": "failure", "suspicion": "the task failed"} if number == suspect else {}
+        space.store({f"out/{number}": "a"}, part={"slot": str(number) * 8, **suspicion})
+    assert outputs.describe(space.client, space.key).warning == "the task failed"
+
+
+async def test_an_async_download_has_its_timeout(space, tmp_path):
+    with pytest.raises(Timeout):
+        await asyncio.wait_for(space.register().download_async(tmp_path, timeout=0), 10)

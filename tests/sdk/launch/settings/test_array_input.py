@@ -9,6 +9,8 @@ from hypothesis import strategies as st
 from orch.model.errors import BadRequest
 from orch.node.task_hooks.items import checked_path
 from orch.sdk.launch.settings import array_items, arrays
+from orch.sdk.launch.settings.array_habits import habit_warnings
+from tests.support.cases import cases
 
 
 class Endless(io.BufferedIOBase):
@@ -54,3 +56,41 @@ def test_habits_of_other_tools_are_named(command, expected, tmp_path, caplog):
 def test_a_worker_names_only_paths_below_local(path):
     with pytest.raises(BadRequest):
         checked_path(path)
+
+
+@cases(
+    "command, has_lines, end",
+    braces_for_an_index=(["gzip", "{}.txt"], False, "$ORCH_ARRAY_INDEX\"'"),
+    braces_for_a_line_in_a_shell=(["sh", "-c", "gzip {}"], True, "$ORCH_ARRAY_LINE\"'"),
+    resources_of_a_ported_script=(["sh", "-c", "#SBATCH --mem=4G\necho $ORCH_ARRAY_LINE {}"], True, "-gpus"),
+)
+def test_the_advice_fits_the_kind_of_array(tmp_path, caplog, command, has_lines, end):
+    arrays.prepare({"working_dir": tmp_path, **({"each": ["a"]} if has_lines else {"array": "0"})}, command)
+    (warning,) = caplog.messages
+    assert warning.endswith(end)
+
+
+def test_a_file_outside_the_working_directory_is_not_searched_for_habits(tmp_path):
+    (tmp_path / "job.sh").write_text("#SBATCH --mem=4G")
+    assert habit_warnings([str(tmp_path / "job.sh"), "\0"], tmp_path / "project", has_lines=False) == []
+
+
+def test_a_list_has_a_limit_in_bytes(monkeypatch):
+    monkeypatch.setattr(array_items, "MAX_LIST_BYTES", 10)
+    with pytest.raises(BadRequest, match="list is too long"):
+        array_items.parse_lines(b"a line that is longer", "list")
+
+
+def test_joined_files_lose_their_byte_order_marks_and_keep_their_tabs():
+    assert array_items.parse_lines("a\t\n".encode("utf-8-sig") * 2, "list") == [b"a\t"] * 2
+
+
+def test_an_error_names_its_line_also_in_a_later_block(monkeypatch):
+    monkeypatch.setattr(array_items, "BLOCK_BYTES", 4)
+    with pytest.raises(BadRequest, match="line 6 of list"):
+        array_items.parse_lines(b"a\nb\n\nc\nd\n\0", "list")
+
+
+def test_a_fraction_is_no_number_of_workers():
+    with pytest.raises(BadRequest, match="a whole number from 1"):
+        arrays.prepare({"array": "0-9", "max_parallel": 1.5})

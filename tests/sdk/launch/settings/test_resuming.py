@@ -8,12 +8,13 @@ from msgspec.structs import replace
 import orch
 from orch.common.run_data.remote import Remote
 from orch.core.run_data.manifest import Entry, Kind
-from orch.model.errors import BadRequest, Forbidden, NotFound
+from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound
 from orch.model.run_data.generations import generation_id
 from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_WORK
 from orch.sdk.launch.regions import Whereabouts
 from orch.sdk.launch.settings import resuming
 from orch.sdk.launch.settings.resuming import Start, find_start
+from tests.sdk.spaces import texts_below
 from tests.support.cases import cases
 
 CHECKPOINT = "local/code/ckpt"
@@ -212,3 +213,57 @@ def test_a_job_that_only_another_region_has_is_named_with_that_region(space, mon
     with pytest.raises(NotFound) as caught:
         start(space)
     assert "-region" not in str(caught.value)
+
+
+def test_a_chosen_generation_without_files_is_not_replaced_by_another(space):
+    space.register()
+    space.store(SAVE)
+    with pytest.raises(NotFound, match="it has no stored checkpoint"):
+        start(space, wanted=space.store(entries=EMPTY_DIRECTORY))
+
+
+def test_only_a_start_from_suspect_files_beside_good_files_gets_advice(space):
+    space.register()
+    space.store(SAVE, part=SUSPECT)
+    assert "-generation" not in start(space).note
+
+
+def test_a_lost_checkpoint_names_its_job(space, monkeypatch):
+    def lost(*_):
+        raise DataLost("a chunk is gone")
+
+    space.register()
+    space.store(SAVE)
+    monkeypatch.setattr(resuming, "read_generation", lost)
+    with pytest.raises(DataLost, match="cannot resume from job 'run': a chunk is gone"):
+        start(space)
+
+
+def test_a_run_that_has_stored_nothing_passes_on_the_checkpoint_that_it_has_inherited(space, tmp_path, monkeypatch):
+    space.register()
+    inherited = space.store(SAVE)
+    settings = {"cluster": orch.Cluster(space.client), "namespace": space.name, "working_dir": tmp_path}
+    job = orch.run_command("true", resume="run", **settings)
+    job.download(tmp_path, wait=False, checkpoint=True, generation=inherited)
+    assert texts_below(tmp_path) == SAVE
+    describe_with(monkeypatch, takes_choices=False)
+    assert find_start(space.client, (space.name, job.id), ())[1] == Start(CHECKPOINT, "")
+
+
+def test_a_checkpoint_outside_the_working_directory_is_not_inherited_as_a_path(space, tmp_path):
+    space.register(task={"Orch": {"Checkpoint": "local/state"}})
+    job = orch.run_command("true", resume="run", after=["run"], cluster=space.cluster, working_dir=tmp_path)
+    assert job.describe()["TaskGroups"][0]["Tasks"][0]["Orch"]["Checkpoint"] == "local/checkpoint"
+
+
+def test_a_token_that_cannot_read_jobs_resumes_from_the_stored_files(space, monkeypatch):
+    def deny(*_, **__):
+        raise Forbidden("denied")
+
+    monkeypatch.setattr(resuming, "whereabouts", deny)
+    monkeypatch.setattr(resuming.api, "get_job", deny)
+    space.register()
+    with pytest.raises(NotFound, match="no stored checkpoint"):
+        start(space, is_awaited=True)
+    space.store(SAVE)
+    assert start(space, is_awaited=True) == Start(CHECKPOINT, "")

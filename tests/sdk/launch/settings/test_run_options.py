@@ -1,6 +1,7 @@
 """The job and the upload that the settings of a run give, as the servers store them."""
 
 import sys
+from contextlib import nullcontext
 from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
@@ -8,19 +9,25 @@ from types import SimpleNamespace
 import pytest
 
 import orch
-from orch.model.errors import BadRequest, NotFound
+from orch.common.run_data.transfer import read_manifest
+from orch.model.errors import BadRequest, Forbidden, NotFound
 from orch.model.run_data.names import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY
 from orch.model.runs.calls import ITEM_DIRECTORIES_KEY
+from orch.model.spec.python.builders import Block
 from orch.model.values import HOUR, SECOND
 from orch.sdk.launch.pins import python
-from orch.sdk.launch.settings.run_checks import item_stop
+from orch.sdk.launch.settings import arrays, run_options
+from orch.sdk.launch.settings.run_checks import item_stop, timeout_seconds
+from orch.sdk.launch.settings.run_data_settings import DataSettings
+from orch.sdk.launch.settings.run_inputs import output_name
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.run_root import DIRECTORY_KEY, rooted, top_for_download
 from orch.sdk.launch.task.environment import HAS_PACKAGES
 from orch.sdk.launch.task.stopping import KILL_SIGNAL
-from orch.sdk.launch.uploads.libraries import SAVING
+from orch.sdk.launch.uploads.libraries import SAVING, saving_module
+from tests.sdk.scripted_client import ScriptedClient
 from tests.support.cases import cases
-from tests.support.projects import git, write
+from tests.support.projects import Chunks, git, write
 
 
 @pytest.fixture
@@ -341,3 +348,96 @@ def test_a_run_is_constrained_to_the_nodes_that_have_its_python(run, monkeypatch
     placement = SimpleNamespace(warning="", constraint=constraint, request={})
     monkeypatch.setattr(python, "place", lambda *_, **__: placement)
     assert constraint in run(python="3.12")["Constraints"]
+
+
+def prepare(client, plan=None, entries=None, shown_as="", **settings):
+    options = RunOptions(settings)
+    plan = plan or {"command": ["true"]}
+    return options.prepare("true", plan, entries or {}, (), shown_as=shown_as, connect=lambda: client)
+
+
+def entries_of(prepared):
+    """The uploaded paths below `local`."""
+    store = Chunks()
+    entries = read_manifest(store, prepared.files.send(store)).entries
+    return {entry.path.decode().removeprefix("local/") for entry in entries}
+
+
+@pytest.mark.parametrize("as_list", [False, True])
+def test_the_own_blocks_of_a_task_join_those_of_the_run(as_list):
+    secret = Block(Name="own", Provider="nomad", Path="team/key")
+    own = {"secret": [secret] if as_list else secret, "orch": {"checkpoint": "local/own"}}
+    prepared = prepare(ScriptedClient(), secrets={"KEY": "value"}, outputs=["out"], disk="2GiB", cpus=2, **own)
+    group = prepared.job.checked().to_json()["TaskGroups"][0]
+    (task,) = group["Tasks"]
+    assert [block["Name"] for block in task["Secrets"]] == ["run", "own"]
+    assert (task["Orch"]["Outputs"], task["Orch"]["Checkpoint"]) == (["local/code/out"], "local/own")
+    assert group["EphemeralDisk"]["SizeMB"] == 2048 and task["Resources"]["CPU"] != 500
+
+
+def test_the_user_learns_what_is_not_uploaded_and_that_a_checkpoint_is_no_file(tmp_path, caplog):
+    write(tmp_path, {".gitignore": "data", "data": "", "state.pt": ""})
+    prepare(ScriptedClient(), working_dir=tmp_path, checkpoint="state.pt", publish=["model:absent:fresh"])
+    assert [message.partition(":")[0] for message in caplog.messages] == [
+        "'state.pt' is a file here, but a directory in the run",
+        "Not uploaded (ignored by git)",
+    ]
+
+
+def test_a_directory_that_cannot_be_read_is_explained(tmp_path, monkeypatch):
+    def deny(*_, **__):
+        raise PermissionError(13, "Permission denied", "private")
+
+    monkeypatch.setattr(run_options, "survey", deny)
+    with pytest.raises(BadRequest, match=r"cannot upload .*'private'; omit the file with -exclude"):
+        prepare(ScriptedClient(), working_dir=tmp_path)
+
+
+def test_the_upload_has_ignored_requirements_the_given_files_and_the_module_for_saves(tmp_path):
+    write(tmp_path, {".gitignore": "*.txt", "needs.txt": "six", "main.py": "orch.save_complete()"})
+    plan, entries = {"script": ["--", "main.py"]}, {"stdin": tmp_path / "needs.txt"}
+    prepared = prepare(ScriptedClient([]), plan, entries, "shell", working_dir=tmp_path, requirements="needs.txt")
+    assert entries_of(prepared) >= {"code/needs.txt", "stdin", f"{SAVING}/orch.py"}
+    assert prepared.files.send(Chunks()).command == "shell"
+
+
+def test_only_a_python_file_declares_saves(tmp_path):
+    write(tmp_path, {"notes.md": "save_complete", "package.py/a": ""})
+    assert saving_module(tmp_path, ["notes.md", "package.py", "absent.py", "\0.py", "x" * 5000 + ".py"]) == {}
+
+
+@cases(
+    "name, is_pattern",
+    a_star=("*.pt", True),
+    a_class_that_matches=("plot[12].png", True),
+    a_question_mark_that_matches=("plot?.png", True),
+    brackets_in_a_new_name=("run[3]", False),
+    a_star_in_an_existing_name=("odd*", False),
+)
+def test_an_output_is_no_pattern(tmp_path, name, is_pattern):
+    write(tmp_path, {"plot1.png": "", "odd*": ""})
+    for check in (
+        lambda: output_name(tmp_path, name),
+        lambda: arrays.prepare({"array": "0", "outputs": [name], "working_dir": tmp_path}),
+        lambda: prepare(ScriptedClient(), outputs=[name], working_dir=tmp_path),
+    ):
+        with pytest.raises(BadRequest, match="is a pattern") if is_pattern else nullcontext():
+            assert check()
+
+
+def test_a_timeout_may_have_days():
+    assert timeout_seconds("1d12h") == 36 * 3600
+
+
+def test_the_names_of_inputs_are_checked_before_the_upload_if_the_token_can_read_them():
+    with pytest.raises(NotFound):
+        prepare(ScriptedClient(NotFound("no such data")), inputs=["corpus:data"])
+    assert prepare(ScriptedClient(Forbidden("denied")), inputs=["corpus:data"]).key[0] == "default"
+
+
+def test_without_a_repository_only_hidden_scripts_get_a_warning(tmp_path, caplog):
+    write(tmp_path, dict.fromkeys(("tools/deep/get.sh", "tools/rows", "data/rows", "out/old", "main.py"), ""))
+    data = DataSettings.of({"inputs": ["a:tools", "b:data", "c:absent"], "publish": ["model:out:fresh"]}, tmp_path)
+    assert data.hidden_paths(tmp_path, [tmp_path / "main.py"]) == ["tools", "data", "out"]
+    (warning,) = caplog.messages
+    assert "from the run: tools/deep/get.sh. " in warning

@@ -39,8 +39,8 @@ def commit(root, message, files):
     git(root, "commit", "-qm", message)
 
 
-def as_in_a_run(root, target, exclude=()):
-    tree = survey(root, exclude=exclude)
+def as_in_a_run(root, target, exclude=(), **settings):
+    tree = survey(root, exclude=exclude, **settings)
     files = git_directory(root, state_of(root), tree)
     write_upload(tree, target)
     for name, content in files.items():  # a download, which `write_upload` uses, writes nothing into .git
@@ -262,6 +262,7 @@ def test_an_untracked_directory_has_no_commit(repository):
         ("https://me:12/cret@example.com/a", ""),
         ("ssh://git@example.com/a", "ssh://git@example.com/a"),
         ("git@example.com:a/b.git", "git@example.com:a/b.git"),
+        ("ssh://me@example.com/a", "ssh://example.com/a"),
         ("ext::helper --token x", ""),
         ("/home/me/repository", ""),
     ],
@@ -385,3 +386,97 @@ def test_a_cached_repository_follows_a_link_that_changes_again(repository, tmp_p
     for target in ("a0", "a"):
         shell(repository, f"ln -sfn {target} link")
         assert_same(repository, as_in_a_run(repository, tmp_path / f"run-{target}"))
+
+
+LIMITS = "orch.sdk.launch.uploads.git_directory"
+
+
+def test_a_subdirectory_without_its_own_git_directory_can_exclude_the_repository(repository):
+    local = repository / "a"
+    assert git_directory(local, state_of(local), survey(local, exclude=[".git"])) == {}
+
+
+def test_an_inner_repository_follows_the_excluded_paths(repository, tmp_path, caplog):
+    shell(repository, "git init -q empty; git clone -q . left-out; git clone -q . lib; cd lib; echo private >key")
+    commit(repository / "lib", "second", {})
+    run = as_in_a_run(repository, tmp_path / "run", ["left-out/.git", "lib/key"])
+    assert [name for name in ("empty", "left-out", "lib") if (run / name / ".git").exists()] == ["lib"]
+    assert b"private" not in stored(run / "lib") and git(run / "lib", "status", "-s") == ""
+    assert caplog.messages[-1].endswith("the last commit's changes to: lib/key")
+
+
+def test_an_excluded_submodule_is_not_reported_as_deleted(repository, tmp_path, caplog):
+    shell(repository, "git clone -q . lib; git add lib; git commit -qm lib")
+    assert (git(as_in_a_run(repository, tmp_path / "run", ["lib"]), "status", "-s"), caplog.text) == ("", "")
+
+
+def test_a_file_outside_a_partial_upload_keeps_its_versions_here(repository, tmp_path):
+    commit(repository, "second", {"a.py": "new content"})
+    assert b"content" not in stored(as_in_a_run(repository, tmp_path / "run", whole=False, include=["a"]))
+
+
+def test_a_submission_from_a_hook_leaves_the_users_index_alone_and_runs_no_hook(repository, tmp_path, monkeypatch):
+    write(repository, {".git/hooks/post-index-change": f"#!/bin/sh\ntouch {tmp_path}/ran"})
+    (repository / ".git/hooks/post-index-change").chmod(0o755)
+    index = repository / ".git/index"
+    before = index.read_bytes()
+    monkeypatch.setenv("GIT_INDEX_FILE", str(index))
+    for local in (repository, repository / "a"):
+        assert git_directory(local, state_of(local), survey(local))
+    assert index.read_bytes() == before and not (tmp_path / "ran").exists()
+
+
+def test_the_smallest_unchanged_files_fill_their_own_limit(repository, tmp_path, monkeypatch):
+    monkeypatch.setattr(f"{LIMITS}.CHANGED_BYTES", 0)
+    monkeypatch.setattr(f"{LIMITS}.UNCHANGED_BYTES", 5)
+    commit(repository, "second", {"a/changed": "1", "a/two": "22", "a/three": "333", "a/four": "4444"})
+    write(repository, {"a/changed": "edited"})
+    run = as_in_a_run(repository / "a", tmp_path / "run")
+    contents = [response(run, f"show HEAD:{name}") for name in ("changed", "two", "three", "four")]
+    assert contents == [None, b"22", b"333", None]
+    assert git(run, "ls-files", "-t", "four", "two").splitlines() == ["S four", "H two"]
+
+
+def test_the_last_commit_lists_its_names_although_a_deleted_file_is_too_large(repository, tmp_path, monkeypatch):
+    monkeypatch.setattr(f"{LIMITS}.CHANGED_BYTES", 0)
+    (repository / "a.py").unlink()
+    commit(repository, "second", {"new.py": "other lines"})
+    assert_same(repository, as_in_a_run(repository, tmp_path / "run"), ["show --name-status"])
+
+
+def test_an_edit_that_keeps_the_size_and_the_second_is_seen(repository, tmp_path):
+    shell(repository, "echo 1 >a0; touch -d @1000 a0; git commit -qam a; echo 2 >n; touch -d @1000 n; mv n a0")
+    shell(repository, "git config core.eol lf; git config core.symlinks false")
+    run = as_in_a_run(repository, tmp_path / "run")
+    assert git(run, "diff", "--name-only") == "a0"
+    assert_same(repository, run, ("config core.eol", "config core.symlinks"))
+    assert git(run, "config", "gc.auto") == "0"
+
+
+def test_a_cached_repository_follows_a_new_time_and_the_deletion_of_a_withheld_file(repository, tmp_path, caplog):
+    for number, step in enumerate(("touch -d @1000 a.py", "touch -d @2000 a.py")):
+        shell(repository, step)
+        assert response(as_in_a_run(repository, tmp_path / str(number)), "diff-index --quiet HEAD") == b""
+    for step, warnings in (("echo 1 >a0", 1), ("rm a0", 0)):
+        shell(repository, step)
+        caplog.clear()
+        git_directory(repository, state_of(repository), survey(repository, whole=False, include=["a"], exclude=["a0"]))
+        assert caplog.text.count("reports as deleted: a0") == warnings
+
+
+def test_each_parent_of_a_merge_is_compared_without_the_excluded_paths(repository, tmp_path):
+    shell(repository, "git switch -qc b; echo 1 >a0; git commit -qam b; git switch -q -")
+    commit(repository, "first", {"key": "private", "a.py": "new content"})
+    git(repository, "merge", "-q", "--no-edit", "b")
+    run = as_in_a_run(repository, tmp_path / "run", ["key"])
+    assert response(run, "diff HEAD^2 HEAD") == response(repository, "diff HEAD^2 HEAD -- a.py") is not None
+
+
+@pytest.mark.parametrize("missing", ["blob:none", "tree:0"])
+def test_a_partial_clone_gives_the_objects_that_it_has(repository, tmp_path, caplog, missing):
+    commit(repository, "second", {"a.py": "2"})
+    shell(repository, f"git config uploadpack.allowFilter true; git clone -q --filter={missing} file://$PWD ../other")
+    shutil.rmtree(repository)
+    run = as_in_a_run(tmp_path / "other", tmp_path / "run")
+    assert caplog.text == ""
+    assert_same(tmp_path / "other", run, ("status -s", "show HEAD:a.py", "rev-list HEAD"))

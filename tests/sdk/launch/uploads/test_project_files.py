@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from orch.sdk.launch.task.requirements import Sources
 from orch.sdk.launch.uploads.project_files import survey
+from tests.support.cases import cases
 from tests.support.projects import write, write_upload
 
 
@@ -69,3 +70,19 @@ def test_requirements_name_their_local_paths(tmp_path, line, paths, can_change):
 def test_any_requirement_is_read_without_an_error(tmp_path_factory, words):
     root = tmp_path_factory.getbasetemp() / "absent"
     assert all(path.is_absolute() for path in Sources(root, ["".join(words)], {}).paths)
+
+
+@cases(
+    "name, exclude, is_omitted",
+    an_ordinary_file=("src/gone.py", ["*.py", "src/*.csv", "gone.py"], False),
+    below_an_ignored_directory=("data/deep/gone", [], True),
+    below_a_matching_directory=("logs-1/gone", ["logs-*"], True),
+    a_pattern_for_any_depth_at_the_top=("gone.csv", ["**/*.csv"], True),
+    a_pattern_that_is_longer=("src", ["src/*"], False),
+    the_whole_directory=("src/gone.py", ["."], True),
+    credentials_in_a_directory=("keys/id_rsa", [], True),
+    a_private_key=("server.pem", [], True),
+)
+def test_whether_a_deleted_file_would_have_been_left_out(tmp_path, name, exclude, is_omitted):
+    write(tmp_path, {".gitignore": "data/", "data/rows": ""})
+    assert survey(tmp_path, exclude=exclude).would_omit(name) == is_omitted
