@@ -34,13 +34,13 @@ def quota_of(cpu, *, borrow=False):
     return QuotaSpec(name="q", limits=(limit,)), Namespace(name="default", quota="q")
 
 
-def scene(*rows, preempts=False, **fields):
+def scene(*rows, preempts=False, namespace="default", **fields):
     """The bundle, with these `fields`, and the view."""
-    config = PreemptionConfig(service_scheduler_enabled=preempts, batch_scheduler_enabled=preempts)
+    config = PreemptionConfig(**{f"{kind}_scheduler_enabled": preempts for kind in ("service", "batch", "system")})
     store, view = store_of(*rows), ClusterView()
     state = after(store, SchedulerConfigUpdate(config=SchedulerConfig(preemption_config=config)))
     view.apply(store.view_delta(0))
-    evaluation = make_eval("e", type=state.job("default", "web").type, triggered_by="job-register")
+    evaluation = make_eval("e", namespace=namespace, type=state.job(namespace, "web").type, triggered_by="job-register")
     return replace(eval_bundle(state, evaluation), **fields), view
 
 

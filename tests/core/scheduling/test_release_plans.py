@@ -2,43 +2,13 @@
 
 from msgspec.structs import replace
 
-from orch.core.scheduling.generic import attempt_generic
-from orch.core.scheduling.system_jobs.system import attempt_system
 from orch.model.allocs.alloc import TaskEvent, TaskState
 from orch.model.allocs.exit_rules import REQUEUE
-from orch.model.values import DAY
-from tests.core.scheduling.scenes import job, node, scene, sized
+from tests.core.scheduling.releases import attempted, changes, new_allocs, release, rolling, running, system
+from tests.core.scheduling.scenes import job, node, sized
 from tests.support.broker_cluster import make_alloc, make_eval
 from tests.support.cases import cases
-from tests.support.given_state import HEALTHY, deployment
-
-
-def release(number, cpu=500, count=1, *, kind="service", parallel=1, canary=0, **group):
-    own = sized(cpu, count, **{"Update": {"MaxParallel": parallel, "Canary": canary}, **group})
-    return job(own, kind=kind).changed(version=number, stable=not number, job_modify_index=100 + number)
-
-
-def running(slot, node_id="n1", **fields):
-    alloc = make_alloc(str(slot), node_id, **{"cpu": 500, "client_status": "running", **fields})
-    return replace(alloc, id=f"{slot}@{node_id}")
-
-
-def attempted(*rows, **fields):
-    bundle, view = scene(*rows, **fields)
-    return (attempt_system if bundle.job.type == "system" else attempt_generic)(bundle, view, now=DAY, seed="s")
-
-
-def new_allocs(attempt):
-    return [
-        alloc for allocs in attempt.plan.node_allocation.values() for alloc in allocs if alloc.id in attempt.new_ids
-    ]
-
-
-def changes(attempt):
-    """The stops, and the placements with their versions."""
-    stops = sorted(alloc.id for allocs in attempt.plan.node_update.values() for alloc in allocs)
-    return stops, sorted(f"{alloc.name[-2]}@{alloc.node_id} v{alloc.job_version}" for alloc in new_allocs(attempt))
-
+from tests.support.given_state import HEALTHY
 
 THREE = [running(slot) for slot in range(3)]
 SPREAD = [running(slot, f"n{slot + 1}") for slot in range(4)]
@@ -86,20 +56,11 @@ def test_a_replacement_counts_either_a_requeue_or_an_attempt(reason, requeues, a
     assert (new.requeues, len(new.reschedule_tracker.events) if new.reschedule_tracker else 0) == (requeues, attempts)
 
 
-def rolling(status="running", **group):
-    return deployment(status, job_version=1, create_index=5, groups={"g": {"desired_total": 2, **group}})
-
-
 @cases("kind", service="service", system="system")
 @cases("trigger, named", scaling=("job-scaling", ""), submission=("job-register", "d"))
 def test_the_deployment_that_a_client_follows(kind, trigger, named):
     rows = release(0, kind=kind), release(1, 600, kind=kind), rolling(), node(1), running(0)
     assert attempted(*rows, eval=make_eval("e", type=kind, triggered_by=trigger)).deployment_id == named
-
-
-def system(number, cpu=500, *, rack="", **settings):
-    constraints = [{"LTarget": "${meta.rack}", "Operand": "=", "RTarget": rack}] if rack else []
-    return release(number, cpu, kind="system", Constraints=constraints, **settings)
 
 
 RACKS = [node(1, rack="a"), node(2, rack="b")]

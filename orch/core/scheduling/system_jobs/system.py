@@ -223,7 +223,9 @@ class _Run:
             progress.unfinished += 1
             if limit > 0:
                 limit -= self._replace(item, alloc, quota)
-            elif not admission.is_left_out:
+                continue
+            self.kept_groups.add(name)  # the update is only delayed, and the allocation keeps its slot
+            if not admission.is_left_out:
                 self._resume_later(group)
 
     def _on_trial(self, name: str, own: Sequence[Allocation]) -> list[Allocation]:
@@ -278,6 +280,7 @@ class _Run:
             due = self.result.admissions[name].system_repair_time(item.previous)
             if due > max(self.draft.now, self.bundle.eval.wait_until):
                 later.append(due)
+                self.kept_groups.add(name)
                 self.progress[name].unfinished += 1
                 continue
             version = self.versions.of(item)
