@@ -133,3 +133,28 @@ def test_the_earlier_count_is_that_of_the_stable_release_or_of_a_later_scaling(c
     releases = [JobRelease(versions=versions) for versions in ((job,), unproven_versions, (stable,))]
     found = history_of(job, GROUP, None, allocs, {}, releases)
     assert (found.earlier_count, found.is_scaled) == (earlier, len(counts) > 1)
+
+
+@pytest.mark.parametrize(("is_canary", "may_fall_back"), [(True, True), (False, False)])
+def test_the_slot_of_a_system_jobs_healthy_canary_may_return_to_the_stable_version(is_canary, may_fall_back):
+    slot, rollout = ("web.api[0]", "n0"), make_deployment(healthy_allocs=1)
+    held = replace(admission(deployment=rollout), holders={slot: new_alloc(0, True, canary=is_canary)})
+    assert held.may_fall_back(slot) == may_fall_back
+
+
+def test_a_version_whose_allocation_has_moved_to_another_slot_is_not_the_stable_version():
+    moved = replace(make_alloc(5, "complete"), desired_status="stop", next_allocation="a1")
+    versions = versions_by_key([make_job(0, GROUP), JOB])
+    assert history_of(make_job(2, GROUP), GROUP, None, [moved, new_alloc(1, True)], versions).stable.version == 1
+
+
+def test_a_release_inherits_the_slots_that_an_unproven_release_has_added():
+    stable = make_job(0, GROUP.changed(count=1)).changed(stable=True)
+    versions = versions_by_key([stable, make_job(1, GROUP.changed(count=3))])
+    assert history_of(make_job(2, GROUP), GROUP, None, [], versions).earlier_count == 3
+
+
+def test_an_allocation_of_a_purged_namesake_is_not_of_the_current_release():
+    scaled = admission(job=make_job(2, GROUP), own_versions=frozenset({1, 2}))
+    own = new_alloc(0, True)
+    assert scaled.is_current(own) and not scaled.is_current(replace(own, job_create_index=3))

@@ -3,47 +3,13 @@
 from msgspec.structs import replace
 
 from orch.model.allocs.alloc import DesiredTransition
-from orch.model.jobs.releases import releases_of
 from orch.model.scheduling.deployment import ACCEPTED
-from orch.reconcile import reconcile_cluster
 from orch.reconcile.admission import admission_of
-from orch.reconcile.continuation import continued
 from orch.reconcile.history import history_of
 from orch.reconcile.view import versions_by_key
-from tests.reconcile.service_views import make_alloc, make_deployment, make_view, new_alloc, statuses_in
+from tests.reconcile.release_views import ENDPOINT, decisions, job, reconciled
+from tests.reconcile.service_views import make_alloc, make_deployment, new_alloc, statuses_in
 from tests.support.cases import cases
-from tests.support.given_state import group, version
-
-ENDPOINT = {"Orch": {"Endpoint": {"MinReplicas": 0, "MaxReplicas": 9}}}
-AT_ONCE = {"Unlimited": True, "DelayFunction": "constant"}
-
-
-def job(number, count, code=None, *, canary=0, auto_promote=True, **fields):
-    update = {"MaxParallel": 2, "Canary": canary, "AutoPromote": auto_promote}
-    own = group(count=count, code=code or ("new" if number else "old"), Update=update, ReschedulePolicy=AT_ONCE)
-    return version(number, own, stable=not number, CreateIndex=10, JobModifyIndex=100 + number, **fields)
-
-
-def reconciled(jobs, allocs, deployment=None, **fields):
-    releases = releases_of(jobs[-1], jobs)
-    view = make_view(allocs, version=jobs[-1].version, deployment=continued(deployment, releases, allocs), **fields)
-    return reconcile_cluster(replace(view, job=jobs[-1], versions=versions_by_key(jobs), releases=releases))
-
-
-def decisions(result):
-    """One word for each placement, stop and replacement, with its slot."""
-
-    def kind(place):
-        return "canary" if place.is_canary else "stable" if place.is_downgrade else "new"
-
-    return sorted(
-        [
-            *(f"{kind(place)} {place.name[-2]}" for place in result.places),
-            *(f"stop {stop.alloc.name[-2]}" for stop in result.stops),
-            *(f"update {update.stop.name[-2]}" for update in result.destructive_updates),
-        ]
-    )
-
 
 OLD = [make_alloc(slot) for slot in range(3)]
 ASLEEP = job(0, 0, **ENDPOINT)

@@ -2,12 +2,18 @@
 
 from random import Random
 
+from msgspec.structs import replace
+
 from orch.core.broker.gang_holds import GangHolds
+from orch.core.broker.order import with_stored_terms
 from orch.core.broker.queues import LeaderQueues
 from orch.core.state.workloads.gang_holds import AFTER_EXIT
 from orch.model.allocs.alloc import GangAttempt
-from orch.model.command import EvalUpdate, JobDeregister
+from orch.model.command import AllocClientUpdate, EvalUpdate, JobDeregister
+from orch.model.scheduling.bundle import EvalBundle
+from orch.model.tenants.security import Namespace
 from tests.support.broker_cluster import make_alloc, make_eval, make_job, make_node
+from tests.support.cases import cases
 from tests.support.given_state import store_of
 
 
@@ -47,3 +53,28 @@ def test_a_new_leader_finds_the_holds_and_ends_each_at_its_time():
 
     assert queues.next_wake() == AFTER_EXIT
     assert [holds_at(AFTER_EXIT + delay) for delay in (-1, 0, 1)] == [["a", "b"], ["b"], []]
+
+
+def test_the_holds_of_two_namesakes_begin_and_end_separately():
+    gang = make_job(Type="batch", Status="running", Orch={"Gang": True})
+    spaces = "default", "team"
+    members = [make_alloc(name, "n1", namespace=name, gang=GangAttempt(size=1)) for name in spaces]
+    evals = [make_eval(name, namespace=name, type="batch") for name in spaces]
+    store = store_of(make_node("n1"), Namespace(name="team"), gang, gang.changed(namespace="team"), *members, *evals)
+    holds = GangHolds(store.snapshot())
+
+    def held_after(command):
+        observed(holds, store, command)
+        assert holds.current(store.snapshot()) == GangHolds(store.snapshot()).current(store.snapshot())
+        return [hold.namespace for hold in holds.current(store.snapshot())]
+
+    failures = [AllocClientUpdate(alloc=(replace(member, client_status="failed"),)) for member in members]
+    assert held_after(failures[1]) == ["team"]
+    assert held_after(failures[0]) == ["default", "team"]
+    assert held_after(JobDeregister(namespace="team", job_id="web")) == ["default"]
+
+
+@cases("fields", batch_job={"Type": "batch"}, endpoint={"Orch": {"Endpoint": {}}})
+def test_a_dry_run_sees_the_holds_for_a(fields):
+    bundle = EvalBundle(eval=make_eval("e"), job=make_job(**fields))
+    assert [hold.job_id for hold in with_stored_terms(two_gangs().snapshot(), bundle).terms.holds] == ["a", "b"]

@@ -78,3 +78,22 @@ def test_a_job_that_may_replace_its_own_allocations_needs_no_free_capacity(field
     state.run(job, client_status=status)
     found = profile_of(state.snapshot, job)
     assert (found.kind is not None, found.amounts[0]) == (has_kind, cpu)
+
+
+def test_jobs_of_other_namespaces_racks_or_victims_are_of_other_kinds():
+    fields = [{}, {"Namespace": "team"}, {"Orch": {"YieldToEndpoints": True}}, GANG]
+    fields.append({"Orch": {"Gang": True, "GangWithin": "${meta.rack}"}})
+    assert len({profile(**one).kind for one in fields}) == len(fields)
+
+
+def test_an_endpoint_may_fit_where_nothing_is_free():
+    assert profile(Type="service").kind is not None
+    assert profile(Type="service", Orch={"Endpoint": {}}) == (None, (0, 0, 0, 0, 0), NO_LIMIT)
+
+
+@pytest.mark.parametrize("fields", [GANG, {"Type": "service"}])
+def test_the_allocations_of_a_namesake_change_no_profile(fields):
+    state, job = State(), batch("run", Namespace="team", **fields)
+    before = profile_of(state.snapshot, job)
+    state.run(state.register("run", **fields))
+    assert profile_of(state.snapshot, job) == before

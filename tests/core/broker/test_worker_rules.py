@@ -176,3 +176,30 @@ def test_a_quota_is_released_once_and_not_by_a_job_that_waits_again_for_the_same
         assert kept.take_released() == released
     kept.remove(key)
     assert [kept.take_released(), kept.take_released()] == [["q"], []]
+
+
+@cases("namespace, wanted", own_job=("default", False), namesake=("team", True))
+def test_an_idle_worker_is_wanted_by_its(namespace, wanted):
+    rows = array(), array(Namespace="team"), NODE, WORKER, blocked("web", namespace=namespace)
+    assert is_wanted(state_of(*rows), WORKER) == wanted
+
+
+@cases("quota, wanted", own_quota=("teams", True), quota_of_the_default_namespace=("q", False))
+def test_an_idle_worker_of_a_team_is_wanted_for_the(quota, wanted):
+    rows = HEAD, LIMITED, Namespace(name="team", quota="teams"), over_quota(quota_limit_reached=quota)
+    assert is_wanted(state_of(NODE, *rows), replace(WORKER, namespace="team")) == wanted
+
+
+@cases("namespace, gives_way", the_head=("team", False), its_namesake=("default", True))
+def test_a_worker_gives_way_after_a_placement_of(namespace, gives_way):
+    head = HEAD.changed(namespace="team"), replace(FULL, namespace="team")
+    placed = make_alloc("h", "n2", job_id="head", namespace=namespace, create_index=9)
+    assert should_give_way(state_of(array(), NODE, WORKER, *head, placed), array(), WORKER, now=NOW) == gives_way
+
+
+@cases("quota, kept_quota", same_quota=("q", ("cpu",)), other_quota=("other", None))
+def test_a_job_keeps_its_quota_from_a_namesake_under_the(quota, kept_quota):
+    namesake = batch("head", 40, Namespace="team", **ITEMS)
+    state = state_of(HEAD, LIMITED, namesake, Namespace(name="team", quota=quota))
+    terms = keeping(state, "cpu").restrict(None, state, ("team", "head"))
+    assert (terms and terms.kept_quota) == kept_quota

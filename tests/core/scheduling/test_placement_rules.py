@@ -100,3 +100,9 @@ def test_a_system_job_reclaims_borrowed_capacity_and_names_its_victim():
     (agent,) = world.live("agent")
     assert agent.preempted_allocations == (victim.id,)
     assert world.state.alloc(victim.id).preempted_by_allocation == agent.id
+
+
+def test_a_job_prefers_the_nodes_with_its_own_namespaces_version_of_a_name():
+    job = version(0, group(task={"Orch": {"Inputs": ["model@1:local/a"]}}), Namespace="team")
+    (affinity,) = Ask(job, job.task_groups[0]).affinities
+    assert affinity.right_target == cache_key("team", DataRef("model", 1)) != cache_key("default", DataRef("model", 1))

@@ -52,3 +52,18 @@ def test_a_single_copy_is_awaited_until_its_node_must_have_stopped_the_copy():
 )
 def test_no_time_is_set_for_a(group):
     assert attempted(group, [node(1, "disconnected")], now=1) == (False, [])
+
+
+def test_the_evaluation_at_the_end_of_the_wait_counts_even_on_a_clock_that_is_behind():
+    bundle, view = scene(job(sized(count=0, **SELF_STOPPING)), node(1, "down"), STOPPED)
+    (timeout,) = attempt_generic(bundle, view, now=1, seed="s").blocked
+    (stopped,) = attempt_generic(replace(bundle, eval=timeout), view, now=1, seed="s").plan.node_update["n1"]
+    assert stopped.client_status == "lost"
+
+
+def test_one_evaluation_of_the_jobs_namespace_ends_the_earliest_wait():
+    nodes = replace(node(1, "down"), status_updated_at=3600), node(2, "down")
+    allocs = [replace(STOPPED, id=name, node_id=name, namespace="team") for name in ("n1", "n2")]
+    rows = job(sized(count=0, **SELF_STOPPING), Namespace="team"), *nodes, *allocs
+    (timeout,) = attempt_generic(*scene(*rows, namespace="team"), now=1, seed="s").blocked
+    assert (timeout.namespace, timeout.job_id) == ("team", "web") and HOUR < timeout.wait_until < 2 * HOUR

@@ -9,6 +9,7 @@ from orch.model.allocs.exit_rules import HOST_FAULT, MAX_REQUEUES, REQUEUE
 from orch.model.jobs.history import ScalingEvent, ScalingHistory
 from orch.model.regions.multiregion import RolloutPart
 from orch.model.scheduling.deployment import FAILED_CAPACITY, MISSED_DEADLINE, STALLED, WAITS, GroupDeployment
+from orch.model.tenants.security import Namespace
 from orch.model.values import MINUTE
 from tests.support.cases import cases
 from tests.support.given_state import (
@@ -247,3 +248,29 @@ def test_outcome_of_a_revert_with(rows, job_version, outcome):
     back, description = rollout.rollback(state_of(*rows), deployment(job_version=job_version), "Failed")
     assert description.endswith(outcome)
     assert (back is not None) == outcome.startswith("- rolling")
+
+
+@cases("namespace, expected", own=("team", FAILED_CAPACITY), of_a_namesake=("default", MISSED_DEADLINE))
+def test_a_deadline_is_excused_by_a_blocked_evaluation_that_is(namespace, expected):
+    jobs = (job.changed(namespace="team") for job in releases())
+    store = store_of(*jobs, version(0), replace(rolling(), namespace="team"), replace(BLOCKED, namespace=namespace))
+    watched(store)
+    assert store.snapshot().deployment("d").status_description == expected
+
+
+@cases("namespace, status", own=("team", "blocked"), of_a_namesake=("default", "successful"))
+def test_a_blocked_deployment_waits_for_a_rollout_that_is(namespace, status):
+    blocked = replace(deployment("blocked", job_version=1, is_multiregion=True), namespace="team")
+    store = store_of(
+        Namespace(name="team"), submitted(1, Namespace="team"), blocked, replace(HELD, namespace=namespace)
+    )
+    watched(store)
+    assert store.snapshot().deployment("d").status == status
+
+
+def test_a_revert_uses_the_versions_and_the_scalings_of_its_own_namespace():
+    own = [job.changed(namespace="team") for job in (STABLE, good(1, 9))]
+    scaled = replace(scalings((6, 12)), namespace="team")
+    state = state_of(Namespace(name="team"), *own, scaled, bad(0), scalings((5, 12)))
+    back, _ = rollout.rollback(state, replace(deployment(job_version=1), namespace="team"), "Failed")
+    assert (back.namespace, back.task_groups[0].count) == ("team", 6)

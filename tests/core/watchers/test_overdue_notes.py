@@ -77,3 +77,9 @@ def test_time_of_the_note_with(level, given, time):
 )
 def test_lack_of_capacity_with(snapshot, given, allocs, is_excused):
     assert overdue.lacks_only_capacity(snapshot, given, allocs, {"api"}) == is_excused
+
+
+@cases("successor, is_excused", same_slot=({}, True), other_group=({"task_group": "db"}, False))
+def test_an_ended_allocation_on_a_ready_node_is_no_obstacle_beside_an_allocation_of_the(successor, is_excused):
+    allocs = [LOST, make_alloc("c", **successor)]
+    assert overdue.lacks_only_capacity(state(kind="system", is_ready=True), deployment(), allocs, ()) == is_excused

@@ -166,3 +166,25 @@ def test_a_final_report_that_only_adds_the_history_of_starts_is_a_repetition():
     stored = ended(task_states=dict.fromkeys(WITH_HISTORY, TaskState()), modify_time=1)
     (written,) = report(state_of(version(0), make_node(), stored), "complete", task_states=WITH_HISTORY).alloc
     assert written.modify_time == 1
+
+
+def test_each_group_of_each_namesake_keeps_its_own_witness():
+    job = version(1, group(), group("db"), kind="system")
+    rows = []
+    for namespace in ("default", "team"):
+        rows += [job.changed(namespace=namespace), replace(deployment(id=namespace), namespace=namespace)]
+        for name in ("api", "db"):
+            fields = {"namespace": namespace, "task_group": name, "name": f"web.{name}[0]"}
+            rows.append(ended(f"{namespace}-{name}", node_id="deleted", **fields))
+    state = state_of(*rows)
+    retention = Retention(state)
+    assert [retention.keeps_alloc(alloc, state.job(alloc.namespace, "web")) for alloc in state.allocs()] == [True] * 4
+
+
+def test_the_start_of_a_repair_evaluates_the_service_and_not_its_namesake():
+    rows = version(0, kind="batch"), version(0, Namespace="team"), replace(REPAIR, namespace="team")
+    assert [one.namespace for one in report(state_of(make_node(), *rows)).evals] == ["team"]
+
+
+def test_the_start_of_a_gangs_member_evaluates_nothing():
+    assert report(state_of(make_node(), version(0, Orch={"Gang": True}), REPAIR)).evals == ()

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from orch.core.scheduling.preemption.protection import with_retry
 from orch.model.allocs.alloc import GangAttempt
 from orch.model.scheduling.evaluation import Plan
-from orch.model.tenants.quota import QuotaStatus
+from orch.model.tenants.quota import YIELDED, QuotaStatus
 from orch.model.values import MINUTE
 from tests.core.scheduling.scenes import first_request, job, node, quota_of, scene, sized
 from tests.support.broker_cluster import make_alloc
@@ -93,3 +93,39 @@ PREEMPTS, LIMITED = {"preempts": True}, {"quota": QuotaStatus(namespaces=("defau
 def test_a_job_is_tried_again_after_the_protection_of(waiting_job, rows, settings, has_time):
     waiting = with_retry(None, *scene(waiting_job, node(1), OTHER_POOL, *rows, **settings), now=1)
     assert (waiting and waiting.retry_at) == (1 + MINUTE if has_time else None)
+
+
+def test_two_gangs_with_one_id_in_two_namespaces_yield_separately():
+    others = [replace(member, id=f"team-{member.id}", namespace="team", create_index=5) for member in GANG[1:]]
+    assert victims_of(REPLICA, node(1), *GANG, GANG[0].changed(namespace="team"), *others) == ["team-m1", "team-m2"]
+
+
+def test_a_run_of_another_quota_frees_none_of_the_endpoints_quota():
+    rows = node(1, cpu=9000), *quota_of(500), *run("own", options=None), *run("foreign", Namespace="team")
+    assert victims_of(REPLICA, *rows) == []
+
+
+def test_of_two_runs_that_suffice_the_smaller_yields():
+    assert victims_of(REPLICA, node(1, cpu=1100), *run("a", cpu=600), *run("b")) == ["b"]
+
+
+def test_a_gang_with_an_unreachable_member_does_not_yield():
+    rows = node(1, cpu=500), node(2, "disconnected"), *GANG[:2], replace(GANG[2], node_id="n2")
+    assert victims_of(REPLICA, *rows) == []
+
+
+@cases(
+    "options, occupant, victims",
+    plain_job_and_a_replica=(None, run("web", options=ENDPOINT["Orch"], Priority=10, Namespace="team"), ["web"]),
+    job_that_yields_and_a_replica=(YIELDS, run("web", options=ENDPOINT["Orch"], Priority=10, Namespace="team"), []),
+    job_that_yields_and_a_run=(YIELDS, LOW, ["low"]),
+)
+def test_preemption_by_priority_with_a(options, occupant, victims):
+    assert victims_of(job(kind="batch", Orch=options), node(1, cpu=500), *occupant, preempts=True) == victims
+
+
+def test_a_replica_names_its_victim_on_another_node_and_the_victim_names_the_cause():
+    plan = first_request(*scene(REPLICA, node(1), node(2, cpu=500, pool="other"), *quota_of(500), *run("far", "n2")))
+    (replica,), (victim,) = plan.node_allocation["n1"], plan.node_preemptions["n2"]
+    assert (replica.preempted_allocations, victim.preempted_by_allocation) == (("far",), replica.id)
+    assert victim.desired_description.endswith(YIELDED)

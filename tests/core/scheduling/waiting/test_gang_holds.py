@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from orch.core.broker.verify import InflightPlans
 from orch.core.scheduling.evaluate import CreateEvals
+from orch.core.scheduling.explanation.trial import Trials
 from orch.core.scheduling.waiting.gang_holds import binding, held_quota, takes_held_capacity
 from orch.model.scheduling.evaluation import Plan, PlanResult, PreemptionConfig, SchedulerConfig
 from orch.model.scheduling.waiting import QUOTA, RESERVED, RESOURCES, Claim, GangHold, QueueTerms, Reservation
@@ -142,3 +143,23 @@ def test_a_hold_is_not_blamed_on_a_full_node():
 def test_a_job_that_may_take_a_held_node_takes_it_last(free_nodes, chosen):
     plan = first_step(held(borrows=True), rows=[*free_nodes, alloc("other", cpu=300, job_id="gang")])
     assert list(plan.node_allocation) == [chosen]
+
+
+@cases(
+    "holds, settings",
+    hold_of_a_namesake=([held(job_id="web")], {}),
+    reservation_beside_the_own_hold=([held("deleted", namespace="default", job_id="web")], {"ahead": (RESERVATION,)}),
+)
+def test_a_job_is_kept_off_a_node_by_a(holds, settings):
+    assert first_step(*holds, **settings).evals[0].waiting.reason == RESERVED
+
+
+def test_a_job_is_told_of_its_own_teams_hold_on_a_shared_quota():
+    holds = held("deleted"), held("deleted", namespace="default", job_id="own")
+    assert 'gang "own"' in first_step(*holds, quota=QUOTA_OF_BOTH).evals[0].waiting.message
+
+
+def test_the_trials_of_an_explanation_respect_the_holds():
+    bundle, view = scene(job(), node(1), terms=QueueTerms(holds=(held(),)))
+    trials = Trials(view, bundle, bundle.job, "g", 1)
+    assert trials.before.failed and trials.run(trials.present)[0].failed

@@ -7,10 +7,11 @@ from orch.core.scheduling.waiting.quota_workers import MAX_STEP
 from orch.model.allocs.alloc import DesiredTransition
 from orch.model.runs.calls import CALLS_KEY
 from orch.model.scheduling.evaluation import Plan
-from orch.model.scheduling.waiting import CAPACITY_KEY, WORKER_KEY, QueueTerms
+from orch.model.scheduling.waiting import CAPACITY_KEY, WORKER_KEY, Claim, QueueTerms, Reservation, Waiting
+from orch.model.tenants.security import Namespace
 from orch.model.values import HOUR
 from tests.core.scheduling.scenes import first_request, job, node, quota_of, scene, sized
-from tests.support.broker_cluster import make_alloc
+from tests.support.broker_cluster import make_alloc, make_eval
 from tests.support.cases import cases
 
 NOW = 10
@@ -75,3 +76,31 @@ def test_workers_are_chosen_for_a_few_allocations_at_a_time():
 def test_kept_quota_holds_back_even_a_team_that_may_borrow(kept, request_type):
     bundle, view = scene(RUN, *quota_of(1000, borrow=True), LARGE_NODE, terms=QueueTerms(kept_quota=kept))
     assert isinstance(first_request(bundle, view), request_type)
+
+
+@cases("namespace, keys", own_worker=("default", []), worker_of_a_namesake=("team", ["web"]))
+def test_a_job_under_a_shared_quota_chooses_the(namespace, keys):
+    array, running = worker("web", 1, Namespace=namespace)
+    newer = job(sized(count=2), kind="batch").changed(version=1, job_modify_index=9, meta=array.meta)
+    rows = *quota_of(500), Namespace(name="team", quota="q"), LARGE_NODE, array, replace(running, name="web.g[0]")
+    assert keys_of(newer, *rows) == keys
+
+
+@cases(
+    "earlier, many, newer_cpu, chosen",
+    large_choice=(["newer"], 0, 500, ["newer"]),
+    small_choice=(["newer"], 1, 500, ["older"]),
+    choice_with_a_spare_worker=(["older", "newer"], 0, 500, ["older"]),
+    choice_that_is_too_little=(["newer"], 0, 100, ["older"]),
+)
+def test_workers_after_an_earlier(monkeypatch, earlier, many, newer_cpu, chosen):
+    monkeypatch.setattr("orch.core.scheduling.waiting.quota_workers.MANY_WORKERS", many)
+    waiting = Waiting(keys=tuple(WORKER_KEY + name for name in earlier))
+    evaluation = make_eval("e", type="batch", triggered_by="job-register", waiting=waiting)
+    workers = *worker("older", 1), *worker("newer", 2, cpu=newer_cpu)
+    assert keys_of(RUN, *quota_of(500 + newer_cpu), LARGE_NODE, *workers, eval=evaluation) == chosen
+
+
+def test_no_worker_is_chosen_for_capacity_that_a_job_ahead_has_reserved():
+    terms = QueueTerms(ahead=(Reservation(claims=(Claim(node_id="n1", cpu=1000),)),))
+    assert keys_of(RUN, *quota_of(500), node(1), *worker("w", 1), terms=terms) == [CAPACITY_KEY]

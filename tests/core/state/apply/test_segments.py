@@ -316,3 +316,34 @@ def test_a_segment_that_only_the_snapshot_has(is_in_bucket, condition):
     earlier.apply(replace(command, segment=replace(command.segment, is_in_bucket=is_in_bucket)))
     index.restore(saved(earlier.store))
     assert index.segment().condition == condition
+
+
+@cases("condition, is_deleted", space_without_twins=("", True), restored_segment=("restored", False))
+def test_a_sweep_of_an_unused_row_beside_a(index, condition, is_deleted):
+    index.reserve(5)
+    index.mark(condition)
+    index.sweep(chunks=((index.space, digest(5)),))
+    assert ((index.space, digest(5)) not in stored.chunks(index.state)) == is_deleted
+
+
+def test_the_size_of_records_counts_each_row_and_each_member_once(index):
+    index.reserve(5)
+    index.commit("b", members=[SMALL, MEDIUM])
+    index.commit("c", members=[LARGE])
+    for name in "de":
+        index.commit(name, rows=[5])
+    records = list(stored.records(index.state).values())
+    assert stored.size_of(index.state, records) == 116
+    assert stored.size_in({}, {}, records) == 0
+
+
+def test_unfinished_rows_and_members_count_for_their_own_namespace(index):
+    index.reserve(5)
+    index.reserve(7, space=stored.space_of(index.state, "team"), layout=0)
+    assert stored.unfinished_usage(index.state) == {"default": 115, "team": 7}
+    assert [chunk.size for chunk in index.state.unfinished_chunks(index.space)] == [5]
+
+
+@cases("rows", segment=[Segment(id=1, space="s", digest=b"d", packed_sizes=b"", is_in_bucket=True)], none=[])
+def test_the_bucket_is_in_use_with_a(rows):
+    assert stored.uses_bucket(store_of(*rows).snapshot()) == bool(rows)

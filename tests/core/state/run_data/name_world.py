@@ -37,7 +37,7 @@ class World(Log):
         return self
 
     def stop(self, name):
-        self.apply(JobDeregister(namespace="default", job_id=name))
+        self.apply(JobDeregister(namespace=self.namespace, job_id=name))
 
     def place(self, name, namespace, **fields):
         index = self.state.job(namespace, name).create_index
@@ -45,22 +45,22 @@ class World(Log):
         self.apply(ApplyPlanResults(allocs_updated=(alloc,)))
 
     def stabilize(self, name, version):
-        self.apply(JobStability(namespace="default", job_id=name, job_version=version, stable=True))
+        self.apply(JobStability(namespace=self.namespace, job_id=name, job_version=version, stable=True))
 
     def share(self, reader, is_shared=True):
-        self.apply(DataShareUpdate(namespace="default", name="model", reader=reader, is_shared=is_shared))
+        self.apply(DataShareUpdate(namespace=self.namespace, name="model", reader=reader, is_shared=is_shared))
 
     def register_idle(self, name, **settings):
         job = job_of(name, **settings)
         job = job.changed(task_groups=(job.task_groups[0].changed(count=0),))
         self.apply(JobRegister(job=job, eval=make_eval("idle", name)))
         self.finish_evals(name)
-        assert self.state.job("default", name).status == "dead"
+        assert self.state.job(self.namespace, name).status == "dead"
 
     def store_record(self, job_id, name, **fields):
         fields = {"kind": "input", "content": Content(size=1, inline=b"m"), **fields}
-        space = stored.space_of(self.state, "default")
-        record = DataRecord(name=name, namespace="default", job_id=job_id, space=space, **fields)
+        space = stored.space_of(self.state, self.namespace)
+        record = DataRecord(name=name, namespace=self.namespace, job_id=job_id, space=space, **fields)
         self.apply(DataCommit(records=(record,), checked_index=self.store.index))
 
     def store_files(self, job_id, slot="s"):
@@ -77,7 +77,7 @@ class World(Log):
         self.finish(name, self.start(name), has_failed=True)
 
     def version(self, number):
-        return named_data.find_version(self.state, "default", DataRef("model", number))
+        return named_data.find_version(self.state, self.namespace, DataRef("model", number))
 
     def described(self, name):
-        return explanations.describe_inputs(self.state, self.state.job("default", name))
+        return explanations.describe_inputs(self.state, self.state.job(self.namespace, name))

@@ -3,11 +3,10 @@
 import pytest
 
 from orch.core.state.run_data import named_data, stored
-from orch.model.command import ApplyPlanResults, HistoryUpdate, JobBatchDeregister, JobRef, JobRegister, StateRestore
+from orch.model.command import ApplyPlanResults, HistoryUpdate, JobRegister, StateRestore
 from orch.model.errors import BadRequest
-from orch.model.jobs.job_history import JobHistory
-from orch.model.run_data.named_data import PUBLICATIONS, candidate_name, items_writer
-from orch.model.run_data.stored import RESUME_AFTER, Content, Part
+from orch.model.run_data.named_data import PUBLICATIONS, DataVersionCreate, candidate_name, items_writer
+from orch.model.run_data.stored import INPUT_NAME, RESUME_AFTER, Content, Part
 from orch.model.runs.calls import ARRAY_KEY
 from tests.core.state.run_data.name_log import Log, job_of
 from tests.core.state.run_data.name_world import World
@@ -167,21 +166,12 @@ def test_a_run_never_starts_from_nothing_or_from_a_guess(steps, message):
     assert world.outcome("b").status == "failed" and message in world.outcome("b").message
 
 
-def collect(world, job_id, *dependencies):
-    """Garbage-collect a job that has a history. Returns the key of that history."""
-    index = world.state.job("default", job_id).create_index
-    row = JobHistory(namespace="default", job_id=job_id, job_index=index, after=dependencies)
-    world.apply(HistoryUpdate(added=(row,)))
-    world.apply(JobBatchDeregister(jobs=(JobRef(namespace="default", id=job_id, purge=True),)))
-    return row.key
-
-
 @cases("level", level_5=5, level_6=6)
 def test_a_publication_lasts_as_long_as_the_history_of_its_job(level):
     log = Log(level=level)
     log.register("train", publish=["model"])
     log.run("train", "model")
-    key = collect(log, "train")
+    key = log.collect("train")
     assert publications(log) == {"train": (False, (("model", 1),), ())}
     log.apply(HistoryUpdate(purged=(key,)))
     assert publications(log) == {}
@@ -189,7 +179,7 @@ def test_a_publication_lasts_as_long_as_the_history_of_its_job(level):
 
 def test_a_collected_dependant_keeps_a_publication_until_its_own_history_ends():
     world = World().play(*TRAINED, *DEPENDANT)
-    train, dependant = collect(world, "train"), collect(world, "b", "train")
+    train, dependant = world.collect("train"), world.collect("b", "train")
     world.apply(HistoryUpdate(purged=(train,)))
     assert publications(world) == {"train": (True, MODEL, ())}
     world.apply(HistoryUpdate(purged=(dependant,)))
@@ -198,7 +188,7 @@ def test_a_collected_dependant_keeps_a_publication_until_its_own_history_ends():
 
 def test_the_namesake_of_a_collected_job_starts_without_a_publication():
     world = World().play(*TRAINED)
-    collect(world, "train")
+    world.collect("train")
     assert publications(world.play(TRAIN)) == {}
 
 
@@ -222,3 +212,46 @@ def test_a_job_whose_input_is_no_longer_shared_can_be_stopped_but_not_started_ag
     world.apply(JobRegister(job=job.changed(stop=True)))
     with pytest.raises(BadRequest):
         world.apply(JobRegister(job=job))
+
+
+@cases("order", oldest_first=1, newest_first=-1)
+def test_the_history_of_an_earlier_namesake_does_not_change_where_a_former_publication_leads(order):
+    world = World().play(("register", "train"), ("run", "train"))
+    earlier = world.collect("train", "unrelated")
+    later = world.play(*TRAINED, *DEPENDANT).collect("train")
+    for key in (earlier, later)[::order]:
+        world.apply(HistoryUpdate(purged=(key,)))
+        assert publications(world) == {"train": (True, MODEL, ())}
+
+
+def test_a_run_keeps_its_own_checkpoint_if_the_job_that_it_resumes_from_is_gone():
+    steps = ("register", "a", {"after": ["train"]}), SAVES, SUCCEEDS, ("run", "a"), ("purge", "train")
+    world = resuming_world(*steps, has_own_start=True).play(("register", "b", {"after": ["a"]}))
+    assert starting_point(world) == [("resume.0", "own")]
+
+
+def test_a_version_has_the_files_of_its_ranks_in_order_and_only_the_first_warnings():
+    world, job = World(), job_of("train", publish=["model"]).changed(owner="ana")
+    job = job.changed(task_groups=(job.task_groups[0].changed(count=11),))
+    world.apply(JobRegister(job=job, eval=make_eval("e", "train")))
+    index = world.state.job("default", "train").create_index
+    ranks = [make_alloc(f"r{at}", "train", name=f"train.api[{at}]", job_create_index=index) for at in range(11)]
+    world.apply(ApplyPlanResults(allocs_updated=tuple(ranks)))
+    world.finish_evals("train")
+    for at, rank in enumerate(ranks):
+        world.store_record("train", candidate_name("model", rank.id, 1), file_bytes=at, warning=f"w{at}", time=at)
+    world.finish("train", *(rank.id for rank in ranks))
+    version = world.version(4)
+    assert [record.file_bytes for record in named_data.records_of(world.state, version)] == list(range(11))
+    assert (version.warnings, version.time, version.owner) == (("w0", "w1", "w2"), 10, "ana")
+
+
+def test_a_version_that_is_put_has_its_origin_and_takes_the_place_of_its_upload():
+    world, origin = World(), {"owner": "ana", "time": 5, "job_id": "train", "commit": "abc", "inputs": ("model@1",)}
+    world.store_record("upload 1", INPUT_NAME, file_bytes=9, warning="old files", is_upload=True)
+    world.apply(DataVersionCreate(namespace="default", name="model", upload="upload 1", **origin))
+    version = world.version(4)
+    assert {name: getattr(version, name) for name in origin} == origin
+    assert (version.size, version.warnings) == (9, ("old files",))
+    assert [record.is_upload for record in named_data.records_of(world.state, version)] == [False]
+    assert not world.state.data_records(("default", "upload 1", 0))

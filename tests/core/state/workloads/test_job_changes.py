@@ -1,8 +1,11 @@
 """A reader learns of every job whose rows have changed, until it has acknowledged the newest change."""
 
+from msgspec.structs import replace
+
 from orch.model.command import AllocClientUpdate, ApplyPlanResults, EvalDelete, EvalUpdate, JobDeregister, NodeRegister
+from orch.model.jobs.job_history import JobHistory
 from tests.support.cases import cases
-from tests.support.given_state import after, store_of
+from tests.support.given_state import after, deployment, store_of
 from tests.support.state_commands import make_alloc, make_eval, make_job, make_node
 
 
@@ -41,3 +44,13 @@ def test_a_job_that_changes_while_it_is_read_stays_pending():
     after(store, EvalDelete(evals=("f",)))
     changes.acknowledge("a", seen)
     assert pending(store.snapshot()) == {("default", "a")}
+
+
+@cases(
+    "row",
+    deployment=replace(deployment(), namespace="team"),
+    history=JobHistory(namespace="team", job_id="web", job_index=1),
+    allocation=make_alloc("x", namespace="team"),
+)
+def test_a_job_counts_as_changed_in_the_namespace_of_its(row):
+    assert pending(store_of(make_job(), row).snapshot()) == {("default", "web"), ("team", "web")}
