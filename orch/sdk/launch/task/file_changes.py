@@ -82,11 +82,12 @@ class Baseline:
         self._touched = set()
 
     def changes(self) -> Changes | None:
-        """None if the kernel has reported no event. The owner gets full access to the directories that are listed."""
+        """None if nothing has been touched. The owner gets full access to the directories that are listed."""
         events = self._watcher.take()
         self._touched = None if events is None or self._touched is None else self._touched | events
         if self._touched is None:
             return self._compare(None)
+        self._touched.update(filter(self._is_replaced, self._roots))
         if not self._touched:
             return None
         changes = self._compare(self._touched)
@@ -94,6 +95,19 @@ class Baseline:
             self._touched = None  # a write through a hard link is no event in the directory of the file's other name
             return self._compare(None)
         return changes
+
+    def _is_replaced(self, root: str) -> bool:
+        """Whether a root was deleted, and perhaps created again.
+
+        inotify reports the removal of a directory only when no process uses that directory any more, and the worker's
+        working directory is a root. Below a root, the parent's watch reports a removal at once.
+        """
+        if root not in self.stamps:
+            return False
+        try:
+            return Stamp.of(os.lstat(root)) != self.stamps[root]
+        except FileNotFoundError:
+            return True
 
     def _compare(self, touched: set[str] | None) -> Changes:
         changes = Changes({}, [], [])

@@ -135,6 +135,7 @@ class ItemSpace:
         changes = self._end_attempt()
         if changes:
             self._files.undo_part(changes, is_reset)
+            self._enter_working_directory()
         has_saved = changes is not None and self._touches_checkpoint(changes)
         if self.has_node and (self._is_checkpoint_restored or has_saved):
             ending = item_rules.checkpoint_ending(has_failed=True, was_killed=was_killed)
@@ -164,7 +165,7 @@ class ItemSpace:
             if is_within(path, self._outputs):
                 outputs[path.removeprefix(f"{self._code}/")] = status
         if outputs:
-            os.chdir(self._code)  # the item may have replaced the directory
+            self._enter_working_directory()
         take_outputs(outputs)
         self._reset(changes)
 
@@ -262,4 +263,10 @@ class ItemSpace:
                 if is_stray and stat.S_ISREG(status.st_mode) and f"/{BYTECODE}/" not in path:
                     self._strays.hide(path)
             self._files.undo(changes)
-        os.chdir(self._code)  # the reset may have replaced the directory
+        self._enter_working_directory()
+
+    def _enter_working_directory(self) -> None:
+        """An item or a reset may have replaced the directory. A partial reset does not undo its removal."""
+        with suppress(FileExistsError):
+            os.mkdir(self._code)
+        os.chdir(self._code)

@@ -1,5 +1,7 @@
 """The reset of uploads, of special files, and without inotify's help. `../test_item_reset.py` has random changes."""
 
+import io
+import mmap
 import os
 from pathlib import Path
 
@@ -8,7 +10,7 @@ import pytest
 from orch.sdk.launch.task import file_reset, kernel
 from orch.sdk.launch.task.file_changes import is_within
 from orch.sdk.launch.task.file_reset import FileReset
-from tests.sdk.launch.task.this_process import entries
+from tests.sdk.launch.task.this_process import descriptors, entries, rewrite_in_secret
 from tests.support.cases import cases
 from tests.support.projects import write
 
@@ -105,6 +107,7 @@ def test_a_closed_directory_is_reset_and_keeps_its_uploaded_mode(local):
     "name, is_kept",
     module=("m.cpython-311.pyc", True),
     module_that_the_item_wrote=("new.cpython-311.pyc", False),
+    file_with_the_name_of_a_module=("m.py", False),
     other_file=("m.index", False),
 )
 def test_cache_of_a(local, name, is_kept):
@@ -141,3 +144,115 @@ def test_files_leave_watches_for_directories(local, monkeypatch):
         watcher.watch_links(f"{local}/{name}/file")
         Path(name).hardlink_to(local / name / "file")
     assert watcher.take() == {f"{local}/a"}
+
+
+def test_an_edit_that_keeps_the_size_and_the_time_is_undone(local):
+    path = Path("a")
+    path.write_text("old")
+    reset = start(local)
+    rewrite_in_secret(path, "new")
+    undo(reset)
+    assert path.read_text() == "old"
+
+
+@cases("size, time", size=(1, 0), time=(0, 1))
+def test_an_upload_is_copied_if_it_no_longer_has_its(local, size, time):
+    path = local / "code/a"
+    path.write_text("repaired")
+    reset = start(local, uploaded={str(path): [path.stat().st_size + size, path.stat().st_mtime_ns + time]})
+    path.unlink()
+    undo(reset)
+    assert path.read_text() == "repaired"
+
+
+def test_a_file_that_cannot_be_read_is_left_alone(local, monkeypatch):
+    write(local, {"code/closed": "1"})
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "access", lambda path, mode: not path.endswith("closed"))  # root could read any file
+        reset = start(local)
+    write(local, {"code/closed": "22"})
+    undo(reset)
+    assert Path("closed").read_text() == "22"
+
+
+def test_a_directory_on_another_device_is_not_entered(local, monkeypatch):
+    """Such as a subvolume of Btrfs, which is no mount."""
+    reset = start(local)
+    write(local, {"code/subvolume/data": "", "code/new": ""})
+    other = Path("/proc").lstat()
+    lstat = os.lstat
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            os, "lstat", lambda path, **more: other if str(path).endswith("subvolume") else lstat(path, **more)
+        )
+        assert list(reset.changes().written) == [f"{local}/code/new"]
+
+
+def test_a_directory_that_cannot_be_removed_fails_the_reset(local):
+    reset = start(local)
+    Path("new").mkdir()
+    changes = reset.changes()
+    Path("new").rmdir()
+    Path("new").touch()
+    with pytest.raises(NotADirectoryError):
+        reset.undo(changes)
+
+
+def test_neither_edited_bytecode_nor_a_link_stays_as_a_cache(local):
+    write(local, {"code/m.py": "", "code/__pycache__/m.uploaded.pyc": "old"})
+    reset = start(local)
+    write(local, {"code/__pycache__/m.uploaded.pyc": "edited"})
+    Path("__pycache__/m.linked.pyc").symlink_to("../m.py")
+    undo(reset)
+    assert {path.name: path.read_text() for path in Path("__pycache__").iterdir()} == {"m.uploaded.pyc": "old"}
+
+
+def write_through_memory(path):
+    with path.open("r+b") as file, mmap.mmap(file.fileno(), 0) as memory:
+        memory[:1] = b"2"
+
+
+@cases(
+    "action, is_event",
+    read=(Path.read_text, False),
+    truncation=(lambda path: os.truncate(path, 0), True),
+    write_through_memory=(write_through_memory, True),
+    new_mode=(lambda path: path.chmod(0o600), True),
+    new_link=(lambda path: path.with_name("link").symlink_to("a"), True),
+    removal=(Path.unlink, True),
+    move_out=(lambda path: path.rename("../moved"), True),
+    move_in=(lambda path: Path("../outside").rename("inside"), True),
+    move_of_the_directory=(lambda path: Path("../code").rename("../moved"), True),
+)
+def test_what_a_watcher_reports_after_a(local, action, is_event):
+    write(local, {"code/a": "1", "outside": ""})
+    watcher = kernel.DirectoryWatcher()
+    watcher.watch(f"{local}/code")
+    action(Path("a"))
+    assert (watcher.take(), watcher.take()) == ({f"{local}/code"} if is_event else set(), set())
+
+
+def test_no_item_inherits_a_watcher(local):
+    before = descriptors().items()
+    watcher = kernel.DirectoryWatcher()
+    [own] = (number for number, target in descriptors().items() - before if target == "anon_inode:inotify")
+    assert not os.get_inheritable(own)
+    watcher.close()
+    assert (descriptors().get(own) != "anon_inode:inotify", watcher.take()) == (True, None)
+
+
+def test_the_kernels_escapes_in_a_mount_point_are_decoded(monkeypatch):
+    table = "36 35 98:0 /source /data/é\\040a\\134b rw - ext4 /dev/vda rw\n".encode()
+    monkeypatch.setattr(kernel, "open", lambda *_: io.BytesIO(table), raising=False)
+    assert kernel.mount_points() == {"/data/é a\\b"}
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_the_removal_of_an_empty_root_is_a_change_although_a_process_is_still_there(local, is_replaced):
+    reset = start(local)
+    (local / "code").rmdir()
+    write(local, {"code/new": ""} if is_replaced else {})
+    changes = reset.changes()
+    assert list(changes.written) == [f"{local}/code/new"] * is_replaced
+    reset.undo(changes)
+    assert (entries(local / "code"), reset.changes()) == ([], None)

@@ -5,10 +5,13 @@ import signal
 import pytest
 
 from orch.sdk.launch.task import item_plan, item_rules
+from tests.support.cases import cases
 from tests.support.projects import write
 from tests.support.wait import wait_until
 
 TWO = ((0, 2, 1),)
+FIVE_AND_SIX = ((5, 7, 1),)
+"""Items whose indexes are not their positions."""
 FOREVER = 'touch "$shared/started"; while :; do sleep 0.02; done'
 COUNT = 'echo >> "$shared/attempts"; n=$(wc -l < "$shared/attempts"); echo attempt $n; '
 SAVE = 'touch "$ORCH_CHECKPOINT_DIR/step"; '
@@ -27,6 +30,7 @@ SAVE = 'touch "$ORCH_CHECKPOINT_DIR/step"; '
         ("kill -TERM $$", {}, 143, "ended by signal 15 (Terminated)", 1),
         ("kill -KILL $$", {}, 137, "ended by signal 9 (Killed), perhaps at the memory limit", 1),
         ("kill -PIPE $$", {}, 141, "ended by signal 13 (Broken pipe)", 1),
+        ("kill -XFSZ $$", {}, 153, "ended by signal 25 (File size limit exceeded)", 1),
         ("read line", {}, 1, "exit code 1", 1),
     ],
 )
@@ -73,17 +77,18 @@ def test_a_cancelled_item_gets_the_kill_signal_and_neither_a_retry_nor_an_outcom
 
 
 def test_a_stopped_item_has_no_outcome_and_keeps_its_claim_and_its_files(bench):
-    bench.start_array(f"trap '{SAVE} exit 0' TERM; {FOREVER}", ranges=TWO).await_file("started")
+    bench.start_array(f"trap '{SAVE} exit 0' TERM; {FOREVER}", ranges=FIVE_AND_SIX).await_file("started")
     bench.process.terminate()
     assert bench.finish() == 128 + signal.SIGTERM
     assert (bench.outcomes, bench.claims()) == ({}, (0,))
     assert (bench.local / "items/checkpoint/step").exists()
-    assert (bench.local / "items/running").read_bytes().split()[:3] == [b"R", b"0", b"0"]
+    assert (bench.local / "items/running").read_bytes().split()[:3] == [b"R", b"0", b"5"]
 
 
-def test_a_signal_for_the_program_does_not_stop_the_worker(bench):
-    bench.start_array(f"trap 'echo got; exit 0' USR1; {FOREVER}").await_file("started")
-    bench.process.send_signal(signal.SIGUSR1)
+@pytest.mark.parametrize("name", ["HUP", "QUIT", "USR1", "USR2"])
+def test_a_signal_for_the_program_does_not_stop_the_worker(bench, name):
+    bench.start_array(f"trap 'echo got; exit 0' {name}; {FOREVER}").await_file("started")
+    bench.process.send_signal(signal.Signals[f"SIG{name}"])
     assert (bench.finish(), bench.log()) == (0, "got\n")
 
 
@@ -94,11 +99,11 @@ def test_a_program_that_cannot_start_fails_the_worker_and_no_item(bench):
 
 @pytest.mark.parametrize(("retries", "starts"), [(0, 2), (1, 3)])
 def test_an_item_that_kills_its_worker_fails_after_one_free_kill(bench, retries, starts):
-    script = f"[ $i = 1 ] && ls && exit; {COUNT} touch left; kill -KILL $PPID"
+    script = f"[ $i = 6 ] && ls && exit; {COUNT} touch left; kill -KILL $PPID"
     for _ in range(starts):
-        assert bench.start_array(script, ranges=TWO, retries=retries).finish() == -signal.SIGKILL
-    assert bench.start_array(script, ranges=TWO, retries=retries).finish() == 1
-    assert bench.item().exit_code == 137 and f"killed {starts} times" in bench.item().error
+        assert bench.start_array(script, ranges=FIVE_AND_SIX, retries=retries).finish() == -signal.SIGKILL
+    assert bench.start_array(script, ranges=FIVE_AND_SIX, retries=retries).finish() == 1
+    assert (bench.item().item, bench.item().exit_code) == (5, 137) and f"killed {starts} times" in bench.item().error
     assert (bench.item(1).error, bench.log(1)) == ("", "")
 
 
@@ -138,6 +143,7 @@ def test_a_process_that_an_item_leaves_is_killed_before_the_next_item(bench):
     ("script", "settings", "is_stored", "requests"),
     [
         ("exit 1", {"retries": 1}, False, []),
+        ("touch notes; exit 1", {"retries": 1}, False, []),
         (SAVE, {}, False, [("store", 0, "deliberate", True)]),
         (SAVE + 'rm "$ORCH_CHECKPOINT_DIR/step"', {}, False, [("store", 0, "deliberate", True)]),
         (SAVE, {"checkpoint": "ckpt"}, False, [("store", 0, "deliberate", False)]),
@@ -157,8 +163,8 @@ def test_what_the_node_is_asked_about_a_checkpoint(bench, script, settings, is_s
 def test_an_item_whose_checkpoint_cannot_be_restored_fails_and_leaves_nothing(bench):
     bench.grant["Checkpointed"] = [0]
     bench.rejected = {"restore_checkpoint"}
-    bench.start_array('echo ran; ls "$ORCH_CHECKPOINT_DIR"', ranges=TWO).finish()
-    assert (bench.item().exit_code, bench.log(0), bench.log(1)) == (126, "", "ran\n")
+    bench.start_array('echo ran; ls "$ORCH_CHECKPOINT_DIR"', ranges=FIVE_AND_SIX).finish()
+    assert (bench.item().item, bench.item().exit_code, bench.log(0), bench.log(1)) == (5, 126, "", "ran\n")
     assert "over the quota" in bench.item().error
 
 
@@ -260,3 +266,65 @@ def test_a_stop_reports_the_earlier_items_before_the_running_item_ends(bench):
     finally:
         (bench.shared / "go").touch()
     assert bench.finish() == 128 + signal.SIGTERM
+
+
+def test_the_runs_own_kill_signal_stops_the_worker_and_stray_files_return(bench):
+    bench.environment["ORCH_KILL_SIGNAL"] = "SIGUSR1"
+    bench.start_array(f"[ $i = 0 ] && touch stray && exit; {FOREVER}", ranges=TWO).await_file("started")
+    bench.process.send_signal(signal.SIGUSR1)
+    assert (bench.finish(), list(bench.outcomes), bench.claims()) == (128 + signal.SIGUSR1, [0], (1,))
+    assert (bench.code / "stray").exists()
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_a_program_has_the_time_to_save_after_its_shell_has_ended(bench, is_cancelled):
+    saving = """trap 'sleep 0.1; touch "$NOMAD_ALLOC_DIR/saved"; exit' TERM"""
+    write(bench.code, {"train.sh": f"shared=$NOMAD_ALLOC_DIR; {saving}; {FOREVER}"})
+    bench.start_array("sh train.sh > /dev/null 2>&1; exit").await_file("started")
+    bench.cancel(0) if is_cancelled else bench.process.terminate()
+    bench.finish()
+    assert (bench.shared / "saved").exists()
+
+
+def test_the_exit_of_an_orphan_is_not_that_of_the_item(bench):
+    orphan = """(sh -c 'echo $$ > "$NOMAD_ALLOC_DIR/pid"; exit 9' &)"""
+    is_reaped = '[ -s "$shared/pid" ] && [ ! -e "/proc/$(cat "$shared/pid")" ]'
+    assert bench.start_array(f"{orphan}; until {is_reaped}; do sleep 0.01; done; echo whole").finish() == 0
+    assert bench.log() == "whole\n"
+
+
+def test_a_helper_may_finish_the_outputs_after_the_items_exit(bench):
+    bench.prelude = "from orch_task import leftovers; leftovers.EXIT_SECONDS = 60"
+    write(bench.code, {"helper.sh": 'touch "$NOMAD_ALLOC_DIR/apart"; sleep 0.1; mkdir out; touch out/late'})
+    bench.start_array('setsid sh helper.sh > /dev/null 2>&1 & until [ -e "$shared/apart" ]; do :; done').finish()
+    assert bench.manifests == [{"0/out/late": ""}]
+
+
+def test_a_line_that_arrives_in_parts_has_one_prefix_in_the_tasks_log(bench):
+    bench.start_array('printf a; until [ -s "$NOMAD_TASK_DIR/item-stdout" ]; do :; done; echo b').finish()
+    assert (bench.stdout, bench.log()) == ("[item 0] ab\n", "ab\n")
+
+
+DELETE = 'code=$(pwd -P); cd ..; rmdir "$code"; '
+REPLACE = DELETE + 'mkdir "$code"; cd "$code"; '
+
+
+@pytest.mark.parametrize("plan", [{}, {"reuse": True}], ids=["alone", "reuse"])
+def test_an_item_that_replaces_the_empty_working_directory_has_its_outputs(bench, plan):
+    assert bench.start_array(REPLACE + "mkdir out; echo $i > out/a", ranges=TWO, plan=plan).finish() == 0
+    assert {name: text for files in bench.manifests for name, text in files.items()} == {
+        "0/out/a": "0\n",
+        "1/out/a": "1\n",
+    }
+
+
+@cases(
+    "change, settings",
+    next_item=(DELETE, {"ranges": TWO}),
+    next_item_with_reuse=(DELETE, {"ranges": TWO, "plan": {"reuse": True}}),
+    retry=(DELETE, {"retries": 1}),
+    retry_after_a_replacement=(REPLACE, {"retries": 1}),
+)
+def test_a_deleted_working_directory_is_there_again_for_the(bench, change, settings):
+    bench.start_array(f"{COUNT} if [ $n = 1 ]; then {change} exit 1; fi; touch new && pwd -P", **settings).finish()
+    assert bench.log(max(bench.outcomes)).endswith(f"attempt 2\n{bench.code}\n")

@@ -7,6 +7,8 @@ from contextlib import chdir, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.support.wait import wait_until
+
 
 class Request(NamedTuple):
     method: str
@@ -86,3 +88,15 @@ def end_tasks(directory):
     for descriptor, target in descriptors().items():
         if target.startswith(f"{directory}/"):
             os.close(descriptor)
+
+
+def rewrite_in_secret(path, text):
+    """Give a file another text of the same length, and its earlier modification time. Only its `ctime` tells."""
+    before = path.stat()
+    path.write_text(text)
+
+    def has_new_ctime():
+        os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+        return path.stat().st_ctime_ns != before.st_ctime_ns
+
+    wait_until(has_new_ctime)
