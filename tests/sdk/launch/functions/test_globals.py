@@ -282,3 +282,10 @@ def test_objects_that_the_caller_keeps_apart_stay_apart(tmp_path):
     readers = ", ".join(f"{name!r}: m_{name}.read()" for name in SEPARATE)
     done = call(tmp_path, modules, "\n".join([*lines, f"def read(): return {{{readers}}}"]))
     assert done.value == {name: case[2] for name, case in SEPARATE.items()}, done.stderr
+
+
+def test_the_import_survives_a_missing_input_although_no_variable_is_sent(tmp_path):
+    source = "UNUSED = os.environ['APP_RATE']\nimport xml\ndef other(): xml.of_the_caller\ndef read(): return 1"
+    main = "import sys\nsys.modules['xml.of_the_caller'] = sys\nfrom m import read"
+    done = call(tmp_path, {"m": source}, main)
+    assert (done.value, done.stderr) == (1, "")

@@ -2,7 +2,10 @@
 
 import copy
 import os
+import re
+from collections import OrderedDict, deque
 from pathlib import PurePosixPath
+from types import SimpleNamespace
 
 from orch.sdk.launch.task.import_reads import describes_process
 from orch.sdk.launch.task.values import ABSENT, is_same, merged, scalars
@@ -99,3 +102,49 @@ def test_scalars_are_equal_for_a_text_and_its_parsed_value():
 )
 def test_variable_describes_the_process_by_its(name, is_of_node):
     assert describes_process(name) == is_of_node
+
+
+@cases(
+    "make",
+    default=lambda value: eval("lambda a=value: a", {"value": value}),
+    keyword_default=lambda value: eval("lambda *, a=value: a", {"value": value}),
+    pattern=re.compile,
+    ordered_dictionary=lambda value: OrderedDict(a=value),
+    deque=lambda value: deque([value]),
+    frozen_set=lambda value: frozenset([Box(value), Box("other")]),
+)
+def test_the_content_decides_for_a(make):
+    first = make("a")
+    re.purge()  # or an equal pattern would be the same object
+    assert (is_same(first, make("a")), is_same(first, make("b"))) == (True, False)
+
+
+def test_merge_keeps_the_nodes_members_of_sets_tuples_and_attributes():
+    first, second = Box(1), Box(2)
+    assert merged({first, second}, {Box(2), Box(1), 3}) == {first, second, 3}
+    assert merged((first, 1), (Box(1), 2)) == (first, 2)
+    assert merged(SimpleNamespace(a=first, b=1), SimpleNamespace(a=Box(1), b=2)) == SimpleNamespace(a=first, b=2)
+
+
+def test_keys_that_differ_only_in_their_containers_are_paired_in_order():
+    first, second = Box([1]), Box([2])
+    assert merged({first: 0, second: 0}, {Box([1]): 1, Box([2]): 2}) == {first: 1, second: 2}
+
+
+def test_an_environment_inside_a_value_only_adds_to_that_of_the_task(monkeypatch):
+    monkeypatch.setenv("APP_A", "caller")
+    callers = copy.deepcopy(os.environ)
+    monkeypatch.setenv("APP_A", "node")
+    assert merged({"env": os.environ}, {"env": callers})["env"]["APP_A"] == "node"
+
+
+def test_scalars_of_a_flag_that_is_off_and_of_a_cycle():
+    assert scalars([cycle(), "False", (n for n in ())]) == scalars([0]) == scalars([False])
+
+
+def test_the_variables_of_launchers_devices_and_the_system_describe_the_process():
+    names = (
+        "MASTER_ADDR MASTER_PORT HOSTNAME PATH PWD TMPDIR USER ORCH_ARRAY_INDEX OMPI_COMM_WORLD_SIZE OMPI_UNIVERSE_SIZE"
+    )
+    names += " PET_NNODES NCCL_DEBUG WORLD_SIZE CUDA_VISIBLE_DEVICES OMP_NUM_THREADS"
+    assert [name for name in names.split() if not describes_process(name)] == []

@@ -2,14 +2,21 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from datetime import timedelta
+from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
 from orch.sdk.launch.imports import copy_objects as program
 from orch.sdk.launch.imports.copy_objects import ImportFailed, Listed, Location
 from tests.support.bucket import bucket as bucket
+from tests.support.cases import cases
 from tests.support.ports import free_port
 
 KEY = {program.KEY_ID: "USER", program.SECRET_KEY: "secret"}
@@ -139,3 +146,91 @@ def test_an_anonymous_client_has_an_empty_credential(monkeypatch, scheme):
     options = program.open_bucket(Location(scheme, "ml", ""), {})
     assert options["skip_signature"] and not any(options["credential_provider"]().values())
     assert not options["client_options"]["allow_http"]
+
+
+@pytest.fixture
+def options_of(monkeypatch):
+    """The options of a client, which is not made."""
+    for kind in ("S3Store", "GCSStore"):
+        monkeypatch.setattr(f"obstore.store.{kind}", lambda _, **options: options)
+    return lambda scheme, secrets: program.open_bucket(Location(scheme, "ml", "", region="eu-1"), secrets)
+
+
+def test_a_client_of_s3_has_the_region_and_the_whole_login(options_of):
+    options = options_of("s3", {**KEY, program.TOKEN: "t"})
+    login = {"access_key_id": "USER", "secret_access_key": "secret", "token": "t", "expires_at": None}
+    assert (options["region"], options["credential_provider"](), options["skip_signature"]) == ("eu-1", login, False)
+    assert "endpoint" not in options
+    assert options["retry_config"]["retry_timeout"] >= timedelta(hours=1), "a long download is retried too"
+
+
+def test_a_client_of_gcs_has_the_account_and_gets_objects_as_they_are_stored(options_of):
+    options = options_of("gs", {program.ACCOUNT: "{}"})
+    assert (options["service_account_key"], "credential_provider" in options) == ("{}", False)
+    assert options["client_options"]["default_headers"] == {"Accept-Encoding": "gzip"}
+
+
+@pytest.mark.parametrize("status", [400, 401, 403])
+def test_a_prefix_is_listed_although_its_own_key_may_not_be_read(bucket, tmp_path, monkeypatch, status):
+    bucket.objects["set/a"] = b"1"
+    monkeypatch.setattr(bucket.RequestHandlerClass, "do_HEAD", lambda handler: handler.reply(status))
+    program.copy_objects(location_in(bucket, "set"), KEY, tmp_path)
+    assert tree_of(tmp_path) == {"a": b"1"}
+
+
+def test_another_failure_does_not_turn_an_object_into_a_prefix(bucket, tmp_path, monkeypatch):
+    bucket.objects |= {"set": b"1", "set/a": b"2"}
+    monkeypatch.setattr(bucket.RequestHandlerClass, "do_HEAD", lambda handler: handler.reply(405))
+    with pytest.raises(ImportFailed, match="status 405"):
+        program.copy_objects(location_in(bucket, "set"), KEY, tmp_path)
+
+
+@pytest.mark.parametrize("sizes", [(0, 0), (0, 1), (1, 0)])
+def test_a_key_may_be_listed_twice_only_without_content(sizes):
+    objects = [Listed("a", size, None) for size in sizes]
+    with pytest.raises(ImportFailed, match="both an object and a directory") if any(sizes) else nullcontext():
+        assert list(program.plan_files("", objects)) == ["a"]
+
+
+def test_nothing_is_downloaded_to_a_disk_that_is_too_full(bucket, tmp_path, monkeypatch):
+    bucket.objects |= {"a": b"1", "b": b"2"}
+    monkeypatch.setattr(program.shutil, "disk_usage", lambda _: SimpleNamespace(total=9, used=8, free=1))
+    with pytest.raises(ImportFailed, match="ask for a larger node"):
+        program.copy_objects(location_in(bucket, ""), KEY, tmp_path)
+    assert tree_of(tmp_path) == {}
+
+
+def test_no_file_is_overwritten_and_no_download_starts_after_a_failure(bucket, tmp_path, monkeypatch):
+    """The second thread starts when the first has failed. The listing has no ETags."""
+    monkeypatch.setattr(program, "ThreadPoolExecutor", lambda _: ThreadPoolExecutor(1))
+    bucket.objects |= {"a": b"1", "b": b"2", "c": b"3"}
+    (tmp_path / "b").write_bytes(b"of the key B")
+    store = program.open_bucket(location_in(bucket, ""), KEY)
+    with pytest.raises(FileExistsError):
+        program.Copier(store, {key: Listed(key, 1, None) for key in "abc"}, tmp_path).run()
+    assert tree_of(tmp_path) == {"a": b"1", "b": b"of the key B"}
+
+
+@cases(
+    "error, message",
+    denial_without_a_status=(type("PermissionDeniedError", (Exception,), {})("no"), "was denied"),
+    login_that_is_rejected=(type("UnauthenticatedError", (Exception,), {})("no"), "was denied"),
+    status_of_a_login=(Exception("status code: 401"), "was denied"),
+    missing_bucket=(Exception("status code: 404"), "there is no bucket ml at the provider"),
+    lost_connection=(Exception("connection refused\nDebug source"), "cannot read s3://ml/set: connection refused$"),
+)
+def test_explanation_of_a(error, message):
+    assert re.search(message, program.explain(error, Location("s3", "ml", "set"), is_anonymous=False))
+
+
+def test_the_program_gets_only_its_own_secrets_and_exits_with_the_reason(monkeypatch):
+    def fail(location, secrets, directory):
+        raise ImportFailed(json.dumps([location.url, secrets, sorted(os.environ), str(directory)]))
+
+    own = {**KEY, program.TOKEN: "t", program.ACCOUNT: "{}"}
+    monkeypatch.setattr(program, "copy_objects", fail)
+    monkeypatch.setattr(sys, "argv", ["program", '["gs", "ml", "set"]'])
+    variables = {**own, "AWS_REGION": "node", "GOOGLE_SERVICE_ACCOUNT": "node", "HTTPS_PROXY": "kept"}
+    with mock.patch.dict(os.environ, variables, clear=True), pytest.raises(SystemExit) as caught:
+        program.main()
+    assert caught.value.code == program.ERROR + json.dumps(["gs://ml/set", own, ["HTTPS_PROXY", *sorted(own)], "files"])

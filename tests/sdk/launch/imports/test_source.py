@@ -37,6 +37,8 @@ def test_a_location(url, environment, expected):
         ("s3://id:secret@ml/a", {}, "names no bucket"),
         ("s3://ml//", {}, "a prefix cannot"),
         ("s3://ml/a/../b", {}, "a prefix cannot"),
+        ("s3://ml/a/./b", {}, "a prefix cannot"),
+        ("s3://ml", {"AWS_ENDPOINT_URL": "http://a/?key=secret"}, "AWS_ENDPOINT_URL must be"),
         ("s3://ml/a\n", {}, "a prefix cannot"),
         ("s3://ml", {"AWS_REGION": "a.b/"}, "not a region"),
         ("s3://ml", {"AWS_ENDPOINT_URL": "store:9000"}, "AWS_ENDPOINT_URL must be"),
@@ -91,3 +93,11 @@ def test_a_credentials_file_must_have_a_service_account_key(tmp_path):
     account = {"private_key": "a\nb", "private_key_id": "1", "client_email": "orch@ml.example"}
     path.write_text(json.dumps(account, indent=2))
     assert secrets_of("gs", environment) == {ACCOUNT: json.dumps(account)}
+
+
+@pytest.mark.parametrize("missing", ["private_key", "private_key_id", "client_email"])
+def test_a_service_account_key_needs_each_field(tmp_path, missing):
+    account = dict.fromkeys({"private_key", "private_key_id", "client_email"} - {missing}, "a")
+    (tmp_path / "key.json").write_text(json.dumps(account))
+    with pytest.raises(BadRequest, match="not a service account key"):
+        secrets_of("gs", {"GOOGLE_APPLICATION_CREDENTIALS": str(tmp_path / "key.json")})

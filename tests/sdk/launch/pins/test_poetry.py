@@ -1,8 +1,10 @@
 """What a run installs of a Poetry project. `tests/sdk/launch/oracle` compares whole runs with Poetry itself."""
 
 import json
+import os
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,6 +17,7 @@ from tests.support.projects import write
 
 REPOSITORY = "https://git.example/lib.git"
 WHEEL = "https://files.example/lib-1.0-py3-none-any.whl"
+ARCHIVE = "https://files.example/lib.zip"
 INDEX = {"name": "Mine", "url": "https://index.example/simple"}
 FROM_GIT = {"type": "git", "url": REPOSITORY, "reference": "main", "resolved_reference": "a" * 40}
 FROM_INDEX = {"type": "legacy", "url": INDEX["url"], "reference": "Mine"}
@@ -35,11 +38,11 @@ def ask():
 
 @pytest.fixture
 def select(ask):
-    def select(dependencies, *locked, extras=(), groups=(), project=None, **settings):
+    def select(dependencies, *locked, extras=(), groups=(), project=None, metadata=None, **settings):
         dependencies = {"python": ">=3.10", **dependencies}
         document = {"tool": {"poetry": {"name": "mine", "dependencies": dependencies, **settings}}}
         document |= {"project": project} if project else {}
-        lock = {"package": locked} if locked else {}
+        lock = {"package": locked, "metadata": metadata or {}} if locked else {}
         return ask({"directory": "/project", "document": document, "lock": lock, "extras": extras, "groups": groups})
 
     return select
@@ -69,6 +72,7 @@ def versions(packages):
     the_gap_crosses_a_series=(">=1,<1.5 || >=2.1", [">=1", False]),
     the_gap_starts_after_a_version=("<=1.5 || >=1.7", ["", False]),
     the_gap_includes_its_end=("<1.5 || >1.7", ["", False]),
+    the_gap_ends_in_another_series=(">=1,<1.5 || >=2.7", [">=1", False]),
     the_gap_is_too_wide=("<1 || >=2000", ["", False]),
     one_of_two_gaps_is_inexact=("<=1 || >=2,!=3", ["!=3", False]),
     no_version=(">2,<1", {"error": "a version constraint allows no version"}),
@@ -108,6 +112,27 @@ def test_a_current_lock_is_installed_with_its_hashes_and_without_resolution(sele
         FROM_GIT,
         {"url": f"git+{REPOSITORY}@{'a' * 40}"},
     ),
+    a_commit_of_an_old_lock=(
+        {"git": REPOSITORY, "branch": "main"},
+        {**FROM_GIT, "resolved_reference": ""},
+        {"url": f"git+{REPOSITORY}@main"},
+    ),
+    the_head_of_a_repository=(
+        {"git": REPOSITORY, "subdirectory": "py"},
+        {"type": "git", "url": REPOSITORY, "resolved_reference": "a" * 40, "subdirectory": "py"},
+        {"url": f"git+{REPOSITORY}@{'a' * 40}#subdirectory=py"},
+    ),
+    a_part_of_an_archive=(
+        {"url": ARCHIVE, "subdirectory": "py"},
+        {"type": "url", "url": ARCHIVE, "subdirectory": "py"},
+        {"url": f"{ARCHIVE}#subdirectory=py"},
+    ),
+    a_part_of_a_file=(
+        {"file": "lib.zip", "subdirectory": "py"},
+        {"type": "file", "url": "lib.zip", "subdirectory": "py"},
+        {"path": "/project/lib.zip", "subdirectory": "py"},
+    ),
+    pypi_by_its_name=({"version": "*", "source": "PyPI"}, {}, {"version": "===1.0"}),
     a_url=({"url": WHEEL}, {"type": "url", "url": WHEEL}, {"url": WHEEL}),
     a_directory=({"path": "lib"}, {"type": "directory", "url": "lib"}, {"path": "/project/lib", "is_editable": True}),
 )
@@ -167,6 +192,7 @@ def test_a_lock_of_poetry_1_constrains_what_it_decides(select):
     a_repository=({"git": REPOSITORY, "tag": "v1"}, {"url": f"git+{REPOSITORY}@v1"}, ""),
     a_directory=({"path": "lib", "develop": True}, {"path": "/project/lib", "is_editable": True}, ""),
     a_copied_directory=({"path": "lib"}, {"is_editable": False}, ""),
+    a_part_of_a_file=({"file": "lib.zip", "subdirectory": "py"}, {"subdirectory": "py", "is_editable": False}, ""),
     gaps=("<=1.5 || >=1.7", {"version": ""}, "the gaps in lib's versions"),
     prereleases=({"version": "*", "allow-prereleases": True}, {}, "allow-prereleases of lib"),
     pypi_beside_a_primary_index=({"version": "*", "source": "PyPI"}, {}, "the source PyPI of lib"),
@@ -206,6 +232,7 @@ def test_an_optional_dependency_without_an_extra_and_a_project_that_is_no_packag
     "dependencies, locked, error",
     an_unknown_source=({"lib": {"version": "*", "source": "gone"}}, [], "pyproject.toml does not declare"),
     an_unknown_kind_of_source=({}, [entry(source={"type": "hg"})], "unknown source type 'hg'"),
+    an_entry_without_a_name=({}, [entry("")], "has no name or no version"),
     an_entry_without_a_version=({}, [entry(version="")], "has no name or no version"),
 )
 def test_a_damaged_project_is_rejected(select, dependencies, locked, error):
@@ -249,3 +276,133 @@ def test_a_project_is_read_once_and_its_local_packages_are_uploaded(tmp_path, ca
     write(tmp_path, {"app/poetry.lock": "[[package]]\nname = 'lib'\n"})
     with pytest.raises(BadRequest, match="has no name or no version; see `poetry check`"):
         packages_of(tmp_path, settings, None, {})
+
+
+def test_only_packages_with_hashes_constrain_a_current_lock(select):
+    directory = entry("own", files=[], source={"type": "directory", "url": "own"})
+    project = select({"lib": "*"}, entry(), entry("bare", files=[{"file": "bare.whl"}]), directory)
+    assert versions(project["packages"]) == ["lib===1.0", "bare===1.0", "own"]
+    assert (versions(project["constraints"]), project["packages"][2]["is_editable"]) == (["lib===1.0"], False)
+
+
+def test_an_entry_has_the_markers_of_the_selected_groups_only(select):
+    markers = {"main": LINUX, "Big_Train": 'os_name == "nt"'}
+    group = {"big-train": {"optional": True, "dependencies": {}}}
+    locked = entry(groups=list(markers), markers=markers)
+    found = [select({}, locked, group=group, groups=names)["packages"][0]["marker"] for names in ([], ["big-train"])]
+    assert found == [LINUX, f'{LINUX} or os_name == "nt"']
+
+
+def test_the_oldest_locks_have_their_hashes_in_a_table(select):
+    project = select({"lib": "*"}, old_entry("Lib", files=[]), metadata={"files": {"Lib": [{"hash": "sha256:old"}]}})
+    assert project["packages"][0]["hashes"] == ["sha256:old"]
+
+
+def test_a_declared_source_keeps_its_address_and_priority_beside_the_lock(select):
+    project = select({"lib": "*"}, entry(source={**FROM_INDEX, "url": "https://old.example"}), source=[INDEX])
+    assert project["sources"] == {"mine": {"url": INDEX["url"], "priority": "primary"}}
+
+
+def test_pypi_as_the_only_source_needs_no_lock(select):
+    project = select({"lib": {"version": "*", "source": "PyPI"}}, source=[{"name": "PyPI", "priority": "primary"}])
+    assert project["warnings"] == [] and "source" not in project["packages"][0]
+
+
+@cases(
+    "declared, locked, constraints, is_undecided",
+    versions_for_different_systems=(
+        {},
+        [old_entry(markers=LINUX), old_entry("lib", "2.0", markers='sys_platform != "linux"')],
+        ["lib===1.0", "lib===2.0"],
+        False,
+    ),
+    a_marker_for_only_one_version=({}, [old_entry(markers=LINUX), old_entry("lib", "2.0")], [], True),
+    two_versions_that_both_fit=({"lib": "*"}, [old_entry(), old_entry("lib", "2.0")], [], True),
+    a_version_without_hashes=({}, [old_entry(files=[])], ["lib===1.0"], False),
+    an_archive_with_hashes=({}, [old_entry(source={"type": "url", "url": WHEEL})], ["lib"], False),
+    a_directory=({}, [old_entry(files=[], source={"type": "directory", "url": "lib"})], [], False),
+    a_declared_repository=(
+        {"lib": {"git": REPOSITORY, "branch": "main"}},
+        [old_entry(files=[], source=FROM_GIT)],
+        [],
+        False,
+    ),
+    an_entry_without_groups_among_others=({}, [old_entry(), entry("new")], ["lib===1.0", "new===1.0"], False),
+)
+def test_constraints_of_an_old_lock_with(select, declared, locked, constraints, is_undecided):
+    project = select(declared, *locked)
+    assert (project["is_complete"], versions(project["constraints"])) == (False, constraints)
+    assert bool(project["warnings"]) == is_undecided
+
+
+@cases("extras, names", none=([], ["always", "cpu"]), the_extra=(["gpu"], ["always", "cuda"]))
+def test_a_marker_may_exclude_an_extra_and_an_extra_may_repeat_a_required_package(ask, extras, names):
+    cpu = {"version": "*", "markers": "extra != 'gpu'"}
+    dependencies = {"always": "*", "cpu": cpu, "cuda": {"version": "*", "optional": True}}
+    document = {"tool": {"poetry": {"dependencies": dependencies, "extras": {"gpu": ["cuda", "always"]}}}}
+    project = ask({"directory": "/project", "document": document, "lock": {}, "extras": extras, "groups": []})
+    assert sorted(versions(project["packages"])) == names
+
+
+def test_a_project_for_python_2_and_3_gets_a_specifier_for_python_3(cache):
+    assert poetry.specifier("~2.7 || ^3.10") == ">=3.10,<4.0"
+
+
+def test_a_constraint_without_an_equal_specifier_stays_as_it_is(cache, tmp_path, monkeypatch):
+    """The project's own `json.py` must not reach the reader."""
+    write(tmp_path, {"json.py": "raise SystemExit('the project was imported')"})
+    monkeypatch.chdir(tmp_path)
+    assert poetry.specifier("<=3.9.1 || >=3.11") == "<=3.9.1 || >=3.11"
+
+
+@pytest.fixture
+def reader(cache, monkeypatch):
+    """Takes the place of the child process, and responds with `project`."""
+    made = SimpleNamespace(requests=[], project={"is_complete": True, "packages": []})
+
+    def run(command, input, env, timeout, **_):
+        made.requests.append(json.loads(input))
+        made.path = env["PYTHONPATH"]
+        if made.project is None:
+            raise subprocess.TimeoutExpired("reader", timeout)
+        return SimpleNamespace(returncode=0, stdout=b"a line of a plugin\n" + json.dumps([made.project, []]).encode())
+
+    monkeypatch.setattr(poetry.subprocess, "run", run)
+    return made
+
+
+@cases(
+    "files, unread",
+    no_lock=({}, ""),
+    a_lock_that_names_all_sources=({"poetry.lock": "a = 1", "lib/pyproject.toml": "[[tool.poetry.source]]"}, ""),
+    a_place_for_the_environment=({"poetry.toml": "[virtualenvs]\nin-project = true"}, ""),
+    build_constraints=({"pyproject.toml": "[tool.poetry.build-constraints.lib]"}, "tool.poetry.build-constraints"),
+)
+def test_warnings_for_a_project_with(reader, tmp_path, files, unread):
+    write(tmp_path, files)
+    reader.project["packages"] = [{"name": "lib", "path": str(tmp_path / "lib")}]
+    _, warnings = poetry.read(tmp_path, [], [])
+    assert warnings == [f"the run installs the Poetry project with uv, and ignores {unread}"] * bool(unread)
+
+
+def test_a_response_is_reused_only_for_the_same_request_and_the_same_reader(reader, tmp_path, monkeypatch):
+    write(tmp_path, {"orch/sdk/launch/pins/poetry.py": "", "poetry/core/__init__.py": ""})
+    monkeypatch.setattr(poetry, "__file__", str(tmp_path / "orch/sdk/launch/pins/poetry.py"))
+    library = SimpleNamespace(submodule_search_locations=[tmp_path / "poetry", tmp_path / "plugin"])
+    monkeypatch.setattr("importlib.util.find_spec", lambda _: library)
+    monkeypatch.setenv("PYTHONPATH", "own")
+    edits = ("notes", "pyproject.toml", "poetry.lock", "orch/sdk/launch/pins/documents.py", "poetry/core/__init__.py")
+    for count, name in enumerate(edits, 1):
+        write(tmp_path, {name: "a = 1"})
+        for _ in range(2):
+            poetry.read(tmp_path, ["gpu"], ["train"])
+        assert len(reader.requests) == count, name
+    assert (reader.requests[0]["extras"], reader.requests[0]["groups"]) == (["gpu"], ["train"])
+    assert reader.path == f"{tmp_path}{os.pathsep}own"
+
+
+def test_a_reader_that_hangs_is_an_error_and_a_standard_specifier_needs_no_reader(reader, tmp_path):
+    reader.project = None
+    assert poetry.specifier(">=3.10") == ">=3.10"
+    with pytest.raises(BadRequest, match=r"cannot read the Poetry project in .* timed out"):
+        poetry.read(tmp_path, [], [])

@@ -8,8 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from orch.model.runs.calls import MAX_BATCH
+from orch.node.fs.disk_health import FAULTS
 from orch.sdk.launch.task import claims, outcomes
 from orch.sdk.launch.task.claims import Claims, batch_size
+from tests.support.cases import cases
 
 
 @pytest.mark.parametrize(
@@ -134,7 +136,7 @@ def test_no_call_starts_after_a_stop(monkeypatch):
     assert list(calls) == []
 
 
-@pytest.mark.parametrize(("code", "exits"), [(errno.EROFS, True), (errno.EIO, True), (errno.ENOSPC, False)])
+@pytest.mark.parametrize(("code", "exits"), [*((code, True) for code in FAULTS), (errno.ENOSPC, False)])
 def test_only_a_broken_disk_ends_the_worker(monkeypatch, code, exits):
     def mkdir(path):
         raise OSError(code, os.strerror(code))
@@ -189,3 +191,37 @@ def test_a_release_keeps_only_the_named_claims(monkeypatch, at_stop, held):
     else:
         leader.claims.release()
     assert leader.heard[1:] == [([], held, 0)]
+
+
+@cases(
+    "step, is_repeated",
+    release=(lambda claims: claims.release(), True),
+    release_at_a_stop=(lambda claims: claims.release_at_stop(), False),
+    report_during_a_call=(lambda claims: claims.tick(is_stopping=True), False),
+)
+def test_waiting_for_the_servers_in_a(monkeypatch, step, is_repeated):
+    leader = Leader(monkeypatch)
+    leader.finish(0)
+    monkeypatch.setattr(claims, "try_request" if is_repeated else "request", None)
+    step(leader.claims)
+    assert leader.heard == [([0], [], 0)]
+
+
+def test_a_question_has_a_short_timeout_and_its_failure_revokes_no_cancellation(monkeypatch):
+    leader = Leader(monkeypatch, {"Calls": [0], "Level": 5}, {"Finished": [0]})
+    next(leader.claims.calls([]))
+    leader.now += 4
+    leader.claims.tick(is_stopping=False)
+    timeouts = []
+    monkeypatch.setattr(claims, "try_request", lambda method, path, body, seconds: timeouts.append(seconds))
+    leader.now += 4
+    leader.claims.tick(is_stopping=False)
+    assert (timeouts, leader.claims.is_cancelled) == ([1.0], True)
+
+
+def test_a_worker_without_a_running_call_asks_no_question(monkeypatch):
+    leader = Leader(monkeypatch, {"Level": 5})
+    leader.make_calls()
+    leader.now += 4
+    leader.claims.tick(is_stopping=False)
+    assert leader.heard == [FIRST]

@@ -16,6 +16,7 @@ from tests.support.cases import cases
     script_with_crlf=("run", b"#!/bin/sh\r\na\r\n", b"#!/bin/sh\na\n", True),
     script_with_a_bom=("run", BOM_UTF8 + b"#!/bin/sh\n", b"#!/bin/sh\n", True),
     shell_script_without_a_first_line=("run.sh", b"a\r\n", b"a\n", True),
+    bash_script_without_a_first_line=("run.bash", b"a\r\n", b"a\n", True),
     binary=("run", b"\x7fELF\r\n", b"\x7fELF\r\n", True),
     data=("run.txt", b"a\r\n", b"a\r\n", False),
 )

@@ -11,6 +11,7 @@ import pytest
 
 from orch.sdk.launch.task import empty_environment
 from orch.sdk.launch.task.package_reset import PackageReset
+from tests.support.cases import cases
 from tests.support.projects import write
 
 SITE = "lib/python{}.{}/site-packages".format(*sys.version_info)
@@ -23,12 +24,12 @@ def enter(local, monkeypatch):
     write(node, {f"{SITE}/kit.py": ""})
     path = [sysconfig.get_path("stdlib"), sysconfig.get_config_var("DESTSHARED") or "", f"{node}/{SITE}", "last"]
 
-    def enter(*, has_items=False, has_user_site=False):
+    def enter(*, has_items=False, has_user_site=False, packages=path[2:]):
         with monkeypatch.context() as patch:
             for name in ("prefix", "exec_prefix"):
                 patch.setattr(sys, name, str(node))
             patch.setattr(sys, "executable", f"{node}/bin/python")
-            patch.setattr(sys, "path", list(path))
+            patch.setattr(sys, "path", [*path[:2], *packages])
             patch.setattr(site, "PREFIXES", [str(node)])
             patch.setattr(site, "ENABLE_USER_SITE", has_user_site)
             empty_environment.enter(str(local), has_items=has_items)
@@ -109,3 +110,23 @@ def test_a_systems_python_has_its_programs_in_local_and_may_use_lib64(local, ent
     own = local / "packages/own"
     assert (own / "bin/tool").read_text().startswith("#!") and not (own / "bin/tool").is_symlink()
     assert ((own / "bin/ls").exists(), (own / "lib64").readlink()) == (False, Path("lib"))
+
+
+@cases("packages", debians_packages=["/node/dist-packages"], no_packages=[])
+def test_the_place_in_the_path_of_a_python_with(local, enter, packages):
+    assert enter(packages=["first", *packages])["path"] == ["first", f"{local}/packages/own/{SITE}", *packages]
+
+
+def test_a_run_keeps_its_own_link_mode(enter):
+    os.environ["UV_LINK_MODE"] = "hardlink"
+    enter()
+    assert os.environ["UV_LINK_MODE"] == "hardlink"
+
+
+def test_the_nodes_own_configuration_and_closed_directories_do_not_disturb(local, enter, monkeypatch):
+    write(local / "node", {"pyvenv.cfg": "of the node", "closed/a": ""})
+    access = os.access  # root could read a directory of any mode
+    monkeypatch.setattr(os, "access", lambda path, mode: access(path, mode) and not path.endswith("node/closed"))
+    enter()
+    own = local / "packages/own"
+    assert ((own / "pyvenv.cfg").is_symlink(), (own / "closed").readlink()) == (False, local / "node/closed")

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from orch.sdk.launch.task import environment_cache
-from orch.sdk.launch.task.environment_cache import COMPLETE, COPIES, cached, digest, lock, path_of
+from orch.sdk.launch.task.environment_cache import COMPLETE, COPIES, cached, digest, lock, path_of, sync_file_system
 from orch.sdk.launch.task.installer import InstallFailed
 from orch.sdk.launch.task.layers import Base
 from tests.sdk.launch.task.this_process import descriptors, end_tasks, entries
@@ -133,3 +133,14 @@ def test_an_environment_whose_removal_was_interrupted_is_not_complete(cache, mon
     monkeypatch.setattr(environment_cache, "shutil", SimpleNamespace(rmtree=lambda path, ignore_errors: None))
     cached(BASE, ["new"], cache, build)
     assert old.exists() and not (old / COMPLETE).exists()
+
+
+@pytest.mark.parametrize("has_syncfs", [True, False])
+def test_the_environments_file_system_is_synced_or_else_all(task_root, tmp_path, monkeypatch, has_syncfs):
+    synced = []
+    functions = {"syncfs": lambda descriptor: synced.append(descriptors()[descriptor])} if has_syncfs else {}
+    monkeypatch.setattr("ctypes.CDLL", lambda _: SimpleNamespace(**functions))
+    monkeypatch.setattr(os, "sync", lambda: synced.append("all"))
+    sync_file_system(tmp_path)
+    assert synced == [str(tmp_path) if has_syncfs else "all"]
+    assert str(tmp_path) not in descriptors().values()

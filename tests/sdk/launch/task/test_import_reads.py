@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from orch.sdk.launch.task.import_reads import PROVIDED, ImportReads
+from orch.sdk.launch.task.import_reads import LISTED, PROVIDED, UNSET, ImportReads
 from tests.support.cases import cases
 
 
@@ -62,6 +62,9 @@ def kinds(reads):
     option_of_a_child=("audit('subprocess.Popen', ('ls', ['ls', '--from=' + V], None))", True),
     directory_of_a_child=("audit('subprocess.Popen', ('ls', ['ls'], V))", True),
     other_child=("audit('subprocess.Popen', ('ls', ['ls'], None))", False),
+    argument_with_a_space=("os.symlink(V, 'a b'); audit('subprocess.Popen', ('ls', ['ls', 'a b'], None))", True),
+    quoted_word_of_a_shell=("""audit('os.system', (f"true;ls '{V}'|wc",))""", True),
+    class_body=("class C: os.stat(V)", True),
     shell=("audit('os.system', (f'wc <{V}/a'.encode(),))", True),
     call_of_a_library=("library('kit', 'def f(path): os.stat(path)')(V)", True),
     import_of_a_library=("library('kit', f'os.stat({V!r})')", False),
@@ -90,3 +93,30 @@ def test_a_watched_function_supports_what_the_original_does(start):
     with ExitStack() as stack:
         start(stack)
         assert (os.stat in os.supports_fd, os.readlink in os.supports_fd) == (True, False)
+
+
+def test_a_run_without_volumes_gets_no_audit_hook(monkeypatch):
+    monkeypatch.setattr(sys, "addaudithook", pytest.fail)
+    stat = os.stat
+    with ExitStack() as stack:
+        ImportReads(["own"], [], []).start(into=stack)
+        assert os.stat is stat
+
+
+@cases(
+    "module, statement, expected",
+    variable_that_the_import_has_set=("own", "os.environ['NEW'] = '1'; os.getenv('NEW')", {UNSET}),
+    copy_of_the_environment=("own", "dict(os.environ)", {LISTED}),
+    lookup_after_a_copy=("own", "dict(os.environ); os.environ['GIVEN']", {LISTED, PROVIDED}),
+    module_with_a_name_of_the_standard_library=("code", "os.getenv('GIVEN')", {PROVIDED}),
+)
+def test_kinds_of_a(local, module, statement, expected):
+    os.environ["GIVEN"] = "1"
+    reads = ImportReads([module], ["GIVEN"], [])
+    with ExitStack() as stack:
+        reads.start(into=stack)
+        exec(statement, {"__name__": module, "os": os})
+    lines = [(module, range(1, 2))]
+    assert reads.kinds(lines) == expected
+    reads.confirm_listing(lines)
+    assert reads.kinds(lines) == expected | ({PROVIDED} if LISTED in expected else set())

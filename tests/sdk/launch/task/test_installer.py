@@ -1,10 +1,12 @@
 """The variables with which an installer runs."""
 
 import os
+import shutil
 
 import pytest
 
-from orch.sdk.launch.task.installer import InstallFailed, concurrency, install
+from orch.sdk.launch.task import certificates
+from orch.sdk.launch.task.installer import InstallFailed, compile_bytecode, concurrency, install
 from tests.support.cases import cases
 
 
@@ -65,3 +67,20 @@ def test_concurrency_with(local, monkeypatch, memory, cores, installs, builds):
     monkeypatch.setattr(os, "cpu_count", lambda: 16)
     os.environ |= {"NOMAD_MEMORY_LIMIT": str(memory), "NOMAD_CPU_CORES": cores}
     assert concurrency() == {"UV_CONCURRENT_INSTALLS": str(installs), "UV_CONCURRENT_BUILDS": str(builds)}
+
+
+def test_an_installer_trusts_the_systems_authorities(variables_of, monkeypatch):
+    monkeypatch.setattr(certificates, "PATTERNS", ["*"])
+    assert variables_of()["UV_SYSTEM_CERTS"] == "1"
+
+
+@cases(
+    "variables, workers", memory=({"NOMAD_MEMORY_LIMIT": "768"}, "3"), setting=({"UV_CONCURRENT_INSTALLS": "5"}, "5")
+)
+def test_the_number_of_compilers_follows_the_runs(local, monkeypatch, capfd, variables, workers):
+    monkeypatch.setattr(os, "cpu_count", lambda: 16)
+    os.environ |= variables
+    (local / "bin").mkdir()
+    (local / "bin/python").symlink_to(shutil.which("echo"))
+    compile_bytecode(local)
+    assert f" -j {workers} " in capfd.readouterr().err

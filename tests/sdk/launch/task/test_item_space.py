@@ -237,3 +237,11 @@ def test_each_installation_is_undone_unless_items_reuse_the_worker(node, local, 
     for version in ("22", "333", "4444"):
         run_item(space, local, {"own/lib/kit.py": version, f"{written}/lib/kit.py": version})
         assert (local / "own/lib/kit.py").read_text() == (version if reuse else "1")
+
+
+def test_the_mark_is_idle_while_the_node_restores_uploads(node, local):
+    write(local, {"code/ckpt/step": "uploaded"})
+    node.description = {"uploaded": {"local/code/ckpt/step": [8, (local / "code/ckpt/step").stat().st_mtime_ns]}}
+    run_item(ItemSpace(str(local), checkpoint="ckpt"), local, {"code/ckpt/step": "saved"})
+    marks = [(request["action"], request["mark"]) for request in node.requests]
+    assert marks == [("store_checkpoint", "R"), ("restore_upload", "-")]

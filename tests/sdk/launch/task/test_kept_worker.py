@@ -1,6 +1,7 @@
 """The rules of a kept worker, each with a real worker."""
 
 import os
+import pickle
 import signal
 from base64 import b64decode
 from pathlib import Path
@@ -70,3 +71,43 @@ def test_a_waiting_worker_exits_at_a_stop(bench):
     result(bench, 1)
     bench.process.send_signal(signal.SIGINT)
     assert bench.finish() == 128 + signal.SIGINT
+
+
+def test_an_output_that_outgrows_its_pipe_does_not_block_the_call_and_keeps_its_end(bench):
+    bench.prelude = "os.dup2(os.open(os.devnull, os.O_WRONLY), 1)"
+    bench.start_kept(function("print('o' * number + 'end')"))
+    result(bench, 300_000)
+    [output] = printed(bench)
+    assert (output["StdoutSize"], b64decode(output["Stdout"])[-5:]) == (300_004, b"oend\n")
+
+
+def test_a_cancelled_call_gets_the_runs_signal(bench):
+    save = "signal.signal(signal.SIGUSR1, lambda *_: count('saves') and os._exit(0))"
+    bench.prelude = "from orch_task import kept_worker; kept_worker.CHECK_SECONDS = 0"
+    bench.start_kept(function(f"[{save}, forever()]"), stop=("SIGUSR1", 60))
+    call = bench.submit(0)
+    bench.await_file("started")
+    bench.cancel(call)
+    bench.dismiss()
+    assert (bench.finish(), counted(bench, "saves")) == (0, 1)
+
+
+def test_large_arguments_come_from_their_blob_and_a_lost_blob_fails_only_its_call(bench):
+    data = pickle.dumps(((7,), {}))
+    bench.prelude = f"""
+from orch_task import node_api
+def get(name):
+    if name == "lost":
+        raise node_api.Rejected("no such blob")
+    return {data!r}
+node_api.get = get
+"""
+    bench.start_kept(function("number"))
+    assert result(bench, None, head=heads.stored(data, "lost")) == "the arguments cannot be read: no such blob\n"
+    assert result(bench, None, head=heads.stored(data, "arguments")) == 7
+
+
+def test_a_log_that_cannot_be_written_fails_no_call(bench):
+    bench.prelude = "os.dup2(os.open('/dev/full', os.O_WRONLY), 1)"
+    bench.start_kept(function("os.write(1, b'hi')"))
+    assert (result(bench, 0), printed(bench)) == (2, [{"Stdout": "aGk=", "StdoutSize": 2}])

@@ -114,6 +114,19 @@ def test_threads_of_a(command_of, plan, threads):
     "command, variables, workers",
     variable_of_torchrun=("torchrun a.py", {"PET_NPROC_PER_NODE": "3"}, 3),
     variable_of_another_launcher=("mpirun a", {"PET_NPROC_PER_NODE": "3"}, 1),
+    flag_beside_the_variable=("torchrun --nproc-per-node 2 a.py", {"PET_NPROC_PER_NODE": "3"}, 2),
+    old_launcher_of_torch=("python -m torch.distributed.launch --nproc_per_node 3 a.py", {}, 3),
+    count_of_accelerate=("accelerate launch --num_processes 3 a.py", {}, 3),
+    count_of_vllm=("vllm serve model --tensor-parallel-size 3", {}, 3),
+    count_of_mpirun=("mpirun -np 3 a", {}, 3),
+    count_of_mpiexec=("mpiexec -np 3 a", {}, 3),
+    all_gpus_of_intel=("deepspeed a.py", {"ZE_AFFINITY_MASK": "0,1"}, 2),
+    extra_and_group=("uv run --extra deepspeed --group vllm mpirun -n 3 a", {}, 3),
+    mamba=("mamba run -n ml mpirun -n 3 a", {}, 3),
+    micromamba=("/opt/micromamba run -n ml mpirun -n 3 a", {}, 3),
+    pixi=("pixi run -e ml mpirun -n 3 a", {}, 3),
+    variables_before_the_launcher=("env A=1 B=2 mpirun -n 3 a", {}, 3),
+    argument_of_a_shell_script=("./run.sh mpirun -n 3", {}, 1),
     underscores=("deepspeed --num_gpus=3 a.py", {}, 3),
     count_of_zero=("mpirun -n 0 a", {}, 1),
     auto_with_gpus=("torchrun --nproc-per-node auto a.py", {"ROCR_VISIBLE_DEVICES": "0,1"}, 2),
@@ -176,3 +189,26 @@ def test_a_script_runs_in_its_own_environment_and_can_declare_a_save(local):
     printed = start_on_a_node(local, {"script": ["-c", script], "saving": "lib/saving"})
     assert printed.split() == ["copy", f"{local}/packages/own", "copy"]
     assert not (local / RECORD).exists()
+
+
+@cases("plan, has_items", array=(ARRAY, True), map_with_reuse=({"calls": 2, "reuse": True}, False))
+def test_the_empty_environment_can_be_reset_for_a(local, command_of, monkeypatch, plan, has_items):
+    entered = []
+    monkeypatch.setattr("orch.sdk.launch.task.empty_environment.enter", lambda _, has_items: entered.append(has_items))
+    os.environ["ORCH_PYTHON_CACHE"] = str(local / "cache")
+    command_of({"script": ["a.py"], **plan}, launch.start_upload)
+    assert entered == [has_items]
+
+
+def test_the_interpreter_with_the_runs_packages_is_asked_for_orch(local, command_of, monkeypatch):
+    write(local, {"packages/bin/python": "#!/bin/sh\nexit 1"})
+    (local / "packages/bin/python").chmod(0o755)
+    monkeypatch.setattr("orch.sdk.launch.task.packages.prepare", lambda *_: local / "packages")
+    command_of({"script": ["a.py"], "pip": ["kit"], "saving": "lib/saving"})
+    assert os.environ["PYTHONPATH"] == f"{local}/lib/saving"
+
+
+def test_a_run_keeps_its_own_place_for_compiled_kernels(local):
+    os.environ |= {"ORCH_PYTHON_CACHE": str(local / "cache"), "TORCHINDUCTOR_CACHE_DIR": "own"}
+    environment.make_home(str(local), is_private=True)
+    assert os.environ["TORCHINDUCTOR_CACHE_DIR"] == "own"

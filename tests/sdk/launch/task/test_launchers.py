@@ -5,6 +5,7 @@ import sys
 
 import pytest
 
+from orch.sdk.launch.task import layers
 from orch.sdk.launch.task.launchers import inherit, provide_pip
 from tests.sdk.launch.task.this_process import entries
 from tests.support.cases import cases
@@ -96,3 +97,18 @@ def test_the_nodes_pip_acts_on_the_environment_that_lacks_pip(target, monkeypatc
     command = [sys.executable, target / "bin/pip", "list"]
     words = subprocess.check_output(command, env={"PYTHONPATH": target / "site"}, text=True).split()
     assert words == ["-m", "pip", "--python", sys.executable, "list"]
+
+
+def test_the_launchers_of_a_cached_environment_may_move(tmp_path, target):
+    write_program(tmp_path / "tool", f"#!{BASE}\n")
+    layers.inherit_launchers(layers.Base(BASE, "3", [], str(tmp_path)), target)
+    assert (target / "bin/tool").read_text().startswith("#!/bin/sh\n")
+
+
+def test_a_program_cannot_import_the_substitute_of_pip(target, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(sys, "executable", str(target / "bin/python"))
+        patch.setattr("importlib.util.find_spec", lambda name: name == "pip")
+        provide_pip(str(target), str(target), [])
+    command = [sys.executable, "-S", "-c", "import pip"]
+    assert "No module named 'pip'" in subprocess.run(command, cwd=target, capture_output=True, text=True).stderr

@@ -1,7 +1,9 @@
 """Whose shared memory a worker removes, and the limit on the number of stray files."""
 
 import ctypes
+import signal
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -49,3 +51,19 @@ def test_the_last_versions_of_a_limited_number_of_stray_files_return(local, monk
     strays.put_back()
     assert [Path(name).read_text() for name in "ab"] == ["3", "1"]
     assert entries(local / "strays") == []
+
+
+def test_a_process_of_another_user_does_not_hold_up_the_worker(monkeypatch):
+    signalled = []
+
+    def kill(pid, number):
+        signalled.append((pid, number))
+        assert len(signalled) < 10, "the worker waits forever"
+        raise PermissionError
+
+    monkeypatch.setattr(leftovers, "EXIT_SECONDS", 0)
+    monkeypatch.setattr(leftovers, "descendants", lambda pid: [7, 8])
+    system = SimpleNamespace(waitpid=lambda *_: (0, 0), WNOHANG=1, getpid=lambda: 6, kill=kill)
+    monkeypatch.setattr(leftovers, "os", system)
+    leftovers.end_descendants()
+    assert signalled == [(7, signal.SIGKILL), (8, signal.SIGKILL)]

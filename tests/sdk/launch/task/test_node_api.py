@@ -3,13 +3,14 @@
 import json
 import select
 import threading
+from contextlib import ExitStack
 from types import SimpleNamespace
 
 import pytest
 
 from orch.sdk.launch.task import node_api
 from orch.sdk.launch.task.node_api import Connection, Rejected
-from tests.sdk.launch.task.this_process import listening, response
+from tests.sdk.launch.task.this_process import TaskApi, listening, response
 from tests.support.cases import cases
 
 KEPT = "Connection: keep-alive\r\n"
@@ -148,3 +149,19 @@ def test_a_request_about_items_is_repeated_until_its_response_is_whole(local):
         with pytest.raises(Rejected, match='the request "store outputs" failed: over the quota'):
             node_api.ask_node("store_outputs")
     assert list(map(json.loads, heard)) == [{"action": "describe", "index": 3}] * 2 + [{"action": "store_outputs"}]
+
+
+def test_a_kept_connection_outlasts_a_restart_of_the_node(local, monkeypatch):
+    api = TaskApi()
+    api.scripted = [response(200, b"grant")]
+    with ExitStack() as node:
+        monkeypatch.setattr(node_api.time, "sleep", lambda _: node.enter_context(listening("api.sock", api.serve)))
+        assert Connection().request("PUT", "/v1/calls", b"", at_once) == b"grant"
+
+
+def test_a_rejection_arrives_although_the_node_has_not_read_the_results(local):
+    with (
+        listening("results.sock", lambda reader, writer: writer.write(b"400 over the quota")),
+        pytest.raises(Rejected, match="the upload of results failed: over the quota"),
+    ):
+        node_api.store([bytes(4 << 20)])

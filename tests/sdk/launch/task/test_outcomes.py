@@ -1,14 +1,17 @@
 """Where the values, logs and outputs of outcomes are stored, and that a rejection fails the calls that it concerns."""
 
+import json
 import os
 import sys
 from base64 import b64decode
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
 
+from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.model.runs.item_records import decode_head, listed_files
-from orch.sdk.launch.task import heads, item_outcomes, outcomes
+from orch.sdk.launch.task import heads, item_listing, item_outcomes, outcomes
 from orch.sdk.launch.task.item_outcomes import BLOB_BYTES, INLINE_BYTES, ItemOutcomes, Part
 from orch.sdk.launch.task.item_record import Head
 from orch.sdk.launch.task.node_api import Rejected
@@ -245,3 +248,28 @@ def test_an_output_that_cannot_be_opened_fails_only_its_item(store):
     store.items.add(0, Head(0, 0), [], written, in_manifest=True)
     store.add_item(output=1)
     assert [bool(head.error) for head in store.report()] == [True, False]
+
+
+def test_a_listing_has_each_files_mode_time_and_a_digest_for_each_chunk(store, monkeypatch):
+    assert item_listing.BLOCK_BYTES == CHUNK_BYTES
+    monkeypatch.setattr(item_listing, "BLOCK_BYTES", 4)
+    path = Path("a")
+    path.write_text("012345")
+    path.chmod(0o4750)
+    os.utime(path, ns=(1, 5))
+    outputs = {"a": path.lstat()}
+    path.write_text("012345, and what a later write has added")
+    digests = sha256(b"0123").hexdigest() + sha256(b"45").hexdigest()
+    assert json.loads(item_listing.listing_of(outputs)) == [["a", "file", 0o750, 5, 6, "", digests]]
+
+
+def test_listings_fill_a_report(store, monkeypatch):
+    monkeypatch.setattr(item_outcomes, "REPORT_BYTES", 100)
+    store.add_item(output=0, in_manifest=False)
+    assert store.items.is_full
+
+
+def test_a_pipe_as_the_only_output_needs_no_manifest(store):
+    os.mkfifo("out")
+    store.items.add(0, Head(0, 0), [], {"out": os.lstat("out")}, in_manifest=True)
+    assert ([head.error for head in store.report()], store.manifests) == ([""], {})

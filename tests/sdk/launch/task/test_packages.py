@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from uv import find_uv_bin
@@ -371,3 +372,32 @@ def test_a_replica_on_another_node_gets_the_first_replicas_versions_of(node, api
     if plan == PROJECT:  # a program may call `uv run`
         node.start(plan)
         assert [Path("uv.lock").read_bytes()] == list(api.blobs.values())
+
+
+def test_a_missing_uv_is_installed_as_a_tool_that_no_release_pins(node, chosen, monkeypatch):
+    monkeypatch.setattr(environment, "uv", lambda: None)
+    monkeypatch.setattr(packages, "sys", SimpleNamespace(executable=shutil.which("false")))
+    tool = chosen({"pip": ["--ignore-installed", "uv"]})
+    begin_release()
+    assert chosen(PROJECT) == tool
+
+
+def test_a_run_keeps_its_own_link_mode(node, local):
+    os.environ["UV_LINK_MODE"] = "hardlink"
+    packages.prepare({}, sys.executable, local)
+    assert os.environ["UV_LINK_MODE"] == "hardlink"
+
+
+def test_a_project_in_a_subdirectory_gets_its_local_packages_from_the_tasks_upload(node):
+    sources = "[tool.uv.sources]\nown = {path = '../own'}"
+    write(node.upload, {"app/pyproject.toml": PYPROJECT.replace("kit", "own") + sources})
+    package(node.upload / "own", "own", "")
+    assert installed(node.start({"project": "app"})) == {"own": "1.0"}
+
+
+def test_a_poetry_project_in_a_subdirectory_is_installed_without_the_nodes_packages(node):
+    node.preinstall("big", "5.0")
+    package(node.upload / "app", "app", "")
+    path = node.start(poetry(is_package=True, directory="app"))
+    show = "import app, importlib.util; print(app.__file__, importlib.util.find_spec('big'))"
+    assert printed(path / "bin/python", "-c", show) == f"{node.local}/code/app/src/app.py None"

@@ -163,3 +163,10 @@ def test_a_failure_is_final_with(local, uv, described):
     uv.failures = 1
     with pytest.raises(InstallFailed):
         install_packages(described, [package(source="main")], "uv", local)
+
+
+def test_the_path_of_the_constraints_has_no_space(local, uv):
+    target = local / "a b"
+    target.mkdir()
+    install_packages(project(constraints=[package()]), [package()], "uv", target)
+    assert uv.attempts[0].options["-c"].endswith("/a%20b/constraints.txt")

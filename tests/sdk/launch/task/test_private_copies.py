@@ -7,7 +7,7 @@ import pytest
 from orch.sdk.launch.task import environment_cache
 from orch.sdk.launch.task.package_reset import PackageReset, copy_entry, list_tree, remove
 from orch.sdk.launch.task.private_environment import OVERLAY, UPPER, private_environment
-from tests.sdk.launch.task.this_process import descriptors, end_tasks, entries
+from tests.sdk.launch.task.this_process import descriptors, end_tasks, entries, rewrite_in_secret
 from tests.support.cases import cases
 from tests.support.projects import write
 
@@ -121,3 +121,24 @@ def test_a_closed_directory_is_removed_and_a_links_target_is_not(tmp_path):
     (tmp_path / "tree/closed").chmod(0)
     remove(f"{tmp_path}/tree")
     assert sorted(path.name for path in tmp_path.rglob("*")) == ["a", "other"]
+
+
+def test_the_next_task_finds_no_edit_that_kept_the_size_and_the_time(local, original):
+    path = private_environment(original, local).path / SITE / "kit.py"
+    rewrite_in_secret(path, "2")
+    end_tasks(local)
+    private_environment(original, local)
+    assert path.read_text() == "1"
+
+
+def test_a_reset_restores_the_tasks_own_version_of_a_cached_file(local, original):
+    private = private_environment(original, local)
+    write(private.path, {f"{SITE}/kit.py": "own"})
+    private.allow_reset(local)
+    reset = PackageReset(str(local))
+    remove(f"{private.path}/lib")
+    assert reset.restore()
+    assert ((private.path / SITE / "kit.py").read_text(), entries(private.path / SITE)) == (
+        "own",
+        ["kit.py", "own.pth"],
+    )

@@ -9,7 +9,7 @@ from orch.model.run_data.names import INPUT_KEY, PACKAGES_PREFIX
 from orch.sdk.launch.task.installer import InstallFailed
 from orch.sdk.launch.task.layers import Base
 from orch.sdk.launch.task.node_api import Rejected
-from orch.sdk.launch.task.release_packages import agreed_environment, constraints_of, release
+from orch.sdk.launch.task.release_packages import agreed_environment, constraint_arguments, constraints_of, release
 from tests.sdk.launch.task.this_process import response
 from tests.support.cases import cases
 from tests.support.projects import write
@@ -114,3 +114,10 @@ def test_resolution_of_a_package_from(tmp_path, capsys, origin, is_pinned, warns
     _, *lines = constraints_of(tmp_path / "own", [str(tmp_path / "node")]).splitlines()
     assert lines == ["my-kit==2.0"] * is_pinned + ["torch==2.6+cu"]
     assert ("another commit of my-kit: end its URL with @abc" in capsys.readouterr().err) == warns
+
+
+def test_the_path_of_the_constraints_has_no_space(tmp_path):
+    target = tmp_path / "a b"
+    target.mkdir()
+    option, address = constraint_arguments("kit==1.0", target)
+    assert (option, address.rpartition("/")[0]) == ("-c", target.as_uri())

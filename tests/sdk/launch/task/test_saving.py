@@ -1,6 +1,9 @@
 """How a program's declaration of a save reaches the node's script."""
 
 import os
+import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -46,3 +49,11 @@ def test_path_of_an_interpreter_with(local, python, before, after):
     os.environ["PYTHONPATH"] = before
     saving.offer_as_orch(python, "copy")
     assert os.environ["PYTHONPATH"] == after
+
+
+def test_neither_a_declaration_nor_the_search_for_orch_takes_the_programs_input(local):
+    node_script("#!/bin/sh\ncat > /dev/null")
+    Path("script").chmod(0o755)
+    program = "import saving; saving.save_complete(); saving.offer_as_orch('./script', ''); print(input())"
+    shutil.copy(saving.__file__, "saving.py")
+    assert subprocess.check_output([sys.executable, "-S", "-c", program], input="row", text=True) == "row\n"

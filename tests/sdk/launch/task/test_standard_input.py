@@ -61,3 +61,11 @@ def test_polls_become_rarer_within_limits(monkeypatch, quiet, seconds):
     with monkeypatch.context() as patch:
         patch.setattr(time, "monotonic", lambda: 5000)
         assert poll_seconds(5000 - quiet) == seconds
+
+
+def test_a_member_of_a_gang_that_reads_nothing_leaves_no_process_behind(api, local):
+    """Such a process would keep the task's stdout open."""
+    os.environ |= {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": "1", "NODE_RANK": "0", "RANK": "0", "WORLD_SIZE": "1"}
+    api.blobs |= segments(b"a")
+    with start(local, STREAMED, "true", nodes=1) as task:
+        assert (task.communicate(timeout=30), task.returncode, receipts(api)) == (("", ""), 0, [])

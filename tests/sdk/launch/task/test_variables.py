@@ -9,11 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from orch.sdk.launch.task.guarded_import import GuardingFinder
 from orch.sdk.launch.task.import_reads import ImportReads
 from orch.sdk.launch.task.pickling import WARNINGS
 from orch.sdk.launch.task.sharing import shared_places
 from orch.sdk.launch.task.variables import CALLER, NODE, Restorer, Variable, location_of
 from tests.support.cases import cases
+from tests.support.projects import write
 
 MODULES = ("own_m", "own_other")
 SPACE = "from types import SimpleNamespace as S; "
@@ -156,6 +158,7 @@ def sent_together(values):
     node=("A = B = []", "A = [1]; B = [2]", "A is B"),
     node_as_an_instance=(f"{SPACE}A = B = S(a=0)", f"{SPACE}A = S(a=1); B = S(a=2)", "A is B"),
     node_with_equal_values=("A = []; B = {'a': A}", "A = []; B = {'a': []}", "A is B['a']"),
+    node_in_two_places=("A = []; B = [A, A]", "A = []; B = [[]] * 2", "B[0] is B[1] is not A"),
     node_below_a_tuple=("A = []; B = (A,)", "A = []; B = ([],)", "A is B[0]"),
 )
 def test_calls_share_what_the_caller_shares_if_an_object_is_shared_by(restore, node, caller, is_shared):
@@ -206,6 +209,7 @@ def test_a_missing_path_is_replaced_although_it_has_a_location(restore):
 @cases(
     "source, inputs, error",
     bad_value_of_the_run=("X = int(\n    ENV['GIVEN'])", {1: ["X"]}, ValueError),
+    interrupt=("X = exec('raise KeyboardInterrupt')", {1: ["X"]}, KeyboardInterrupt),
     other_statement=("X = 1\nopen('missing')", {1: ["X"]}, FileNotFoundError),
     class_attribute_that_was_not_sent=("class C:\n    a = open('missing')", {2: ["C.a"]}, FileNotFoundError),
     class_attribute_from_a_secret=("class C:\n    secret = open('missing')", {2: ["C.secret"]}, FileNotFoundError),
@@ -226,7 +230,7 @@ def test_a_value_whose_class_is_defined_later_is_restored_after_the_import(resto
     assert (type(module.X), named_side()) == (module.Later, CALLER)
 
 
-@pytest.mark.parametrize("use", ["X.a", "X[0]", "X()", "not X", "X == 1", "{X}", "str(X)"])
+@pytest.mark.parametrize("use", ["X.a", "X[0]", "X()", "not X", "X == 1", "{X}", "str(X)", "X.__reduce_ex__(4)"])
 def test_a_value_that_was_not_sent_fails_at_its_use_with_the_imports_error(restore, use):
     module = restore("X = open('missing')", inputs={1: ["X"]})
     with pytest.raises(RuntimeError, match=r"the node cannot compute own_m\.X") as caught:
@@ -238,3 +242,18 @@ def test_a_dataclass_keeps_a_field_whose_default_the_node_cannot_compute(restore
     source = "import dataclasses\n@dataclasses.dataclass\nclass C:\n    a: str = open('missing')\n    b: int = 1"
     module = restore(source, variable("own", name="C.a"), inputs={4: ["C.a"]})
     assert (vars(module.C()), named_side("C.a")) == ({"a": "own", "b": 1}, CALLER)
+
+
+def test_a_guarded_module_keeps_its_annotations_and_imports_other_modules(restore):
+    source = (
+        "import own_other\nX: int = open('missing')\nclass C:\n  class D:\n    a = open('missing')\ndef f(a: int): pass"
+    )
+    module = restore(source, variable(4), variable(5, name="C.D.a"), inputs={2: ["X"], 5: ["C.D.a"]}, other="Y = 6")
+    assert (module.X, module.C.D.a, module.own_other.Y, module.f.__annotations__) == (4, 5, 6, {"a": int})
+
+
+def test_only_a_listed_module_with_a_source_file_is_guarded(tmp_path):
+    write(tmp_path, {"source.py": "", "other.py": "", "compiled.pyc": ""})
+    finder = GuardingFinder({f"app.{name}": [1] for name in ("source", "compiled", "missing")}, pytest.fail)
+    names = ("source", "other", "compiled", "missing")
+    assert [name for name in names if finder.find_spec(f"app.{name}", [str(tmp_path)])] == ["source"]

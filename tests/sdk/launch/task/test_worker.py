@@ -173,3 +173,43 @@ def test_only_the_first_result_of_a_process_has_the_warnings(bench):
     setup = function("__import__('orch_task.pickling').pickling.WARNINGS.append('globals differ')")
     bench.start_calls(function("number"), 2, setup=setup, reuse=True).finish()
     assert [b"globals differ" in bench.outcomes[call].head for call in (0, 1)] == [True, False]
+
+
+def test_a_call_that_ignores_the_runs_signal_is_killed_after_the_grace_period(bench):
+    setup = function("signal.signal(signal.SIGUSR1, signal.SIG_IGN) or None")
+    bench.start_calls(function("forever()"), setup=setup, timeout=0.01, stop=("SIGUSR1", 0.05)).finish()
+    assert "exceeded its timeout" in bench.value()
+
+
+def test_the_exit_of_an_orphan_is_not_that_of_the_call(bench):
+    orphan = "subprocess.check_output('exit 9 & echo $!', shell=True, text=True).strip()"
+    call = function(f"[all(iter(lambda: os.path.exists('/proc/' + pid), False)) for pid in [{orphan}]]")
+    assert bench.start_calls(call, 2).finish() == 0
+    assert bench.value() == [True]
+
+
+@cases("plan", own_process={}, reused_process={"reuse": True})
+def test_the_timeout_also_ends_the_exit_handlers_of_a(bench, plan):
+    bench.start_calls(function("1"), setup=function("atexit.register(forever) and None"), timeout=0.2, **plan).finish()
+    assert list(bench.outcomes) == [0]
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_member_that_has_not_failed_has_the_time_to_exit(bench, is_stopped):
+    bench.prelude = "from orch_task import worker; worker.EXIT_SECONDS = 0"
+    ending = "forever()" if is_stopped else "1"
+    bench.start_calls(function(f"atexit.register(lambda: time.sleep(0.05) or count('exits')) and {ending}"), nodes=2)
+    if is_stopped:
+        bench.await_file("started")
+        bench.process.send_signal(signal.SIGINT)
+    assert (bench.finish(), counted(bench, "exits")) == ((128 + signal.SIGINT) * is_stopped, 1)
+
+
+def test_a_members_call_ends_at_its_timeout(bench):
+    assert bench.start_calls(function("forever()"), nodes=2, timeout=0.01).finish() == 1
+    assert "exceeded its timeout" in bench.value()
+
+
+def test_a_result_may_be_more_than_plain_data(bench):
+    bench.start_calls(function("lambda: number + 7")).finish()
+    assert bench.value()() == 7
