@@ -79,9 +79,12 @@ class Remote:
         """Send any control message."""
         return self._retry(lambda: self._control(method, request))
 
-    def describe(self, successor: str = "", release: str = "") -> JobData:
-        """The job's manifests, also if only history has the job."""
-        return self.call(protocol.DESCRIBE, protocol.Describe(job=self._job, successor=successor, release=release))
+    def describe(self, successor: str = "", release: str = "", *, with_incomplete: bool = False) -> JobData:
+        """The job's manifests, also if only history has the job. See `protocol.Describe`."""
+        request = protocol.Describe(
+            job=self._job, successor=successor, release=release, with_incomplete=with_incomplete
+        )
+        return self.call(protocol.DESCRIBE, request)
 
     def folded_records(self) -> list[DataRecord]:
         """See `protocol.FOLDED`."""

@@ -84,10 +84,12 @@ class Describe(Record):
     successor: str = ""
     release: str = ""
     """Selects the upload of a service."""
+    with_incomplete: bool = False
+    """Also ask for the generations that lack some ranks. A server of release 0.5.0 ignores this field."""
 
 
 class JobData(Record):
-    """A job's committed manifests. `generations` are complete and newest first, with all slots mixed."""
+    """A job's committed manifests. `generations` are newest first, with all slots mixed, and by default complete."""
 
     namespace_index: int = 0
     input: DataRecord | None = None

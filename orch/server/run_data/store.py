@@ -179,10 +179,14 @@ class RunDataStore:
         await self.archives.convert(owner, names, partial(self.read, owner))
         state = self._host.state()
         namespace = state.namespace(owner[0])
+        if request.with_incomplete:
+            generations = stored.partial_generations(state.data_records(owner))
+        else:
+            generations = [*stored.remains(state, owner), *stored.generations(state, owner)]
         return JobData(
             namespace_index=namespace.create_index if namespace else 0,
             input=self.record(owner, upload_name(request.release)),
-            generations=(*stored.remains(state, owner), *stored.generations(state, owner)),
+            generations=tuple(generations),
             resume=next(iter(stored.generations(state, owner, "resume")), ()),
             is_final=not has_stopping_namesake(state, request.successor),
             hides_edits=state.level >= EDITS_FROM_LEVEL,

@@ -132,10 +132,14 @@ class Runs:
 
     def place(self, hook=RunDataHook, **fields):
         """A new attempt of the last submitted job: the task of each rank, before its start."""
-        job, count = self.job, self.job.task_groups[0].count
-        fields |= {"namespace": self.namespace, "task_group": "g", "job_version": job.version}
-        fields["gang"] = GangAttempt(number=1, size=count) if count > 1 else None
-        allocs = [make_alloc(os.urandom(8).hex(), job.id, name=f"{job.id}.g[{at}]", **fields) for at in range(count)]
+        job = self.job
+        members = [(group.name, index) for group in job.task_groups for index in range(group.count)]
+        fields |= {"namespace": self.namespace, "job_version": job.version}
+        fields["gang"] = GangAttempt(number=1, size=len(members)) if len(members) > 1 else None
+        allocs = [
+            make_alloc(os.urandom(8).hex(), job.id, name=f"{job.id}.{group}[{index}]", task_group=group, **fields)
+            for group, index in members
+        ]
         self.propose(ApplyPlanResults(job=job, allocs_updated=tuple(allocs)))
         placed = self.world.cluster.read(lambda state: [state.alloc(alloc.id) for alloc in allocs])
         return [Task(self, alloc, hook) for alloc in placed]
@@ -152,10 +156,12 @@ class Runs:
 
     def replace(self, *tasks):
         """Start the attempt that follows these tasks, in new directories."""
+        return [task.start() for task in self.place_after(*tasks)]
+
+    def place_after(self, *tasks):
         ended = (Allocation(id=task.alloc.alloc.id, node_id="n1", client_status="failed") for task in tasks)
         self.propose(AllocClientUpdate(alloc=tuple(ended)))
-        placed = self.place(type(tasks[0].hook), previous_allocation=tasks[0].alloc.alloc.id)
-        return [task.start() for task in placed]
+        return self.place(type(tasks[0].hook), previous_allocation=tasks[0].alloc.alloc.id)
 
     def parts(self):
         """The part of each committed generation, oldest first."""
@@ -201,7 +207,7 @@ class Task:
         directories = AllocDir(runs.directory / "alloc" / alloc.id)
         directories.build()
         directories.build_task("main", None)
-        self.alloc = AllocContext(alloc, runs.job, runs.job.task_groups[0], directories, self.shared)
+        self.alloc = AllocContext(alloc, runs.job, runs.job.group(alloc.task_group), directories, self.shared)
         self.code = directories.task("main") / "local/code"
         self.requests = directories.task("main") / declarations.DIRECTORY
         self._load(hook)

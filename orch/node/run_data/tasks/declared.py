@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 
 from orch.core.run_data.tree import Paths, is_within
+from orch.model.allocs.gang import rank_of
 from orch.model.jobs.job import Task
 from orch.model.run_data.data_refs import ITEMS, inputs_of, published_by
 from orch.model.run_data.names import archive_of
@@ -82,13 +83,7 @@ def part_of(context: TaskContext) -> Part:
     """The task's part, without a number. A gang's ranks are the members that have run data in a task of this name."""
     alloc, job = context.alloc.alloc, context.alloc.job
     archive = archive_of("checkpoint", job, alloc, context.name)
-    takes_part = [True]
-    if alloc.gang is not None:
-        takes_part = []
-        for group in job.task_groups:
-            takes_part += [
-                any(task.name == context.name and paths_of(task).roots for task in group.tasks)
-            ] * group.count
+    takes_part = [True] if alloc.gang is None else _members_with_run_data(context)
     return Part(
         slot=archive.slot,
         attempt=archive.attempt,
@@ -97,6 +92,24 @@ def part_of(context: TaskContext) -> Part:
         work=works_of(context)[0],
         job_version=job.version,
     )
+
+
+def _members_with_run_data(context: TaskContext) -> list[bool]:
+    """For each member of the gang, whether the member has run data in a task of this name."""
+    takes_part = []
+    for group in context.alloc.job.task_groups:
+        takes_part += [any(task.name == context.name and paths_of(task).roots for task in group.tasks)] * group.count
+    return takes_part
+
+
+def group_ranks(context: TaskContext) -> range:
+    """The ranks that the task's group has in a generation. The generations of a gang may span several groups."""
+    alloc = context.alloc.alloc
+    if alloc.gang is None:
+        return range(1)
+    first_member = rank_of(context.alloc.job, alloc.task_group, 0)
+    first_rank = sum(_members_with_run_data(context)[:first_member])
+    return range(first_rank, first_rank + context.alloc.group.count)
 
 
 def must_write_outputs(context: TaskContext) -> bool:

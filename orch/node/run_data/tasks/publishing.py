@@ -34,7 +34,7 @@ from orch.model.run_data.named_data import candidate_name, size_writer
 from orch.model.run_data.stored import DataRecord
 from orch.node.run_data.host.scanner import walk
 from orch.node.run_data.tasks.baseline import load_baseline, load_start, save_start
-from orch.node.run_data.tasks.declared import fresh_paths, input_paths, part_of, paths_of, published_paths
+from orch.node.run_data.tasks.declared import fresh_paths, group_ranks, input_paths, part_of, paths_of, published_paths
 from orch.node.run_data.tasks.transfers import Notices, Transfer
 from orch.node.state.context import TaskContext
 
@@ -174,24 +174,26 @@ def _reader_of(blocks: Iterable[memoryview]) -> Read:
 
 
 def _final_parts(context: TaskContext, transfer: Transfer, own: Manifest) -> list[Manifest]:
-    """The manifests that all ranks have stored at their exits; empty while a rank has not stored its last files.
+    """The manifests that the group's ranks have stored at their exits; empty while one of those is missing.
 
-    Each rank has stored its own manifest before it asks, so at least the last rank gets the manifests.
+    Each rank has stored its own manifest before it asks, so at least the group's last rank gets the manifests.
+    The ranks of other groups do not publish the name, and may still be running.
     """
-    part = part_of(context)
-    if part.ranks == 1:
+    ranks = group_ranks(context)
+    if len(ranks) == 1:
         return [own]
-    if part.ranks != context.alloc.group.count:
-        # The generation also has the ranks of other groups, which do not publish the name. So no rank checks the tree.
-        return []
+    part = part_of(context)
 
-    def is_final(record: DataRecord) -> bool:
+    def is_exit_of_group(record: DataRecord) -> bool:
         other = record.part
-        return other is not None and other.is_final and (other.slot, other.attempt) == (part.slot, part.attempt)
+        if other is None or (other.slot, other.attempt) != (part.slot, part.attempt):
+            return False
+        return other.is_final and other.rank in ranks
 
-    for generation in transfer.remote.describe().generations:
-        if all(map(is_final, generation)):
-            return read_ranks(transfer.remote, generation)
+    for generation in transfer.remote.describe(with_incomplete=True).generations:
+        exits = tuple(filter(is_exit_of_group, generation))
+        if len(exits) == len(ranks):
+            return read_ranks(transfer.remote, exits)
     return []
 
 

@@ -21,7 +21,7 @@ class Store(Memory):
     def __init__(self):
         self.generations, self.commits = [], []
 
-    def describe(self):
+    def describe(self, with_incomplete):
         return JobData(generations=tuple(self.generations))
 
     def commit(self, *records, alloc_id):
@@ -53,7 +53,10 @@ class Task:
         own = publishing.part_of(self.context)
         fields = {"slot": own.slot, "attempt": own.attempt, "is_final": True, **fields}
         with Sender(self.store) as sender:
-            records = [sender.finish(manifest, "generation", "g", Part(**fields)) for manifest in manifests]
+            records = [
+                sender.finish(manifest, "generation", "g", Part(rank=rank, **fields))
+                for rank, manifest in enumerate(manifests)
+            ]
         self.store.generations.append(tuple(records))
 
     def publish(self, own):
@@ -122,6 +125,7 @@ def test_task_without_data_commits_nothing(tmp_path):
     same_file=(files(b"out/a"), {}, 4, False),
     same_path_with_other_content=(files(b"out/a", content=b"b"), {}, 4, True),
     ranks_that_still_run=(files(b"out/b"), {"is_final": False}, None, False),
+    exit_of_another_task=(files(b"out/b"), {"slot": "other"}, None, False),
     exit_of_an_earlier_attempt=(files(b"out/b"), {"attempt": 99}, None, False),
 )
 def test_last_rank_states_the_size_of_a_gang_with(tmp_path, other_rank, fields, total, is_contested):

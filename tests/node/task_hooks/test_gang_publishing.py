@@ -1,0 +1,40 @@
+"""What a gang publishes if its generations also have the ranks of a group that publishes nothing."""
+
+import pytest
+
+from orch.core.lifecycle.restart import ExitResult
+from tests.node.task_hooks.runs import CHECKPOINT
+from tests.support.cases import cases
+from tests.support.history import batch
+
+
+def start_groups(runs, workers):
+    """The ranks of two groups with a checkpoint, and between those the ranks that publish `model`."""
+    groups = {"head": (1, CHECKPOINT), "g": (workers, {"Publish": ["model:local/code/model"]}), "tail": (1, CHECKPOINT)}
+    documents = [
+        batch("run", "true", task={"Orch": options}, group={"Name": name, "Count": count})["TaskGroups"][0]
+        for name, (count, options) in groups.items()
+    ]
+    runs.submit(TaskGroups=documents, Orch={"Gang": True})
+    return [task.start() for task in runs.place()]
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_the_last_rank_of_the_group_fails_if_no_rank_has_written_data(runs, workers):
+    _, *publishers, _ = start_groups(runs, workers)
+    *earlier, last = (task.exit() for task in publishers)
+    assert earlier == [ExitResult()] * (workers - 1)
+    assert (last.cannot_publish, "wrote no data to model" in last.error) == (True, True)
+
+
+@cases("have_others_exited", other_groups_that_still_run=False, other_groups_that_have_exited=True)
+def test_the_last_rank_of_the_group_warns_of_a_contested_path_and_states_the_size_beside(runs, have_others_exited):
+    head, first, second, tail = start_groups(runs, 2)
+    for task in (head, tail) if have_others_exited else ():
+        task.exit()
+    for task, text in ((second, "2222"), (first, "1111")):
+        task.write({"model/weights": text, f"model/{text}": "x"})
+        assert task.exit() == ExitResult()
+    assert ["different versions of weights" in task.stderr() for task in (second, first)] == [False, True]
+    candidates = [record for record in runs.committed if record.kind == "input"]
+    assert [record.file_bytes for record in candidates] == [5, 5, 6]
