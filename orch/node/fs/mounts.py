@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from orch.common.platform import LINUX, handles
-from orch.node.fs.confined import Confined, StrPath
+from orch.node.fs.confined import Confined, EscapesDirectory, StrPath
 
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT = 1, 2, 4, 8, 32
 MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
@@ -100,7 +100,10 @@ def unbind(directory: Path, of: str) -> None:
     """Detach these `mount_points`, without following a link that a task puts in the way meanwhile."""
     real = directory.resolve()
     for point in reversed(mount_points(real, of)):
-        with contextlib.suppress(OSError), Confined(real, follow=False).parent(point) as (parent, name):
+        with (
+            contextlib.suppress(OSError, EscapesDirectory),
+            Confined(real, follow=False).parent(point) as (parent, name),
+        ):
             unmount(f"/proc/self/fd/{parent.fd}/{name}")
 
 
