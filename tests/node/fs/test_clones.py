@@ -56,3 +56,11 @@ def test_a_failure_of_the_disk_is_not_hidden(monkeypatch, files):
     kernel_copies(monkeypatch, errno.EIO)
     with pytest.raises(OSError, match=os.strerror(errno.EIO)):
         clone(*files, len(DATA), lambda _: None)
+
+
+def test_a_kernel_that_copies_nothing_leaves_the_copy_to_reads(tmp_path, monkeypatch, files):
+    counts = iter([0])
+    monkeypatch.setattr(os, "copy_file_range", lambda *_: next(counts), raising=False)
+    clone(*files, len(DATA), lambda _: None)
+    files[1].flush()
+    assert (tmp_path / "copy").read_bytes() == DATA

@@ -7,7 +7,7 @@ import pytest
 
 from orch.node.fs import disk_capacity
 from orch.node.fs.disk_capacity import DiskCapacity
-from orch.node.fs.disk_space import measure
+from orch.node.fs.disk_space import Use, measure
 
 MIB = 1 << 20
 
@@ -78,3 +78,46 @@ def test_a_first_scan_that_was_cut_short_is_corrected(tmp_path, monkeypatch):
     capacity = DiskCapacity(tmp_path)
     assert capacity.megabytes() < 95
     assert capacity.refresh(is_idle=True) and capacity.megabytes() in (99, 100)
+
+
+@pytest.mark.parametrize("doubt", ["partial scan", "deletion during the scan"])
+def test_an_inexact_scan_does_not_lower_the_capacity_and_is_repeated(tmp_path, monkeypatch, doubt):
+    def scan(*_):
+        if doubt == "partial scan":
+            return Use(is_partial=True)
+        shutil.rmtree(tmp_path / "alloc")
+        return Use()
+
+    capacity = DiskCapacity(tmp_path)
+    capacity.megabytes()
+    fill(tmp_path / "alloc", 2)
+    fill(tmp_path / "other", 2)
+    with monkeypatch.context() as patch:
+        patch.setattr(disk_capacity, "measure", scan)
+        assert not capacity.refresh(is_idle=True)
+    assert capacity.refresh(is_idle=True) and capacity.megabytes() in (97, 98)
+
+
+def test_files_on_another_disk_give_nothing_back_and_no_disk_offers_more_than_its_size(tmp_path, monkeypatch):
+    fill(tmp_path / "alloc", 2)
+    monkeypatch.setattr(disk_capacity, "measure", lambda *_: Use(50 * MIB))
+    assert DiskCapacity(tmp_path).megabytes() == 100
+    monkeypatch.setattr(disk_capacity, "is_same_disk", lambda *_: False)
+    assert DiskCapacity(tmp_path).megabytes() in (97, 98)
+
+
+def test_a_busy_node_is_scanned_every_ten_minutes(tmp_path, monkeypatch):
+    def scan(*_):
+        scans.append(now)
+        return Use()
+
+    now, scans = 0, []
+    (tmp_path / "alloc").mkdir()
+    monkeypatch.setattr(disk_capacity, "time", SimpleNamespace(monotonic=lambda: now))
+    monkeypatch.setattr(disk_capacity, "measure", scan)
+    capacity = DiskCapacity(tmp_path)
+    capacity.megabytes()
+    for _ in range(4):
+        now += 300
+        capacity.refresh(is_idle=False)
+    assert scans == [0, 600, 1200]

@@ -4,8 +4,9 @@ import os
 import shutil
 from types import SimpleNamespace
 
+from orch.common.limits.deadlines import PathHangs
 from orch.node.fs import disk_space
-from orch.node.fs.disk_space import Space, free_bytes, free_inodes, measure
+from orch.node.fs.disk_space import Space, Use, free_bytes, free_inodes, measure
 from tests.support.cases import cases
 
 GIB = 1 << 30
@@ -39,3 +40,20 @@ def test_hard_link_counts_once_and_a_scan_ends_at_its_limit(tmp_path):
     os.link(tmp_path / "a", tmp_path / "b")
     assert measure(str(tmp_path), single.inodes + 1) == single._replace(inodes=single.inodes + 1)
     assert measure(str(tmp_path), single.inodes).is_partial
+
+
+def test_a_scan_shows_its_progress_and_a_scan_that_hangs_is_partial(tmp_path, monkeypatch):
+    def within_deadline(path, work, progress):
+        steps.append(progress())
+        work()
+        steps.append(progress())
+        raise PathHangs(path)
+
+    steps = []
+    (tmp_path / "a").touch()
+    monkeypatch.setattr(disk_space, "within_deadline", within_deadline)
+    assert (measure(str(tmp_path)), steps) == (Use(is_partial=True), [0, 1])
+
+
+def test_deleted_files_are_no_negative_growth():
+    assert (Use(5, 1).growth_since(Use(2, 3)), Use(1, 5).growth_since(Use(3, 2))) == (Use(3, 0), Use(0, 3))

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import json
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from orch.common.limits.deadlines import PathHangs
 from orch.common.storage.node_db import NodeDatabase
 from orch.model.errors import Conflict, OrchError, UserError
+from orch.node.fs import host_volumes, volume_plugins
 from orch.node.fs.host_volumes import HostVolumes, parameter_warning
 from orch.node.fs.volume_plugins import HostVolumeRequest
 from tests.support.cases import cases
+from tests.support.thread_calls import calls_of
+from tests.support.wait import wait_until
 
 
 def opened(directory: Path) -> tuple[HostVolumes, NodeDatabase]:
@@ -143,3 +150,88 @@ def test_a_volume_left_by_a_killed_plugin_can_still_be_deleted(tmp_path: Path) -
 )
 def test_the_warning_about_parameters(plugin, parameters, warning):
     assert parameter_warning(plugin, parameters).partition(":")[0] == warning
+
+
+def hang(path, *_):
+    raise PathHangs(str(path))
+
+
+@pytest.fixture
+def volumes(tmp_path):
+    made, store = opened(tmp_path)
+    yield made
+    store.close()
+
+
+def add_plugin(directory, name, fingerprint='{"version": "1"}', path=""):
+    """A plugin that creates nothing, and answers with this path."""
+    (plugin := directory / "plugins" / name).parent.mkdir(exist_ok=True)
+    plugin.write_text(
+        f"#!/bin/sh\n[ $1 = fingerprint ] && echo '{fingerprint}' || echo '{json.dumps({'path': path})}'\n"
+    )
+    plugin.chmod(0o755)
+
+
+@cases("path", relative=".", missing="/orch-no-such-directory")
+def test_a_plugin_must_return_an_existing_absolute_path(tmp_path, volumes, path):
+    add_plugin(tmp_path, "odd", path=path)
+    with pytest.raises(OrchError, match="which does not exist"):
+        volumes.create(HostVolumeRequest(id="v1", name="data", plugin="odd"))
+    assert volumes.by_name() == {}
+
+
+def test_a_plugin_needs_a_version_and_stays_known_while_its_directory_hangs(tmp_path, volumes, monkeypatch, caplog):
+    add_plugin(tmp_path, "nameless", fingerprint="{}")
+    add_plugin(tmp_path, "nfs")
+    expected = {"plugins.host_volume.mkdir.version": "1.0.0", "plugins.host_volume.nfs.version": "1"}
+    assert (volumes.attributes(), '"nameless" has no "version"' in caplog.text) == (expected, True)
+    monkeypatch.setattr(volume_plugins, "programs_in", hang)
+    assert (volumes.attributes(), "cannot list the volume plugins" in caplog.text) == (expected, True)
+
+
+@cases(
+    "hung, message",
+    returned_path=("mount", "returned a path, but"),
+    volumes_directory=("volumes", "has no volume plugin"),
+)
+def test_a_plugins_volume_is_not_created_on_a_hung(tmp_path, volumes, monkeypatch, hung, message):
+    def within_deadline(path, work):
+        return hang(path) if Path(path) == tmp_path / hung else work()
+
+    add_plugin(tmp_path, "nfs", path=str(tmp_path / "mount"))
+    monkeypatch.setattr(volume_plugins, "within_deadline", within_deadline)
+    with pytest.raises(OrchError, match=message):
+        volumes.create(HostVolumeRequest(id="v1", name="data", plugin="nfs"))
+
+
+def test_no_volume_is_changed_on_a_hung_mount(tmp_path, volumes, monkeypatch):
+    volumes.create(HostVolumeRequest(id="v1", name="data", plugin="mkdir"))
+    with monkeypatch.context() as patch:
+        for name in ("probe", "within_deadline"):
+            patch.setattr(host_volumes, name, hang)
+        for change in (
+            lambda: volumes.create(HostVolumeRequest(id="v2", name="new", plugin="mkdir")),
+            lambda: volumes.register("v2", "new", str(tmp_path)),
+            lambda: volumes.delete("v1"),
+        ):
+            with pytest.raises(OrchError, match="does not respond"):
+                change()
+    assert (list(volumes.by_name()), [path.name for path in (tmp_path / "volumes").iterdir()]) == (["data"], ["v1"])
+
+
+@cases("volume_id, name, expected", same_name=("v2", "data", ["other", "data"]), same_id=("v1", "", ["other"]))
+def test_a_slow_creation_delays_only_a_change_of_the(tmp_path, volumes, monkeypatch, volume_id, name, expected):
+    def probe(_):
+        if not changes:
+            volumes.register("v3", "other", str(tmp_path))
+            change = (
+                partial(volumes.register, volume_id, name, str(tmp_path)) if name else partial(volumes.delete, "v1")
+            )
+            changes.append(pool.submit(change))
+            wait_until(lambda: waits or changes[0].done())
+
+    changes, waits = [], calls_of(monkeypatch, volumes._changed, "wait")
+    monkeypatch.setattr(host_volumes, "probe", probe)
+    with ThreadPoolExecutor(1) as pool:
+        volumes.create(HostVolumeRequest(id="v1", name="data", plugin="mkdir"))
+    assert (list(volumes.by_name()), isinstance(changes[0].exception(), Conflict)) == (expected, bool(name))

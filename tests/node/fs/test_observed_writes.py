@@ -11,6 +11,7 @@ import pytest
 
 from orch.node.fs.disk_space import Access, Use
 from tests.support.cases import cases
+from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
@@ -74,3 +75,55 @@ def test_a_write_through_a_mount_to_a(module, monkeypatch, mount_id, age, links,
         status = SimpleNamespace(st_ino=9, st_nlink=links, st_blocks=blocks)
         written[:] = [module.WrittenFile(mount_id, status, created)]
         assert writes.poll(processes).get(access) == expected
+
+
+class Host:
+    """The processes -1 and -2 each have a mount of the volume with the process's ID. The volume has one file."""
+
+    def __init__(self, module, patch):
+        self.module, self.events, self.open_in, self.blocks, self.inode = module, [], {}, 0, 9
+        watch = SimpleNamespace(add=lambda pid, directory: [pid], take=lambda: self.events)
+        link = SimpleNamespace(readlink=lambda: Path("/path/in/the/container"))
+        patch.setattr(module, "MountWatch", lambda: watch)
+        patch.setattr(module, "mount_namespace", lambda pid: 0 if pid == os.getpid() else pid)
+        patch.setattr(
+            module, "open_for_writing", lambda pid: [(link, self.open_in[pid])] if pid in self.open_in else []
+        )
+        patch.setattr(module, "describe", lambda _: self.file(0))
+        self.writes, self.created = module.ObservedWrites(), time.time_ns()
+        self.grow(0)
+
+    def file(self, mount_id):
+        status = SimpleNamespace(st_ino=self.inode, st_nlink=1, st_blocks=self.blocks)
+        return self.module.WrittenFile(mount_id, status, self.created)
+
+    def grow(self, blocks, through=None):
+        """Returns the blocks that count for each process."""
+        self.blocks += blocks
+        self.events = [] if through is None else [self.file(through)]
+        added = self.writes.poll({Access(Path("/volume"), str(pid)): [pid] for pid in (-1, -2)})
+        return {int(access.alloc_id): use.bytes // 512 for access, use in added.items()}
+
+
+def test_an_open_file_counts_in_the_tasks_own_mount_unless_another_allocation_wrote_last(module, monkeypatch):
+    host = Host(module, monkeypatch)
+    host.open_in = {-1: 77}
+    assert host.grow(1) == {}
+    host.open_in = {-1: -1}
+    assert (host.grow(0), host.grow(2), host.grow(4, through=-2)) == ({-1: 0}, {-1: 2}, {-1: 2, -2: 4})
+    assert host.grow(8) == {-1: 2, -2: 4}
+
+
+def test_a_new_file_with_a_used_inode_counts_in_full(module, monkeypatch):
+    host = Host(module, monkeypatch)
+    host.grow(4, through=-1)
+    host.created += 1
+    assert host.grow(0, through=-1) == {-1: 8}
+
+
+def test_files_that_were_forgotten_for_their_number_do_not_count_again(module, monkeypatch):
+    host = Host(module, monkeypatch)
+    host.grow(4, through=-1)
+    monkeypatch.setattr(module, "MAX_FILES", 0)
+    wait_until(lambda: time.time_ns() > host.created)
+    assert host.grow(1, through=-1) == {-1: 4}

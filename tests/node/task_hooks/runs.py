@@ -3,6 +3,7 @@
 import io
 import os
 import time
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import orch
@@ -277,3 +278,26 @@ class Task:
 
     def messages(self):
         return [event.display_message for event in self.events]
+
+
+def before_each_call(monkeypatch, owner, name, action):
+    original = getattr(owner, name)
+
+    def call(*arguments, **settings):
+        action()
+        return original(*arguments, **settings)
+
+    monkeypatch.setattr(owner, name, call)
+
+
+def record_sharing(task, monkeypatch):
+    """Returns the list that gets the topic and the tree of each fetch of the task, however small."""
+
+    def sharing(topic, tree, store, _check):
+        offered.append((topic, tree))
+        return nullcontext(store)
+
+    offered = []
+    monkeypatch.setattr("orch.node.run_data.tasks.transfers.SHARED_FROM_BYTES", 1)
+    task.shared.peers = SimpleNamespace(sharing=sharing)
+    return offered

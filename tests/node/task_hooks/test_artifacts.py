@@ -139,3 +139,22 @@ def test_the_owner_of_the_files(task, source, monkeypatch, user, owners):
     task.context.task = task.context.task.model_copy(update={"user": user})
     task.start()
     assert source.owners == owners
+
+
+def test_a_stop_during_a_repair_ends_even_the_start_of_a_system_job(task, source):
+    cut_short(task.start().code / "a")
+    task.alloc.job = task.alloc.job.model_copy(update={"type": "system"})
+    task.restart_agent(has_rebooted=True)
+    source.failing = {"a"}
+    task.context.cancellation.set()
+    with pytest.raises(SetupFailed) as failure:
+        task.hook.prestart()
+    assert failure.value.event is None
+
+
+def test_a_directory_whose_name_only_starts_like_the_secrets_keeps_its_artifact(runs, source):
+    block = {"GetterSource": "http://127.0.0.1/a", "RelativeDest": "secrets-old"}
+    task = runs.start(None, task={"Artifacts": [block]}, hook=ArtifactsHook)
+    task.restart_agent()
+    task.start()
+    assert source.take() == ["a"]

@@ -1,15 +1,19 @@
 """What the node stores when a task exits, and when the task fails because of its run data."""
 
+import os
+
 from msgspec.structs import replace
 
+from orch.core.lifecycle.events import STORE_FAILURE
 from orch.core.lifecycle.restart import ExitResult
 from orch.core.run_data import protocol
 from orch.core.run_data.protocol import JobData
 from orch.model.errors import BadRequest, ChunksMissing, Unavailable
 from orch.model.run_data.stored import FINAL_NUMBER
 from orch.node.run_data.tasks.storer import FINAL_TRIES
+from orch.node.run_data.tasks.uploader import Uploader
 from orch.node.task_hooks.run_data import ending_of, gives_up_storing
-from tests.node.task_hooks.runs import CHECKPOINT, OUTPUT
+from tests.node.task_hooks.runs import CHECKPOINT, OUTPUT, before_each_call
 from tests.support.cases import cases
 from tests.support.store_world import noise
 
@@ -140,6 +144,10 @@ def test_a_checkpoint_that_the_task_has_deleted_is_stored_as_empty(runs):
     stop_without_the_output=(OUTPUT, {}, {"was_stopped": True}, "", False),
     failure_without_the_output=(OUTPUT, {}, {"code": 1}, "", False),
     missing_published_path=(PUBLISHED, {}, {}, "the task did not write its output model", True),
+    missing_output_beside_published_files=(
+        *(OUTPUT | PUBLISHED, {"model/w": "1"}, {}),
+        *("the task did not write its output out", False),
+    ),
     published_path_without_data=(PUBLISHED, {"model/empty": ""}, {}, "cannot publish: the task wrote no data", True),
     failure_with_published_files=(PUBLISHED, {"model/w": "1"}, {"code": 1}, "", False),
     stop_with_published_files=(PUBLISHED, {"model/w": "1"}, {"was_stopped": True}, "", False),
@@ -305,3 +313,117 @@ def test_outputs_edits_and_new_files_never_share_a_chunk(runs):
     task.exit()
     manifest = runs.manifest(runs.committed[-1])
     assert len({entry.chunks for entry in (*manifest.entries, *manifest.edited)}) == 3
+
+
+def test_a_task_without_outputs_succeeds_although_its_checkpoint_cannot_be_stored(runs):
+    task = runs.start()
+    task.write({"c/model": "1"})
+    task.alloc.cancellation.set()
+    runs.fail_requests(AWAY)
+    assert (task.exit(), task.events[-1].type) == (ExitResult(), STORE_FAILURE)
+
+
+def test_a_published_path_that_a_reboot_may_have_lost_leaves_room_for_another_attempt(runs):
+    task = runs.start(PUBLISHED)
+    task.restart_agent(has_rebooted=True)
+    assert task.exit() == ExitResult(error="the task did not write its output model")
+
+
+def test_without_other_outputs_a_download_gets_the_published_files(runs):
+    task = runs.start(PUBLISHED)
+    task.write({"model/weights": "1"})
+    task.exit()
+    assert runs.manifest(runs.committed[0]).outputs == (b"local/code/model",)
+
+
+def test_a_part_records_that_the_servers_have_stopped_its_allocation(runs):
+    task = runs.start()
+    task.save({"c/model": "1"})
+    task.alloc.alloc = replace(task.alloc.alloc, desired_status="stop")
+    task.alloc.job = task.alloc.job.model_copy(update={"version": 3})
+    task.exit(was_stopped=True)
+    assert [(part.is_stopped, part.job_version) for part in runs.parts()] == [(False, 0), (True, 3)]
+
+
+def test_a_later_agent_keeps_the_judgement_of_the_agent_that_saw_the_kill(runs):
+    task = runs.start()
+    task.save({"c/model": "1"})
+    task.write({"c/model": "2"})
+    task.alloc.cancellation.set()
+    runs.fail_requests(AWAY)
+    task.exit(signal=9)
+    runs.fail_requests(AWAY, 0)
+    task.restart_agent()
+    task.exit(signal=9)
+    assert [(part.is_torn, part.suspicion) for part in runs.parts()[1:]] == [(True, "c/model may be incomplete")]
+
+
+def test_suspect_files_are_no_measure_for_the_size_of_a_whole_save(runs):
+    task = runs.start()
+    task.save({"c/model": "whole"})
+    task.write({"c/model": "x"})
+    task.exit(1)
+    task.start().write({"c/model": "xy"})
+    task.exit(signal=9)
+    assert runs.parts()[-1].suspicion == "c/model is incomplete"
+
+
+def test_an_attempt_that_only_deletes_the_restored_checkpoint_stores_that(runs):
+    task = runs.start()
+    task.save({"c/model": "1"})
+    (task,) = runs.replace(task)
+    (task.code / "c/model").unlink()
+    task.exit()
+    assert runs.saves() == [{"c/model": "1"}, {}]
+
+
+def test_a_new_file_alone_is_stored_but_the_files_of_an_input_are_not(runs):
+    runs.put("base", {"weights": "1"})
+    task = runs.start({**CHECKPOINT, "Inputs": ["base:local/code/in"]}, {"main.py": "uploaded"})
+    task.write({"plot": "new", "in/weights": "1"})
+    task.exit()
+    assert undeclared_files(runs) == ({"plot": "new"}, (), ())
+
+
+def test_a_process_that_outlives_the_task_and_keeps_writing_does_not_cost_the_outputs(runs, monkeypatch):
+    def write():
+        log = (task.code / "out/run.log").read_text()
+        task.write({"plot": log, "out/run.log": log + "x"})
+
+    task = runs.start(OUTPUT, {"main.py": "uploaded"})
+    task.write({"main.py": "edited", "plot": "new", "out/run.log": "x"})
+    before_each_call(monkeypatch, Uploader, "commit", write)
+    assert (task.exit(), runs.saves()) == (ExitResult(), [{"out/run.log": "xx"}])
+    assert undeclared_files(runs) == ({"main.py": "edited"}, NEW, ())
+
+
+def test_a_later_edit_replaces_the_edit_of_an_earlier_attempt(runs):
+    task = runs.start(CHECKPOINT, {"main.py": "uploaded"})
+    task.write({"main.py": "first"})
+    task.exit()
+    (task,) = runs.replace(task)
+    task.write({"main.py": "later edit"})
+    task.exit()
+    assert [entry.size for entry in runs.manifest(runs.committed[-1]).edited] == [len("later edit")]
+
+
+def test_a_lost_edit_of_an_earlier_attempt_does_not_cost_the_last_generation(runs):
+    task = runs.start(CHECKPOINT, {"main.py": "uploaded"})
+    before = set(runs.world.copies(1))
+    task.write({"main.py": "x" * 5000})
+    task.exit()
+    (task,) = runs.replace(task)
+    for path in set(runs.world.copies(1)) - before:
+        path.unlink()
+    task.write({"c/model": "1"})
+    task.exit()
+    assert (runs.saves()[-1], runs.manifest(runs.committed[-1]).edited) == ({"c/model": "1"}, ())
+
+
+def test_a_later_rank_does_not_store_the_upload_that_an_earlier_sdk_has_unpacked(runs):
+    _, task = runs.start_gang()
+    task.write({"../input.zip": "", "c/uploaded": "1", "c/own": "1"})
+    for path in ("../input.zip", "c/uploaded"):
+        os.utime(task.code / path, ns=(7, 7))
+    task.exit()
+    assert runs.saves() == [{"c/own": "1"}]

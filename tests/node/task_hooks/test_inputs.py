@@ -1,7 +1,9 @@
 """How a task gets its inputs: as mounts of the node's trees, or as copies."""
 
 import errno
+import os
 import stat
+import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -9,7 +11,9 @@ import pytest
 
 from orch.common.platform import users
 from orch.core.run_data import protocol
+from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.protocol import InputFiles, JobData
+from orch.core.run_data.tracker import topic_of
 from orch.model.errors import DataLost, NotFound, Unavailable
 from orch.node.fs import mounts
 from orch.node.fs.disk_space import Space
@@ -18,8 +22,9 @@ from orch.node.run_data.tasks.declared import state_file
 from orch.node.state.context import SetupFailed
 from orch.node.task_hooks import inputs
 from orch.node.task_hooks.inputs import InputsHook
-from tests.node.task_hooks.runs import OUTPUT, text_files
+from tests.node.task_hooks.runs import OUTPUT, before_each_call, record_sharing, text_files
 from tests.support.cases import cases
+from tests.support.thread_calls import calls_of
 
 FILES = {"train/a": "rows", "run.sh": "#!/bin/sh"}
 COPIES = {f"in/{path}": text for path, text in FILES.items()}
@@ -188,17 +193,35 @@ def test_a_task_that_waits_for_another_tasks_fetch_is_active_and_can_be_cancelle
         task.start()
 
 
-def test_the_output_of_a_job_is_only_that_output(runs, host):
-    producer = runs.start({"Checkpoint": "local/code/c", **OUTPUT})
-    producer.write({"out/a": "1", "c/model": "1"})
-    producer.exit()
+def reader_of_output(runs, commit_index):
+    """A task that reads the output `out` of the job's newest generation, and the records of that generation."""
     (task,) = runs.place(InputsHook)
-    options = task.context.task.orch.model_copy(update={"inputs": ("job:run@5:out:local/code/in",)})
+    options = task.context.task.orch.model_copy(update={"inputs": (f"job:run@{commit_index}:out:local/code/in",)})
     task.context.task = task.context.task.model_copy(update={"orch": options})
     with runs.remote() as remote:
         found = [InputFiles(records=remote.describe().generations[0])]
     runs.before_request = lambda method: found if method is protocol.FIND_INPUTS else None
+    return task, found[0].records
+
+
+def test_the_output_of_a_job_is_only_that_output_also_for_other_nodes(runs, host, monkeypatch):
+    producer = runs.start({"Checkpoint": "local/code/c", **OUTPUT})
+    producer.write({"out/a": "1", "c/model": ""})
+    producer.exit()
+    task, records = reader_of_output(runs, 5)
+    offered = record_sharing(task, monkeypatch)
     assert host.at(task.start().code / "in")[1] == {"a": "1"}
+    assert [(topic, tree.read(digest_of(b"1"))) for topic, tree in offered] == [(topic_of(records, "out"), b"1")]
+
+
+def test_two_commits_of_an_output_share_their_equal_files(runs, host):
+    producer = runs.start(OUTPUT)
+    producer.save({"out/a": "1"})
+    first, _ = reader_of_output(runs, 5)
+    first.start()
+    second, _ = reader_of_output(runs, 6)
+    trees = [host.table[task.code / "in"][1] for task in (first, second.start())]
+    assert trees[0] != trees[1] and (trees[0] / "a").samefile(trees[1] / "a")
 
 
 @cases(
@@ -249,3 +272,50 @@ def test_a_full_disk_stops_a(host, task, monkeypatch, has_tree):
     with pytest.raises(SetupFailed, match="more of the node's disk") as failure:
         task.start()
     assert (failure.value.recoverable, task.files()) == (True, {})
+
+
+@cases("is_linked, written", own_file=(False, 4), file_of_another_tree=(True, 0))
+def test_a_continued_fetch_needs_no_room_again_for_its(runs, task, monkeypatch, is_linked, written):
+    task.start().hook.close()
+    (tree,) = runs.directory.glob("inputs/inputs.*/*")
+    (tree / "run.sh").unlink()
+    if is_linked:
+        (runs.directory / "other").hardlink_to(tree / "train/a")
+    tree.rename(tree.with_suffix(".draft"))
+    rooms = calls_of(monkeypatch, inputs, "InputRoom")
+    task.start()
+    assert [room[2:] for room in rooms] == [(sum(map(len, FILES.values())), written)]
+
+
+def test_the_idle_time_of_a_tree_counts_from_the_end_of_its_last_reader(runs, task):
+    task.start()
+    (tree,) = runs.directory.glob("inputs/inputs.*/*")
+    os.utime(tree, (0, 0))
+    task.hook.close()
+    runs.trees.trim(time.time())
+    assert tree.exists()
+
+
+def test_a_copy_keeps_links_and_replaces_the_draft_of_an_interrupted_copy(runs, host, task):
+    host.is_root = False
+    task.start()
+    (tree,) = runs.directory.glob("inputs/inputs.*/*")
+    (tree / "latest").symlink_to("run.sh")
+    (state_file(task.context, inputs.COPY) / "half").mkdir(parents=True)
+    found = {path.name: path.is_symlink() for path in (task.start().code / "in").iterdir()}
+    assert found == {"train": False, "run.sh": False, "latest": True}
+
+
+def test_an_input_with_too_many_implied_directories_fails_for_good(task, monkeypatch):
+    monkeypatch.setattr("orch.core.run_data.tree.IMPLIED_BYTES", -1000)
+    with pytest.raises(SetupFailed, match="too many directories") as failure:
+        task.start()
+    assert not failure.value.recoverable
+
+
+def test_a_fetched_input_is_not_evicted_while_the_next_input_is_fetched(runs, host, monkeypatch):
+    for name in "ab":
+        runs.put(name, {"file": name})
+    before_each_call(monkeypatch, inputs, "write_listing", lambda: runs.trees.free_space(lambda: True))
+    task = runs.start({"Inputs": ["a:local/code/a", "b:local/code/b"]}, hook=InputsHook)
+    assert [host.at(task.code / name)[1] for name in "ab"] == [{"file": "a"}, {"file": "b"}]

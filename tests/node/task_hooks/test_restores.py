@@ -1,16 +1,24 @@
 """Which files a task gets at its first start, at a restart on its node, and in a later attempt."""
 
+import os
+from contextlib import nullcontext
+
 import pytest
 
 from orch.common.run_data.remote import Remote
 from orch.core.run_data import protocol
+from orch.core.run_data.chunks import digest_of
+from orch.core.run_data.lineage import Lineage
 from orch.core.run_data.manifest import PACKED_BYTES
 from orch.core.run_data.protocol import JobData
+from orch.core.run_data.saves import GoodFiles
+from orch.core.run_data.tracker import topic_of
 from orch.model.errors import DataLost, NotFound, Unavailable
 from orch.model.run_data.generations import resume_records
-from orch.node.run_data.tasks.declared import works_of
+from orch.node.run_data.tasks import baseline, restore
+from orch.node.run_data.tasks.declared import state_file, works_of
 from orch.node.state.context import SetupFailed
-from tests.node.task_hooks.runs import CHECKPOINT
+from tests.node.task_hooks.runs import CHECKPOINT, before_each_call, record_sharing
 from tests.support.cases import cases
 
 
@@ -141,6 +149,8 @@ def test_a_python_task_without_run_data_learns_its_namespace(runs):
     task.context.task = task.context.task.model_copy(update={"driver": "python"})
     expected = runs.world.cluster.read(lambda state: state.namespace(runs.namespace).create_index)
     assert (task.start().context.namespace_index, task.context.hook_env, task.watch) == (expected, {}, None)
+    runs.fail_requests(AssertionError("a restart needs no request"))
+    task.start()
 
 
 @cases("lost, found", newest=({b"2"}, "1"), all=({b"1", b"2"}, None))
@@ -196,13 +206,22 @@ def test_another_version_of_an_input_is_other_work(runs):
     assert works[0] != works[1]
 
 
-@cases("is_changed", intact=False, changed_since=True)
-def test_a_large_file_of_the_predecessor_is_moved_only_if(runs, is_changed):
+@pytest.mark.parametrize("fact", ["", "is changed", "is gone", "has another name", "has a writer", "has run"])
+def test_a_large_file_of_the_predecessor_is_moved_unless_it(runs, fact):
     old = runs.start()
     old.save({"c/model": "1" * PACKED_BYTES})
-    old.write({"c/model": "2" * PACKED_BYTES} if is_changed else {})
-    (task,) = runs.replace(old)
-    assert (task.files() == {"c/model": "1" * PACKED_BYTES}, (old.code / "c/model").exists()) == (True, is_changed)
+    (task,) = runs.place_after(old)
+    task.alloc.has_run = fact == "has run"
+    with (old.code / "c/model").open("a" if fact == "has a writer" else "r") as original:
+        if fact == "is changed":
+            old.write({"c/model": "2" * PACKED_BYTES})
+        elif fact == "is gone":
+            (old.code / "c/model").unlink()
+        elif fact == "has another name":
+            (old.code / "other").hardlink_to(old.code / "c/model")
+        is_whole = task.start().files() == {"c/model": "1" * PACKED_BYTES}
+        is_moved = os.path.samestat(os.fstat(original.fileno()), (task.code / "c/model").stat())
+    assert (is_whole, is_moved, (old.code / "c/model").exists()) == (True, not fact, fact not in ("", "is gone"))
 
 
 def resume(runs, options, upload):
@@ -277,3 +296,129 @@ def test_fresh_published_paths_are_emptied_at_a_restart_or_the_start_fails(runs,
     with pytest.raises(SetupFailed, match="cannot prepare the published paths") as failure:
         task.start()
     assert failure.value.recoverable
+
+
+def test_a_task_without_run_data_in_a_resumed_job_gets_only_the_upload(runs):
+    runs.start().save({"c/model": "1"})
+    assert resume(runs, None, {"main.py": "code"}).files() == {"main.py": "code"}
+
+
+@cases("is_resume, mode", next_attempt=(False, 0o600), resumed_run=(True, 0o666))
+def test_only_the_files_of_another_run_are_opened_to_the_unknown_user_of_a_container(runs, is_resume, mode):
+    runs.driver.has_own_root = True
+    task = runs.start()
+    (task.code / "c/model").touch(0o600)
+    task.save({"c/model": "1"})
+    task = resume(runs, CHECKPOINT, None) if is_resume else runs.replace(task)[0]
+    assert (task.code / "c/model").stat().st_mode & 0o777 == mode
+
+
+def test_a_link_that_a_container_has_made_is_redirected_for_a_task_of_the_host(runs):
+    runs.driver.has_own_root = True
+    task = runs.start()
+    (task.code / "c/latest").symlink_to("/local/code/c/model")
+    task.save({"c/model": "1"})
+    runs.driver.has_own_root = False
+    (task,) = runs.replace(task)
+    assert (task.code / "c/latest").readlink() == task.code / "c/model"
+
+
+def test_a_task_with_artifacts_does_not_start_over(runs):
+    task = runs.start(CHECKPOINT, {"c/model": "uploaded"}, task={"Artifacts": [{"GetterSource": "http://127.0.0.1/a"}]})
+    task.write({"c/artifact": "1", "c/model": "half"})
+    task.exit(signal=9)
+    assert task.start().files() == {"c/artifact": "1", "c/model": "half"}
+
+
+def test_after_going_back_the_restored_files_are_no_change_and_an_edit_is_still_an_edit(runs):
+    task = runs.start(CHECKPOINT, {"main.py": "code"})
+    task.save({"c/model": "good"})
+    task.write({"c/model": "x", "main.py": "edited"})
+    task.exit(signal=9)
+    task.start().exit(1)
+    last = runs.manifest(runs.committed[-1])
+    assert (runs.saves()[-1], runs.parts()[-1].suspicion) == ({"c/model": "good"}, "")
+    assert [(entry.path, bool(entry.uploaded_digest)) for entry in last.edited] == [(b"local/code/main.py", True)]
+
+
+def test_a_later_attempt_that_fails_on_suspect_files_sends_the_next_attempt_back(runs):
+    task = runs.start()
+    task.save({"c/model": "good"})
+    task.write({"c/model": "half"})
+    task.exit(1)
+    (task,) = runs.replace(task)
+    task.exit(1)
+    assert runs.replace(task)[0].files() == {"c/model": "good"}
+
+
+def test_a_lost_manifest_leaves_the_generation_before_it(runs, monkeypatch):
+    def lose_the_first():
+        if errors:
+            raise errors.pop()
+
+    task, errors = runs.start(), [DataLost("no server has the manifest")]
+    task.save({"c/model": "1"})
+    task.save({"c/model": "2"})
+    before_each_call(monkeypatch, restore, "read_ranks", lose_the_first)
+    assert runs.replace(task)[0].files() == {"c/model": "1"}
+
+
+@cases("failures, starts", all_lookups_but_one=(restore.MAX_LOOKUPS - 1, True), all=(restore.MAX_LOOKUPS, False))
+def test_superseded_lookups(runs, failures, starts):
+    def supersede(_):
+        if errors:
+            raise errors.pop()
+
+    runs.submit(CHECKPOINT, {"main.py": "code"})
+    (task,), errors = runs.place(), [NotFound("superseded")] * failures
+    runs.before_request = supersede
+    with nullcontext() if starts else pytest.raises(SetupFailed, match="superseded"):
+        task.start()
+    assert task.files() == ({"main.py": "code"} if starts else {})
+
+
+def test_an_upload_with_too_many_implied_directories_fails_for_good(runs, monkeypatch):
+    monkeypatch.setattr("orch.core.run_data.tree.IMPLIED_BYTES", 0)
+    with pytest.raises(SetupFailed, match="too many directories") as failure:
+        runs.start(CHECKPOINT, {"a/b/c/d/e": "1"})
+    assert not failure.value.recoverable
+
+
+def test_the_first_start_of_a_system_job_waits_for_its_upload(runs):
+    runs.submit(CHECKPOINT, {"main.py": "code"})
+    (task,) = runs.place()
+    task.alloc.job = task.alloc.job.model_copy(update={"type": "system"})
+    assert task.start().files() == {"main.py": "code"}
+
+
+def test_other_nodes_get_the_upload_also_from_the_cache_and_the_checkpoint_from_its_files(runs, monkeypatch):
+    old = runs.start(CHECKPOINT, {"main.py": "code"})
+    old.save({"c/model": "saved"})
+    (task,) = runs.place_after(old)
+    offered = record_sharing(task, monkeypatch)
+    (task.start().code / "main.py").unlink()
+    with runs.remote() as remote:
+        data = remote.describe()
+    found = {topic: [tree.read(digest_of(text)) for text in (b"code", b"saved")] for topic, tree in offered}
+    assert found == {topic_of([data.input]): [b"code", None], topic_of(data.generations[0]): [None, b"saved"]}
+
+
+@pytest.mark.parametrize("damage", [b"", b"\xc1", None])
+def test_a_damaged_or_unwritable_state_file_counts_as_unknown(runs, damage):
+    context = runs.start().context
+    for name in (baseline.LINEAGE, baseline.GOOD_FILES, baseline.START):
+        path = state_file(context, name)
+        path.mkdir() if damage is None else path.write_bytes(damage)
+    if damage is None:
+        baseline.save_lineage(context, Lineage(base="new"))
+        baseline.save_good_files(context, GoodFiles({}))
+    loaded = [load(context) for load in (baseline.load_lineage, baseline.load_good_files, baseline.load_start)]
+    assert loaded == [Lineage(), None, None]
+
+
+def test_a_new_baseline_replaces_the_good_files(runs):
+    task = runs.start()
+    task.save({"c/model": "1"})
+    assert b"local/code/c/model" in baseline.load_good_files(task.context).listing
+    baseline.save_baseline(task.context, baseline.load_baseline(task.context))
+    assert baseline.load_good_files(task.context) is None

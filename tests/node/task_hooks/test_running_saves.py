@@ -1,5 +1,6 @@
 """Which generations the node takes while a task runs, by itself and at the program's declaration."""
 
+import itertools
 import mmap
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -9,13 +10,16 @@ import pytest
 from orch.common.interfaces import TaskStatus
 from orch.core.lifecycle.events import STORE_FAILURE, STORE_RECOVERED
 from orch.core.run_data import protocol
+from orch.core.run_data.lineage import UNDECLARED
 from orch.core.run_data.manifest import PACKED_BYTES
-from orch.model.errors import Unavailable
+from orch.model.errors import Conflict, Unavailable
 from orch.node.run_data.tasks import snapshot
 from orch.node.run_data.tasks.capture import Capture
 from orch.node.run_data.tasks.snapshot import Snapshot
 from orch.node.run_data.tasks.uploader import Uploader
+from tests.node.task_hooks.runs import before_each_call
 from tests.support.cases import cases
+from tests.support.thread_calls import calls_of
 from tests.support.wait import wait_until
 
 AWAY = Unavailable("the store is away")
@@ -46,16 +50,6 @@ def freezer(runs, monkeypatch):
     made = Freezer(runs.clock)
     monkeypatch.setattr("orch.node.run_data.tasks.polls.freezer_of", lambda *_: made)
     return made
-
-
-def before_each_call(monkeypatch, owner, name, action):
-    original = getattr(owner, name)
-
-    def call(*arguments, **settings):
-        action()
-        return original(*arguments, **settings)
-
-    monkeypatch.setattr(owner, name, call)
 
 
 def take_round(first, second):
@@ -353,6 +347,146 @@ def test_the_user_learns_after_ten_minutes_which_rank_is_not_ready(runs):
     assert task.messages() == ["Storing the checkpoint and outputs is overdue: rank 1 is not ready"]
 
 
+def write_without_a_pause(runs, task, seconds):
+    """The next poll comes so long after the first, and finds a new write as each earlier poll did."""
+    for step in range(6):
+        task.write({"c/model": str(step), "c/train.log": "line\n" * (step + 1)})
+        task.poll()
+        runs.clock.now += 15
+    runs.clock.now += seconds - 90
+    task.write({"c/model": "last", "c/status": "1"})
+    assert runs.saves() == []
+
+
+@cases(
+    "seconds, written, stored",
+    overwritten_file=(90, {"c/status": "2"}, None),
+    new_file=(90, {"c/next": "1"}, ["c/model", "c/next", "c/status", "c/train.log"]),
+    overwritten_file_in_a_forced_round=(300, {"c/status": "2"}, ["c/model", "c/train.log"]),
+    longer_log_in_a_forced_round=(300, {"c/train.log": "line\n" * 9}, ["c/model", "c/status", "c/train.log"]),
+)
+def test_a_program_that_never_pauses_has_between_the_listings_a(runs, monkeypatch, seconds, written, stored):
+    task = runs.start()
+    write_without_a_pause(runs, task, seconds)
+    scans = iter([{}, {}, written])
+    before_each_call(monkeypatch, Capture, "scan", lambda: task.write(next(scans, {})))
+    task.poll()
+    assert [sorted(files) for files in runs.saves()] == ([stored] if stored else [])
+
+
+def test_a_program_that_never_pauses_is_paused(runs, freezer):
+    task = runs.start()
+    write_without_a_pause(runs, task, 90)
+    task.poll()
+    assert (len(runs.saves()), freezer.pauses) == (1, 1)
+
+
+def test_a_forced_round_goes_without_a_file_that_changes_before_its_copy(runs, monkeypatch):
+    task = runs.start()
+    write_without_a_pause(runs, task, 300)
+    writes = iter([{"c/status": "2"}])
+    before_each_call(monkeypatch, Snapshot, "hold", lambda: task.write(next(writes, {})))
+    task.poll()
+    assert [sorted(files) for files in runs.saves()] == [["c/model", "c/train.log"]]
+
+
+def test_a_log_that_grows_during_the_round_is_stored_up_to_its_listed_size(runs, monkeypatch):
+    task = runs.start()
+    before_each_call(monkeypatch, Snapshot, "hold", lambda: task.write({"c/train.log": "1\n2\n"}))
+    task.save({"c/train.log": "1\n"})
+    assert runs.saves() == [{"c/train.log": "1\n"}]
+
+
+def test_after_two_missed_rounds_the_next_waits_for_its_pause(runs, freezer, monkeypatch):
+    monkeypatch.setattr("orch.core.run_data.pacing.PauseBudget.expected", lambda *_: 1.0)
+    task = runs.start()
+    task.poll()
+    writes = [{"c/model": "3"}, {"c/model": "2"}]
+    before_each_call(monkeypatch, Snapshot, "hold", lambda: task.write(writes.pop() if writes else {}))
+    task.save({"c/model": "1"})
+    task.poll(after=10)
+    task.poll(after=10)
+    assert (writes, runs.saves()) == ([], [])
+    task.poll(after=70)
+    assert (runs.saves(), freezer.pauses) == ([{"c/model": "3"}], 1)
+
+
+def test_copies_that_have_filled_the_disk_are_not_made_again(runs, monkeypatch):
+    def fail():
+        raise OSError("the disk is full")
+
+    monkeypatch.setattr(snapshot, "COPIED_BYTES", 0)
+    task = runs.start()
+    writes = iter([{"c/model": "2"}])
+    before_each_call(monkeypatch, Uploader, "commit", lambda: task.write(next(writes, {})))
+    before_each_call(monkeypatch, Snapshot, "copy", fail)
+    task.save({"c/model": "1"})
+    task.poll(after=10)
+    assert task.messages() == ["Cannot store the checkpoint and outputs: the disk is full"]
+    task.poll(after=61)
+    assert runs.saves() == [{"c/model": "2"}]
+
+
+def test_only_changed_files_are_read(runs, monkeypatch):
+    task = runs.start(upload={"c/base": "1" * PACKED_BYTES})
+    task.save({"c/restored": "1"})
+    (task,) = runs.replace(task)
+    reads = calls_of(monkeypatch, Snapshot, "reading")
+    for name in ("c/first", "c/second"):
+        task.save({name: "1"})
+        assert {path for _, path in reads} == {f"local/code/{name}".encode()}
+        reads.clear()
+
+
+def test_scans_use_a_fiftieth_of_a_core(runs):
+    task = runs.start()
+    runs.clock.thread_time = itertools.count(step=2).__next__
+    for _ in range(2):
+        task.poll()
+        assert task.timers.pending[task.context.timer("run data")][0] - runs.clock.now == pytest.approx(100)
+
+
+@cases("is_declared, shortest, longest", generation=(False, 0, 1), declared_save=(True, 60, 66))
+def test_how_long_an_outage_delays_the_exit_during_the_upload_of_a(runs, is_declared, shortest, longest):
+    def exit_and_fail(_):
+        task.context.cancellation.set()
+        raise AWAY
+
+    task = runs.start()
+    task.write({"c/model": "1"})
+    if is_declared:
+        task.declare()
+    runs.before_request = exit_and_fail
+    began = runs.clock.now + 10
+    task.poll(after=10)
+    assert shortest <= runs.clock.now - began < longest
+    assert bool(task.events) == is_declared
+
+
+def test_a_rejection_is_reported_even_by_a_rank_without_changes(runs):
+    task, _ = runs.start_gang()
+    runs.fail_requests(Conflict("a later attempt has taken over"))
+    task.poll()
+    assert [event.type for event in task.events] == [STORE_FAILURE]
+
+
+@pytest.mark.parametrize("end", ["exit", "closing agent"])
+def test_a_rank_leaves_a_barrier_at_the(runs, end):
+    task, _ = runs.start_gang()
+    orders = [protocol.CutOrder(number=1)] * 2
+
+    def respond(_):
+        if end == "exit":
+            task.context.cancellation.set()
+        else:
+            task.shared.closing.is_set = lambda: True
+        return orders.pop()
+
+    runs.before_request = respond
+    task.save({"c/model": "1"})
+    assert (orders, runs.saves()) == ([], [])
+
+
 # --- declared saves --------------------------------------------------------------------------------------------------
 
 
@@ -502,3 +636,40 @@ def test_a_restart_forgets_the_requests_of_the_earlier_start(runs):
     task.exit(1)
     task.start()
     assert [path.name for path in task.requests.iterdir()] == ["save-complete.sh"]
+
+
+@cases("step", before_its_copy="copy", after_its_copy="matches_copy")
+def test_a_declared_save_goes_at_once_without_a_database_that_changes(runs, monkeypatch, step):
+    task = runs.start()
+    task.write({"c/db": "1", "c/model": "1"})
+    writes = iter([{"c/db": "2"}])
+    before_each_call(monkeypatch, Snapshot, step, lambda: task.write(next(writes, {})))
+    with (task.code / "c/db").open("a"):
+        task.declare()
+        task.poll()
+    assert (runs.saves(), task.answers()) == ([{"c/model": "1"}], {"1": "ok"})
+
+
+def test_a_database_that_changes_after_the_stop_signal_overtakes_no_declaration(runs):
+    task = runs.start()
+    task.write({"c/db": "1"})
+    with (task.code / "c/db").open("a"):
+        task.poll()
+        task.poll(after=61)
+        task.declare()
+        task.hook.stopping(30)
+        task.write({"c/db": "2"})
+        task.poll()
+    assert (task.answers(), runs.saves()[-1]) == ({"1": "ok"}, {"c/db": "2"})
+
+
+def test_a_declaration_ends_a_suspicion_and_later_attempts_know_that_the_program_declares(runs):
+    task = runs.start()
+    task.write({"c/model": "1"})
+    task.exit(1)
+    task.start().declare()
+    task.poll()
+    (task,) = runs.replace(task)
+    task.write({"c/model": "2"})
+    task.exit(1)
+    assert [(part.origin, part.suspicion) for part in runs.parts()[1:]] == [("declared", ""), ("failure", UNDECLARED)]

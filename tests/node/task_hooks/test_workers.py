@@ -1,13 +1,21 @@
 """What a worker gets through its sockets, and what the node stores of an item by itself."""
 
 import json
+import os
 import socket
+from contextlib import closing, nullcontext
+from types import SimpleNamespace
 
 import pytest
 
+from orch.common.platform import handles
+from orch.core.lifecycle.restart import ExitResult
 from orch.core.run_data import protocol
+from orch.core.run_data.lineage import UNDECLARED
 from orch.model.errors import Unavailable
+from orch.model.run_data.generations import id_of
 from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY
+from orch.model.values import SECOND
 from orch.node.task_hooks import items
 from orch.node.task_hooks.items import ItemsHook
 from orch.node.task_hooks.results import ResultsHook
@@ -21,8 +29,8 @@ SAVED = "local/checkpoint/item-7/step"
 def start(runs):
     tasks = []
 
-    def start(hook=ItemsHook, meta=ARRAY, options=None):
-        tasks.append(runs.start(options, {"main.py": "code"}, hook=hook, Meta=meta))
+    def start(hook=ItemsHook, meta=ARRAY, options=None, upload=()):
+        tasks.append(runs.start(options, {"main.py": "code", **dict(upload)}, hook=hook, Meta=meta))
         return tasks[-1]
 
     yield start
@@ -133,10 +141,191 @@ def test_a_stopped_worker_names_the_item_whose_files_it_cannot_store(runs, start
     assert task.messages()[-1] == "Cannot store the checkpoint and outputs of item 7: away"
 
 
-def test_a_published_link_of_an_item_becomes_the_file_of_the_input(runs, start, ask):
-    runs.put("base", {"weights": "base"})
-    task = start(options={"Inputs": ["base:local/code/in"], "Publish": ["model:items/out"]})
+@cases("is_shared", own_input=False, input_of_another_namespace=True)
+def test_a_published_link_of_an_item_becomes_the_file_of_an(runs, start, ask, is_shared):
+    def fail_lookup(method):
+        if method is protocol.FIND_INPUTS:
+            raise Unavailable("away")
+
+    owner = runs.new_namespace() if is_shared else runs.namespace
+    data = runs.put("base", {"weights": "base"}, owner)
+    if is_shared:
+        data.share("base", runs.namespace)
+    task = start(options={"Inputs": [f"{owner}/base:local/code/in"], "Publish": ["model:items/out"]})
     task.write({"../spool/7/out/own": "1"})
     (task.code / "../spool/7/out/linked").symlink_to("../in/weights")
-    assert ask(task, {"action": "store_outputs", "paths": ["local/spool"]}).startswith("200 ")
+    request = {"action": "store_outputs", "paths": ["local/spool"]}
+    runs.before_request = fail_lookup
+    assert ask(task, request) == f"{Unavailable.status} away"
+    runs.before_request = lambda _: None
+    assert ask(task, request).startswith("200 ")
     assert runs.files_of(runs.manifest(runs.committed[-1]).entries) == {"7/out/own": "1", "7/out/linked": "base"}
+
+
+@pytest.fixture
+def act(ask):
+    def act(task, action, **details):
+        request = {"action": f"{action}_checkpoint", "position": 2, "index": 7, "paths": ["local/code/c"], **details}
+        assert ask(task, request) == "200 null"
+
+    return act
+
+
+def poll(task, after=0):
+    task.runs.clock.now += after
+    task.timers.fire(task.context.timer("item data"))
+
+
+def with_save(task, text="whole"):
+    """The task, whose running item has a stored save."""
+    run_item(task)
+    task.write({"c/step": text})
+    poll(task, after=61)
+    return task
+
+
+def test_a_new_agent_serves_a_running_worker_and_keeps_its_declaration(runs, start, ask):
+    task = start()
+    run_item(task)
+    task.write({"c/step": "1"})
+    task.declare()
+    task.hook.close()
+    task.restart_agent(is_running=True)
+    poll(task)
+    assert (task.answers(), list(task.context.hook_env)) == ({"1": "ok"}, ["ORCH_SAVE_COMPLETE"])
+    assert ask(task, {"action": "describe"}).startswith("200 ")
+
+
+@pytest.mark.parametrize(
+    "mark", ["", "R 2 7\n{}", "R 2 7 0\n{", 'R 2 7 0\n{"checkpoint": "secrets", "outputs": []}', None]
+)
+def test_without_a_valid_mark_a_kill_counts_against_the_worker_and_stores_nothing(runs, start, mark):
+    task = start()
+    task.write({"c/step": "1"} | ({} if mark is None else {"../items/running": mark}))
+    task.hook.stopping(30)
+    assert (task.hook.works_at_exit, task.exit(signal=9), runs.saves()) == (True, ExitResult(signal=9), [])
+
+
+def test_a_kill_counts_against_the_worker_if_the_mark_cannot_be_written(runs, start):
+    task = start()
+    run_item(task)
+    task.write({"c/step": "1"})
+    runs.before_request = lambda _: (task.code / "../items/running").unlink(missing_ok=True)
+    assert (task.exit(signal=9), runs.saves()) == (ExitResult(signal=9), [{SAVED: "1"}])
+
+
+def test_uploaded_and_restored_files_are_no_save_of_an_item(runs, start, ask, act):
+    task = start(upload={"c/base": "uploaded"})
+    task.write({"c/base": "uploaded"})
+    os.utime(task.code / "c/base", ns=(SECOND, SECOND))
+    ask(task, {"action": "describe"})
+    run_item(task)
+    poll(task, after=61)
+    assert runs.saves() == []
+    task.write({"c/step": "1"})
+    act(task, "store")
+    (task,) = runs.replace(task)
+    task.code.mkdir()
+    with closing(task.hook):
+        act(task, "restore")
+        run_item(task)
+        poll(task, after=61)
+        act(task, "store")
+    stored, repeat = runs.parts()
+    assert (repeat.repeats, repeat.attempt) == (id_of(stored), task.alloc.alloc.create_index)
+
+
+def test_a_restarted_worker_that_runs_a_finished_item_again_gets_its_saves_stored(runs, start, act):
+    task = with_save(start())
+    act(task, "store")
+    task.exit(signal=9)
+    with_save(task.start(), "again")
+    assert (runs.saves()[-1], runs.parts()[-1].origin) == ({SAVED: "again"}, "running")
+    task.exit(1)
+    assert runs.parts()[-1].origin == "failure"
+
+
+def test_a_retry_gets_suspect_files_once_and_then_goes_back(runs, start, act):
+    task = with_save(start())
+    task.write({"c/step": "half"})
+    found = []
+    for _ in range(2):
+        act(task, "retry", ending="failed")
+        found.append(task.files()["c/step"])
+    assert found == ["half", "whole"]
+
+
+def test_a_later_worker_knows_what_a_new_save_must_replace(runs, start, act):
+    task = with_save(start())
+    task.write({"c/step": "half"})
+    act(task, "store", ending="failed")
+    assert runs.parts()[-1].suspicion == "the task failed after it had changed c/step"
+    act(task, "restore")
+    act(task, "retry", ending="failed")
+    assert task.files()["c/step"] == "whole"
+
+
+def test_a_later_worker_knows_that_the_item_declares_its_saves(runs, start, act):
+    task = start()
+    task.declare()
+    with_save(task).write({"c/step": "later"})
+    act(task, "store")
+    act(task, "restore")
+    task.write({"c/step": "undeclared"})
+    task.exit(1)
+    assert runs.parts()[-1].suspicion == UNDECLARED
+
+
+@cases(
+    "has_new_agent, fields, suspicion",
+    stop=(False, {"signal": 15, "was_stopped": True}, "the task was stopped after it had changed c/step"),
+    kill_long_after_the_write=(False, {"signal": 9}, "the task failed after it had changed c/step"),
+    kill_that_no_agent_has_seen=(True, {"signal": 9}, "the task failed after it had changed c/step"),
+)
+def test_the_files_of_an_item_after_a(runs, start, has_new_agent, fields, suspicion):
+    task = with_save(start())
+    task.write({"c/step": "x"})
+    runs.clock.now += 30
+    if has_new_agent:
+        task.hook.close()
+        task.restart_agent()
+    task.exit(**fields)
+    assert [(part.is_final, part.suspicion) for part in runs.parts()[1:]] == [(True, suspicion)]
+
+
+def test_the_exit_of_a_worker_waits_through_an_outage(runs, start):
+    task = start()
+    run_item(task)
+    task.write({"c/step": "1"})
+    runs.fail_requests(Unavailable("away"), 700)
+    task.exit(1)
+    assert (runs.saves(), task.messages()[-1]) == ([{SAVED: "1"}], "The files of item 7 are stored")
+
+
+def test_a_restore_keeps_the_directories_and_redirects_absolute_links(runs, start, act):
+    old = start()
+    old.write({"c/volume/step": "1"})
+    (old.code / "c/volume").chmod(0o750)
+    (old.code / "c/latest").symlink_to(old.code / "c/volume/step")
+    act(old, "store")
+    (task,) = runs.replace(old)
+    task.write({"c/volume/other": "1"})
+    with closing(task.hook), handles.Handle.directory(str(task.code / "c/volume")) as volume:
+        act(task, "restore")
+        assert (volume.names(), volume.stat().st_mode & 0o777) == (["step"], 0o750)
+    assert (task.code / "c/latest").readlink() == task.code / "c/volume/step"
+
+
+def test_the_open_database_of_an_item_is_copied_in_a_pause(runs, start, monkeypatch):
+    pauses = []
+    freezer = SimpleNamespace(
+        is_frozen=True, frozen=lambda _: pauses.append(True) or nullcontext(runs.clock.now - 0.01)
+    )
+    monkeypatch.setattr("orch.node.run_data.tasks.polls.freezer_of", lambda *_: freezer)
+    task = start()
+    run_item(task)
+    task.write({"c/step": "1"})
+    with (task.code / "c/step").open("a"):
+        poll(task)
+        poll(task, after=61)
+    assert (runs.saves(), pauses) == ([{SAVED: "1"}], [True])

@@ -90,3 +90,14 @@ def test_only_a_node_with_cgroup_v2_updates_the_parents(node, tmp_path, monkeypa
     monkeypatch.setattr(cgroups, "version", lambda *_: "v2")
     periodic_work(node, monkeypatch)["host/cgroups"]()
     assert written == {"orch/cpu.weight": 100}
+
+
+def test_a_host_without_containers_has_only_the_parent_of_processes(tmp_path, monkeypatch):
+    write(tmp_path, {"orch/a.main/memory.low": "10"})
+    written = {}
+    monkeypatch.setattr(cgroup_parents, "ROOT", tmp_path)
+    monkeypatch.setattr(cgroup_parents, "write_control", written.__setitem__)
+    without_resources = runner("b.main", 0)
+    without_resources.alloc.allocated_resources = None
+    cgroup_parents.update([without_resources, runner("a.main", 1000)])
+    assert [written[str(tmp_path / "orch" / name)] for name in ("memory.low", "cpu.weight")] == ["10", "100"]

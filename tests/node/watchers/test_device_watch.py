@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from orch.common.interfaces import DeviceReservation
+from orch.common.interfaces.drivers import Described
 from orch.model.allocs.alloc import Allocation
 from orch.model.errors import DriverError
 from orch.model.jobs.resources import AllocatedDevice, AllocatedResources, TaskResources
@@ -17,6 +18,7 @@ from orch.model.nodes.node import DeviceGroup, DeviceInstance
 from orch.node.describe import probe_devices
 from orch.node.watchers.device_watch import DeviceWatch
 from orch.node.watchers.gpu_idle import IdleWatch
+from tests.support.cases import cases
 from tests.support.node import TestNode, job
 
 
@@ -154,3 +156,23 @@ def test_a_plugin_that_has_not_responded_since_the_agents_start_fails_no_task(no
 def test_a_gpus_utilization_comes_from_the_plugin_that_provides_the_gpu(other: tuple[str, str]) -> None:
     watch = IdleWatch([Cards("acme", "gpu", percent=97), Cards(*other)], list)
     assert watch._measure({("acme", "gpu"), other})["acme", "gpu", "g1"] == 97
+
+
+def test_a_device_is_gone_if_its_plugin_no_longer_provides_a_kind_that_it_has_listed(node):
+    runner = node.client.runner(holding(node, "g1").id)
+    object.__setattr__(runner.context.shared, "devices", ())
+    watch = DeviceWatch(lambda: [runner])
+    for groups in (Gpus().fingerprint(), (), ()):
+        watch.look(groups, ())
+    assert any("g1: it is gone" in event.display_message for event in runner.state.tasks["main"].events)
+
+
+@cases(
+    "sample, percent",
+    described_percentage=(Described(value=3.0), [3]),
+    fraction=(Described(value=3.0, total=4.0), []),
+    text=("idle", []),
+)
+def test_the_utilization_of_a(sample, percent):
+    watch = IdleWatch([Cards("acme", "gpu", percent=sample)], list)
+    assert list(watch._measure({("acme", "gpu"), ("without a plugin", "gpu")}).values()) == percent

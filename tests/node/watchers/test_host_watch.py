@@ -12,7 +12,10 @@ from orch.drivers.mock import MockDriver
 from orch.drivers.processes.java import java_info
 from orch.model.nodes.node import DriverInfo
 from orch.node.networking.cni import CniNetworks
+from orch.node.watchers import host_watch
+from tests.node.mock_node import break_disk, exit_task, mock_job, mock_node, outcome, periodic_work, start
 from tests.support.node import TestNode
+from tests.support.thread_calls import calls_of
 from tests.support.wait import wait_until
 
 HEALTHY = DriverInfo(detected=True, healthy=True, health_description="Healthy")
@@ -77,3 +80,27 @@ def test_a_volume_plugin_that_recovers_is_reported(tmp_path, caplog):
         node.client.watch_host(node.client.fingerprint, period=0.05)
         repaired.touch()
         wait_until(lambda: node.client.node.attributes.get(attribute) == "1.2", attribute)
+
+
+def test_a_faulty_disk_changes_nothing_about_an_allocation_that_has_failed_before_its_start(tmp_path, monkeypatch):
+    with mock_node(tmp_path) as node:
+        check = periodic_work(node, monkeypatch)["host/disk-health"]
+        runner = node.client.runner(node.submit(mock_job({"Config": {"start_error": "no such luck"}})).id)
+        wait_until(lambda: runner.is_finished and runner.alloc.is_client_terminal)
+        given_up = calls_of(monkeypatch, type(runner.state), "host_failed")
+        break_disk(monkeypatch)
+        check()
+        assert (node.client.disk.fault is not None, given_up) == (True, [])
+
+
+def test_the_watches_that_kill_slow_down_only_when_all_allocations_have_finished(tmp_path, monkeypatch):
+    idle = {}
+    monkeypatch.setattr(host_watch, "LINUX", True)
+    monkeypatch.setattr(host_watch, "repeat", lambda shared, name, *_, is_idle=None: idle.update({name: is_idle}))
+    with mock_node(tmp_path) as node:
+        node.client.fingerprint()
+        node.client.watch_host(lambda: None)
+        for runner, expected in zip([start(node, mock_job()) for _ in range(2)], (False, True), strict=True):
+            exit_task(runner)
+            outcome(runner)
+            assert [idle[name]() for name in ("host/pids", "host/memory")] == [expected] * 2

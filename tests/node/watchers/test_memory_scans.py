@@ -16,6 +16,7 @@ from orch.node.watchers.memory_watch import MemoryWatch
 from tests.node.mock_node import messages, mock_job, start
 from tests.node.mock_node import node as node
 from tests.support.cases import cases
+from tests.support.sysfs_files import write
 
 UNLIMITED = {
     "Attributes": {"driver.raw_exec.limits": "pids"},
@@ -63,3 +64,23 @@ def test_a_host_with_spare_memory_is_not_read_again_until_that_memory_could_be_u
         watch.check()
         now += 1
     assert readings == [100, 102]
+
+
+def test_the_exact_figures_choose_the_victim_and_leave_out_mapped_files_and_exited_processes(
+    node, monkeypatch, tmp_path
+):
+    """The process 1 has mapped a large file. The process 2 has less, but of its own. The process 3 has exited."""
+    for pid, (total, files) in {1: (900, 890), 2: (250, 0)}.items():
+        rollup = f"0-1 ---p 0 [rollup]\nRss: 9999999 kB\nPss: {total << 10} kB\nPss_File: {files << 10} kB"
+        write(tmp_path, {f"proc/{pid}/smaps_rollup": rollup})
+    runners = [start(node, mock_job()) for _ in range(2)]
+    pids = {runner.running("main")[1].id: tree for runner, tree in zip(runners, [(1,), (2, 2, 3)], strict=True)}
+    process = SimpleNamespace(memory_info=lambda: SimpleNamespace(rss=900 * MIB))
+    monkeypatch.setattr(memory_watch, "psutil", SimpleNamespace(Process=lambda _: process, Error=OSError))
+    monkeypatch.setattr(memory_watch, "Path", lambda path: tmp_path / path.lstrip("/"))
+    monkeypatch.setattr(memory_watch, "_memories", lambda: [Memory(0, 0)])
+    monkeypatch.setattr(memory_watch, "HOST_DRIVERS", ("mock_driver",))
+    monkeypatch.setattr(memory_watch.TaskProcesses, "tree", lambda task: pids[task.task_id])
+    MemoryWatch(lambda: from_json(UNLIMITED, Node), lambda: runners).check()
+    assert [runner.state.tasks["main"].failed for runner in runners] == [False, True]
+    assert "the task used 250 MiB" in messages(runners[1])

@@ -139,3 +139,46 @@ def test_shared_files_count_once_for_a_reader_and_outlast_their_donor(tmp_path):
     trees.free_space(lambda: True)
     assert [path.exists() for path in (trees.path(FIRST), trees.listing(FIRST), trees.listing(SECOND))] == [0, 0, 1]
     assert (trees.path(SECOND) / "large").read_bytes() == LARGE
+
+
+def test_a_link_from_an_older_donor_beats_a_copy_from_a_newer_donor(tmp_path):
+    trees, third = trees_at(tmp_path), SECOND._replace(key="v3")
+    build(trees, FIRST, file("large", LARGE))
+    build(trees, SECOND, file("large", LARGE, mtime_ns=5))
+    os.utime(trees.path(FIRST), (0, 0))
+    assert [donor.directory for donor in trees.donors(third)] == [trees.path(SECOND), trees.path(FIRST)]
+    assert build(trees, third, file("large", LARGE)) == []
+    assert (trees.path(third) / "large").samefile(trees.path(FIRST) / "large")
+
+
+def test_a_moved_file_is_taken_once_from_equal_files(tmp_path):
+    trees = trees_at(tmp_path)
+    build(trees, FIRST, file("a", b"abc"), file("b", b"abc"))
+    assert build(trees, SECOND, file("moved", b"abc")) == []
+
+
+@pytest.mark.parametrize("damage", ["deleted", "link", "unlinkable"])
+def test_one_damaged_file_of_a_donor_costs_only_that_file(tmp_path, monkeypatch, damage):
+    def link(source, *arguments, real=os.link, **settings):
+        if damage == "unlinkable" and source == "a":
+            raise OSError("too many links")
+        real(source, *arguments, **settings)
+
+    trees, files = trees_at(tmp_path), (file("a", b"abc"), file("b", b"other"))
+    build(trees, FIRST, *files)
+    if damage != "unlinkable":
+        (trees.path(FIRST) / "a").rename(tmp_path / "abc")
+    if damage == "link":
+        (trees.path(FIRST) / "a").symlink_to(tmp_path / "abc")
+    monkeypatch.setattr(os, "link", link)
+    assert build(trees, SECOND, *files) == ["a"]
+
+
+@pytest.mark.parametrize(("boot", "checks"), [("first", 1), ("second", 2)])
+def test_a_start_can_be_cancelled_at_each_file_and_at_each_verified_block(tmp_path, boot, checks):
+    entry, content = file("a", b"abc")
+    build(trees_at(tmp_path), FIRST, (entry, content))
+    calls = []
+    with Cursor(tmp_path) as cursor:
+        Donations(cursor, [entry], lambda: calls.append(True)).link(trees_at(tmp_path, boot).donors(SECOND))
+    assert len(calls) == checks

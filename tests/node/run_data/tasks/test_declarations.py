@@ -204,3 +204,26 @@ def test_a_change_after_the_stop_signal_overtakes_only_the_requests_from_before(
     assert program.declarer.is_overtaken({77: "model"}.get)
     assert program.answers() == {"captured": "skipped model has changed since the stop signal"}
     assert (program.declarer.has_request(), program.declarer.has_impatient_request()) == (True, False)
+
+
+def test_a_late_process_neither_restarts_the_wait_nor_hides_a_process_that_has_given_up(program):
+    program.declare("captured", processes=3)
+    program.clock.now += 100
+    program.declare("stored", processes=3)
+    assert program.declarer.still_waits()
+    (program.directory / "stored.request").unlink()
+    assert not program.declarer.still_waits()
+    assert program.poll(AWAITS_RANK_1, after=20).keys() == {"captured"}
+
+
+def test_a_task_cannot_make_the_node_read_any_number_of_requests(program, declarations, monkeypatch):
+    monkeypatch.setattr("orch.node.run_data.tasks.declarations.MAX_REQUESTS", 1)
+    program.declare("captured", "stored")
+    assert declarations.pending().requests == ("captured",)
+
+
+def test_a_rank_that_has_committed_says_what_it_waits_for(program):
+    program.declare("stored", processes=1)
+    program.declarer.committed(Part(number=5, ranks=2))
+    program.poll(CutOrder(), after=10)
+    assert program.said == ["A declared save waits: another rank has not stored its part"]

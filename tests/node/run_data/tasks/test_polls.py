@@ -172,3 +172,39 @@ def test_a_killed_task_was_last_seen_alive_at_the_last_look_before_the(task, kil
     if is_dated:
         task.status = TaskStatus(state="exited", finished_at=time.time_ns() - 1800 * SECOND)
     assert task.polls.last_seen_alive() == task.began + expected
+
+
+def test_a_look_that_ends_after_the_kill_does_not_show_the_task_alive(task, monkeypatch):
+    def scan(scanner, previous, real=polls.Scanner.scan):
+        task.clock.now += 4
+        return real(scanner, previous)
+
+    task.polls.note_stop([b"c"], 15)
+    monkeypatch.setattr(polls.Scanner, "scan", scan)
+    for seconds in (8, 13):
+        task.clock.now = task.began + seconds
+        task.timers.fire("data requests")
+    task.status = None
+    assert task.polls.last_seen_alive() == task.began + 8
+
+
+def test_slow_looks_at_a_stopping_task_use_a_fifth_of_a_core(task):
+    task.polls.note_stop([b"c"], 30)
+    task.clock.thread_time = iter([0, 2]).__next__
+    task.timers.fire("data requests")
+    assert task.timers.pending["data requests"][0] - task.clock.now == pytest.approx(10)
+
+
+def test_files_that_cannot_be_listed_and_a_driver_that_fails_do_not_hinder_a_stop(task, monkeypatch):
+    def fail(*_):
+        raise OSError("broken")
+
+    monkeypatch.setattr(polls.Scanner, "scan", fail)
+    task.running = fail
+    task.polls.note_stop([b"c"], 30)
+    assert (task.polls.signal.open_files, task.polls.last_seen_alive()) == (set(), task.clock.now)
+
+
+def test_the_signal_follows_a_clock_tick_after_its_recorded_time(task):
+    task.polls.note_stop([b"c"], 30)
+    assert task.clock.now - task.began == pytest.approx(polls.CLOCK_TICK_SECONDS)

@@ -10,6 +10,7 @@ from orch.node.run_data.host.scanner import walk
 from orch.node.run_data.tasks import snapshot as snapshots
 from orch.node.run_data.tasks.snapshot import FileChanged, Snapshot
 from tests.support.cases import cases
+from tests.support.wait import wait_until
 
 CONTENTS = {b"small": b"s", b"large": b"l" * (PACKED_BYTES + 1), b"larger": b"r" * (PACKED_BYTES + 2)}
 
@@ -84,3 +85,40 @@ def test_a_second_read_notices_a_write_that_leaves_the_status_as_it_was(tmp_path
             table[-1] = 2
             with suppress(FileChanged):  # the page was written back meanwhile
                 assert not snapshot.matches_copy(b"table")
+
+
+@pytest.mark.parametrize("newest", [b"large", b"larger"])
+def test_the_newest_file_gets_the_room_for_a_copy(root, monkeypatch, newest):
+    def is_newest():
+        (root / newest.decode()).touch()
+        return len({status.ctime_ns for _, status in walk(root, names)}) == 2 and dict(walk(root, names))
+
+    monkeypatch.setattr(snapshots, "COPIED_BYTES", PACKED_BYTES + 2)
+    names = [b"large", b"larger"]
+    with Snapshot(root, wait_until(is_newest), lambda _: False) as snapshot:
+        snapshot.hold(names, copy_all=False, expects_writes=True)
+        for path in root.iterdir():
+            path.write_bytes(b"")
+        assert [name for name in names if is_intact(snapshot, name)] == [newest]
+
+
+def test_a_copy_from_a_pause_is_kept_although_its_file_has_changed_since(root):
+    with Snapshot(root, dict(walk(root, CONTENTS)), lambda _: False) as snapshot:
+        snapshot.copy(b"small")
+        snapshot.open_largest(CONTENTS)
+        (root / "small").write_bytes(b"changed")
+        (root / "large").unlink()
+        snapshot.hold(CONTENTS, copy_all=True)
+        assert all(is_intact(snapshot, name) for name in CONTENTS)
+
+
+def test_a_short_copy_is_an_error(root, monkeypatch):
+    monkeypatch.setattr(snapshots.disk, "copy_at", lambda *_: 0)
+    with Snapshot(root, dict(walk(root, CONTENTS)), lambda _: False) as snapshot, pytest.raises(FileChanged):
+        snapshot.copy(b"large")
+
+
+def test_a_small_file_that_was_not_held_is_not_read_after_a_change(root):
+    with Snapshot(root, dict(walk(root, CONTENTS)), lambda _: False) as snapshot:
+        (root / "small").write_bytes(b"s and more")
+        assert not is_intact(snapshot, b"small")

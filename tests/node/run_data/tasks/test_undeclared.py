@@ -97,3 +97,29 @@ def test_after_failures_the_new_files_give_way_before_the_edits():
     once = Undeclared((b"new",), edited, (b"deleted",), {b"created": Status()}).reduced()
     assert once == Undeclared((b"new", b"created"), edited, (b"deleted",), {})
     assert once.reduced() == Undeclared((b"new", b"created"), {}, (b"edited", b"deleted"), {})
+
+
+@cases("target, expected", same_target=("main.py", {}), other_target=("uv.lock", {"edited": ["link"]}))
+def test_an_uploaded_link_that_is_made_again_with_the(project, target, expected):
+    link, path = project.code / "link", b"local/code/link"
+    link.symlink_to("main.py")
+    watched = watched_uploads(project.root, [Entry(path, Kind.SYMLINK)])
+    project.baseline = Baseline(other_uploads=(*project.baseline.other_uploads, path), watched=watched)
+    (project.code / "new").symlink_to(target)
+    (project.code / "new").replace(link)
+    assert project.found() == expected
+
+
+def test_what_cannot_be_listed_or_read_is_only_named(project, monkeypatch):
+    def deny(*_):
+        raise PermissionError
+
+    project.write({"main.py": "edit", "uv.lock": "more packages"})
+    monkeypatch.setattr(undeclared, "walk", deny)
+    monkeypatch.setattr(undeclared.Cursor, "open", deny)
+    assert project.found() == {"edited": ["uv.lock"], "unstored": ["main.py"]}
+
+
+def test_all_unstored_changes_are_counted_and_twenty_are_named():
+    names = Undeclared(unstored=(b"deleted",) * 21).names()
+    assert (len(names.unstored), names.unstored_count) == (20, 21)

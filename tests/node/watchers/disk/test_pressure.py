@@ -1,5 +1,6 @@
 """What a node frees and kills on a low disk. The disk is simulated: it has 1000 MiB, and a margin of 100 MiB."""
 
+import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -15,6 +16,7 @@ from orch.node.watchers import giving_way
 from orch.node.watchers.disk import disk_watch, leftovers
 from orch.node.watchers.disk.volume_growth import Growth, VolumeGrowth
 from tests.support.cases import cases
+from tests.support.thread_calls import calls_of
 
 OVER = {"a": (61, 10), "b": (500, 500)}
 MODEST = {"a": (40, 10), "b": (31, 10)}
@@ -302,3 +304,140 @@ def test_modest_overruns_are_evicted_only_if_all_files_were_measured(monkeypatch
 
     monkeypatch.setattr(disk_watch, "measure", measure)
     assert node.fill("a", 60) == effects
+
+
+def test_unused_inputs_make_way_like_the_uploads(monkeypatch, tmp_path):
+    node = Node(monkeypatch, tmp_path, [Runner("w")], cache=50)
+    node.watch._shared.uploads = SimpleNamespace(free_space=lambda _: None)
+    assert node.fill("w", 60) == "cache"
+
+
+def test_files_that_a_routine_scan_has_left_out_are_no_growth(monkeypatch, tmp_path):
+    node = Node(monkeypatch, tmp_path, [Runner("w", 300)])
+    with monkeypatch.context() as patch:
+        patch.setattr(disk_watch, "measure", lambda *_: Use(MIB, is_partial=True))
+        node.watch.look()
+    assert node.fill("another program", 40) == ""
+
+
+def nearly_low(patch, directory, runners, cache=0):
+    """A node whose last scan has found 110 MiB free."""
+    node = Node(patch, directory, runners, cache)
+    node.fill("another program", 110)
+    node.watch.look()
+    return node
+
+
+def test_a_write_during_the_scan_of_a_low_disk_is_not_taken_for_another_programs(monkeypatch, tmp_path):
+    def measure(*_):
+        writer.scratch = 40
+        return Use(40 * MIB)
+
+    writer = Runner("w")
+    node = nearly_low(monkeypatch, tmp_path, [writer])
+    with monkeypatch.context() as patch:
+        patch.setattr(disk_watch, "measure", measure)
+        assert node.fill("another program", 90) == ""
+    assert node.fill("w", 25) == "kill w"
+
+
+def test_a_freed_cache_does_not_hide_what_another_program_has_taken(monkeypatch, tmp_path):
+    node = nearly_low(monkeypatch, tmp_path, [Runner("w", 300)], cache=30)
+    node.runners["w"].scratch += 20
+    assert node.fill("another program", 40) == "cache"
+
+
+def test_the_deletions_of_one_allocation_do_not_hide_the_growth_of_another(monkeypatch, tmp_path):
+    node = Node(monkeypatch, tmp_path, [Runner("w"), Runner("tidy", 300, request=300)])
+    node.runners["w"].scratch, node.runners["tidy"].scratch = 150, 0
+    assert node.fill("another program", 60) == "kill w"
+
+
+def test_a_request_is_not_cut_on_a_disk_that_another_program_has_made_low(monkeypatch, tmp_path):
+    node = Node(monkeypatch, tmp_path, [Runner("w", 300, request=500)])
+    assert (node.fill("another program", 60), node.fill("w", 40)) == ("", "")
+
+
+@cases("is_recent, effects", since_the_last_scan=(True, "clear old, kill old"), earlier=(False, "clear old"))
+def test_the_files_of_an_allocation_explain_a_loss_if_it_has_finished(monkeypatch, tmp_path, is_recent, effects):
+    old = Runner("old", is_finished=True, is_unstored=True)
+    node = Node(monkeypatch, tmp_path, [Runner("w", 100), old])
+    old.kept, old.state.finished_at = 840, 2 * time.time_ns() * is_recent
+    assert node.fill("another program", 60) == effects
+
+
+def test_the_writer_of_a_volume_does_not_wait_for_the_files_of_the_last_victim(monkeypatch, tmp_path):
+    second = Runner("second")
+    node = Node(monkeypatch, tmp_path, [Runner("w"), second])
+    assert node.fill("w", 90) == "kill w"
+    node.runners["w"].is_active, node.runners["w"].kept, node.runners["w"].scratch = False, 910, 0
+    monkeypatch.setattr(VolumeGrowth, "growing", lambda *_: [Growth("data", 80 * MIB, 30 * MIB, {second: 80 * MIB})])
+    assert node.fill("the volume", 60) == "clear w, kill second"
+
+
+def test_volumes_must_explain_a_part_of_a_margin_and_only_what_no_allocation_has_written(monkeypatch, tmp_path):
+    node = Node(monkeypatch, tmp_path, [Runner("w")])
+    asked = calls_of(monkeypatch, VolumeGrowth, "growing")
+    node.runners["w"].scratch = 30
+    node.fill("another program", 90)
+    assert [call[1:] for call in asked] == [(100 * MIB, 880 * MIB)]
+
+
+def test_the_writers_of_volumes_are_observed_from_a_loss_on_a_nearly_low_disk_until_it_has_room(monkeypatch, tmp_path):
+    node, observed = Node(monkeypatch, tmp_path, [Runner("w"), Runner("old", is_finished=True)]), []
+    followed = calls_of(monkeypatch, VolumeGrowth, "follow")
+    for free in (200, 199, 199, 200):
+        node.fill("another program", free)
+        observed.append(len(followed))
+    node.watch.look()
+    node.fill("another program", 199)
+    assert (observed, [runners for _, runners in followed]) == ([0, 1, 2, 2], [[node.runners["w"]]] * 2)
+
+
+def test_a_request_covers_the_same_part_of_the_inodes_as_of_the_bytes(monkeypatch, tmp_path):
+    writer = Runner("w", request=20)
+    node = Node(monkeypatch, tmp_path, [writer])
+    monkeypatch.setattr(disk_watch, "free_inodes", lambda _: Space(5000, 90, 100))
+    monkeypatch.setattr(disk_watch, "measure", lambda *_: Use(inodes=910))
+    assert node.fill("w", node.free) == "kill w"
+    assert "910 files, and the request covers 100" in writer.notes[0].display_message
+
+
+@cases("root, effects", below_the_data_directory=("data/caches", "driver, kill w"), elsewhere=("caches", "kill w"))
+def test_a_hung_mount_hides_only_the_files_of_a_driver_that_lie(monkeypatch, tmp_path, root, effects):
+    (tmp_path / "data").mkdir()
+    node = Node(monkeypatch, tmp_path / "data", [Runner("w")])
+    files = SimpleNamespace(root=tmp_path / root, shared=dict, free_space=lambda _: node.effects.append("driver"))
+    node.watch._shared.drivers["python"] = SimpleNamespace(files=files)
+    monkeypatch.setattr(disk_watch, "responds", lambda _: False)
+    assert node.fill("w", 90) == effects
+
+
+def test_a_victim_that_the_servers_have_collected_is_no_longer_awaited(monkeypatch, tmp_path):
+    node = Node(monkeypatch, tmp_path, [Runner("w")])
+    node.fill("w", 90)
+    victim = node.runners.pop("w")
+    victim.is_active, victim.is_finished = False, True
+    assert (node.fill("another program", node.free), node.watch._is_idle()) == ("clear w", True)
+
+
+def test_an_allocation_that_cannot_be_measured_goes_first_however_small_it_seems(monkeypatch, tmp_path):
+    def measure(name, _):
+        return Use(is_partial=True) if name == "deep" else Use(3 * MIB)
+
+    node = Node(monkeypatch, tmp_path, [Runner("deep", 50, **DONE), Runner("small", 3, **DONE)])
+    monkeypatch.setattr(leftovers, "measure", measure)
+    assert node.fill("another program", 60) == "clear deep"
+
+
+def test_finished_allocations_on_another_disk_stay(monkeypatch, tmp_path):
+    node = Node(monkeypatch, tmp_path, [Runner("old", 50, 50, **DONE)])
+    monkeypatch.setattr(leftovers, "is_same_disk", lambda *_: False)
+    assert node.fill("another program", 60) == ""
+
+
+def test_small_allocations_go_until_the_rest_is_negligible_and_are_measured_once(monkeypatch, tmp_path):
+    node = Node(monkeypatch, tmp_path, [Runner(name, size, **DONE) for name, size in (("a", 2), ("b", 3), ("c", 4))])
+    scans = calls_of(monkeypatch, leftovers, "measure")
+    assert [node.fill("another program", free) for free in (60, 40)] == ["clear c", ""]
+    assert [name for name, _ in scans] == ["a", "b", "c", "c"]

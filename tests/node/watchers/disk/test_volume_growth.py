@@ -3,8 +3,10 @@
 from pathlib import Path
 from types import SimpleNamespace
 
+from orch.model.errors import DriverError
 from orch.model.tenants.shares import Pool
 from orch.node.fs.disk_space import Access, Disk, Use
+from orch.node.processes.task_processes import TaskProcesses
 from orch.node.watchers import giving_way
 from orch.node.watchers.disk import volume_growth
 from orch.node.watchers.disk.volume_growth import VolumeGrowth
@@ -81,3 +83,66 @@ def test_overrun_is_shielded_by_a(monkeypatch, tmp_path, kind, size, is_larger):
     directory = Directory(monkeypatch, tmp_path, kind)
     directory.written = {"a": 70}
     assert directory.growth.has_larger(size) == is_larger
+
+
+@cases(
+    "mount, request_, volume, is_observed",
+    dynamic_volume=({}, {}, {}, True),
+    interpolated_label=({"Volume": "${meta.volume}"}, {}, {}, True),
+    volume_for_each_allocation=({}, {"PerAlloc": True}, {"name": "data[0]"}, True),
+    read_only_request=({}, {"ReadOnly": True}, {}, False),
+    csi_volume_of_the_same_name=({}, {"Type": "csi"}, {}, False),
+    static_volume=({}, {}, {"id": ""}, False),
+    volume_on_another_disk=({}, {}, {"is_near": False}, False),
+    volume_that_hangs=({}, {}, {"responds": False}, False),
+)
+def test_which_writes_are_observed(monkeypatch, tmp_path, mount, request_, volume, is_observed):
+    (tmp_path / "link").symlink_to(tmp_path)
+    facts = {"id": "1", "name": "data", "path": str(tmp_path / "link"), "is_near": True, "responds": True}
+    volume, runner, polled = SimpleNamespace(**facts | volume), Runner("a"), []
+    task = {"Name": "main", "Driver": "exec", "VolumeMounts": [{"Volume": "v", **mount}]}
+    volumes = {"v": {"Name": "v", "Type": "host", "Source": "data", **request_}}
+    (runner.context.group,) = make_job(TaskGroups=[{"Name": "api", "Tasks": [task], "Volumes": volumes}]).task_groups
+    runner.context.volumes = {"v": "mounted"} if request_.get("Type") == "csi" else {}
+    monkeypatch.setattr(giving_way, "processes", lambda _: ["7"])
+    monkeypatch.setattr(volume_growth, "is_same_disk", lambda *_: volume.is_near)
+    monkeypatch.setattr(volume_growth, "responds", lambda _: volume.responds)
+    shared = SimpleNamespace(node=lambda: SimpleNamespace(host_volumes={volume.name: volume}))
+    growth = VolumeGrowth(shared, Disk(tmp_path, Pool.DISK), lambda: {Access(tmp_path, "finished"): Use()})
+    growth._poll = lambda accesses: polled.append(accesses) or {}
+    growth.follow([runner])
+    assert polled == [{Access(tmp_path.resolve(), "a"): [7]} if is_observed else {}]
+
+
+def test_a_driver_is_asked_for_the_processes_once_for_each_start_of_a_task(monkeypatch, tmp_path):
+    def running(task):
+        if task == "exited":
+            raise DriverError("the task is not running")
+        return SimpleNamespace(inspect=lambda _: SimpleNamespace(attributes={"pid": next(pids)})), SimpleNamespace(
+            id=task
+        )
+
+    directory, pids, polled = Directory(monkeypatch, tmp_path, "volume"), iter([7, 8]), []
+    monkeypatch.setattr(TaskProcesses, "tree", lambda task: (task.main,))
+    directory.growth._poll = lambda accesses: polled.extend(accesses.values()) or {}
+    runner = directory.runners[0]
+    runner.running, runner.running_tasks = running, lambda: ["exited", "main"]
+    for started_at in (1, 1, 2):
+        runner.state = SimpleNamespace(tasks={"main": SimpleNamespace(started_at=started_at)})
+        directory.growth.follow([runner])
+    assert polled == [[7], [7], [8]]
+
+
+def test_a_volume_that_nobody_mounts_shields_an_overrun_too(monkeypatch, tmp_path):
+    directory = Directory(monkeypatch, tmp_path, "volume")
+    directory.growth.follow([])
+    assert [directory.growth.has_larger(size) for size in (999, 1000)] == [True, False]
+
+
+def test_a_huge_volume_is_scanned_only_once(monkeypatch, tmp_path):
+    directory = Directory(monkeypatch, tmp_path, "huge")
+    monkeypatch.setattr(volume_growth, "measure", None)
+    assert directory.grow(0, {"a": 50}) + directory.grow(0, {"a": 70}) == [
+        ("data", 50, {"a": 1050}),
+        ("data", 20, {"a": 1070}),
+    ]

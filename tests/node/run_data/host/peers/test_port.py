@@ -165,3 +165,33 @@ def test_chunks_wait_for_the_store_in_order_and_ask_a_node_that_arrives_meanwhil
             assert ([one.result(60) for one in others], reads) == ([b"2", b"1"], [(b"a",), (b"b",)])
         finally:
             fetch.end()
+
+
+def test_a_port_that_sends_its_most_chunks_says_pending_until_a_send_has_ended_or_failed(holder, monkeypatch):
+    def find(digest):
+        if digest == b"fails":
+            meanwhile.append(holder.ask())
+            raise OSError("unreadable")
+        return CONTENT
+
+    meanwhile = []
+    monkeypatch.setattr(holder.port, "_sends", threading.Semaphore(1))
+    monkeypatch.setattr(holder.topic, "find", find)
+    with pytest.raises(ConnectionError):
+        holder.ask(b"fails")
+    assert meanwhile == [(b"", True)]
+    for _ in range(2):
+        assert holder.ask() == (CONTENT, False)
+
+
+def test_an_expired_ticket_gets_no_greeting(holder):
+    holder.now += 1
+    with pytest.raises(ConnectionError):
+        wire.connect(("127.0.0.1", holder.port.number), Access(ticket=b"ticket", key=b"key"))
+
+
+def test_a_chunk_that_arrives_after_the_end_of_its_fetch_leaves_no_connection_open(holder, topic, monkeypatch):
+    fetch = fetch_of(topic)
+    monkeypatch.setattr(topic.swarm, "note_response", fetch.end)
+    assert fetch.get(DIGEST) == CONTENT
+    wait_until(lambda: not holder.port._connections, timeout=10)
