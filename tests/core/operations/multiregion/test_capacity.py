@@ -1,11 +1,23 @@
 """A rollout in which a region lacks capacity, or is scaled."""
 
+from orch.core.operations import Context
 from orch.core.operations.multiregion import parts, strategy
-from orch.core.operations.multiregion.status import rollout_status
-from orch.model.regions.multiregion import FAIL_ALL, FAIL_LOCAL, RUN, STAGE, Leg, RegionRollout, Report, RolloutPart
+from orch.core.operations.multiregion.status import describe, rollout_status
+from orch.model.regions.multiregion import (
+    FAIL_ALL,
+    FAIL_LOCAL,
+    RUN,
+    STAGE,
+    Leg,
+    Message,
+    RegionRollout,
+    Report,
+    RolloutPart,
+)
 from orch.model.scheduling.deployment import FAILED_CAPACITY, STALLED
 from tests.support.cases import cases
 from tests.support.given_state import deployment, group, state_of, version
+from tests.support.state_commands import make_eval
 
 LEGS = {
     "stalled": {"goal": RUN, "state": "running", "description": STALLED},
@@ -80,3 +92,29 @@ def test_deployment_of_the_rollout_with(rows, found):
     part = RolloutPart(namespace="default", job_id="web", state="running", job_version=1)
     own = parts.deployment_of(state_of(*rows), part)
     assert (own and own.id) == found
+
+
+def rolling(number, count=2, rollout_time=1, **fields):
+    regions = {"Regions": [{"Name": "eu"}, {"Name": "us"}]}
+    api = group(count=count, Update={"MaxParallel": 1})
+    return version(number, api, rollout_time=rollout_time, Multiregion=regions, **fields)
+
+
+@cases(
+    "newer, state, description",
+    no_newer_version=([], "running", "Waiting for the scheduler"),
+    new_count=([rolling(2, 3)], "running", "Waiting for the scheduler"),
+    new_submission=([rolling(2, rollout_time=2)], "cancelled", "A newer version replaced the job"),
+    stop=([rolling(2, Stop=True)], "cancelled", "The job was stopped"),
+)
+def test_a_region_before_its_deployment_with(newer, state, description):
+    part = RolloutPart(namespace="default", job_id="web", state="running", job_version=1, eval_id="e")
+    report = parts.progress(state_of(rolling(1), *newer, make_eval("e")), part)
+    assert (report.state, report.description) == (state, description)
+
+
+def test_the_coordinator_reports_the_stalled_region(monkeypatch):
+    given = rollout("healthy stalled")
+    monkeypatch.setattr("orch.core.operations.multiregion.status.rollout_of", lambda *_: given)
+    message = Message(namespace="default", job_id="web", stamp=given.stamp)
+    assert describe(state_of(), message, Context(now=0, ids=str))[0].details["Rollout"]["Stalled"] == "r1"

@@ -13,6 +13,7 @@ from orch.cluster.sim.regions.region import Region
 from orch.cluster.sim.regions.run import START
 from orch.core.operations.multiregion import documents, driver, offers, parts
 from orch.core.operations.multiregion.messages import Call
+from orch.core.state.snapshot import Snapshot
 from orch.core.state.snapshots.archive import digest, dump, load
 from orch.model.encoding.codec import pack
 from orch.model.regions import multiregion as states
@@ -121,3 +122,12 @@ def test_an_aborted_or_superseded_rollout_does_not_start() -> None:
     one.call(parts.STEP, job, 3, goal=states.STAGE)
     assert one.call(parts.STEP, job, 2, goal=states.RUN).state == states.SUPERSEDED
     assert not list(one.region.state.jobs())
+
+
+@pytest.mark.parametrize(("level", "rollout_time"), [(5, 7), (4, 0)])
+def test_a_region_marks_the_job_with_the_time_of_its_rollout(monkeypatch, level, rollout_time) -> None:
+    monkeypatch.setattr(Snapshot, "level", level)
+    one, job = One(), service()
+    for goal in (states.STAGE, states.RUN):
+        one.call(parts.STEP, job, 7, goal=goal)
+    assert one.region.state.job("default", job["ID"]).rollout_time == rollout_time
