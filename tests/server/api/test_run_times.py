@@ -1,5 +1,7 @@
 """Where the time of a run has gone."""
 
+from msgspec.structs import replace
+
 from orch.model.allocs.alloc import Allocation, GangAttempt, StartHistory, TaskState
 from orch.model.runs.summary import Times
 from orch.server.api.runs.times import times_of
@@ -54,3 +56,18 @@ def test_restarts_in_place_count_as_attempts():
 def test_wrong_clocks_give_no_negative_time():
     found = times(member(90, 50, 5000), member(400, 300, resumed_from=9000))
     assert min(found) >= 0 and sum(found) == 900
+
+
+def test_an_attempt_ends_with_its_last_task_or_else_with_the_allocations_last_change():
+    assert times(replace(member(200, 210, 300), modify_time=900), end=100) == (100, 10, 90, 0)
+    assert times(replace(member(200, 0, 300), task_states={}), end=100) == (100, 100, 0, 0)
+
+
+def test_an_attempt_runs_until_its_node_reports_the_stop():
+    assert times(replace(member(200, 210), desired_status="stop", modify_time=300)) == (100, 10, 790, 0)
+
+
+def test_the_restarts_of_a_gangs_members_are_no_attempts():
+    restarted = TaskState(started_at=210, restarts=1)
+    alloc = replace(member(200, 210), task_states={"main": restarted})
+    assert times_of([alloc], 100, None, 1000) == Times(queued=100, restoring=10, running=790, lost=0, attempts=1)

@@ -18,6 +18,8 @@ from orch.server.api.http.server import ROUTE_MODULES, import_routes
 from tests.server.api.markers import outsider, single_capabilities
 from tests.server.lone_replica import LoneReplica
 from tests.support.cases import cases
+from tests.support.given_state import state_of, version
+from tests.support.state_commands import make_alloc
 from tests.support.virtual_cluster import job
 
 
@@ -76,6 +78,21 @@ ADMITTED = {
     "GET /v1/runs/summary": READERS,
     "GET /v1/runs/output": FILE_READERS,
     "GET /v1/ui/activity": READERS,
+    "GET /v1/ui/jobs": READERS,
+    "GET /v1/ui/allocations": READERS,
+    "GET /v1/ui/gang-log": FILE_READERS,
+    "GET /v1/run-data/describe": FILE_READERS,
+    "GET /v1/run-data/blob/{name}": FILE_READERS,
+    "GET /v1/run-data/access": FILE_READERS | SUBMITTERS,
+    "GET /v1/run-data/chunk/{digest}": FILE_READERS | SUBMITTERS,
+    "PUT /v1/run-data/chunk/{digest}": SUBMITTERS,
+    "PUT /v1/run-data/reserve": SUBMITTERS,
+    "PUT /v1/run-data/commit": SUBMITTERS,
+    "PUT /v1/run-data/resume": SUBMITTERS,
+    "GET /v1/run-data/health": {"list-jobs", "outsider", "operator-read", "operator-write"},
+    "GET /v1/history/health": {"list-jobs", "outsider", "operator-read", "operator-write"},
+    "GET /v1/multiregion/job/{job_id:.*}": READERS,
+    "PUT /v1/operator/snapshot/preview": set(),
     "PUT /v1/operator/archive/take-over": set(),
     "PUT /v1/operator/run-data/take-over": set(),
     "PUT /v1/operator/upgrade/finalize": set(),
@@ -135,3 +152,47 @@ def test_stacks_need_the_permissions_of_exec(capabilities, is_admitted):
     need = need_of("GET /v1/client/allocation/{alloc_id}/stacks")
     assert need.check(acl, world.state, Query(path={"alloc_id": world.live("train")[0].id})) == is_admitted
     assert not need.is_late, "no later check would follow"
+
+
+@cases(
+    "names, routes",
+    agent_readers=(
+        "agent-read agent-write",
+        "GET agent/self, GET agent/servers, GET agent/schedulers, GET agent/schedulers/config, GET agent/host",
+    ),
+    agent_writers=(
+        "agent-write",
+        "PUT agent/servers, PUT agent/reload, PUT agent/schedulers/config, PUT agent/keyring/{what}",
+    ),
+    node_readers=(
+        "node-read node-write",
+        "GET agent/members, GET client/stats, GET client/metadata, GET client/identity, GET ui/usage/node, "
+        "GET ui/ray, GET ui/ray/holders",
+    ),
+    node_writers=("node-write", "PUT client/gc, POST client/metadata, PUT client/identity/renew"),
+    operator_readers=(
+        "operator-read operator-write",
+        "GET operator/scheduler/configuration, GET operator/hardening, GET operator/upgrade/status",
+    ),
+    operator_writers=("operator-write", "PUT operator/scheduler/configuration, PUT operator/license"),
+    only_management=(
+        "",
+        "PUT system/gc, PUT system/reconcile/summaries, DELETE evaluations, PUT quota, DELETE quota/{name}",
+    ),
+)
+def test_the_routes_of_the_cluster_admit(names, routes):
+    found = {route: admitted(route.replace(" ", " /v1/")) for route in routes.split(", ")}
+    assert found == {route: set(names.split()) for route in found}
+
+
+@cases(
+    "route, names",
+    forwarded_port=("GET /v1/client/allocation/{alloc_id}/port-forward", {"alloc-port-forward"}),
+    files=("GET /v1/client/fs/ls/{alloc_id}", {"read-fs"}),
+    statistics=("GET /v1/client/allocation/{alloc_id}/stats", READERS),
+    usage_plot=("GET /v1/ui/usage/allocation/{alloc_id}", READERS),
+    pause=("PUT /v1/client/allocation/{alloc_id}/pause", {"alloc-lifecycle", "pause-allocation"}),
+)
+def test_the_capabilities_in_an_allocations_own_namespace_that_admit_its(route, names):
+    state, query = state_of(version(0), make_alloc("a")), Query(path={"alloc_id": "a"}, values={"namespace": "other"})
+    assert {name for name, acl in single_acls().items() if need_of(route).check(acl, state, query)} == names

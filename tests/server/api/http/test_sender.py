@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import socket
 from contextlib import asynccontextmanager
 from functools import partial
@@ -119,3 +120,39 @@ async def test_the_reader_of_a_websocket_may_pause(monkeypatch):
         async with requested(whole_body) as (_, later):
             await until(lambda: later.fileno() < 0)
         assert paused.fileno() >= 0
+
+
+async def test_a_compressed_stream_ends_with_the_trailer_of_gzip():
+    async def handle(request):
+        sender = Sender(request, {})
+        await sender.begin()
+        await sender.send(b"log line")
+        return await sender.end()
+
+    async with requested(handle, b"Accept-Encoding: gzip\r\nConnection: close\r\n") as (outer, _):
+        response = b""
+        while data := await asyncio.get_running_loop().sock_recv(outer, 4096):
+            response += data
+    rest, packed = response.partition(b"\r\n\r\n")[2], b""
+    while size := int((parts := rest.split(b"\r\n", 1))[0], 16):
+        packed, rest = packed + parts[1][:size], parts[1][size + 2 :]
+    assert gzip.decompress(packed) == b"log line"
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+async def test_sending_counts_as_progress_only_while_the_client_has_room_for_more(is_paused):
+    protocols = []
+
+    async def handle(request):
+        protocols.append(request.protocol)
+        request.transport.write(bytes(1 << 20 if is_paused else 40_000))
+        await asyncio.Event().wait()
+
+    async with requested(handle):
+        await until(lambda: protocols)
+        [protocol] = protocols
+        for _ in range(2):
+            protocol.data_received(b"G")
+            protocol._reader_check.cancel()
+            protocol._check_reader(protocol.transport)
+        assert protocol.transport.is_closing() == is_paused

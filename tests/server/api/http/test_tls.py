@@ -123,3 +123,11 @@ def test_nothing_older_than_tls_1_2_is_offered(directory: Path) -> None:
     context = open_context(files)
     assert context.minimum_version == ssl.TLSVersion.TLSv1_2
     assert all(cipher["strength_bits"] >= 128 for cipher in context.get_ciphers())
+
+
+def test_the_files_of_the_ingress_are_checked_without_tls_for_the_api(tmp_path: Path) -> None:
+    make(tmp_path, "-server")
+    files = server_options(tmp_path)
+    check_files({"ingress.cert_file": files["tls.cert_file"], "ingress.key_file": files["tls.key_file"]})
+    with pytest.raises(UserError, match=r"ingress\.key_file: .* holds no key"):
+        check_files({"ingress.cert_file": files["tls.cert_file"], "ingress.key_file": files["tls.cert_file"]})

@@ -257,3 +257,42 @@ async def test_limit_of_threads_for(server, names, running):
     may_end.set()
     await server.clock.advance(1, steps=4)
     assert all(request.result() for request in requests) and not module._running
+
+
+async def test_urgent_requests_beyond_one_turn_get_further_turns(server, monkeypatch):
+    monkeypatch.setattr(module, "WAKE_AT_ONCE", 1)
+    *_, visit = map(server.visit, "ba")
+    visit.caller.charge(0.125)
+    turns = [await server.start(visit.caller.turn(is_urgent=True)) for _ in range(2)]
+    await server.clock.advance(0.125)
+    assert all(turn.done() for turn in turns)
+
+
+async def test_request_waits_again_if_an_earlier_request_uses_up_their_turn(server):
+    *_, visit = map(server.visit, "ba")
+    visit.caller.charge(0.125)
+
+    async def request():
+        await visit.caller.turn()
+        visit.caller.charge(0.125)
+
+    requests = [await server.start(request()) for _ in range(2)]
+    for expected in ([True, False], [True, True]):
+        await server.clock.advance(0.125)
+        assert [one.done() for one in requests] == expected
+
+
+async def test_seat_counts_for_the_namespace_of_its_request(server):
+    await server.visit("a", "team").enter(READ)
+    assert server.callers.admission.seats(READ).running == {"team": 1}
+
+
+async def test_failed_work_on_a_thread_frees_the_callers_thread(server):
+    async def work():
+        raise ValueError
+
+    visit = server.visit()
+    for _ in range(module.THREADS + 1):
+        request = await server.start(visit.expensive(work))
+        await server.clock.advance()
+        assert isinstance(request.exception(), ValueError)

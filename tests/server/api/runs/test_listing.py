@@ -1,0 +1,199 @@
+"""The list of runs with jobs that are in another region or only in history, and the causes and counts in its rows."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from orch.core.acl.principals import Principal
+from orch.core.state.rows.steps import finish
+from orch.model.errors import NoLeader
+from orch.model.jobs.job_history import HistoryPiece, JobHistory
+from orch.model.run_data.names import INPUT_KEY
+from orch.model.runs.calls import CALLS_KEY
+from orch.model.tenants.security import ACLToken
+from orch.server.api.http.query import EVERYBODY, Query
+from orch.server.api.routes.operator import collect_garbage
+from orch.server.api.routes.runs import run_cause
+from orch.server.api.runs import causes, item_counts, listing, selection
+from orch.server.api.runs.recent import Recent
+from orch.server.api.runs.summary import Run
+from orch.server.api_state import ApiState
+from orch.server.history.keeper import HistoryKeeper
+from tests.server.lone_server import add_history, call, capabilities_for, failing, holder_of, register
+from tests.server.lone_server import server as server
+from tests.support.cases import cases
+from tests.support.cluster import until
+from tests.support.given_state import state_of
+from tests.support.state_commands import make_job
+
+RECORD = HistoryPiece(name="history-1-a", size=1)
+RUN = {"Meta": {INPUT_KEY: "1"}}
+
+
+def run(name, index, **fields):
+    return make_job(name, kind="batch", **{"Status": "dead", "CreateIndex": index, **RUN, **fields})
+
+
+def collected(name, index, **fields):
+    known = {"namespace": "default", "outcome": "complete", "record": RECORD, **fields}
+    return JobHistory(job_id=name, job_index=index, **known)
+
+
+def select(rows, principal=EVERYBODY, most=None, **values):
+    wanted = selection.Wanted.of(Query(values=values, principal=principal))
+    return finish(selection.select(state_of(*rows), wanted, 0, most_collected=most))
+
+
+HISTORY = (
+    run("train-0a1b2c3d4e5f", 1),
+    collected("train", 2),
+    collected("eval-0a1b2c3d4e5f", 3),
+    collected("train-6a7b8c9d0e1f", 4),
+    collected("other", 5),
+    collected("evicted", 6, record=HistoryPiece(name="history-1-b")),
+    collected("unfinished", 7, outcome=""),
+    collected("without-a-record", 8, record=None),
+    collected("foreign", 9, namespace="other"),
+)
+
+
+@cases(
+    "values, most, ids",
+    newest_first=({}, None, "other train-6a7b8c9d0e1f eval-0a1b2c3d4e5f train"),
+    limited=({}, 1, "other"),
+    a_name_is_sought_beyond_the_limit=({"match": "eval*"}, 1, "eval-0a1b2c3d4e5f"),
+    matches_are_limited=({"match": "train*"}, 1, "train-6a7b8c9d0e1f"),
+    an_id_beats_a_name=({"match": "train"}, None, "train"),
+    none_while_the_state_fills_the_list=({"finished": "1"}, None, ""),
+)
+def test_the_collected_jobs_of_a_list(values, most, ids):
+    found = select(HISTORY, most=most, **values)
+    assert (" ".join(row.job_id for row in found.collected), found.collected_count) == (ids, 4)
+
+
+@cases("values", my_runs={"runs": "1"}, my_jobs={})
+def test_a_member_with_a_new_token_keeps(values):
+    token = ACLToken(accessor_id="new", name="default/ann", policies=("team-default",))
+    jobs = [
+        run("of-an-old-token", 1, NomadTokenID="old").changed(owner="default/ann"),
+        run("from-before-owners", 2, NomadTokenID="new"),
+        run("of-a-teammate", 3, NomadTokenID="bob").changed(owner="default/bob"),
+    ]
+    found = select(jobs, Principal(token=token), mine="1", **values)
+    assert {one.job.id for one in found.finished} == {"of-an-old-token", "from-before-owners"}
+
+
+def test_newer_unfinished_runs_do_not_displace_the_last_finished_run():
+    jobs = [run("done", 1), run("a", 2, Status="pending"), run("b", 3, Status="pending")]
+    assert [one.job.id for one in select(jobs, mine="1", runs="1", finished="1").finished] == ["done"]
+
+
+async def test_a_job_in_another_region_replaces_its_namesake_of_the_same_namespace(server, monkeypatch):
+    away = [
+        run(name, 9, TaskGroups=[], Status=status, Stop=name == "halted", StatusDescription="in region eu")
+        for name, status in (("train", "running"), ("halted", "dead"))
+    ]
+    monkeypatch.setattr(selection, "away_jobs", lambda state, namespace: away)
+    found = select([run("train", 1), run("train", 2, Namespace="other")], namespace="*", match="train")
+    assert [(one.job.namespace, one.job.create_index) for one in (*found.unfinished, *found.finished)] == [
+        ("default", 9),
+        ("other", 2),
+    ]
+    listed = await call(listing.list_jobs, server)
+    assert [(row.id, row.state, row.cause) for row in listed.jobs] == [
+        ("train", "running", "in region eu"),
+        ("halted", "stopped", "in region eu"),
+    ]
+    assert listed.counts == {"running": 1, "stopped": 1}
+
+
+async def test_a_filter_lists_only_the_collected_jobs_whose_records_fit(server):
+    async def listed(principal=EVERYBODY, **values):
+        found = await call(listing.list_jobs, server, principal, **values)
+        return " ".join(row.id for row in found.jobs), found.collected_count
+
+    await register(server, "plain", status="complete")
+    await register(server, "run", status="complete", **RUN)
+    await HistoryKeeper(server.history)._round()
+    await call(collect_garbage, server)
+    await until(lambda: not tuple(server.state().jobs()))
+    await add_history(server, "unreadable", record=RECORD)
+    assert await listed() == ("unreadable run plain", 3)
+    assert await listed(finished="2") == ("unreadable run", 3)
+    assert await listed(runs="1") == ("run", 1)
+    assert await listed(holder_of("read-job", namespace="other"), namespace="*") == ("", 0)
+
+
+class Logs:
+    """A server whose logs end with the next of the `exceptions`."""
+
+    def __init__(self, monkeypatch, *exceptions):
+        self.api_state, self.left = ApiState(), list(exceptions)
+        monkeypatch.setattr(causes.nodes, "log_end", self.log_end)
+
+    async def log_end(self, *_):
+        if isinstance(exception := self.left.pop(0), Exception):
+            raise exception
+        return exception and SimpleNamespace(exception=exception)
+
+    def cause(self, job, principal=EVERYBODY):
+        return causes.cause_of(self, Query(principal=principal), Run(job, state_of))
+
+
+@cases(
+    "first, change, expected",
+    is_remembered=("first", {}, ["first", "first"]),
+    of_a_run_that_never_started=(None, {}, ["", ""]),
+    is_read_again_after_an_error=(NoLeader(), {}, ["", "second"]),
+    is_read_again_after_a_timeout=(TimeoutError(), {}, ["", "second"]),
+    of_another_version=("first", {"version": 1}, ["first", "second"]),
+    of_a_later_namesake=("first", {"create_index": 2}, ["first", "second"]),
+    of_another_namespace=("first", {"namespace": "other"}, ["first", "second"]),
+)
+async def test_the_cause(monkeypatch, first, change, expected):
+    logs, job = Logs(monkeypatch, first, "second"), run("train", 1)
+    assert [await logs.cause(job), await logs.cause(job.changed(**change))] == expected
+
+
+async def test_a_remembered_cause_still_needs_the_permission_for_logs(monkeypatch):
+    logs, job = Logs(monkeypatch, "KeyError"), run("train", 1)
+    await logs.cause(job)
+    assert await capabilities_for(lambda principal: logs.cause(job, principal), "read-job") == {"read-logs", "read-fs"}
+
+
+async def test_the_cause_of_calls_is_remembered_only_when_all_calls_were_read(monkeypatch):
+    def calls(exception, is_reading=False):
+        groups = [SimpleNamespace(exception=exception)] * bool(exception)
+        return SimpleNamespace(groups=groups, total=1, are_items=False, is_reading=is_reading)
+
+    found = [calls("early", is_reading=True), calls("final"), calls("")]
+    monkeypatch.setattr(causes, "calls_of", lambda *_: asyncio.sleep(0, found.pop(0)))
+    logs = Logs(monkeypatch, "the worker crashed")
+    assert [await logs.cause(run("map", 1)) for _ in range(3)] == ["early", "final", "final"]
+    assert await logs.cause(run("without-failed-calls", 2)) == "the worker crashed"
+
+
+async def test_an_unfinished_run_has_no_cause_yet(server, monkeypatch):
+    Logs(monkeypatch, "KeyError")
+    for name, status, cause in (("waiting", "pending", ""), ("dead", "complete", "KeyError")):
+        await register(server, name, status=status, **RUN)
+        assert await call(run_cause, server, job=name) == {"Cause": cause}
+
+
+@pytest.mark.parametrize("trouble", [failing(NoLeader()), lambda *_: asyncio.Event().wait()], ids=["error", "silence"])
+async def test_health_and_overview_are_readable_while_no_leader_counts_items(monkeypatch, trouble):
+    monkeypatch.setattr(item_counts, "COUNT_SECONDS", 0)
+    job = run("map", 1, Meta={CALLS_KEY: "2"})
+    server = SimpleNamespace(state=lambda: state_of(job), call_logs=SimpleNamespace(ask=trouble))
+    async with asyncio.timeout(20):
+        assert await item_counts.item_fields(job, server) == {}
+        assert await item_counts.idle_fields([job], server) == {"IdleJobs": []}
+
+
+def test_a_cache_drops_the_least_recently_read_entry():
+    cache = Recent()
+    cache.max_entries = 2
+    for key in "abac":
+        cache.get(key) or cache.put(key, key)
+    assert [cache.get(key) for key in "abc"] == ["a", None, "c"]
