@@ -27,3 +27,27 @@ async def test_a_sync_waits_for_space_and_writes_resume_afterwards(tmp_path, mon
     await until(lambda: not disk.writes_refused)
     await end_tasks([watching])
     await disk.close()
+
+
+async def test_writes_are_rejected_before_a_sync_fails(tmp_path, monkeypatch):
+    wal = WriteAheadLog(tmp_path, segment_bytes=1 << 16)
+    disk = log_disk.LogDisk(wal, 7)
+    monkeypatch.setattr(WriteAheadLog, "has_space", lambda _: False)
+    watching = asyncio.create_task(disk.watch())
+    await until(lambda: "the disk of server 7 is full" in disk.writes_refused)
+    await end_tasks([watching])
+    disk.writes_refused = ""
+    monkeypatch.setattr(WriteAheadLog, "is_tight", property(lambda _: True, lambda *_: None), raising=False)
+    await disk.sync()
+    assert "the disk of server 7 is full" in disk.writes_refused and not disk.waits_for_space
+    await disk.close()
+
+
+async def test_a_sync_is_timed_until_its_end(tmp_path):
+    disk = log_disk.LogDisk(WriteAheadLog(tmp_path, segment_bytes=1 << 16), 1)
+    clock = asyncio.get_running_loop().time
+    began = clock()
+    await disk.sync()
+    ended = clock()
+    assert 0 < disk.sync_times.speed(ended + 1).slowest <= ended - began
+    await disk.close()

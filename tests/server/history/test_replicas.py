@@ -3,9 +3,11 @@
 from types import SimpleNamespace
 
 from orch.model.allocs.alloc import FAILED
+from orch.model.errors import DataLost
 from orch.model.jobs.job_history import HistoryPiece, JobHistory
 from orch.server.history import replicas
 from tests.server.lone_replica import LoneReplica
+from tests.server.lone_server import failing
 from tests.support.virtual_cluster import job
 
 
@@ -77,3 +79,21 @@ async def test_the_end_of_an_endpoint_without_a_live_replica_is_recorded():
     world.ask("job.deregister", JobID="chat", Namespace="default")
     world.settle()
     assert await world.save() and world.row.outcome == "stopped"
+
+
+async def test_a_lost_record_is_replaced():
+    world = World()
+    world.serve(1)
+    world.record = failing(DataLost("no copy"))
+    assert await world.save() and len(world.stored.allocs) == 1
+
+
+async def test_a_recorded_replica_keeps_its_job_version_after_the_state_has_dropped_both():
+    world = World()
+    for release in range(1, 9):
+        world.serve(release)
+        await world.save()
+        world.collect()
+    assert world.state.job_version("default", "chat", 0) is None
+    versions = {one.version for one in (*world.stored.versions, *world.stored.kept_versions)}
+    assert {alloc.job_version for alloc in world.stored.allocs} == set(range(8)) <= versions

@@ -1,6 +1,7 @@
 """The leader reads the stacks of a stalled attempt, and then has its members stopped."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
@@ -139,3 +140,25 @@ async def test_the_loop_works_only_on_the_leader(world, monkeypatch):
     world.is_established = True
     await until(lambda: world.ends)
     await end_tasks([running])
+
+
+@cases("term, restored", second_term=(3, 0), restore=(1, 7))
+async def test_a_job_whose_event_the_leader_has_not_seen_is_found_after_a(world, monkeypatch, term, restored):
+    await world.check()
+    world.train(10)
+    await world.check()
+    assert world.calls == [], "one term has one scan"
+    world.core.status = lambda: SimpleNamespace(term=term)
+    monkeypatch.setattr(world.store, "restored", restored)
+    await world.check()
+    assert world.calls == ["stacks 0", "stop 0"]
+
+
+async def test_a_job_that_is_pending_at_one_check_is_still_watched(world):
+    world.is_busy = True
+    world.submit(job("train", seconds=1, Orch={"StallTimeout": 10 * MINUTE}))
+    await world.check()
+    world.is_busy = False
+    world.train(10)
+    await world.check()
+    assert world.calls == ["stacks 0", "stop 0"]
