@@ -61,6 +61,8 @@ class AllocRecovery:
         return job.type == BATCH and any(INPUT_KEY in job.meta or paths_of(one.task).roots for one in rebooted)
 
     def _abandon(self) -> None:
+        for runner in self._runners.values():
+            runner.call_off()  # first, because the step lets another thread finish the allocation
         self._state.step(AllocMachine.host_rebooted)
         for runner in self._runners.values():
             runner.abandon()

@@ -194,7 +194,6 @@ class TaskRunner:
 
     def abandon(self) -> None:
         """The task has ended with its host's earlier boot. No hook may take its files for a result."""
-        self._context.cancellation.set()
         self._release_if_dead()
 
     def _reattach(self) -> bool:

@@ -6,14 +6,17 @@ import pytest
 from msgspec.structs import replace
 
 from orch.common.platform import processes
+from orch.core.lifecycle.alloc import AllocMachine
 from orch.drivers.mock import MockDriver
 from orch.model.allocs.alloc import TaskState
 from orch.model.allocs.exit_rules import REBOOTED, REQUEUE, rule_of
+from orch.model.run_data.names import INPUT_KEY
 from orch.model.scheduling.bundle import NodeAllocs
 from orch.model.values import HOUR
-from orch.node.allocs import alloc_recovery
+from orch.node.allocs import alloc_recovery, setup
 from orch.node.allocs.alloc_runner import AllocRunner
 from orch.node.state.run_state import RunState
+from orch.node.task_hooks.base import TaskHook
 from tests.node.mock_node import event_types, exit_task, mock_job, mock_node, outcome, start
 from tests.support.cases import cases
 from tests.support.wait import wait_until
@@ -148,3 +151,35 @@ def test_a_reboot_is_told_from(host, stored, last_boot, has_rebooted):
         host.node.place(wanted), wanted, host.node.client._shared, RunState(boot_ids=stored), last_boot
     )
     assert runner.task_contexts["main"].has_rebooted == has_rebooted
+
+
+def test_a_task_is_cancelled_before_a_reboot_ends_its_allocation(host, monkeypatch):
+    alloc, seen, host_rebooted = start(host.node, mock_job(RESTARTS)).alloc, [], AllocMachine.host_rebooted
+    give_run_data(monkeypatch)
+    host.lose_processes()
+    runner = host.restart(alloc, reboots=True)
+
+    def observe(machine, now):
+        seen.append(runner.task_contexts["main"].cancellation.is_set())
+        return host_rebooted(machine, now)
+
+    monkeypatch.setattr(AllocMachine, "host_rebooted", observe)
+    host.confirm(alloc)
+    assert (outcome(runner), seen) == ("failed", [True])
+
+
+def test_a_reboot_requeues_a_run_that_has_only_an_upload_and_releases_what_its_hooks_hold(host, monkeypatch):
+    released = []
+
+    class Holder(TaskHook):
+        def dead(self):
+            released.append(self.context.name)
+
+    monkeypatch.setattr(setup, "TASK_HOOKS", (Holder,))
+    alloc = start(host.node, mock_job(RESTARTS).changed(meta={INPUT_KEY: "manifest"})).alloc
+    host.lose_processes()
+    runner = host.restart(alloc, reboots=True)
+    host.confirm(alloc)
+    wait_until(lambda: runner.is_finished or runner.state.tasks["main"].restarts)
+    assert rule_of([runner.report()]) == REQUEUE
+    wait_until(lambda: released == ["main"], "the hook")
