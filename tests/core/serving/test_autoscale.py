@@ -110,3 +110,23 @@ def test_plots_fill_quiet_steps_and_keep_an_hour():
     ]
     assert (points[2].latency_median, points[2].latency_p99) == (pytest.approx(0.755, abs=0.001), 7.5)
     assert [(one.requests, one.replicas) for one in traffic.points(now=1000 * STEP)] == [(0, 1)] * STEPS
+
+
+def test_a_sick_replica_that_counts_as_starting_keeps_no_idle_endpoint_awake():
+    scaled = Scaled()
+    scaled.run(10, 1)
+    assert scaled.run(2 * IDLE, healthy=0, sick=1, is_starting=True) == 0
+
+
+def test_each_sick_replica_has_its_own_time_and_a_recovery_resets_that_time():
+    scaled = Scaled(2)
+    assert [scaled.run(4, sick=sick) for sick in (1, 0, 1, 2, 2)] == [2, 2, 2, 3, 4]
+
+
+def test_the_load_of_an_endpoint_that_has_yielded_or_gone_counts_no_longer():
+    for forget in (lambda core: core.forget_load("/a/b"), lambda core: core.keep_only(())):
+        scaled = Scaled()
+        scaled.run(10, 40)
+        forget(scaled.core)
+        scaled.count = 0
+        assert scaled.run(1) == 0

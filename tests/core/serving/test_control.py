@@ -6,13 +6,16 @@ import pytest
 from msgspec.structs import replace
 
 from orch.core.operations.endpoints import InterruptTrial
+from orch.core.operations.evals import StopAlloc
 from orch.core.serving import reasons, trials
-from orch.core.serving.autoscale import Replicas
+from orch.core.serving.autoscale import Replicas, replicas_of
 from orch.core.serving.control import HANDOVER_LIMIT, Control
 from orch.core.serving.dispatch import Dispatcher
-from orch.core.serving.releases import roomless_canary, served_releases
+from orch.core.serving.releases import roomless_canary, served_releases, slow_drains
 from orch.core.serving.routes import Routes
+from orch.core.serving.yielding import live_replicas
 from orch.model.allocs.alloc import FAILED
+from orch.model.errors import BadRequest
 from orch.model.jobs.options import Endpoint
 from orch.model.serving.endpoint_load import Load, LoadReport, ServedRelease
 from orch.model.serving.endpoints import DEFAULT_PORT, RELAY_PORT, relay_key
@@ -20,6 +23,7 @@ from orch.model.serving.routes import Target, Update
 from orch.model.spec.intake.endpoints import port_of
 from orch.model.values import SECOND
 from tests.core.serving.simulation.world import SERVERS, START_TIMEOUT, Spec, World
+from tests.support.cases import cases
 from tests.support.virtual_cluster import job as plain_job
 
 DIGEST = "a" * 64
@@ -485,3 +489,105 @@ def test_a_failed_release_is_reverted_with_its_range():
 def test_the_name_of_a_state(is_stopped, replicas, name):
     world, _ = serving()
     assert reasons.state_name(world.job("chat").changed(stop=is_stopped), replicas) == name
+
+
+# --- rare turns ------------------------------------------------------------------------------------------------------
+
+
+@cases(
+    "ready, expected",
+    no_report=(None, Replicas(2, healthy=2)),
+    all_are_ready=(2, Replicas(2, healthy=2)),
+    a_stopped_replica_is_still_reported=(3, Replicas(2, healthy=2)),
+    one_is_sick=(1, Replicas(2, healthy=1, is_starting=True, sick=1)),
+    all_are_sick=(0, Replicas(2, sick=2)),
+)
+def test_the_replicas_by_the_ingresses_count(ready, expected):
+    world, _ = serving(2, least=2, most=2)
+    assert replicas_of(world.state, world.job("chat"), ready) == expected
+
+
+def test_a_healthy_canary_that_gets_no_request_is_not_sick():
+    world, spec = serving(2, least=1)
+    release(world, spec, is_bad=False, Canary=1, AutoPromote=False)
+    world.run(3)
+    assert replicas_of(world.state, world.job("chat"), 1) == Replicas(1, healthy=1, is_unproven=True)
+
+
+def test_a_held_endpoint_keeps_its_first_replica_and_says_why_requests_wait():
+    world = World([1], [spec := Spec("chat", idle_timeout=2)])
+    world.ask("job.register", Job=plain_job("train", seconds=600), JobID="train", Namespace="default")
+    document = spec.job()
+    document["Orch"]["After"] = ["train"]
+    world.ask("job.register", Job=document, JobID="chat", Namespace="default")
+    world.settle()
+    assert replicas_of(world.state, world.job("chat"), None).is_unproven
+    assert reason(world) == "the job is held: see `orch job status chat`"
+
+
+def test_a_trial_is_interrupted_only_while_a_request_waits():
+    world, spec = serving(idle_timeout=2)
+    release(world, spec)
+    world.call("chat", patience=5)
+    world.run(41)
+    assert live(world) == ["1c"]
+    world.call("chat")
+    world.run(2)
+    assert trials.is_interrupted(deployment(world))
+
+
+def test_a_stable_release_that_its_namespace_now_rejects_is_not_woken(monkeypatch):
+    def reject(job, namespace):
+        raise BadRequest("the namespace allows no such driver")
+
+    world, spec = serving(2, idle_timeout=2)
+    release(world, spec)
+    assert trials.must_wake_stable(world.state, world.job("chat"))
+    monkeypatch.setattr(trials, "admitted", reject)
+    assert not trials.must_wake_stable(world.state, world.job("chat"))
+
+
+@cases(
+    "seconds, has_request, is_stopped",
+    shorter_than_a_trial=(5, True, False),
+    as_long_as_a_trial=(30, True, True),
+    nobody_waits=(30, False, False),
+)
+def test_the_loading_replica_of_a_superseded_release(seconds, has_request, is_stopped):
+    world, spec = serving(least=1)
+    release(world, spec)
+    (superseded,) = live_replicas(world.state, world.job("chat"))
+    spec.release += 1
+    world.serve(spec)
+    job, now = world.job("chat"), world.now + seconds * SECOND
+    world.control.hear(LoadReport(1, 0, 1.0, {"/default/chat": Load(waiting=has_request)}), now=now)
+    write = world.control.follow(world.state, job, world.control.replicas(world.state, job, now=now), SERVERS, now=now)
+    assert (write == StopAlloc(alloc_id=superseded.id, no_shutdown_delay=True)) == is_stopped
+
+
+def test_a_canary_is_not_promoted_for_room_that_a_draining_replica_is_giving_up():
+    world, spec = serving(2, least=1, most=2)
+    world.ask("job.scale", JobID="chat", Namespace="default", Group="g", Count=2)
+    world.run(5)
+    world.ask("job.scale", JobID="chat", Namespace="default", Group="g", Count=1)
+    world.settle()
+    spec.release = 1
+    world.serve(spec)
+    assert world.state.stopping("default", "chat") and world.state.blocked_evals_by_job("default", "chat")
+    assert roomless_canary(world.state, world.job("chat")) is None
+
+
+def test_a_drain_that_was_cut_is_not_cut_again():
+    world, spec = serving()
+    drain(world, spec)
+    (draining,) = slow_drains(world.state, world.job("chat"))
+    world.execute(StopAlloc(alloc_id=draining.id, no_shutdown_delay=True))
+    assert slow_drains(world.state, world.job("chat")) == []
+
+
+def test_the_drain_of_an_endpoint_that_wants_no_replica_keeps_its_own_timeout():
+    world, spec = serving()
+    drain(world, spec)
+    job, asleep = world.job("chat"), Replicas(0)
+    for now in (world.now, world.now + 600 * SECOND):
+        assert world.control.follow(world.state, job, asleep, SERVERS, now=now + 60 * SECOND) is None

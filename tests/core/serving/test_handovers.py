@@ -4,8 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from orch.core.operations.quotas import UpsertQuota
+from orch.core.serving import control, yielding
 from orch.core.serving.control import SEARCH_INTERVAL
 from orch.core.serving.yielding import choose_victims, live_replicas, spare_replicas
+from orch.core.watchers import nodes
 from orch.model.serving.endpoint_load import Load, LoadReport
 from orch.model.tenants.quota import QuotaDevice, QuotaLimit, QuotaResources, QuotaSpec
 from orch.model.values import SECOND
@@ -213,3 +215,79 @@ def test_a_handover_ends_with_its_waiting_endpoint():
     world.control.keep_only(["/default/holder"])
     write = next_write()
     assert (write.count, write.job_modify_index) == (1, world.job("holder").job_modify_index)
+
+
+def unproven(patch, name):
+    """The endpoint's release has yet to prove healthy, although its replicas run."""
+    replicas_of = control.replicas_of
+    patch.setattr(
+        control,
+        "replicas_of",
+        lambda state, job, *more: replicas_of(state, job, *more)._replace(is_unproven=job.id == name),
+    )
+
+
+def test_no_replica_of_an_unproven_release_yields(monkeypatch):
+    world = world_of([1], Spec("holder"))
+    unproven(monkeypatch, "holder")
+    assert search_for_chat(world) is None
+
+
+def test_an_unproven_release_keeps_its_claim_during_a_handover(monkeypatch):
+    world = world_of([2], Spec("holder"), Spec("rival", least=1, most=2))
+    scale(world, "rival", 2)
+    unproven(monkeypatch, "rival")
+    assert hand_over(world, victims_of(world, search_for_chat(world))) == [("holder", 0)]
+
+
+def test_an_endpoint_below_its_minimum_withdraws_nothing():
+    world = world_of([2], Spec("holder"), Spec("rival", least=2, most=2))
+    assert hand_over(world, victims_of(world, search_for_chat(world))) == [("holder", 0)]
+
+
+def test_a_stopped_endpoint_is_not_scaled_by_a_handover():
+    world = world_of([1], Spec("holder"))
+    victims = victims_of(world, search_for_chat(world))
+    world.ask("job.deregister", JobID="holder", Namespace="default")
+    assert hand_over(world, victims) == []
+
+
+def test_a_replica_on_an_unreachable_node_is_not_spare():
+    world = world_of([1], Spec("holder"))
+    (node,) = world.state.nodes()
+    world.write(nodes.update_status(world.state, node.id, "down", now=world.now, ids=world.ids))
+    assert spare_replicas(world.state, world.job("holder"), ()) == []
+
+
+def test_no_replica_yields_for_room_that_a_preempted_run_is_giving_up():
+    world = world_of([2], Spec("holder"))
+    world.ask("job.register", Job=plain_job("train", gpus=1, seconds=600), JobID="train", Namespace="default")
+    world.settle()
+    search = search_for_chat(world)
+    assert names(victims_of(world, search)) == ["holder"]
+    (run,) = world.state.allocs_by_job("default", "train")
+    index = world.view.index
+    world.view.apply(yielding.ViewDelta(from_index=index, index=index, allocs=(replace(run, desired_status="evict"),)))
+    assert choose_victims(search.bundle, world.view, search.spare, now=world.now) == []
+
+
+def test_no_room_is_sought_for_a_replica_that_no_node_could_take():
+    world = world_of([1], Spec("holder"), chat_gpus=2)
+    assert search_for_chat(world) is None
+
+
+def test_the_endpoint_with_the_oldest_search_is_next():
+    world = world_of([2], Spec("holder"), Spec("rival", least=1, most=2))
+    scale(world, "rival", 2)
+    world.now += yielding.QUIET
+    first = search_for_chat(world, rival=WAITING)
+    second = world.control.next_search(world.state, now=world.now + SEARCH_INTERVAL)
+    assert (first.job.id, second.job.id) == ("chat", "rival")
+
+
+def test_a_scaling_acts_with_the_rights_of_the_jobs_submitter():
+    world = world_of([1])
+    job = world.job("chat").changed(nomad_token_id="submitter")
+    hear(world, chat=WAITING)
+    write = world.control.follow(world.state, job, control.Replicas(0), SERVERS, now=world.now)
+    assert (write.count, write.submitter) == (1, "submitter")

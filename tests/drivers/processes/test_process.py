@@ -7,10 +7,12 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
-from orch.common.interfaces import Driver
+from orch.common.interfaces import Driver, TaskHandle
+from orch.drivers.processes import supervised
 from orch.drivers.processes.process import RawExecDriver
 from orch.model.errors import DriverError
 from orch.node.processes import cgroups
@@ -132,3 +134,20 @@ def test_a_task_counts_as_running_until_its_exit_code_is_recorded(supervisors: S
         os.kill(supervisor, signal.SIGCONT)
     assert driver.wait_task(running.handle, TIMEOUT) == driver.inspect(running.handle).exit
     driver.destroy_task(running.handle)
+
+
+@pytest.mark.parametrize("is_reaped", [False, True])
+def test_a_supervised_task_is_exiting_once_its_process_is_reaped(monkeypatch, is_reaped):
+    monkeypatch.setattr(supervised, "read_state", lambda _: {"pid": 7, "supervisor": 6})
+    monkeypatch.setattr(supervised, "is_alive", lambda _: False)
+    monkeypatch.setattr(supervised, "is_supervised", lambda _: True)
+    monkeypatch.setattr(supervised, "psutil", Mock(pid_exists=lambda pid: pid != 7 or not is_reaped))
+    status = RawExecDriver(Mock()).inspect(TaskHandle(driver="raw_exec", id="a.main"))
+    assert (status.state, status.is_exiting) == ("running", is_reaped)
+
+
+def test_the_cgroup_that_has_paused_a_task_goes_with_the_task(monkeypatch):
+    removed = []
+    monkeypatch.setattr(cgroups, "remove", removed.extend)
+    RawExecDriver(Mock()).destroy_task(TaskHandle(driver="raw_exec", id="a.main", state={"cgroups": ["own"]}))
+    assert {"own", cgroups.freezer_group("a.main")} <= set(removed)

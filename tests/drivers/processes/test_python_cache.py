@@ -1,9 +1,11 @@
 """The caches of `python` tasks keep to their budget, and end with their namespace."""
 
+import os
 import time
 
 import pytest
 
+from orch.drivers.processes import python_cache
 from orch.drivers.processes.python_cache import UNUSED_SECONDS, PythonCaches
 
 
@@ -125,3 +127,13 @@ def test_the_next_agent_counts_growth_from_its_first_measurement(caches, tmp_pat
     assert [use.inodes for use in later.shared().values()] == [1, 1]
     (tmp_path / "b/main").rmdir()
     assert list(later.written()) == ["a"]
+
+
+def test_growth_counts_for_nobody_if_a_task_has_ended_during_the_measurement(caches, tmp_path, monkeypatch):
+    for alloc_id in ("a", "b"):
+        (tmp_path / alloc_id / "main").mkdir(parents=True)
+        cache = caches.acquire("team/nobody", 1, None, alloc_id, str(tmp_path / alloc_id / "main"))
+    os.utime(f"{cache}.tasks", ns=(0, 0))
+    measure = python_cache.measure
+    monkeypatch.setattr(python_cache, "measure", lambda *tree: (measure(*tree), caches.release("b"))[0])
+    assert caches.written() == {}

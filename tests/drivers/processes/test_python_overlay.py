@@ -116,3 +116,15 @@ def test_a_failed_start_leaves_no_overlay(host):
     with pytest.raises(DriverError, match="cannot start"):
         host.start(PACKAGES)
     assert host.leftovers() == []
+
+
+def test_an_agent_without_root_tries_no_overlay(host, monkeypatch):
+    monkeypatch.setattr(python.users, "is_root", lambda: False)
+    host.start(PACKAGES)
+    assert host.leftovers() == []
+
+
+def test_a_start_waits_for_the_paths_of_the_runner_and_of_the_interpreters(host, monkeypatch):
+    host.host_paths = ("/usr",)
+    monkeypatch.setattr(python, "find_interpreters", lambda _: {"3.12": Path("/nfs/bin/python3.12")})
+    assert PythonDriver(host, None, host.directory / "python", {}).host_paths == ("/usr", "/nfs/bin/python3.12")

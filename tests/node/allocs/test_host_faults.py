@@ -1,5 +1,7 @@
 """A failure on a faulty disk requeues the allocation, and the node asks for its quarantine."""
 
+from concurrent.futures import Future
+
 import pytest
 
 from orch.core.lifecycle import events
@@ -8,6 +10,7 @@ from orch.node import node_health
 from orch.node.alloc_hooks.disk import DiskHook
 from orch.node.allocs.alloc_runner import AllocRunner
 from orch.node.node_health import DISK_CHECK, NodeHealth
+from orch.node.state.alloc_state import AllocState
 from tests.node.mock_node import break_disk, event_types, exit_task, messages, mock_job, outcome, periodic_work, start
 from tests.node.mock_node import node as node
 from tests.support.cases import cases
@@ -118,3 +121,21 @@ def test_a_storage_plugin_stays_on_a_node_with_a_faulty_disk(node, monkeypatch):
     plugin = mock_job({"CSIPluginConfig": {"ID": "disks", "Type": "node"}}, type="service")
     runner = node.client.runner(node.submit(plugin).id)
     assert (runner.state.host_failed("read-only"), runner.state.is_stopping) == (False, False)
+
+
+def test_a_hooks_failure_on_a_faulty_disk_is_requeued(node, monkeypatch):
+    runner = start(node, mock_job())
+    break_disk(monkeypatch)
+    runner._runners["main"].fail(events.killing_failed_task("cannot render"))
+    assert is_requeued(runner)
+
+
+@pytest.mark.parametrize("is_broken", [False, True])
+def test_a_task_whose_handle_cannot_be_stored_is_stopped(node, monkeypatch, is_broken):
+    failed = Future()
+    failed.set_exception(OSError("cannot write"))
+    monkeypatch.setattr(AllocState, "store", lambda _: failed)
+    if is_broken:
+        break_disk(monkeypatch)
+    runner = node.client.runner(node.submit(mock_job()).id)
+    assert (outcome(runner), is_requeued(runner)) == ("failed", is_broken)

@@ -11,8 +11,9 @@ import psutil
 import pytest
 
 from orch.common.interfaces import TaskStatus
+from orch.common.limits.deadlines import PathHangs
 from orch.drivers.mock import MockDriver
-from orch.model.errors import Forbidden, NotFound
+from orch.model.errors import DriverError, Forbidden, NotFound
 from orch.node.allocs import stacks
 from orch.node.allocs.stacks import read_stacks
 from tests.node.mock_node import exit_task, mock_job, mock_node, outcome, start
@@ -144,3 +145,47 @@ def test_a_task_without_a_process_has_a_problem_and_an_unknown_task_is_an_error(
 def test_a_node_without_remote_exec_shows_no_stacks(tmp_path):
     with mock_node(tmp_path, options={"disable_remote_exec": "true"}) as node, pytest.raises(Forbidden):
         read_stacks(start(node, mock_job()))
+
+
+@cases(
+    "owner, name, error, problem",
+    unreachable_driver=(MockDriver, "inspect", DriverError("the daemon is down"), "the daemon is down"),
+    stuck_process=(psutil.Process, "exe", PathHangs("/proc"), "may be stuck in a driver or on a mount"),
+    process_of_another_user=(psutil.Process, "exe", psutil.AccessDenied(), stacks.NOT_PERMITTED),
+    unreadable_process=(psutil.Process, "exe", OSError(5, "Input/output error"), "Input/output error"),
+    slow_py_spy=(stacks, "_run", subprocess.TimeoutExpired("py-spy", 1), stacks.TOO_SLOW),
+    broken_py_spy=(stacks, "_run", OSError("Exec format error"), "py-spy: Exec format error"),
+)
+def test_an_error_becomes_the_only_problem_of_a_read(node, py_spy, spawn, monkeypatch, owner, name, error, problem):
+    def fail(*_):
+        raise error
+
+    runner = start(node, mock_job())
+    spawn(PYTHON)
+    py_spy()
+    with monkeypatch.context() as patch:
+        patch.setattr(owner, name, fail)
+        (found,) = read_stacks(runner).problems
+    assert problem in found
+
+
+@cases(
+    "program, library",
+    embedded_interpreter=("/bin/trainer", "/lib/libpython3.12.so.1.0"),
+    upgraded_interpreter=("/bin/python3.12 (deleted)", "/lib/libc.so"),
+)
+def test_python_is_recognized_as_an(node, py_spy, spawn, monkeypatch, program, library):
+    runner = start(node, mock_job())
+    spawn(SHELL)
+    py_spy(thread("t", "f"))
+    monkeypatch.setattr(psutil.Process, "exe", lambda _: program)
+    monkeypatch.setattr(psutil.Process, "memory_maps", lambda _: [SimpleNamespace(path=library)], raising=False)
+    assert [one.thread for one in read_stacks(runner).threads] == ["t"]
+
+
+def test_a_problem_shows_no_secret(node, py_spy, spawn, monkeypatch):
+    runner = start(node, mock_job())
+    spawn(PYTHON)
+    py_spy(script="echo 'near hunter2' >&2")
+    monkeypatch.setattr(type(runner.context.redactor), "text", lambda _, text: text.replace("hunter2", "[secret]"))
+    assert read_stacks(runner).problems == ("py-spy cannot read a Python process: near [secret]",)

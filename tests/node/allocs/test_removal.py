@@ -6,9 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from orch.core.lifecycle import events
-from orch.model.jobs.job import Task
+from orch.model.jobs.job import Job, Task
 from orch.model.scheduling.bundle import NodeAllocs
 from orch.model.values import HOUR
+from orch.node.allocs.alloc_runner import AllocRunner
+from orch.node.csi.volumes import StorageVolumes
+from orch.node.networking.network import Networks
 from orch.node.rpc.tails import log_tails, spooled_tasks
 from orch.node.watchers.disk import gc
 from tests.node.mock_node import exit_task, mock_job, mock_node, outcome, start
@@ -100,3 +103,49 @@ def test_a_preempted_allocations_sticky_disk_does_not_go_to_the_allocation_that_
     node.stop(preempted.alloc)
     other = start(node, mock_job(EphemeralDisk={"Sticky": True}), preempted_allocations=(preempted.alloc.id,))
     assert (other.context.predecessor, list((other.folders.shared / "data").iterdir())) == (None, [])
+
+
+def test_a_job_stays_stored_until_its_last_allocation_in_its_namespace_is_removed(node):
+    def stored_after_removing(alloc):
+        node.client.sync(NodeAllocs(removed=(alloc.id,)))
+        wait_until(lambda: not node.client._table.removing, "the removal")
+        node.client._database.put()
+        return sorted(job.namespace for job in node.client._database.read("job", Job).values())
+
+    wanted = mock_job()
+    first, second = node.submit(wanted), node.submit(wanted)
+    node.run(replace(node.place(wanted), namespace="other"), wanted.changed(namespace="other"))
+    assert stored_after_removing(first) == ["default", "other"]
+    assert stored_after_removing(second) == ["other"]
+
+
+def test_a_late_collection_of_a_replaced_runner_deletes_nothing(node):
+    runner = finish(node, mock_job())
+    replaced = AllocRunner(runner.alloc, runner.job, node.client._shared)
+    node.client._table.destroy(replaced)
+    assert (runner.folders.root.exists(), list(node.client.runners())) == (True, [runner])
+
+
+def test_the_stop_of_a_deleted_allocation_skips_the_delay_and_is_not_reported(node):
+    lingers = {"Config": {"run_for": "1h", "kill_after": "1h"}, "KillTimeout": HOUR}
+    runner = start(node, mock_job(lingers, type="service", ShutdownDelay=HOUR))
+    node.client.sync(NodeAllocs(removed=(runner.alloc.id,)))
+    wait_until(lambda: runner.state.is_stopping, "the stop")
+    found = runner.state.is_delayed, node.client._report(runner.alloc.id)
+    exit_task(runner)
+    assert found == (False, None)
+
+
+def test_the_search_for_leftovers_spares_known_tasks_and_the_networks_and_volumes_of_live_allocations(
+    node, monkeypatch
+):
+    spared = {}
+    monkeypatch.setattr(node.client, "_remove_orphans", lambda is_kept: spared.update(tasks=is_kept))
+    monkeypatch.setattr(Networks, "remove_leftovers", lambda _, is_kept: spared.update(networks=is_kept))
+    monkeypatch.setattr(StorageVolumes, "remove_leftovers", lambda _, is_kept: spared.update(volumes=is_kept))
+    allocs = (start(node, mock_job()).alloc, finish(node, mock_job()).alloc)
+    node.client.sync(NodeAllocs(allocs=allocs, full=True))
+    wait_until(lambda: len(spared) == 3, "the searches")
+    ids = [*(alloc.id for alloc in allocs), "unknown"]
+    assert [spared["tasks"](f"{one}.main.output") for one in ids] == [True, True, False]
+    assert list(map(spared["networks"], ids)) == list(map(spared["volumes"], ids)) == [True, False, False]

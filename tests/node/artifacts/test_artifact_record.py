@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from orch.node.artifacts import artifact_record
 from orch.node.artifacts.artifact_record import ArtifactRecord
 from tests.support.cases import cases
 
@@ -78,3 +79,22 @@ def test_only_the_first_download_creates_a_link(tmp_path, is_repair):
     (tmp_path / "link").symlink_to("missing")
     ArtifactRecord(tmp_path, "main").store()
     assert ArtifactRecord(tmp_path, "main").admit(0, tmp_path / "link", NAME, is_repair=is_repair) != is_repair
+
+
+@cases("replace", directory=lambda path: path.mkdir(), link_out_of_the_allocation=lambda path: path.symlink_to("/"))
+def test_a_repair_leaves_what_the_task_has_put_in_the_place_of_an_unrecorded_file(tmp_path, staged, replace):
+    ArtifactRecord(tmp_path, "main").store()
+    replace(tmp_path / NAME)
+    assert not ArtifactRecord(tmp_path, "main").admit(0, staged, NAME, is_repair=True)
+
+
+def test_a_record_is_synced_before_it_counts_and_its_name_afterwards(tmp_path, monkeypatch):
+    steps = []
+
+    def note(step):
+        steps.append((step, ArtifactRecord(tmp_path, "main").is_known))
+
+    monkeypatch.setattr(artifact_record.disk, "sync", lambda descriptor: note(os.fstat(descriptor).st_size > 0))
+    monkeypatch.setattr(artifact_record.disk, "sync_directory", note)
+    ArtifactRecord(tmp_path, "main").store()
+    assert steps == [(True, False), (tmp_path, True)]

@@ -4,6 +4,7 @@ import pytest
 
 from orch.node.gpu.host_setup import host_setup
 from tests.support import gpu_node
+from tests.support.cases import cases
 from tests.support.cluster import until
 from tests.support.gpu_node import JOB
 from tests.support.marks import needs_isolation
@@ -74,3 +75,29 @@ async def test_a_task_is_told_that_its_gpus_are_mig_instances(gpus):
         return [event.display_message for one in allocs for state in one.task_states.values() for event in state.events]
 
     await until(lambda: any("4 GPUs are MIG instances" in message for message in told()), timeout=20)
+
+
+@cases(
+    "variables, mounts",
+    own_file_before_the_hosts=({"NCCL_CONF_FILE": "/etc/own.conf"}, ["/opt/tuner.conf"]),
+    variable_before_any_file=(
+        {"NCCL_CONF_FILE": "/etc/own.conf", "NCCL_TOPO_FILE": "/opt/debug.log"},
+        ["/opt/debug.log"],
+    ),
+    no_file_that_nccl_writes=({"NCCL_TOPO_DUMP_FILE": "/opt/debug.log"}, ["/opt/topology.xml"]),
+    no_directory=({"NCCL_TOPO_FILE": "/opt"}, []),
+    no_relative_path=({"NCCL_TOPO_FILE": "opt/tuner.conf", "LD_LIBRARY_PATH": "opt/driver"}, []),
+    target_of_a_system_directorys_link=({"NCCL_TOPO_FILE": "/etc/link"}, ["/opt/tuner.conf"]),
+    other_link_at_its_own_path=({"NCCL_TOPO_FILE": "/opt/link"}, ["/opt/link"]),
+)
+def test_the_read_only_mounts_of_a_task(tmp_path, variables, mounts):
+    write(tmp_path, {**FILES, "etc/own.conf": "NCCL_TOPO_FILE=/opt/tuner.conf"})
+    for directory in ("etc", "opt"):
+        (tmp_path / directory / "link").symlink_to("../opt/tuner.conf")
+    given = host_setup(variables, has_host_network=True, root=tmp_path)
+    assert [(mount.task_path, mount.read_only) for mount in given.mounts] == [(path, True) for path in mounts]
+
+
+def test_a_bridged_task_gets_no_address_of_the_host_from_the_file_in_rays_home(tmp_path):
+    write(tmp_path, {"home/.nccl.conf": "NCCL_COMM_ID=10.0.0.1:1\nNCCL_SOCKET_IFNAME=eth0\nNCCL_DEBUG=INFO"})
+    assert host_setup({"HOME": "/home"}, has_host_network=False, root=tmp_path).env == {"NCCL_DEBUG": "INFO"}

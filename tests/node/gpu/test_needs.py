@@ -11,11 +11,12 @@ import yaml
 from msgspec.structs import replace
 
 from orch.actors.settings.node_options import invalid_options
+from orch.common.limits.deadlines import PathHangs
 from orch.core.lifecycle.fake_nodes import fake_node
 from orch.model.errors import DriverError
 from orch.model.jobs.job import Task
 from orch.model.jobs.resources import AllocatedDevice, AllocatedNetwork, TaskResources
-from orch.node.gpu import reserve
+from orch.node.gpu import cdi, reserve
 from orch.node.gpu.cdi import cdi_edits
 from orch.node.gpu.imex import imex_channel
 from orch.node.gpu.nccl import nccl_variables
@@ -214,3 +215,25 @@ def test_a_gang_gets_the_interface_of_its_address_unless_somebody_chooses(tmp_pa
     assert variables(Driver="docker", Config={"network_mode": "host"}) == {"NCCL_SOCKET_IFNAME": "=bond0"}
     write(tmp_path, {"etc/nccl.conf": " NCCL_SOCKET_IFNAME=bond0"})
     assert variables() == chosen
+
+
+@pytest.mark.parametrize(("card", "source"), [("GPU-1", "etc"), ("GPU-7", "run")])
+def test_the_common_cdi_edits_come_with_the_card_or_else_from_the_last_directory(tmp_path, card, source):
+    for name, devices in {"etc": cdi_spec(tmp_path)["devices"], "run": []}.items():
+        spec = {"kind": "nvidia.com/gpu", "devices": devices, "containerEdits": {"env": [f"{name}=1"]}}
+        write(tmp_path, {f"{name}/a.json": json.dumps(spec)})
+    directories = [f"{tmp_path}/{name}" for name in ("etc", "run", "empty")]
+    files = {f"{tmp_path}/nvidia{card[-1]}"}
+    assert cdi_edits(directories, "nvidia.com/gpu", [card], files).env == {source: "1"}
+
+
+@pytest.mark.parametrize("hung", ["cdi", "libs"])
+def test_a_task_does_not_start_without_what_lies_on_a_hung_mount(tmp_path, monkeypatch, hung):
+    def probe(path):
+        if path.endswith(hung):
+            raise PathHangs(path)
+
+    write(tmp_path, {"cdi/a.json": json.dumps(cdi_spec(tmp_path))})
+    monkeypatch.setattr(cdi, "probe", probe)
+    with pytest.raises(PathHangs):
+        cdi_edits([f"{tmp_path}/cdi"], "nvidia.com/gpu", ["GPU-1"], {f"{tmp_path}/nvidia1"})

@@ -4,12 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.common.interfaces import DeviceReservation
+from orch.common.interfaces import DeviceReservation, Mount
 from orch.common.interfaces.drivers import NO_STATISTICS, OWN_SUMMARY, Described
 from orch.model.encoding.codec import from_json
 from orch.model.errors import DriverError
 from orch.model.jobs.job import Task
 from orch.model.jobs.resources import AllocatedDevice, TaskResources
+from orch.model.nodes.device_limits import AMD, DeviceLimit
 from orch.model.nodes.node import Node
 from orch.node.gpu import reserve
 from orch.node.gpu.reserve import mig_warning, reserve_devices
@@ -40,7 +41,8 @@ def given(tmp_path, monkeypatch):
     config = SimpleNamespace(options={}, device_limits=())
     shared = SimpleNamespace(node=lambda: NODE, config=config, devices=[plugin()])
 
-    def given(driver="exec", *, isolated=True, env=None, resources=None, **named):
+    def given(driver="exec", *, isolated=True, env=None, resources=None, limits=(), **named):
+        config.device_limits = limits
         task = Task.model_validate({"Driver": driver, "Env": env or {}})
         return reserve_devices(shared, resources or held("whole"), task, isolated=isolated, **named)
 
@@ -132,3 +134,15 @@ def test_a_plugin_is_not_asked_again_for_recent_statistics(monkeypatch):
 def test_a_task_keeps_its_library_path_on_a_host_without_such_a_path(given, monkeypatch):
     monkeypatch.delenv("LD_LIBRARY_PATH")
     assert "LD_LIBRARY_PATH" not in given(env={"LD_LIBRARY_PATH": "/own"}).env
+
+
+@cases("limits, mask", all_cards_left_out=((DeviceLimit(AMD, ()),), ""), no_such_cards=((), None))
+def test_cards_that_the_node_does_not_offer_are_masked(given, limits, mask):
+    assert given("raw_exec", isolated=False, limits=limits).env.get("ROCR_VISIBLE_DEVICES") == mask
+
+
+def test_a_task_gets_the_cdi_mounts_that_it_does_not_see_anyway(given, monkeypatch):
+    paths = {"/usr/lib/visible": "/usr/lib/visible", "/opt/driver": "/usr/lib/moved", "/opt/tools": "/opt/tools"}
+    mounts = tuple(Mount(host_path=source, task_path=target) for source, target in paths.items())
+    monkeypatch.setattr(reserve, "cdi_edits", lambda *_: DeviceReservation(mounts=mounts))
+    assert {mount.host_path for mount in given().mounts} & paths.keys() == {"/opt/driver", "/opt/tools"}

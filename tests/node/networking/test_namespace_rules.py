@@ -1,7 +1,12 @@
 """What a node sets up for an allocation's own network, as far as that needs no root."""
 
+import ipaddress
+import threading
+from contextlib import nullcontext
 from types import SimpleNamespace
+from unittest.mock import Mock
 
+from orch.common.limits.deadlines import PathHangs
 from orch.model.jobs.resources import AllocatedResources, PortMapping, SharedResources
 from orch.model.serving.endpoints import RELAY_PORT
 from orch.node.networking import cni, firewall, network
@@ -39,3 +44,39 @@ def test_an_allocation_gets_the_mtu_of_the_default_route(monkeypatch, interface,
 def test_a_hung_directory_of_cni_is_named(tmp_path, monkeypatch, hung):
     monkeypatch.setattr(cni, "responds", lambda path: path != hung)
     assert CniNetworks(tmp_path, config_dir="/config", plugin_dirs="/first:/second").hung_directory() == hung
+
+
+@cases("namespace, steps", own=("/run/netns/a", ["/run/netns/a", "work"]), the_hosts=("", ["work"]))
+def test_only_a_thread_of_its_own_enters_a_namespace(monkeypatch, namespace, steps):
+    done = {}
+
+    def note(step, **_):
+        done[step] = threading.get_ident()
+
+    monkeypatch.setattr(network, "_namespaces", lambda: SimpleNamespace(setns=note))
+    network.in_namespace(namespace, lambda: note("work"))
+    assert list(done) == steps
+    assert set(done.values()) == {done["work"]} != {threading.get_ident()}
+
+
+def test_both_ends_of_an_allocations_cable_get_the_hosts_mtu(monkeypatch):
+    routes = Mock(link_lookup=lambda ifname: [1])
+    monkeypatch.setattr(network, "_routes", lambda: nullcontext(routes))
+    monkeypatch.setattr(network, "_namespaces", Mock)
+    monkeypatch.setattr(network, "Path", Mock())
+    monkeypatch.setattr(network, "_host_mtu", lambda: 1420)
+    network._plug_in("own", "0123456789abcdef", "172.26.64.2", "bridge", ipaddress.IPv4Network("172.26.64.0/20"))
+    (cable,) = (call.kwargs for call in routes.link.call_args_list if call.args == ("add",))
+    assert (cable["mtu"], cable["peer"]["mtu"]) == (1420, 1420)
+
+
+def test_the_first_directory_of_plugins_counts_and_a_hung_directory_keeps_its_versions(tmp_path, monkeypatch):
+    def hang(directory):
+        raise PathHangs(str(directory))
+
+    networks = CniNetworks(tmp_path, plugin_dirs="/first:/second")
+    monkeypatch.setattr(cni, "programs_in", lambda directory: [directory / "bridge"])
+    monkeypatch.setattr(cni, "_version_of", lambda path: path.parent.name)
+    assert networks.versions() == {"bridge": "first"}
+    monkeypatch.setattr(cni, "programs_in", hang)
+    assert networks.versions() == {"bridge": "first"}

@@ -97,3 +97,20 @@ def test_only_a_cgroup_of_the_task_alone_is_frozen(tmp_path, monkeypatch, task, 
     driver = SimpleNamespace(inspect=lambda _: TaskStatus(state="running", started_at=1, attributes={"pid": "7"}))
     found = freezer_of(driver, TaskHandle(driver="any", id=task, state={"container": container}))
     assert (found is not None) == is_found
+
+
+def test_a_pause_begins_only_once_all_processes_have_stopped(tmp_path, monkeypatch):
+    write(tmp_path, {"cgroup.freeze": "0"})
+    states = [b"frozen 1", b"frozen 0", b"frozen 0"]
+    monkeypatch.setattr(freezer, "read_control", lambda _: states.pop())
+    with Freezer(str(tmp_path)).frozen(3600):
+        assert states == []
+
+
+def test_the_group_of_a_guard_that_has_had_its_time_is_not_killed(tmp_path, monkeypatch, guards):
+    killed = []
+    monkeypatch.setattr(freezer, "GUARD_SECONDS", 0)
+    monkeypatch.setattr(freezer.os, "killpg", lambda *group: killed.append(group))
+    with Freezer(str(tmp_path)).frozen(0):
+        wait_until(lambda: has_exited(guards[0]), "the guard's end")
+    assert killed == []

@@ -69,3 +69,9 @@ def test_a_start_that_finds_a_hung_path_itself_is_repeated_once_that_path_respon
         return "handle"
 
     assert (task_paths.launch_when_responsive(context, launch), context.notes) == ("handle", [WAITING])
+
+
+def test_the_agents_shutdown_ends_the_wait_without_failing_the_task(context):
+    context.shared.closing.set()
+    with pytest.raises(task_paths.AgentClosing):
+        await_paths(context, {}, host_paths=("/nfs",))

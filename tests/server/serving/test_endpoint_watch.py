@@ -1,12 +1,14 @@
 """A server turns the ingresses' reports into scalings, handovers, a status and metrics."""
 
 import asyncio
+import copy
 from types import SimpleNamespace
 
 import pytest
 
 from orch.common.tasks import end_tasks
 from orch.core.operations.endpoints import InterruptTrial
+from orch.core.state.store import StateStore
 from orch.model.errors import BadRequest, JobModified, NoLeader
 from orch.model.scheduling.deployment import TRIAL_INTERRUPTED
 from orch.model.serving.endpoint_load import EndpointQuery, Load, LoadReport
@@ -291,3 +293,77 @@ def test_an_endpoint_without_traffic_has_zeros_and_no_histogram(world):
     world.hear(1)
     values = {name.partition("{")[0]: value for name, value in scrape(world).items() if "replicas" not in name}
     assert values == dict.fromkeys(("requests", "errors", "open_requests", "waiting_requests"), 0)
+
+
+# --- rare turns ------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+async def roomless(asleep):
+    """`chat` has asked for a replica, and the idle `holder` has the only GPU."""
+    asleep.serve("holder", IdleTimeout=600 * SECOND)
+    await asleep.run(12)
+    asleep.hear(2, WAITING)
+    await asyncio.gather(*other_tasks())
+    return asleep
+
+
+async def test_one_search_runs_at_a_time(roomless):
+    for _ in range(2):
+        roomless.watch._check()
+    searches = other_tasks()
+    await asyncio.gather(*searches)
+    assert len(searches) == 1
+
+
+async def test_a_handover_whose_write_fails_is_no_fault_and_no_problem_of_the_holder(roomless):
+    roomless.error, roomless.writes = JobModified("changed"), 0
+    await roomless.run(1, WAITING)
+    assert (roomless.writes, len(roomless.live("holder"))) == (1, 1)
+
+
+async def test_a_view_that_the_store_no_longer_covers_is_rebuilt(roomless, monkeypatch):
+    views = []
+    monkeypatch.setattr(endpoint_watch, "choose_victims", lambda _, view, spare, now: views.append(view) or [])
+    await roomless.run(4, WAITING)
+    with monkeypatch.context() as patch:
+        patch.setattr(StateStore, "covers", lambda *_: False)
+        roomless.now += 3 * SECOND
+        await roomless.watch._make_room()
+    assert [view is views[0] for view in views] == [True, True, False]
+
+
+async def test_a_view_of_the_state_before_a_restore_is_not_kept(roomless, monkeypatch):
+    def restore(*_, now):
+        roomless.store = copy.copy(roomless.store)
+        return []
+
+    monkeypatch.setattr(endpoint_watch, "choose_victims", restore)
+    await roomless.watch._make_room()
+    assert roomless.watch._view is None
+
+
+async def test_a_rejected_write_that_is_no_scaling_is_no_problem(world, monkeypatch):
+    world.serve("chat")
+    world.error = BadRequest("the deployment has ended")
+    write = InterruptTrial(deployment_id="gone", alloc_ids=())
+    monkeypatch.setattr(endpoint_watch.Control, "follow", lambda *_, now: write)
+    await world.run(2)
+    assert (world.writes, world.status().problems) == (2, ())
+
+
+@cases("name", purged="gone", no_longer_an_endpoint="web")
+async def test_a_late_report_of_a_former_endpoint_causes_no_write(world, name):
+    world.submit(job("web"))
+    await world.run(1, {f"/default/{name}": Load(waiting=1)})
+    assert world.writes == 0
+
+
+async def test_a_namesake_in_another_namespace_has_its_own_requests(asleep):
+    asleep.ask("namespace.upsert", Namespace={"Name": "other"})
+    asleep.serve("chat", gpus=0, namespace="other")
+    await asleep.run(15)
+    asleep.hear(2, {"/other/chat": Load(waiting=1)})
+    await asyncio.gather(*other_tasks())
+    statuses = asleep.watch.describe(EndpointQuery(""), {})
+    assert [(one.namespace, one.count, one.waiting) for one in statuses] == [("default", 0, 0), ("other", 1, 1)]

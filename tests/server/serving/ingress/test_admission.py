@@ -191,3 +191,11 @@ async def test_a_flood_takes_neither_all_seats_nor_another_endpoints_turn(rig, m
     assert order.index(other) < 50
     statuses = [int((await one.readline()).split()[1]) for one, _ in flood]
     assert (statuses.count(200), statuses.count(503), held.open) == (200, 50, 200)
+
+
+@pytest.mark.parametrize(("header", "seats"), [("Content-Length: 9", 1), ("Transfer-Encoding: chunked", 8)])
+async def test_a_waiting_upload_holds_its_seats(rig, header, seats):
+    endpoint = rig.route()
+    await rig.raw(f"POST /team/chat/ HTTP/1.1\r\n{HEAD}{header}\r\n\r\n")
+    await until(lambda: endpoint.dispatcher.waiting)
+    assert rig.front.seats.taken == seats

@@ -63,3 +63,19 @@ def test_a_damaged_response_raises_nothing_else_and_injects_no_line(case, at, ne
         reader, _ = read(case[0][:at] + new + case[0][at + cut :], size)
         head = bytes_of(reader.reason, reader.headers)
         assert head.count(b"\r") == head.count(b"\n") == len(reader.headers) + 2
+
+
+@pytest.mark.parametrize(
+    ("data", "part", "keeps_connection", "length"),
+    [
+        (b"HTTP/1.1 304 Same\r\nContent-Length: 5\r\n\r\n", Part.COMPLETE, True, "5"),
+        (b"HTTP/1.0 200 OK\r\nConnection: keep-alive\r\nContent-Length: 0\r\n\r\n", Part.COMPLETE, True, "0"),
+        (OK + b"Content-Length: 2, 2\r\n\r\n", Part.COUNTED_BODY, True, "2"),
+        (OK + b"Content-Length: 2\r\nTransfer-Encoding: gzip, chunked\r\n\r\n", Part.CHUNK_SIZE, True, None),
+        (OK + b"Content-Length: 2\r\nTransfer-Encoding: chunked, gzip\r\n\r\n", Part.BODY_UNTIL_CLOSE, True, None),
+    ],
+)
+def test_what_a_head_says_of_its_body(data, part, keeps_connection, length):
+    reader, _ = read(data, 1000)
+    assert (reader.part, reader.keeps_connection) == (part, keeps_connection)
+    assert reader.headers.get("Content-Length") == length

@@ -1,0 +1,48 @@
+"""An allocation waits for a hung directory of CNI, and loses no attempt."""
+
+import pytest
+
+from orch.model.errors import DriverError
+from orch.node.alloc_hooks import network
+from orch.node.networking.cni import CniNetworks
+from orch.node.networking.network import Networks
+from tests.node.mock_node import messages, mock_job, outcome
+from tests.node.mock_node import node as node
+from tests.support.cases import cases
+from tests.support.wait import wait_until
+
+
+@pytest.fixture(autouse=True)
+def no_networks(monkeypatch):
+    def reject(*_):
+        raise DriverError("no such network")
+
+    monkeypatch.setattr(network, "RETRY_SECONDS", 0.001)
+    monkeypatch.setattr(Networks, "create", reject)
+    monkeypatch.setattr(Networks, "remove", lambda *_: None)
+
+
+def submit(node, mode):
+    return node.client.runner(node.submit(mock_job(Networks=[{"Mode": mode}])).id)
+
+
+@cases("mode, named", cni=("cni/own", ["/config:", "/plugins:"]), bridge=("bridge", []))
+def test_each_hung_directory_is_named_once_before_the_network_is_created(node, monkeypatch, mode, named):
+    hung = iter(["/config", "/config", "/plugins"])
+    monkeypatch.setattr(CniNetworks, "hung_directory", lambda _: next(hung, ""))
+    runner = submit(node, mode)
+    outcome(runner)
+    waits, _, _ = messages(runner).partition("no such network")
+    assert [word for word in waits.split() if word.startswith("/")] == named
+
+
+def test_a_stop_ends_the_wait(node, monkeypatch):
+    created = []
+    monkeypatch.setattr(CniNetworks, "hung_directory", lambda _: "/config")
+    monkeypatch.setattr(Networks, "create", lambda *_: created.append(True))
+    runner = submit(node, "cni/own")
+    wait_until(lambda: "/config" in messages(runner), "the wait")
+    assert created == []
+    node.stop(runner.alloc)
+    assert outcome(runner) == "complete"
+    wait_until(lambda: created, "the end of the wait")
