@@ -109,7 +109,10 @@ def test_a_store_of_another_owner_lets_a_client_keep_chunks_but_takes_no_chunk_a
         assert remote.reserve([(digest_of(b"1"), 0)], 0) == ()
         monkeypatch.setattr("orch.core.run_data.folds.MIN_ROWS", 4)
         monkeypatch.setattr("orch.core.run_data.folds.MIN_RECORD_ROWS", 4)
-        for write in (partial(reserve, remote, b"new"), lambda: world.do(parts_of(world).folding.fold_rows())):
+        for write in (
+            partial(remote.reserve, [(digest_of(b"1"), 0), (bytes(32), 1)], 0),
+            lambda: world.do(parts_of(world).folding.fold_rows()),
+        ):
             with pytest.raises(Unavailable, match="belongs to"):
                 write()
 
@@ -166,7 +169,8 @@ def test_a_replaced_attempt_commits_blobs_but_no_generation(single):
             remote.commit(replace(blob, name="other"), generation, alloc_id="first")
         remote.commit(generation, alloc_id="second")
     records = single.cluster.read(lambda state: list(stored.records(state).values()))
-    assert {one.name: (one.alloc_id, one.time == 7) for one in records} == {"blob": ("", True), "g": ("second", False)}
+    assert {one.name: one.alloc_id for one in records} == {"blob": "", "g": "second"}
+    assert records[0].time == 7 < records[1].time
 
 
 def test_a_registered_service_keeps_only_the_uploads_that_its_versions_name(single):

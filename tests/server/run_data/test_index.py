@@ -363,3 +363,31 @@ def test_a_node_reads_no_manifest_that_cannot_tell_it_an_address(single, monkeyp
         reads = calls_of(monkeypatch, increments, "read_manifest")
         assert increments.Increments(0).keep(remote, sender, digests + unknown) == set(unknown)
         assert [record.part.number for _, record in reads] == [2]
+
+
+def test_only_the_expired_members_leave_the_disks_however_much_garbage_the_bucket_has(single, monkeypatch):
+    monkeypatch.setattr(folds, "MAX_UNUSED_ROWS", 2)
+    monkeypatch.setattr("orch.server.run_data.sweeps.MAX_GARBAGE", 0)
+    reserved(single, *SIZED.values())
+    single.rounds()
+    single.rounds(1)
+    reserved(single, b"22")
+    single.rounds(DAY - 1)
+    assert [chunk.size for chunk in found(single) if chunk and chunk.address] == [2]
+    mark(single, "lost")
+    parts = parts_of(single)
+    single.do(Sweeps(parts.host, parts.workers, parts.copies, {}).sweep(1, is_full=False))
+    assert not segments_of(single)
+
+
+def test_one_sweep_deletes_all_expired_records_and_at_level_5_the_spare_generations(single, monkeypatch):
+    for number in (1, 2, 3):
+        store(single, {}, number)
+    with single.node("never") as remote:
+        remote.commit(*(DataRecord(name=name) for name in "abc"))
+    monkeypatch.setattr("orch.core.run_data.rules.MAX_DELETIONS", 1)
+    monkeypatch.setattr(Snapshot, "level", 5)
+    parts = parts_of(single)
+    single.do(Sweeps(parts.host, parts.workers, parts.copies, {}).sweep(DAY, is_full=True))
+    records = single.cluster.read(lambda state: list(stored.records(state).values()))
+    assert [record.part and record.part.number for record in records] == [2, 3]

@@ -15,7 +15,7 @@ from orch.model.run_data.stored import Content, DataRecord
 from orch.server.run_data import index_repair
 from orch.server.run_data.index import ChunkIndex
 from orch.server.run_data.index_repair import DOUBT_SECONDS
-from tests.server.run_data.parts import found, mark, parts_of, raising, reserved, segments_of
+from tests.server.run_data.parts import SIZED, bucket_world, found, mark, parts_of, raising, reserved, segments_of
 from tests.server.run_data.segments import FILES, health, store, store_as_rows
 from tests.support.store_world import DAY, flip, saved, world_of
 from tests.support.thread_calls import calls_of
@@ -117,8 +117,10 @@ def test_a_good_read_of_an_index_object_starts_its_doubt_again(single, clock):
     segment, _ = store_with_manifest(single)
     for _ in range(2):
         flip(file_of(single, segment.digest))
-        with pytest.raises(Unavailable, match="lasts 10 min longer"):
-            settle_without_own_copy(single, segment)
+        for minutes in (10, 9):
+            with pytest.raises(Unavailable, match=f"lasts {minutes} min longer"):
+                settle_without_own_copy(single, segment)
+            clock.now += 60
         flip(file_of(single, segment.digest))
         settle_without_own_copy(single, segment)
         clock.now += DOUBT_SECONDS
@@ -166,7 +168,7 @@ def test_the_chunks_of_a_blob_need_no_manifest_and_may_return_only_as_a_whole(si
     monkeypatch.setattr("orch.server.run_data.contents.CHUNK_BYTES", 1)
     run_data, content = single.parts.server.run_data, b"01234567"
     owner = single.do(run_data.owner(("default", "run")))
-    single.do(run_data.contents.write(owner, {"blob": content, "inline": b"x"}, inline_bytes=1))
+    single.do(run_data.contents.write(owner, {"blob": content, "start": b"01", "inline": b"x"}, inline_bytes=1))
     (segment,) = segments_of(single)
     file_of(single, segment.digest).unlink()
     settle_without_own_copy(single, segment)
@@ -174,7 +176,7 @@ def test_the_chunks_of_a_blob_need_no_manifest_and_may_return_only_as_a_whole(si
 
     (segment,) = segments_of(single)
     mark(single, "lost")
-    for digest, may_return in ((segment.digest, True), (digest_of(b"7"), False)):
+    for digest, may_return in ((segment.digest, True), (digest_of(b"7"), True), (digest_of(b"0"), False)):
         file_of(single, digest).unlink()
         assert single.do(parts_of(single).repair.may_return(segment.space)) == may_return
 
@@ -204,3 +206,42 @@ def test_a_merge_keeps_the_twin_with_the_newest_pin_and_starts_again_after_a_cha
     merges = calls_of(monkeypatch, parts.folding, "create")
     single.do(parts.repair.settle(segment.space))
     assert ([members for members, *_ in merges], segments_of(single)[0].condition) == ([[[twin, member]]], "")
+
+
+def test_a_readable_segment_is_neither_revived_nor_rebuilt_after_one_bad_read(single, monkeypatch):
+    segment, _ = store_with_manifest(single)
+    parts = parts_of(single)
+    single.do(parts.repair.revive(segment.space))
+
+    async def miss_once(_, read=parts.index.read):
+        monkeypatch.setattr(parts.index, "read", read)
+        return b""
+
+    monkeypatch.setattr(parts.index, "read", miss_once)
+    settle_without_own_copy(single, segment)
+    assert (segments_of(single), parts.index.unloaded(segment.space)) == ([segment], [])
+
+
+def test_one_manifest_in_a_bucket_rebuilds_each_of_its_lost_segments(tmp_path, monkeypatch, clock):
+    monkeypatch.setattr("orch.core.run_data.folds.MAX_MEMBERS", 12)
+    with bucket_world(tmp_path) as world:
+        store(world, FILES, 2)
+        shutil.rmtree(tmp_path / "shared/0-index")
+        mark(world, "lost")
+        lost = segments_of(world)
+        for clock.now in (0, DOUBT_SECONDS):
+            world.do(parts_of(world).repair.revive(lost[0].space))
+        assert [one.sizes for one in segments_of(world)] == [one.sizes for one in lost]
+        assert world.generations() == [FILES, SIZED]
+
+
+def test_the_merged_twins_of_each_store_get_a_segment_of_their_own(single, monkeypatch):
+    store_with_manifest(single)
+    parts, (first, second, *_) = parts_of(single), found(single, *FILES.values())
+    twins = {one.digest: [one, one] for one in (first, replace(second, is_in_bucket=True))}
+    mark(single, "restored")
+    monkeypatch.setattr(parts.index, "search", lambda *_: asyncio.sleep(0, twins))
+    monkeypatch.setattr(parts.folding, "create", lambda *_: asyncio.sleep(0))
+    merges = calls_of(monkeypatch, parts.folding, "create")
+    single.do(parts.repair.settle(first.space))
+    assert [members for members, *_ in merges] == [[pair] for pair in twins.values()]

@@ -7,6 +7,7 @@ from contextlib import suppress
 import pytest
 
 from orch.core.run_data import protocol
+from orch.core.run_data.chunks import digest_of
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest, DiskFull
 from orch.model.jobs.job_history import DIRECTORY
@@ -134,3 +135,13 @@ def test_a_namespace_over_its_share_may_still_replace_a_lost_chunk(single, monke
             remote.put(unsent.digest, b"unsent")
         remote.put(lost.digest, b"1")
     assert single.generations() == [SIZED]
+
+
+def test_a_chunk_in_use_needs_no_room_and_spare_generations_make_room_up_to_the_limit(single):
+    for number in (1, 2, 3):
+        store(single, {"w": bytes([number]) * 500}, number)
+    limit(single, used := single.usage()["default"])
+    with single.node("other", only_adds=True) as remote:
+        assert not remote.reserve([(digest_of(bytes([1]) * 500), 500)], 0)
+        assert len(single.generations()) == 3
+        assert remote.reserve([(bytes(32), used // 3)], 0)

@@ -82,3 +82,9 @@ def test_a_generation_without_inputs_gets_those_of_its_run(single):
     assert inputs("next") == {"resume.0": ("images@1",), "new": ("images@1",), "blob": (), "old": ()}
     single.do(single.parts.server.run_data.resume(("default", "third"), "next"))
     assert inputs("third") == {"resume.0": ("images@1",)}
+
+
+def test_below_level_5_a_part_is_stored_in_the_form_of_release_0_4(single, monkeypatch):
+    monkeypatch.setattr(Snapshot, "level", 4)
+    single.store({"step": b"1"}, origin="failure", suspicion="changed")
+    assert single.cluster.read(lambda state: [record.part for record in stored.records(state).values()]) == [FIRST]
