@@ -475,3 +475,14 @@ def test_a_closed_stderr_does_not_fail_the_wait_for_a_kept_call(printing_call, m
 def test_a_kept_call_of_an_unknown_job_can_be_shown(space):
     text = KeptCall(space.client, "gone", space.name, position=0)._repr_html_()
     assert text.startswith("&lt;call 0 of job gone: ") and "submit it again" in text
+
+
+@cases(
+    "page, counts",
+    a_claimed_call=(OutcomePage(claimed=1), (1, 0, 0, 1, 0)),
+    a_result=(OutcomePage(outcomes=(value(0, "a"),)), (1, 1, 0, 0, 0)),
+    an_error=(OutcomePage(outcomes=(failure(0),)), (1, 0, 1, 0, 0)),
+)
+def test_a_kept_call_is_counted_in_one_state(monkeypatch, page, counts):
+    monkeypatch.setattr(OutcomeReader, "read_call", lambda *_: page)
+    assert KeptCall(orch.Client("http://127.0.0.1:1"), "run", position=0).progress() == counts

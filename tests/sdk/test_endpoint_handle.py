@@ -47,3 +47,10 @@ def test_a_token_is_sent_again_after_an_outage_and_each_unconfirmed_ingress_is_n
         f"the ingress of server 3 may {action} the token until that server responds again"
         for action in ("reject", "accept")
     ]
+
+
+def test_a_token_that_all_ingresses_have_confirmed_gets_no_warning(caplog):
+    chat = endpoint({"Unconfirmed": None})
+    chat.create_token("app")
+    chat.revoke_token("app")
+    assert caplog.messages == []

@@ -181,3 +181,12 @@ def test_a_submission_succeeds_although_its_inputs_cannot_be_listed(fields, inpu
     job = {**fields, "TaskGroups": [{"Tasks": [{}, {"Orch": {"Inputs": inputs}}]}]}
     assert list(pinned_inputs.submission_lines(client, job, None)) == []
     assert [params["job"] for _, params in client.sent] == asked
+
+
+def test_a_replaced_submission_is_reported_with_its_own_failure(node_space):
+    job = node_space.register(script="echo no GPU >&2; exit 3")
+    job.submitted_index = job.describe()["JobModifyIndex"]
+    wait_until(lambda: job._progress()[0].culprit)
+    node_space.register()
+    with pytest.raises(OrchError, match=r"(?s)version 1 replaced it; run\.g\[0\].*\nno GPU$"):
+        job.wait("complete", 60)

@@ -344,3 +344,11 @@ def test_at_most_three_of_the_names_that_the_token_can_list_are_suggested(names,
     with pytest.raises(NotFound) as caught, suggesting_names(ScriptedClient(names), DataRef("model")):
         raise NotFound(LIST_ADVICE)
     assert str(caught.value) == advice
+
+
+def test_a_client_without_a_namespace_puts_a_single_file_under_the_name_of_its_link(space, tmp_path, caplog):
+    write(tmp_path, {"blobs/0123": "weights"})
+    (tmp_path / "model.bin").symlink_to("blobs/0123")
+    data = orch.Cluster(space.client).data
+    data.get(data.put(space.name, tmp_path / "model.bin").ref, tmp_path / "copy")
+    assert (texts_below(tmp_path / "copy"), caplog.messages) == ({"model.bin": "weights"}, [])

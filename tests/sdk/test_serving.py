@@ -249,3 +249,10 @@ def test_the_first_reason_comes_early_and_later_reasons_come_at_intervals(follow
     monkeypatch.setattr(ScriptedJob, "_progress", progress)
     states = (state(allocs=[replica(None, [f"at {now}"], ClientStatus="pending")]) for now in range(4, 28, 4))
     assert [text.rpartition(": ")[2] for text in follow(*states)[1]] == ["at 4", "at 20"]
+
+
+@cases("states", no_task_states=None, no_events={"main": {"Events": None}})
+def test_a_replica_that_its_node_has_not_seen_is_awaited(follow, states):
+    starting = replica(None, ClientStatus="pending", TaskStates=states)
+    alone, after_a_drain = state(allocs=[starting]), state(allocs=[starting, old_replica(DesiredStatus="stop")])
+    assert [text.split()[2] for text in follow(alone, after_a_drain)[1]] == ["replica", "an"]

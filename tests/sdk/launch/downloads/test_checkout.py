@@ -369,3 +369,20 @@ def test_a_mirror_remembers_a_download_for_more_than_a_year(tmp_path, mirror):
     for name in ("second", "first"):
         mirror(tmp_path / name, {"b": b"new"})
     assert texts(tmp_path / "first") == {"b": "new"}
+
+
+def test_a_mirror_removes_the_directories_of_the_earlier_version_and_moves_edits_beside_itself(
+    tmp_path, mirror, capsys
+):
+    mirror(tmp_path / "data", {"old/deep/a": b"old", "edited": b"old", "shard": b"old"})
+    write(tmp_path, {"data/edited": "mine"})
+    mirror(tmp_path / "data", {"shard/0": b"new"})
+    assert texts(tmp_path) == {"data/shard/0": "new", ".orch-kept/corpus-1/edited": "mine"}
+    assert not (tmp_path / "data/old").exists()
+    assert f"are in {tmp_path}/.orch-kept/corpus-1: edited" in capsys.readouterr().out
+
+
+def test_the_note_names_the_copies_by_the_given_path(tmp_path, monkeypatch):
+    write(tmp_path, {"a": "mine"})
+    monkeypatch.chdir(tmp_path)
+    assert download(Path(), {"a": b"new"}) == "Local versions that the run never saw are in .orch-kept/job-1: a"

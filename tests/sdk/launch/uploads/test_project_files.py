@@ -79,6 +79,7 @@ def test_any_requirement_is_read_without_an_error(tmp_path_factory, words):
     below_a_matching_directory=("logs-1/gone", ["logs-*"], True),
     a_pattern_for_any_depth_at_the_top=("gone.csv", ["**/*.csv"], True),
     a_pattern_that_is_longer=("src", ["src/*"], False),
+    a_name_with_brackets=("x[1]", ["x[1]"], True),
     the_whole_directory=("src/gone.py", ["."], True),
     credentials_in_a_directory=("keys/id_rsa", [], True),
     a_private_key=("server.pem", [], True),
