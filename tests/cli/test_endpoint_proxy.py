@@ -1,6 +1,7 @@
 """What the proxy of `orch endpoint open` sends to an ingress, and whom it lets in."""
 
 import gzip
+from types import SimpleNamespace
 from urllib.parse import unquote
 
 import aiohttp
@@ -123,7 +124,7 @@ async def test_the_program_gets_no_key_of_any_proxy_and_no_header_of_the_first_h
     headers = {"Keep-Alive": "1", "X-Forwarded-Proto": "https"}
     async with browser.get("/", headers=headers, cookies={"orch_open_other": "key"}) as response:
         seen = await response.json()
-    assert seen.keys().isdisjoint({"Cookie", "Keep-Alive"})
+    assert seen.keys().isdisjoint({"Cookie", "Keep-Alive", "Transfer-Encoding"})
     assert (seen["Host"], seen["X-Forwarded-Proto"]) == (f"{response.url.host}:{response.url.port}", "http")
 
 
@@ -154,3 +155,16 @@ async def test_each_proxy_has_its_own_address_and_names_an_ingress_that_is_down(
     ):
         assert (response.status, f"cannot reach {upstream.url}" in await response.text()) == (502, True)
         assert URL(first.link).host != URL(second.link).host
+
+
+async def test_a_system_with_one_loopback_address_uses_that_address_and_only_the_link_signs_in(monkeypatch):
+    def create_server(_):
+        raise OSError("cannot assign the requested address")
+
+    monkeypatch.setattr("orch.cli.endpoint_proxy.socket", SimpleNamespace(create_server=create_server))
+    async with (
+        serve(Upstream(URL(f"http://{refusing_address()}"))) as proxy,
+        aiohttp.ClientSession() as session,
+        session.get(proxy.link.replace(LOGIN, "/page"), allow_redirects=False) as response,
+    ):
+        assert (response.url.host, response.status) == ("127.0.0.1", 403)

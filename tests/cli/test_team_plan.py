@@ -96,3 +96,13 @@ def test_an_edited_policy_gets_no_rule_for_a_volume(rules):
     present = Present(region="global", namespace={"Name": "pods"}, policy=policy)
     with pytest.raises(BadRequest, match="the ACL policy of the team was edited"):
         plan_team(Team(name="pods", volumes={"v": False}), present)
+
+
+def test_an_unisolated_team_keeps_the_operators_quota_and_disabled_drivers():
+    before = {"Name": "pods", "Quota": "shared", **GUARDED, **ALLOWED}
+    namespace, _ = _namespace(Team(name="pods"), Present(region="global", namespace=before, policy={}))
+    assert (namespace["Quota"], namespace["Capabilities"]) == ("shared", GUARDED["Capabilities"])
+
+
+def test_a_new_team_has_no_guards_to_restore():
+    assert plan_team(Team(name="pods"), Present(region="global"))[1].subject == 'namespace "pods"'

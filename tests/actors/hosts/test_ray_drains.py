@@ -164,3 +164,13 @@ async def test_an_error_is_logged_once_in_a_row_and_only_a_bug_counts_as_a_fault
     rounds = [outage, outage, {}, outage, KeyError("a bug"), {"id-n1": 0}]
     assert await follow(monkeypatch, rounds) == ([("node-n1", 0)], 1)
     assert caplog.text.count("cannot follow the hosts") == 3
+
+
+async def test_the_last_server_exits_only_after_the_agents_of_all_draining_hosts(tmp_path, ray):
+    async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
+        ray.draining, ray.actors = {"id-h1": 1, "id-n1": 1}, ["node-n1"]
+        follow_drains(cluster, cluster.server)
+        await until(lambda: ray.polls > 2)
+        assert ray.suspended == []
+        ray.actors.clear()
+        await until(lambda: "server-1" in ray.suspended)

@@ -216,3 +216,11 @@ def test_no_host_is_asked_for(change, monkeypatch) -> None:
     jobs = [job.changed(**change) for job in world.state.jobs()]
     monkeypatch.setattr(type(world.state), "jobs", lambda _: jobs)
     assert blocked_needs(world.state) == {}
+
+
+def test_only_a_group_that_lacks_capacity_is_a_need() -> None:
+    world, task = QuotaWorld(gpu_node(1)), {"Name": "t", "Driver": "raw_exec", "Config": {"command": "x"}}
+    groups = [{"Name": f"g{cpu}", "Tasks": [{**task, "Resources": {"CPU": cpu}}]} for cpu in (100, 5000)]
+    world.submit("default", "first", job={"Type": "batch", "TaskGroups": groups})
+    world.ask("job.register", Job={"ID": "unscheduled", "Type": "batch", "TaskGroups": groups}, JobID="unscheduled")
+    assert [need.queued for need in blocked_needs(world.state).values()] == [1]

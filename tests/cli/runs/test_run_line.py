@@ -88,6 +88,11 @@ def read(line, **options):
         ("URL=http://a/b tool", "-- env URL=http://a/b tool"),
         ("python 'my script.py'", "-- python 'my script.py'"),
         ("/usr/bin/python3 t.py", "--name=t -- /usr/bin/python3 t.py"),
+        ("'./train a.py'", "-- sh -c './train a.py'"),
+        ("'a b' c", "-- 'a b' c"),
+        ("absent", "-- absent"),
+        ("job.txt a -h", "-- job.txt a -h"),
+        ("wc xgpus", "-- wc xgpus"),
         ("-- train", "-- train"),
         ("-- binary", "-- binary"),
         ("-- job.txt a", "-- job.txt a"),
@@ -114,6 +119,9 @@ def test_all_after_a_program_is_the_programs(line, expected):
         ("/dev/null", "-- /dev/null"),
         ("http://127.0.0.1:9/job", "-- http://127.0.0.1:9/job"),
         ("-- job.txt", "-- job.txt"),
+        ("file://job a", "-- file://job a"),
+        ("web.hcl a", "-- web.hcl a"),
+        ("-- venv/pyvenv.cfg", "-- venv/pyvenv.cfg"),
         ("json.sh", "-- json.sh"),
         ("submits", "-- submits"),
         ("commented.sh", "-- commented.sh"),
@@ -148,6 +156,7 @@ def test_under_the_name_nomad_a_command_needs_two_dashes():
         ("t.py -output out -checkpoint=c", "-- t.py -output out -checkpoint=c", "script gets -output, -checkpoint"),
         ("t.py -- -output out", "-- t.py -output out", ""),
         ("-- t.py a", "-- t.py a", ""),
+        ("t.py -detach a", "--detach=true -- t.py a", "orch takes -detach"),
         ("T.PY", "-- T.PY", ""),
         ("'my script.py'", "-- 'my script.py'", ""),
         ("python t.py -gpus 1", "--command=true --name=t -- python t.py -gpus 1", "program gets -gpus"),
@@ -173,3 +182,9 @@ def test_the_frozen_list_is_what_released_versions_take_and_both_helps_show_it()
 def test_errors(line, error):
     with pytest.raises(Failure, match=error):
         read(line)
+
+
+def test_a_program_of_the_path_may_look_like_a_file(tmp_path, monkeypatch):
+    (tmp_path / "venv/bin/mkfs.ext").touch(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path / "venv/bin"))
+    assert read("mkfs.ext")[0] == "--command=true -- mkfs.ext"

@@ -25,7 +25,7 @@ OUTAGE = Timeout("no leader")
 def progress(*, task=None, job=None, is_waiting=False, newest=(), description=""):
     state = {"State": "pending", "StartedAt": "0001-01-01T00:00:00Z", **(task or {})}
     return SimpleNamespace(
-        allocs=[{"TaskStates": None}, {"TaskStates": {"main": state}}],
+        allocs=[{"TaskStates": None}, {"TaskStates": {"main": state, "last": {"State": "pending", "StartedAt": None}}}],
         job={"Status": "pending", "Stop": False, **(job or {})},
         is_waiting=is_waiting,
         newest=newest,
@@ -164,3 +164,21 @@ def test_a_share_of_a_gpu_is_named_by_its_memory():
     task = {"Cpu": {"ReservedCores": [0, 1]}, "Memory": {"MemoryMB": 2048}, "Devices": [device]}
     alloc = {"NodeName": "n1", "AllocatedResources": {"Tasks": {"main": task}}}
     assert describe([alloc]) == "on n1 with 1.5 GiB of a GPU (H100), 2 CPUs and 2 GiB of memory"
+
+
+def test_a_terminal_keeps_the_reason_why_a_run_cannot_fit(shown, monkeypatch):
+    use_terminal(monkeypatch)
+    _, reason, _ = shown(job_with(WAITING, WAITING, STARTED, queue=[UNFIT])).split(ERASE)
+    assert reason.startswith("The run cannot fit the cluster: ") and reason.endswith(f"stops it\n{QUEUED}")
+
+
+def test_the_polls_of_a_waiting_run_slow_down_and_an_outage_is_not_polled_without_a_pause(shown, monkeypatch):
+    job, waits = job_with(WAITING, WAITING, WAITING, OUTAGE, STARTED), []
+    poll = job._progress
+    job._progress = lambda index, seconds: waits.append((index, seconds)) or poll()
+    monkeypatch.setattr(run_placement, "POLL_SECONDS", 1)
+    monkeypatch.setattr(run_placement, "QUEUE_POLL_SECONDS", 3)
+    monkeypatch.setattr(run_placement, "time", SimpleNamespace(sleep=waits.append))
+    use_terminal(monkeypatch)
+    shown(job)
+    assert waits == [(0, 1), (1, 2), (1, 3), (1, 3), 3, (1, 3)]

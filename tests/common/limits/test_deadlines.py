@@ -134,7 +134,7 @@ def test_the_callers_of_one_path_take_turns(tmp_path, monkeypatch):
     with ThreadPoolExecutor(1) as pool:
         pool.submit(within_deadline, tmp_path, first, seconds=60)
         assert first_runs.wait(60)
-        assert within_deadline(tmp_path, order.copy, seconds=60) == [True]
+        assert within_deadline(tmp_path, order.copy) == [True]
 
 
 @pytest.fixture

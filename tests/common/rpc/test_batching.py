@@ -252,3 +252,18 @@ async def test_a_caller_whose_clock_runs_slightly_slower_keeps_its_requests(monk
     await clock.advance(300)
     session.clock._offset -= 300 * batching.CLOCK_DRIFT / 2  # as if the caller's clock had fallen behind meanwhile
     assert await wire.call("echo", b"served", timeout=0.01) == b"served"
+
+
+async def test_the_overhead_of_many_small_messages_fits_into_a_ray_call() -> None:
+    wire = Wire()
+    await asyncio.gather(*(wire.call("echo") for _ in range(6000)))
+    assert max(wire.sizes) < RAY_INLINE_BYTES
+
+
+async def test_even_the_last_class_overtakes_a_bulk_transfer() -> None:
+    wire, deadline = Wire(), asyncio.get_running_loop().time() + 60
+    large = wire.call("echo", bytes(3 * BULK_BYTES))
+    await asyncio.sleep(0)
+    await wire.link.call("echo", b"small", deadline=deadline, work=max(WorkClass))
+    await large
+    assert wire.served[0] == b"small"
