@@ -91,6 +91,11 @@ EDITS = {
     "the namespace": ({}, lambda p: setattr(p.settings["cluster"].client, "namespace", "other"), True),
     "the region": ({}, lambda p: setattr(p.settings["cluster"].client, "region", "other"), True),
     "the cluster": ({}, lambda p: p.settings.update(cluster=orch.Cluster(orch.Client("http://127.0.0.1:2"))), True),
+    "another object for the cluster": (
+        {},
+        lambda p: p.settings.update(cluster=orch.Cluster(orch.Client("http://127.0.0.1:1"))),
+        False,
+    ),
     "the type of a mapping": (
         {"env": {"A": "1"}},
         lambda p: p.settings.update(env=MappingProxyType({"A": "1"})),

@@ -213,7 +213,7 @@ def test_a_chosen_value_that_cannot_travel_is_an_error(tmp_path):
     assert "BadRequest: the caller's value of m.X cannot be sent" in done.stderr
 
 
-@pytest.mark.parametrize("sides", ["local", "", True, ["m.X"], {"m.X": "mine"}, {1: "node"}])
+@pytest.mark.parametrize("sides", ["local", "", True, ["m.X"], {"m.X": "mine"}, {1: "node"}, {"m": "node", "m.X": ""}])
 def test_a_wrong_setting_is_rejected(sides):
     with pytest.raises(TypeError, match="globals is"):
         orch.function(globals=sides)

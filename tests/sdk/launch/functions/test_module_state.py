@@ -91,6 +91,12 @@ def test_the_code_in_a_value_reaches_further_globals(send):
 
 NOW = "time.time()"
 DATACLASS = "@dataclasses.dataclass\nclass X:\n  a: float = %s"
+OTHER_TARGETS = """
+import json
+number = 1
+def f():
+    json.__version__ = json.JSONEncoder.a = number.a.b = unknown.a.b = conf.os = 1
+"""
 CONSTRUCTOR = ["X.__init__.__defaults__", "X.__init__.__kwdefaults__"]
 
 
@@ -107,6 +113,13 @@ CONSTRUCTOR = ["X.__init__.__defaults__", "X.__init__.__kwdefaults__"]
     function_beside_another_assignment=("def X(): pass\ndef Y(): pass\nX.a = Y.b = 1", "", ["X.a", "Y.b"]),
     function_whose_attribute_is_not_set_yet=("def X(): X.a = 1", "", []),
     function_with_a_filled_attribute=("def X(): pass\nvars(X).update(a={})", "conf.X.a['b'] = 1", ["X.a"]),
+    function_with_a_special_attribute=("def X(): pass\nX.__test__ = False", "", []),
+    function_that_its_module_wraps=("def X(): pass\nX = functools.cache(X)", "", []),
+    function_that_a_decorator_replaces=("@(lambda f: lambda: f())\ndef X(): pass", "", []),
+    global_beside_a_function=("if time:\n  def f(): pass\n  X = 1", "", ["X"]),
+    literal_that_is_not_used=("X = 1\nY = 1", "", ["X"]),
+    script_that_assigns_to_other_things=("X = 1", OTHER_TARGETS, ["X"]),
+    script_that_calls_setattr=("X = 1", "setattr(conf, 'Y', 1)", ["X", "Y"]),
     replaced_function=("def X(): pass", "from conf import X as OLD\nconf.X = len", ["X"]),
     method=(f"class X:\n  def f(self, a={NOW}): pass", "", ["X.f.__defaults__"]),
     inner_class=("class X:\n  class Inner: a = 1", "", ["X.Inner.a"]),
@@ -118,6 +131,7 @@ CONSTRUCTOR = ["X.__init__.__defaults__", "X.__init__.__kwdefaults__"]
     enumeration=("class X(enum.Enum): A = 1", "", []),
     class_that_a_decorator_replaces=("@(lambda kind: kind())\nclass X: a = 1", "", []),
     dataclass_with_a_literal=(DATACLASS % "1", "", ["X.a"]),
+    dataclass_with_a_required_field=("@dataclasses.dataclass\nclass X:\n  a: int", "", []),
     dataclass_with_a_computed_default=(DATACLASS % NOW, "", [*CONSTRUCTOR, "X.a"]),
     named_tuple=(
         f"class X(typing.NamedTuple):\n  a: float = {NOW}",
@@ -210,7 +224,7 @@ def test_the_task_watches_the_code_behind_a(send, source, script, sources):
 
 @cases("name, is_named", given=("MODE", True), of_the_process=("RANK", True), other=("RATE", False))
 def test_the_task_learns_of_a_variable_that_is(load, name, is_named):
-    modules = load({"conf": f"import os\nX = dict(os.environ).get({name!r})"})
+    modules = load({"conf": f"import os\nX = dict(os.environ).get({name!r}, 'unset')"})
     state = ModuleState(modules, TaskEnvironment(names=["MODE"]), lambda value, limit: b"")
     [variable] = state.for_task({"X"})[1]
     assert variable.names_task_variable == is_named
@@ -306,3 +320,8 @@ def test_a_secret_that_starts_with_another_secret_is_cut_out_whole(send):
     secrets = {"SHORT": "se+same", "LONG": "se+same-seed"}
     pieces = send("X = 'se+same-seed se+same'", secrets=secrets).variables["X"].pieces
     assert pieces[1:-1] == ["LONG", b" ", "SHORT"]
+
+
+def test_a_value_such_as_an_array_is_not_compared_with_the_secrets(send):
+    source = "class Array:\n  def __eq__(self, other): raise ValueError\nX = Array()"
+    assert send(source, secrets={"KEY": "a-key"}).variables["X"].side == "caller"

@@ -90,5 +90,7 @@ def test_a_traceback_can_show_the_source_of_a_function_that_travels_by_value(loa
 
 def test_a_generator_that_a_module_creates_at_its_import_is_named(load, caplog):
     work = load({"conf": "import random\nRNG = random.Random(1)\ndef work(): return RNG.random()"})["conf"].work
+    pickle_calls(abs, [((1,), {})] * 2)
+    assert caplog.text == ""
     pickle_calls(work, [((), {})] * 2)
     assert "a random generator (conf.RNG)" in caplog.text

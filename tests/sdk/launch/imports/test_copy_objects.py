@@ -234,3 +234,10 @@ def test_the_program_gets_only_its_own_secrets_and_exits_with_the_reason(monkeyp
     with mock.patch.dict(os.environ, variables, clear=True), pytest.raises(SystemExit) as caught:
         program.main()
     assert caught.value.code == program.ERROR + json.dumps(["gs://ml/set", own, ["HTTPS_PROXY", *sorted(own)], "files"])
+
+
+def test_an_error_of_the_store_is_not_blamed_on_the_disk(bucket, tmp_path, monkeypatch):
+    """obstore raises Python's FileNotFoundError too, but without a number."""
+    monkeypatch.setattr(program, "find_objects", mock.Mock(side_effect=FileNotFoundError("status code: 404")))
+    with pytest.raises(ImportFailed, match="there is no bucket ml"):
+        program.copy_objects(location_in(bucket, ""), KEY, tmp_path)

@@ -406,3 +406,13 @@ def test_a_reader_that_hangs_is_an_error_and_a_standard_specifier_needs_no_reade
     assert poetry.specifier(">=3.10") == ">=3.10"
     with pytest.raises(BadRequest, match=r"cannot read the Poetry project in .* timed out"):
         poetry.read(tmp_path, [], [])
+
+
+def test_a_local_package_without_sources_needs_no_warning(reader, tmp_path):
+    write(tmp_path, {"lib/pyproject.toml": "[tool.poetry]\nname = 'lib'"})
+    reader.project = {"is_complete": False, "packages": [{"name": "lib", "path": str(tmp_path / "lib")}]}
+    assert poetry.read(tmp_path, [], [])[1] == []
+
+
+def test_the_group_dev_exists_only_if_it_is_declared():
+    assert poetry.group_names({"tool": {"poetry": {"group": {"train": {}}}}}) == ["train"]

@@ -3,6 +3,7 @@
 import io
 import mmap
 import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -256,3 +257,21 @@ def test_the_removal_of_an_empty_root_is_a_change_although_a_process_is_still_th
     assert list(changes.written) == [f"{local}/code/new"] * is_replaced
     reset.undo(changes)
     assert (entries(local / "code"), reset.changes()) == ([], None)
+
+
+def test_a_deleted_tree_returns_with_its_links_and_modes(local):
+    write(local, {"code/data/sub/a": "1"})
+    Path("data/sub/a").chmod(0o750)
+    Path("data/link").symlink_to("missing")
+    reset = start(local)
+    shutil.rmtree("data")
+    undo(reset)
+    assert (Path("data/sub/a").stat().st_mode & 0o777, Path("data/link").readlink()) == (0o750, Path("missing"))
+
+
+def test_a_partial_reset_leaves_the_other_changes(local):
+    write(local, {"code/out/a": "uploaded", "code/notes": "uploaded"})
+    reset = start(local)
+    write(local, {"code/out/a": "edited", "code/notes": "edited"})
+    reset.undo_part(reset.changes(), lambda path: "/out/" in path)
+    assert [Path(name).read_text() for name in ("out/a", "notes")] == ["uploaded", "edited"]

@@ -165,3 +165,8 @@ def test_a_rejection_arrives_although_the_node_has_not_read_the_results(local):
         pytest.raises(Rejected, match="the upload of results failed: over the quota"),
     ):
         node_api.store([bytes(4 << 20)])
+
+
+def test_a_response_without_a_length_ends_with_its_connection(api):
+    api.scripted = [b"HTTP/1.0 200 OK\r\n\r\nwhole"]
+    assert node_api.request("GET", "/v1/calls") == b"whole"

@@ -142,3 +142,14 @@ def test_a_reset_restores_the_tasks_own_version_of_a_cached_file(local, original
         "own",
         ["kit.py", "own.pth"],
     )
+
+
+def test_a_reset_restores_an_empty_directory_that_the_task_has_put_in_place_of_a_file(local, original):
+    private = private_environment(original, local)
+    path = private.path / SITE / "kit.py"
+    path.unlink()
+    path.mkdir()
+    private.allow_reset(local)
+    reset = PackageReset(str(local))
+    path.rmdir()
+    assert reset.restore() and entries(path) == []
