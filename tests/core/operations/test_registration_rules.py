@@ -10,6 +10,7 @@ from orch.core.operations.endpoints import InterruptTrial
 from orch.core.operations.federation import StoreRevocations
 from orch.core.operations.jobs import RegisterJob, store_job
 from orch.core.operations.named_data import NoteData, ShareData, TagData
+from orch.core.operations.pinning import pin_submission
 from orch.core.operations.scaling import ScaleJob
 from orch.core.state.run_data import named_data, stored
 from orch.model.command import ApplyPlanResults
@@ -172,3 +173,27 @@ def test_a_request_for_one_version_neither_shares_a_name_nor_removes_another_ver
 )
 def test_requests_that_read_what_the_other_writes_share_a_lock(first, second):
     assert first.subject() == second.subject() is not None
+
+
+def test_a_restart_of_one_group_pins_the_whole_job_again():
+    def job(code):
+        return version(0, group(task={"Orch": {"Inputs": ["corpus:local/in"]}}), group("log", code=code), kind="batch")
+
+    store = store_of()
+    put(store, "corpus")
+    start(store, job("a"))
+    put(store, "corpus")
+    assert pins(register(store, job("b"))[0]) == ["corpus@2"]
+
+
+@cases("level, references", level_6=(6, ("corpus@best",)), level_5_cannot_store_them=(5, ()))
+def test_the_written_references_at(level, references):
+    store = store_of(level=level)
+    put(store, "corpus")
+    assert pin_submission(store.snapshot(), reader("corpus@best:local/in")).references == references
+
+
+def test_the_update_of_a_running_batch_job_may_wait_for_a_dependency():
+    running = [version(0, job_id=name, kind="batch", Status="running") for name in ("web", "train")]
+    update = version(0, kind="batch", Orch={"After": ["train"]})
+    assert register(store_of(*running, make_alloc("a")), update)[0].version == 1

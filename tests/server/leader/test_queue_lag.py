@@ -75,3 +75,13 @@ async def test_one_probe_is_sent_in_a_period_and_none_outlasts_the_term(world):
     world.lag.close()
     await world.clock.advance()
     assert [probe.cancelled() for probe in world.probes] == [True, True]
+
+
+async def test_a_second_delay_starts_a_round_of_its_own(world):
+    assert await watch(world, 4) + await watch(world, 2, echo) + await watch(world, 5) == "...BB....BB"
+
+
+async def test_a_server_that_was_lost_before_a_pause_counts_again(world):
+    await watch(world, 1)
+    await world.clock.advance(LOST_SECONDS + 1)
+    assert await watch(world, 5) == "...BB"

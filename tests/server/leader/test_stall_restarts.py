@@ -162,3 +162,43 @@ async def test_a_job_that_is_pending_at_one_check_is_still_watched(world):
     world.train(10)
     await world.check()
     assert world.calls == ["stacks 0", "stop 0"]
+
+
+async def test_a_job_that_has_given_up_its_timeout_is_not_stopped(world):
+    world.train(9)
+    await world.check()
+    world.is_busy = True
+    world.submit(job("train", seconds=1))
+    await world.check()
+    assert world.calls == []
+
+
+async def test_the_ranks_of_a_gang_count_across_its_groups(world):
+    def forbid():
+        raise Forbidden(f"problem {len(world.calls)}")
+
+    (group,) = job("train", seconds=1)["TaskGroups"]
+    groups, options = [group, {**group, "Name": "h"}], {"StallTimeout": 10 * MINUTE, "Gang": True}
+    world.submit(job("train", seconds=1, TaskGroups=groups, Orch=options))
+    for alloc in world.live("train"):
+        world.report(alloc, RUNNING, TaskEvent(type=stalls.QUIET, details={stalls.QUIET_FOR: str(10 * MINUTE)}))
+    world.on_stacks = forbid
+    await world.check()
+    assert "problem 1" in world.ends[0]["stacks"] and "problem 2" in world.ends[0]["stacks"]
+
+
+@cases("trouble", a_silent_node=Timeout("no response"), a_node_that_stops_nothing=None)
+async def test_a_pause_that_ends_with_the_watch_follows(world, monkeypatch, trouble):
+    def read_stacks():
+        if trouble:
+            raise trouble
+
+    monkeypatch.setattr(stall_watch, "POLL_SECONDS", 0)
+    monkeypatch.setattr(stall_watch, "RETRY_SECONDS", 600)
+    world.train(10)
+    world.on_stacks, world.can_stop = read_stacks, ()
+    running = asyncio.create_task(world.watch.run())
+    for _ in range(50):
+        await asyncio.sleep(0)
+    await end_tasks([running])
+    assert (world.calls.count("stacks 0"), other_tasks()) == (1, set())

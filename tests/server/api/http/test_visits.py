@@ -234,6 +234,7 @@ async def test_rest_of_a(server, names, work, is_busy, gaps):
     context = contextvars.copy_context()
     context.run(module.current.set, visit)
     rest = asyncio.create_task(module.rest(), context=context)
+    server.cpu_seconds = 5.0  # used before the rest
     await server.clock.advance()
     for _ in range(gaps):
         assert not rest.done()
@@ -296,3 +297,12 @@ async def test_failed_work_on_a_thread_frees_the_callers_thread(server):
         request = await server.start(visit.expensive(work))
         await server.clock.advance()
         assert isinstance(request.exception(), ValueError)
+
+
+async def test_a_body_is_freed_while_its_namespace_is_over_its_share(server):
+    visits = [server.visit(*names) for names in (("a", "x"), ("b", "x"), ("c", "y"))]
+    for visit, size in zip(visits, (16 * MIB, MIB, 16 * MIB), strict=True):
+        visit.hold(FREE_BYTES + size)
+    server.callers.body_limit = MIB
+    visits[1].release()
+    assert visits[1].caller.memory.held == 0

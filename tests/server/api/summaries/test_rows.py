@@ -171,3 +171,20 @@ def test_the_span_of_a(job, span):
         for number, start in enumerate((10, 30))
     ]
     assert workload.run_span(state_of(job, *ended), job) == span
+
+
+def test_hidden_child_jobs_fill_no_page(monkeypatch):
+    monkeypatch.setattr(job_lists, "PAGE_SIZE", 1)
+    child = batch("cron/good", ParentID="cron", SubmitTime=2)
+    assert listed([batch("cron", SubmitTime=1), child, make_alloc("a", child.id, client_status="complete")]) == {"cron"}
+
+
+def test_the_activity_has_the_allocations_of_a_purged_job_and_only_the_callers_queue():
+    queued = make_job("queued", Namespace="other", Status="pending")
+    blocked = replace(make_eval("e", "queued", status="blocked"), namespace="other")
+    state = state_of(queued, blocked, make_alloc("a", "purged", client_status="running", desired_status="stop"))
+    found = [finish(activity(one, 0)) for one in (state, VisibleState(state, READER, ("read-job",)))]
+    assert [(one["Queued"], one["Jobs"], one["Allocations"]) for one in found] == [
+        (1, {"pending": 1}, {"running": 1}),
+        (0, {}, {"running": 1}),
+    ]
