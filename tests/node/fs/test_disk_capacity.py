@@ -121,3 +121,10 @@ def test_a_busy_node_is_scanned_every_ten_minutes(tmp_path, monkeypatch):
         now += 300
         capacity.refresh(is_idle=False)
     assert scans == [0, 600, 1200]
+
+
+@pytest.mark.parametrize("frees", [(50, 60), (60, 50)])
+def test_a_change_during_the_scan_leaves_the_lower_figure(tmp_path, monkeypatch, frees):
+    usages = (SimpleNamespace(total=100 * MIB, free=free * MIB) for free in frees)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: next(usages))
+    assert DiskCapacity(tmp_path).megabytes() == 50

@@ -127,3 +127,9 @@ def test_files_that_were_forgotten_for_their_number_do_not_count_again(module, m
     monkeypatch.setattr(module, "MAX_FILES", 0)
     wait_until(lambda: time.time_ns() > host.created)
     assert host.grow(1, through=-1) == {-1: 4}
+
+
+def test_the_mount_of_an_exited_task_counts_for_nobody(module, monkeypatch):
+    host = Host(module, monkeypatch)
+    host.writes.poll({})
+    assert host.grow(4, through=-1) == {}

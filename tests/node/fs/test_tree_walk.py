@@ -110,3 +110,13 @@ def test_a_scan_that_is_abandoned_leaves_no_descriptor_open(tree, monkeypatch):
     next(status for status in statuses if stat.S_ISREG(status.st_mode))
     statuses.close()
     assert closed == opened != []
+
+
+def test_a_link_that_takes_the_place_of_a_directory_is_not_followed(tree):
+    def replace_other(size):
+        if not (other := tree / f"a/{3 - size}").is_symlink():
+            shutil.rmtree(other)
+            other.symlink_to(str(size))
+
+    sizes, _ = scan(tree, replace_other)
+    assert len(sizes) == 1

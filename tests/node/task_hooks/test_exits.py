@@ -10,12 +10,14 @@ from orch.core.run_data import protocol
 from orch.core.run_data.protocol import JobData
 from orch.model.errors import BadRequest, ChunksMissing, Unavailable
 from orch.model.run_data.stored import FINAL_NUMBER
+from orch.node.run_data.tasks import publishing
 from orch.node.run_data.tasks.storer import FINAL_TRIES
 from orch.node.run_data.tasks.uploader import Uploader
 from orch.node.task_hooks.run_data import ending_of, gives_up_storing
 from tests.node.task_hooks.runs import CHECKPOINT, OUTPUT, before_each_call
 from tests.support.cases import cases
 from tests.support.store_world import noise
+from tests.support.thread_calls import calls_of
 
 AWAY = Unavailable("the store is away")
 PUBLISHED = {"Publish": ["model:local/code/model"]}
@@ -193,7 +195,8 @@ def test_a_stop_during_publishing_leaves_room_for_another_attempt(runs):
 
 
 @cases("is_shared", own_input=False, input_of_another_namespace=True)
-def test_a_published_link_becomes_the_files_of_an(runs, is_shared):
+def test_a_published_link_becomes_the_files_of_an(runs, monkeypatch, is_shared):
+    copies = calls_of(monkeypatch, publishing, "unpack")
     owner = runs.new_namespace() if is_shared else runs.namespace
     data = runs.put("base", {"sub/weights": "base", "other": "x"}, owner)
     if is_shared:
@@ -203,6 +206,22 @@ def test_a_published_link_becomes_the_files_of_an(runs, is_shared):
     (task.code / "model/linked").symlink_to("../in/sub")
     assert task.exit() == ExitResult()
     assert runs.files_of(runs.manifest(runs.committed[-1]).entries) == {"own": "1", "linked/weights": "base"}
+    assert len(copies) == is_shared
+
+
+def test_a_published_link_into_the_output_of_a_job_becomes_the_file_of_that_output(runs):
+    producer = runs.start(OUTPUT, name="train")
+    producer.write({"out/weights": "trained"})
+    producer.exit()
+    found = [protocol.InputFiles(records=tuple(runs.committed))]
+    task = runs.start(PUBLISHED)
+    options = task.context.task.orch.model_copy(update={"inputs": ("job:train@5:out:local/code/in",)})
+    task.context.task = task.context.task.model_copy(update={"orch": options})
+    runs.before_request = lambda method: found if method is protocol.FIND_INPUTS else None
+    task.write({"model/own": "1"})
+    (task.code / "model/linked").symlink_to("../in/weights")
+    assert task.exit() == ExitResult()
+    assert runs.files_of(runs.manifest(runs.committed[-1]).entries) == {"own": "1", "linked": "trained"}
 
 
 def test_an_exit_waits_through_an_outage_unless_the_allocation_is_stopped(runs):

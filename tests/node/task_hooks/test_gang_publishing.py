@@ -15,8 +15,10 @@ def start_groups(runs, workers):
         batch("run", "true", task={"Orch": options}, group={"Name": name, "Count": count})["TaskGroups"][0]
         for name, (count, options) in groups.items()
     ]
-    runs.submit(TaskGroups=documents, Orch={"Gang": True})
-    return [task.start() for task in runs.place()]
+    (plain,) = batch("run", "true", group={"Name": "without-run-data"})["TaskGroups"]
+    documents[0]["Tasks"].append({**plain["Tasks"][0], "Name": "helper"})
+    runs.submit(TaskGroups=[plain, *documents], Orch={"Gang": True})
+    return [task.start() for task in runs.place()[1:]]
 
 
 @pytest.mark.parametrize("workers", [1, 2])

@@ -183,7 +183,8 @@ def test_a_database_waits_until_the_task_has_earned_its_pause(runs, freezer, mon
 
 def test_a_database_that_never_holds_still_keeps_its_last_version_and_blocks_no_other_file(runs, monkeypatch):
     task = runs.start()
-    task.save({"c/db": "old", "c/db-journal": "undo"})
+    task.save({"c/db": "old", "c/db-journal": "undo", "c/deleted": "1"})
+    (task.code / "c/deleted").unlink()
     monkeypatch.setattr(Snapshot, "matches_copy", lambda *_: False)
     (task.code / "c/db-journal").unlink()
     task.write({"c/db": "new", "c/model": "1"})
@@ -395,6 +396,17 @@ def test_a_log_that_grows_during_the_round_is_stored_up_to_its_listed_size(runs,
     before_each_call(monkeypatch, Snapshot, "hold", lambda: task.write({"c/train.log": "1\n2\n"}))
     task.save({"c/train.log": "1\n"})
     assert runs.saves() == [{"c/train.log": "1\n"}]
+
+
+def test_a_pause_copies_only_the_database_and_holds_the_other_files_open(runs, freezer, monkeypatch):
+    task, frozen_at_copy = runs.start(), []
+    before_each_call(monkeypatch, Snapshot, "copy", lambda: frozen_at_copy.append(freezer.is_frozen))
+    task.write({"c/db": "1", "c/model": "1"})
+    freezer.at_thaw = (task.code / "c/model").unlink
+    with (task.code / "c/db").open("a"):
+        task.poll()
+        task.poll(after=61)
+    assert (runs.saves(), frozen_at_copy) == ([{"c/db": "1", "c/model": "1"}], [True, False])
 
 
 def test_after_two_missed_rounds_the_next_waits_for_its_pause(runs, freezer, monkeypatch):

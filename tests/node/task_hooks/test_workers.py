@@ -329,3 +329,18 @@ def test_the_open_database_of_an_item_is_copied_in_a_pause(runs, start, monkeypa
         poll(task)
         poll(task, after=61)
     assert (runs.saves(), pauses) == ([{SAVED: "1"}], [True])
+
+
+def test_the_retry_of_a_short_item_needs_no_server(runs, start, act):
+    task = start()
+    task.write({"c/step": "1"})
+    runs.fail_requests(Unavailable("away"))
+    act(task, "retry", ending="failed")
+    assert task.files() == {"c/step": "1"}
+
+
+def test_a_mark_does_not_hinder_the_stop_of_a_task_that_is_no_worker(start):
+    task = start(meta={})
+    run_item(task)
+    task.hook.stopping(30)
+    assert task.timers.pending == {}

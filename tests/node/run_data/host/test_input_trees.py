@@ -134,9 +134,9 @@ def trees(tmp_path):
     return made
 
 
-def test_the_namespace_with_the_most_trees_loses_its_oldest_until_the_disk_has_room(trees):
+def test_the_namespace_with_the_most_trees_loses_its_oldest_until_the_disk_has_room(trees, tmp_path):
     trees.free_space(lambda: keys(trees).count(",") > 2)
-    assert keys(trees) == "a,b,s"
+    assert (keys(trees), list(tmp_path.glob("inputs/.deleted*"))) == ("a,b,s", [])
 
 
 def test_only_the_last_used_trees_are_advertised_and_each_change_is_announced(trees, monkeypatch):
@@ -146,7 +146,8 @@ def test_only_the_last_used_trees_are_advertised_and_each_change_is_announced(tr
     with trees.holding(oldest):
         trees.obtain(oldest, None, None)
     assert (keys(trees), announced) == ("b,s", [])
-    trees.retire(["inputs.8-small"])
+    trees.retire(["inputs.9-unknown"])
+    trees.retire(["another cache", "inputs.8-small"])
     obtain(trees, lambda _: None)
     assert announced == ["a,b", "abc,b"]
 

@@ -110,7 +110,9 @@ def test_the_description_has_the_uploaded_files_and_the_private_memory(node):
     node.context.grants = {"volumes": SimpleNamespace(mounts=[SimpleNamespace(task_path="/dev/shm")])}
     assert not node.ask("describe", paths=[])["owns_shared_memory"]
     node.context.task.config = {"ipc_mode": "host"}
-    assert not node.ask("describe", paths=[])["ipc_namespace"]
+    node.context.grants = {}
+    shared = node.ask("describe", paths=[])
+    assert not shared["ipc_namespace"] and not shared["owns_shared_memory"]
 
 
 @pytest.mark.parametrize(

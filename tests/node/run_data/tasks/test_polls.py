@@ -190,7 +190,7 @@ def test_a_look_that_ends_after_the_kill_does_not_show_the_task_alive(task, monk
 
 def test_slow_looks_at_a_stopping_task_use_a_fifth_of_a_core(task):
     task.polls.note_stop([b"c"], 30)
-    task.clock.thread_time = iter([0, 2]).__next__
+    task.clock.thread_time = iter([5, 7]).__next__
     task.timers.fire("data requests")
     assert task.timers.pending["data requests"][0] - task.clock.now == pytest.approx(10)
 
@@ -208,3 +208,13 @@ def test_files_that_cannot_be_listed_and_a_driver_that_fails_do_not_hinder_a_sto
 def test_the_signal_follows_a_clock_tick_after_its_recorded_time(task):
     task.polls.note_stop([b"c"], 30)
     assert task.clock.now - task.began == pytest.approx(polls.CLOCK_TICK_SECONDS)
+
+
+def test_the_kill_timeout_dates_a_kill_that_the_driver_records_later(task):
+    task.polls.note_stop([b"c"], 15)
+    for seconds in (10, 3600):
+        task.clock.now = task.began + seconds
+        task.timers.fire("data requests")
+    task.clock.now += 3600
+    task.status = TaskStatus(state="exited", finished_at=time.time_ns())
+    assert task.polls.last_seen_alive() == task.began + 10

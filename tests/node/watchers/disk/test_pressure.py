@@ -197,6 +197,7 @@ def test_order_of_relief(monkeypatch, tmp_path, cache, others, free, effects):
 @cases(
     "writer_request, reader_request, effects",
     writer_within_its_request=(500, 10, "kill reader"),
+    writer_at_its_request=(360, 10, "kill reader"),
     writer_over_its_request=(10, 10, "kill w"),
     reader_that_requested_its_input=(500, 600, "kill w"),
 )
@@ -379,8 +380,9 @@ def test_volumes_must_explain_a_part_of_a_margin_and_only_what_no_allocation_has
     node = Node(monkeypatch, tmp_path, [Runner("w")])
     asked = calls_of(monkeypatch, VolumeGrowth, "growing")
     node.runners["w"].scratch = 30
-    node.fill("another program", 90)
-    assert [call[1:] for call in asked] == [(100 * MIB, 880 * MIB)]
+    for free in (90, 70):
+        node.fill("another program", free)
+    assert [call[1:] for call in asked] == [(100 * MIB, 880 * MIB), (20 * MIB, 20 * MIB)]
 
 
 def test_the_writers_of_volumes_are_observed_from_a_loss_on_a_nearly_low_disk_until_it_has_room(monkeypatch, tmp_path):
@@ -403,13 +405,18 @@ def test_a_request_covers_the_same_part_of_the_inodes_as_of_the_bytes(monkeypatc
     assert "910 files, and the request covers 100" in writer.notes[0].display_message
 
 
-@cases("root, effects", below_the_data_directory=("data/caches", "driver, kill w"), elsewhere=("caches", "kill w"))
-def test_a_hung_mount_hides_only_the_files_of_a_driver_that_lie(monkeypatch, tmp_path, root, effects):
+@cases(
+    "root, responds, effects",
+    in_the_data_directory=("data/caches", False, "driver, kill w"),
+    on_a_mount_that_responds=("caches", True, "driver, kill w"),
+    on_a_mount_that_hangs=("caches", False, "kill w"),
+)
+def test_the_caches_of_a_driver(monkeypatch, tmp_path, root, responds, effects):
     (tmp_path / "data").mkdir()
     node = Node(monkeypatch, tmp_path / "data", [Runner("w")])
     files = SimpleNamespace(root=tmp_path / root, shared=dict, free_space=lambda _: node.effects.append("driver"))
     node.watch._shared.drivers["python"] = SimpleNamespace(files=files)
-    monkeypatch.setattr(disk_watch, "responds", lambda _: False)
+    monkeypatch.setattr(disk_watch, "responds", lambda _: responds)
     assert node.fill("w", 90) == effects
 
 
@@ -441,3 +448,30 @@ def test_small_allocations_go_until_the_rest_is_negligible_and_are_measured_once
     scans = calls_of(monkeypatch, leftovers, "measure")
     assert [node.fill("another program", free) for free in (60, 40)] == ["clear c", ""]
     assert [name for name, _ in scans] == ["a", "b", "c", "c"]
+
+
+@cases("used, frees", nearly_low_disk_that_recovers_a_little=(850, (140, 149)), disk_that_stays_low=(950, (50, 50)))
+def test_one_observer_follows_the_volumes_of_a(monkeypatch, tmp_path, used, frees):
+    node = Node(monkeypatch, tmp_path, [Runner("w", used, request=used)])
+    followed = calls_of(monkeypatch, VolumeGrowth, "follow")
+    for free in frees:
+        node.fill("another program", free)
+    first, second = (observer for observer, _ in followed)
+    assert first is second
+
+
+@cases("volume, writer", cache_of_the_next_victim=("", "second"), volume_of_another_allocation=("data", "other"))
+def test_the_files_of_the_last_victim_are_awaited_despite_a_growing(monkeypatch, tmp_path, volume, writer):
+    node = Node(monkeypatch, tmp_path, [Runner("w"), Runner("second", 200), Runner("other")])
+    assert node.fill("w", 90) == "kill w"
+    node.runners["w"].is_active, node.runners["w"].kept, node.runners["w"].scratch = False, 710, 0
+    growth = Growth(volume, 30 * MIB, 30 * MIB, {node.runners[writer]: 30 * MIB})
+    monkeypatch.setattr(VolumeGrowth, "growing", lambda *_: [growth])
+    assert node.fill("the shared directory", 60) == "clear w"
+
+
+def test_an_allocation_that_still_stores_its_files_is_the_victim_but_is_not_removed(monkeypatch, tmp_path):
+    storing = Runner("storing")
+    node = Node(monkeypatch, tmp_path, [Runner("w", 100), storing])
+    storing.is_active, storing.kept, storing.alloc.is_client_terminal = False, 840, True
+    assert [node.fill("another program", 60) for _ in range(2)] == ["kill storing", "clear storing"]

@@ -1,5 +1,6 @@
 """For whom the growth of a shared directory counts. The disk has lost 160 bytes, and `a` and `b` share it."""
 
+import os
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -146,3 +147,17 @@ def test_a_huge_volume_is_scanned_only_once(monkeypatch, tmp_path):
         ("data", 50, {"a": 1050}),
         ("data", 20, {"a": 1070}),
     ]
+
+
+def test_a_file_that_a_process_of_the_allocation_appends_to_is_observed(monkeypatch, tmp_path):
+    runner = Runner("a")
+    monkeypatch.setattr(giving_way, "processes", lambda _: [str(os.getpid())])
+    volumes = {"data": SimpleNamespace(id="1", name="data", path=str(tmp_path))}
+    shared = SimpleNamespace(node=lambda: SimpleNamespace(host_volumes=volumes))
+    growth = VolumeGrowth(shared, Disk(tmp_path, Pool.DISK), dict)
+    with (tmp_path / "file").open("ab", buffering=0) as file:
+        growth.follow([runner])
+        file.write(os.urandom(1 << 16))
+        os.fsync(file.fileno())
+        growth.follow([runner])
+    assert [list(grown.writers) for grown in growth.growing(0, unexplained=0)] == [[runner]]
