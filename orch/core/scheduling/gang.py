@@ -45,7 +45,9 @@ def place_gang(
     closest: Placing | None = None
     homes = _homes(places, upcoming, view)
     returning = frozenset(homes)
-    places = sorted(places, key=lambda one: one.name not in homes)  # so that a replacement takes no member's node
+    if homes:  # a member that must move goes last, so that it takes no other member's node
+        can_return = new(None, False, (), returning).can_return
+        places = sorted(places, key=lambda one: not can_return(one))
     for rows, pin in _trials_at_home(job, list(homes.values()), cards, view):
         placing = new(rows, False, pin, returning)
         placing.place_all((), places, {})

@@ -360,6 +360,12 @@ class Placing:
         mask[rows] = True
         return mask
 
+    def can_return(self, missing: Placement) -> bool:
+        """Whether the slot is a returning member of a gang, and its previous node has the capacity for the member."""
+        if missing.previous is None or missing.name not in self._returning:
+            return False
+        return grant_instead_of(self._placer(self.job, missing.group), missing.previous) is not None
+
     def _wants_home(self, group: TaskGroup, previous: Allocation) -> bool:
         """Whether the slot is a returning member of a gang, or its ephemeral disk is sticky or migrates."""
         disk = group.ephemeral_disk

@@ -46,13 +46,18 @@ RACK_A = [node(1), node(2), busy("n1"), busy("n2")]
     "rows, node_ids",
     both_nodes_are_free=([gang(), *THREE, busy("n1"), *members("n3", "n2")], ["n3", "n2"]),
     node_of_the_first_rank_is_deleted=([gang(), *THREE[1:], busy("n2"), *members("gone", "n2")], ["n3", "n2"]),
+    node_of_the_first_rank_is_taken=([gang(), *THREE, busy("n1", 900), *members("n1", "n2")], ["n3", "n2"]),
+    last_rank_must_preempt=(
+        [gang(sized(600, 3)), *THREE, busy("n1"), busy("n3", 900), *members("n2", "gone", "gone")],
+        ["n2", "n1", "n3"],
+    ),
     node_of_the_second_rank_is_taken=([gang(), *THREE, busy("n1", 900), *members("n3", "n1")], ["n3", "n2"]),
     rack_is_free=([IN_ONE_RACK, *RACK_A, node(3, rack="b"), node(4, rack="b"), *members("n4", "n3")], ["n4", "n3"]),
     rack_has_a_spare_node=(
         [IN_ONE_RACK, *RACK_A, node(3, "down", rack="b"), node(4, rack="b"), node(5, rack="b"), *members("n3", "n4")],
         ["n5", "n4"],
     ),
-    second_rank_must_preempt=(
+    first_rank_must_preempt=(
         [gang(), node(1), node(2), busy("n1", 900), *members("gone", "n2")],
         ["n1", "n2"],
     ),
