@@ -158,3 +158,16 @@ def test_an_allocation_of_a_purged_namesake_is_not_of_the_current_release():
     scaled = admission(job=make_job(2, GROUP), own_versions=frozenset({1, 2}))
     own = new_alloc(0, True)
     assert scaled.is_current(own) and not scaled.is_current(replace(own, job_create_index=3))
+
+
+@pytest.mark.parametrize("only", [make_alloc(0, "failed"), new_alloc(0, False, job_version=0)])
+def test_without_a_proven_release_even_a_failed_or_unhealthy_slot_names_the_stable_version(only):
+    assert history_of(JOB, GROUP, None, [only], versions_by_key([make_job(0, GROUP)])).stable.version == 0
+
+
+def test_a_release_with_a_higher_count_leaves_the_stable_releases_last_count_as_the_earlier_count():
+    stable = tuple(make_job(number, GROUP.changed(count=number + 1)).changed(stable=True) for number in (1, 0))
+    job = make_job(2, GROUP)
+    releases = [JobRelease(versions=(job,)), JobRelease(versions=stable)]
+    found = history_of(job, GROUP, None, [new_alloc(0, True, job_version=2)], {}, releases)
+    assert (found.earlier_count, found.is_scaled) == (2, False)

@@ -37,6 +37,7 @@ SICK = make_alloc(0, deployment_status=AllocDeploymentStatus(healthy=False))
 TRIAL = make_deployment(desired_canaries=1, placed_canaries=("c",), placed_allocs=1)
 CANARY = new_alloc(0, None, canary=True, id="c")
 PROMOTED = make_deployment(desired_canaries=1, placed_canaries=("c",), promoted=True)
+REPAIR = make_alloc(0, "pending", previous_allocation="collected")
 SHRINKS = [job(0, 3), job(1, 1, canary=1)]
 
 
@@ -64,6 +65,12 @@ SHRINKS = [job(0, 3), job(1, 1, canary=1)]
         [job(number, 2, blocks=PER_ALLOC, **ENDPOINT) for number in (0, 1)],
         *([BAD[0], *OLD[1:3]], FAILED, ["stop 2"]),
     ),
+    bad_stray_covers_nothing=([job(0, 2), job(1, 2)], [REPAIR, OLD[1], new_alloc(2, False)], FAILED, ["stop 2"]),
+    one_stray_covers_one_repair=(
+        [job(0, 2), job(1, 2)],
+        *([REPAIR, BAD[1], OLD[2], make_alloc(3, "pending")], FAILED, ["stop 1"]),
+    ),
+    higher_count_stops_no_old_allocation=([job(0, 1), job(1, 3, canary=1)], OLD[:2], None, ["canary 0"]),
     lower_count_during_the_trial=(SHRINKS, [*OLD[:3], CANARY], TRIAL, []),
     lower_count_during_a_trial_without_old_allocations=(SHRINKS, [CANARY], TRIAL, ["stable 0", "stable 1", "stable 2"]),
     lower_count_after_the_promotion=(
@@ -90,3 +97,9 @@ def test_pass_with(jobs, allocs, deployment, expected):
 def test_a_lower_count_applies_at_once_to_a_release_that_needs_no_canary():
     jobs = [job(0, 3), job(1, 1, "old", canary=1, Priority=60)]
     assert decisions(reconciled(jobs, OLD[:3], in_place=True)) == ["stop 1", "stop 2"]
+
+
+def test_the_failed_canary_of_a_failed_release_costs_no_stable_allocation():
+    allocs = [*OLD[:2], new_alloc(0, False, "failed", canary=True, id="c")]
+    result = reconciled([job(0, 2), job(1, 2, canary=1)], allocs, replace(TRIAL, status="failed"))
+    assert (list(stopped_in(result)), result.places) == (["c"], ())

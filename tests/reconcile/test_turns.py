@@ -47,6 +47,10 @@ def lost(slot, ago=0, followup="later"):
         [job(0, 0, **ENDPOINT), job(1, 1, canary=1, **ENDPOINT)],
         *([], make_deployment(desired_total=1), ["new 0"]),
     ),
+    stable_release_needs_no_canary=(
+        [job(0, 1), job(1, 1, canary=1).changed(stable=True)],
+        *(OLD[:1], None, ["update 0"]),
+    ),
     slot_whose_task_may_still_run=([job(0, 1, blocks=SELF_STOPPING)], [lost(0)], None, []),
     slot_whose_task_must_have_stopped=([job(0, 1, blocks=SELF_STOPPING)], [lost(0, 2 * HOUR)], None, ["new 0"]),
     evaluation_that_ends_that_wait=([job(0, 1, blocks=SELF_STOPPING)], [lost(0, followup="eval")], None, ["new 0"]),
@@ -101,6 +105,10 @@ PROVEN = [job(0, 3), job(1, 2).changed(stable=True)]
     slot_whose_task_may_still_run=(releases(2, blocks=SELF_STOPPING), [lost(0), OLD[2]], None, {"a2": "1"}),
     stray_on_an_unreachable_node=(releases(2, blocks=PINNED), [OLD[1], STRAY_AWAY], None, {}),
     stray_of_a_stable_release=(PROVEN, [new_alloc(1, True), new_alloc(2, True)], make_deployment(), {}),
+    stray_of_a_release_that_was_stable_at_another_count=(
+        [job(0, 3), job(1, 3).changed(stable=True), job(2, 2)],
+        *([new_alloc(slot, True, job_version=2) for slot in (1, 2)], make_deployment(version=2), {}),
+    ),
     stray_that_is_a_canary=(releases(2), [new_alloc(1, True), STRAY_CANARY], make_deployment(), {}),
     slots_of_the_earlier_count_during_a_trial=([job(0, 3), job(1, 2, canary=1)], OLD[1:3], None, {}),
 )
@@ -113,3 +121,17 @@ def test_a_deployment_does_not_end_and_moves_nothing_while_a_stray_covers_for_a_
     result = reconciled(releases(2), allocs, make_deployment(desired_total=2, healthy_allocs=2))
     assert (decisions(result), statuses_in(result)) == ([], [])
     assert sorted(alloc.id for alloc in result.ignores) == ["a0", "a1", "a2"]
+
+
+@cases("in_place", update_in_place=True, destructive_update=False)
+def test_a_deployment_waits_for_a_single_copy_on_an_unreachable_node_that_needs_an(in_place):
+    allocs = [make_alloc(0, "unknown", alloc_states=AWAY), new_alloc(1, True)]
+    deployment = make_deployment(desired_total=1, healthy_allocs=1)
+    result = reconciled(releases(2, blocks=PINNED), allocs, deployment, tainted=UNREACHABLE, in_place=in_place)
+    assert statuses_in(result) == []
+
+
+def test_a_rejected_group_does_not_join_the_deployment_of_the_other_groups():
+    others = replace(make_deployment(), task_groups={})
+    result = reconciled([job(0, 3), job(1, 3, rejected=("api",))], OLD[:2], others)
+    assert list(result.current_deployment.task_groups) == []

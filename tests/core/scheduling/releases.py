@@ -22,7 +22,9 @@ def running(slot, node_id="n1", **fields):
 
 def attempted(*rows, **fields):
     bundle, view = scene(*rows, **fields)
-    return (attempt_system if bundle.job.type == "system" else attempt_generic)(bundle, view, now=DAY, seed="s")
+    return (attempt_system if bundle.job.type in ("system", "sysbatch") else attempt_generic)(
+        bundle, view, now=DAY, seed="s"
+    )
 
 
 def new_allocs(attempt):

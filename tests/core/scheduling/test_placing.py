@@ -3,7 +3,10 @@
 from msgspec.structs import replace
 
 from orch.core.scheduling.assignment.node_use import NodeUse
+from orch.model.allocs.alloc import RescheduleEvent, RescheduleTracker, TaskEvent, TaskState
+from orch.model.allocs.exit_rules import REQUEUE
 from orch.model.scheduling.bundle import ViewDelta
+from orch.model.values import DAY
 from tests.core.scheduling.releases import attempted, changes, new_allocs, release, rolling, running, system
 from tests.core.scheduling.scenes import job, node, quota_of, sized
 from tests.support.broker_cluster import make_alloc, make_job, make_node
@@ -114,6 +117,10 @@ def neighbour(node_id, **fields):
         + [running(slot) for slot in range(3)],
         *([], []),
     ),
+    repair_before_an_update_at_once=(
+        [release(0, count=2), release(1, 1000, 2, parallel=2).changed(all_at_once=True), node(1), running(0)],
+        *([], ["1@n1 v0"]),
+    ),
     lower_count_in_place=(
         [release(0, count=2), release(1).changed(priority=60), node(1), node(2), *TWO],
         *(["1@n2"], []),
@@ -157,6 +164,10 @@ def limited(number, cpu=500, count=1, **group):
         *([], ["1@n1 v0"], False),
     ),
     update_that_fits_after_the_exit=([limited(0), limited(1, 1000), node(1), running(0)], ["0@n1"], [], False),
+    update_that_fits_after_a_scale_down=(
+        [limited(0, count=2), limited(1, 1000), node(1), running(0), running(1)],
+        *(["0@n1", "1@n1"], [], False),
+    ),
     update_that_fits_nowhere=([limited(0), limited(1, 1001), node(1), running(0)], [], [], True),
     stopping_allocation=([limited(0), node(1), node(2), running(0, "n2", desired_status="stop")], [], [], False),
     stopped_allocation_on_a_down_node=(
@@ -177,6 +188,7 @@ RAISED = [release(0), release(1).changed(priority=60), running(0)]
     "rows, stops",
     new_count_during_a_deployment=([*RELABELLED, rolling(), running(0, job_version=1)], []),
     new_count_after_the_deployment=([*RELABELLED, rolling("successful"), running(0, job_version=1)], ["0@n1"]),
+    limited_run_time=([release(0, MaxRunDuration=DAY), release(1, MaxRunDuration=DAY, **IN_RACK_B), running(0)], []),
     stopping_neighbour=([*RAISED, make_alloc("x", "n1", cpu=900, job_id="x", desired_status="stop")], []),
     staying_neighbour=([*RAISED, make_alloc("x", "n1", cpu=900, job_id="x")], ["0@n1"]),
     two_earlier_versions=(
@@ -228,3 +240,33 @@ def test_a_collision_of_ports_ends_with_the_stop_of_one_allocation():
     assert view.use_of(0).problem
     view.apply(ViewDelta(index=2, allocs=(replace(old, desired_status="stop"),)))
     assert not view.use_of(0).problem
+
+
+@cases("make", service=release, system=system)
+def test_a_plan_stores_a_new_deployment_and_a_failed_deployment_that_a_scaling_has_moved(make):
+    rows = make(0), make(1, 600), node(1), running(0)
+    assert attempted(*rows).plan.deployment.job_version == 1
+    assert attempted(*rows, rolling("failed")).plan.deployment is None
+    moved = attempted(*rows, make(2, 600), rolling("failed")).plan.deployment
+    assert (moved.id, moved.job_version, moved.status) == ("d", 2, "failed")
+
+
+RETRIES = job(sized(100, 2, ReschedulePolicy={"Unlimited": True, "DelayFunction": "constant"}), kind="batch")
+
+
+def failed(slot, reason="", **fields):
+    states = {"main": TaskState(state="dead", failed=True, finished_at=1, events=(TaskEvent(restart_reason=reason),))}
+    return running(slot, client_status="failed", task_states=states, **fields)
+
+
+def test_several_failed_allocations_avoid_their_node_although_that_node_fits_best():
+    attempt = attempted(RETRIES, node(1), node(2), node(3), *neighbour("n1"), failed(0), failed(1))
+    assert sorted(alloc.node_id for alloc in new_allocs(attempt)) == ["n2", "n3"]
+
+
+def test_a_requeue_keeps_the_earlier_attempts_and_an_update_counts_no_attempt():
+    tracker = RescheduleTracker(events=(RescheduleEvent(prev_alloc_id="earlier"),), last_reschedule="no placement")
+    (requeued,) = new_allocs(attempted(RETRIES, node(1), failed(0, REQUEUE, reschedule_tracker=tracker), running(1)))
+    assert requeued.reschedule_tracker == replace(tracker, last_reschedule="ok")
+    (updated,) = new_allocs(attempted(release(0), release(1, 600), node(1), running(0)))
+    assert (updated.previous_allocation, updated.reschedule_tracker) == ("0@n1", None)

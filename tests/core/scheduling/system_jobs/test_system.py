@@ -12,7 +12,7 @@ from tests.core.scheduling.releases import attempted, changes, rolling, running,
 from tests.core.scheduling.scenes import job, node, quota_of
 from tests.support.broker_cluster import make_alloc, make_eval
 from tests.support.cases import cases
-from tests.support.given_state import HEALTHY, UNHEALTHY, deployment
+from tests.support.given_state import HEALTHY, HEALTHY_CANARY, UNHEALTHY, deployment
 
 RACKS = [node(1, rack="a"), node(2, rack="b")]
 BOTH = [running(0, "n1"), running(0, "n2")]
@@ -64,6 +64,12 @@ ATTRIBUTE = {"Constraints": [{"LTarget": "${attr.consul.version}", "Operand": "i
         [*UPDATE, replace(node(1), scheduling_eligibility="ineligible"), MOVES, *quota_of(1000)],
         *(["0@n1", "0@n2"], ["0@n2 v1"]),
     ),
+    excluded_node_under_a_quota=(
+        [*ONLY_RACK_B, running(0, job_version=1), BOTH[1], *quota_of(1000)],
+        ["0@n1", "0@n2"],
+        ["0@n2 v1"],
+    ),
+    sysbatch_job_on_a_relabelled_node=([system(0, rack="b").changed(type="sysbatch"), *RACKS, *BOTH], [], []),
     update_within_the_quota_of_its_predecessor=([*UPDATE, *quota_of(400)], ["0@n2"], ["0@n2 v1"]),
     rejected_group_for_fewer_nodes=(
         [system(0), system(1, 600, rack="b").changed(rejected_groups=("g",)), *RACKS, *BOTH],
@@ -154,3 +160,47 @@ def test_the_stable_version_has_run_with(first, allocs, has_nodes, has_run):
     admission = Admission(job=new, group=new.task_groups[0], stable=stable, holders=holders(allocs, new))
     assert has_run_stable(admission, [first, stable], has_nodes=has_nodes) == has_run
     assert not has_run_stable(replace(admission, stable=None), [first, stable], has_nodes=has_nodes)
+
+
+@cases("third, has_run", stop=(system(2).changed(stop=True), False), unproven_release=(system(2, 700), True))
+def test_a_slot_of_the_stable_version_counts_after_a_later(third, has_run):
+    stable, new = system(1), system(3, 600)
+    admission = Admission(job=new, group=new.task_groups[0], stable=stable, holders=holders([ended(1)], new))
+    assert has_run_stable(admission, [stable, third], has_nodes=True) == has_run
+
+
+@cases(
+    "rows, total",
+    filtered_node=([system(0, rack="b").changed(stable=False), *RACKS], 1),
+    node_that_the_release_excludes=(NARROWED, 1),
+    full_node=([system(0).changed(stable=False), node(1), node(2, cpu=100)], 1),
+)
+def test_slots_that_a_deployment_waits_for_beside_a(rows, total):
+    assert attempted(*rows).plan.deployment.task_groups["g"].desired_total == total
+
+
+def test_a_sysbatch_job_counts_a_full_node_but_no_filtered_node():
+    batch = system(0, rack="b").changed(type="sysbatch")
+    attempt = attempted(batch, *RACKS, node(3, cpu=100, rack="b"))
+    assert attempt.plan.annotations.desired_tg_updates["g"].place == 2
+
+
+def test_a_failure_names_the_constraint_that_no_node_meets():
+    assert attempted(system(0, rack="c"), *RACKS).failed["g"].constraint_filtered == {"${meta.rack} = c": 2}
+
+
+@cases(
+    "first, new_canaries",
+    own_canary=(running(0, job_version=2, deployment_id="d", deployment_status=HEALTHY_CANARY), 0),
+    canary_of_an_earlier_release=(running(0, job_version=1, deployment_status=HEALTHY_CANARY), 1),
+    allocation_that_is_no_canary=(running(0, job_version=2), 1),
+)
+def test_a_trial_on_half_of_the_nodes_with_a(first, new_canaries):
+    trial = deployment(job_version=2, create_index=5, groups={"g": {"desired_total": 2, "desired_canaries": 1}})
+    attempt = attempted(system(0), system(1, 700), system(2, 600, canary=50), trial, *RACKS, first, BOTH[1])
+    assert len(attempt.new_ids) == new_canaries
+
+
+def test_a_release_that_is_healthy_nowhere_does_not_take_the_place_of_a_stable_version_that_has_run():
+    rollout = deployment(job_version=1, create_index=5, groups={"g": {}})
+    assert attempted(system(0), system(1, 600), rollout, node(1, "down")).plan.deployment_updates == ()

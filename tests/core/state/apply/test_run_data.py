@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from orch.core.state.apply.run_data import carried_records
 from orch.core.state.run_data import stored
-from orch.model.command import JobDeregister, JobRegister, StateRestore, VarApplyState
+from orch.model.command import EvalDelete, JobDeregister, JobRegister, StateRestore, VarApplyState
 from orch.model.run_data.names import INPUT_KEY, PACKAGES_PREFIX, variable_path
 from orch.model.run_data.stored import FINAL_NUMBER, Content, DataCommit, DataRecord, DataSweep, Part, upload_name
 from orch.model.tenants.security import Namespace, StoredVariable
@@ -123,3 +123,15 @@ def test_a_restore_keeps_the_last_files_of_a_rank_that_has_finished_in_a_later_s
     store = store_of(job, make_alloc("a", client_status="complete"), replace(earlier, index=20))
     state = after(store, StateRestore(upload_id="u", parts=upload(snapshot, into=store, size=1 << 20)))
     assert [one.index for one in stored.records(state).values()] == [20]
+
+
+def test_a_pruned_release_keeps_its_upload_until_its_last_replica_is_collected():
+    replica = make_alloc("a", job_create_index=7)
+    store = store_of(version(0, CreateIndex=7, Meta={INPUT_KEY: FIRST}), replica)
+    send(store, FIRST)
+    send(store, SECOND)
+    for priority in range(1, 8):
+        serve(store, SECOND, Priority=priority)
+    assert owned(store) == {upload_name(FIRST): True, upload_name(SECOND): True}
+    after(store, EvalDelete(allocs=("a",)))
+    assert (set(owned(store)), variables(store)) == ({upload_name(SECOND)}, {SECOND})

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from orch.core.state.run_data import explanations, input_pins, named_data
-from orch.model.command import HistoryUpdate, JobRegister
+from orch.model.command import DeploymentStatusUpdateRequest, HistoryUpdate, JobRegister
 from orch.model.errors import BadRequest, Conflict
 from orch.model.run_data.data_refs import DataRef, all_inputs
 from orch.model.run_data.named_data import DataVersionCreate
@@ -12,10 +12,11 @@ from orch.model.run_data.segments import STRIDE
 from orch.model.run_data.spans import pack_spans
 from orch.model.run_data.stored import FINAL_NUMBER, INPUT_NAME, DataRecord, Part
 from orch.model.runs.calls import ARRAY_KEY
+from orch.model.scheduling.deployment import DeploymentStatusUpdate
 from tests.core.state.run_data.name_log import Log, job_of
 from tests.core.state.run_data.name_world import World
 from tests.support.cases import cases
-from tests.support.given_state import group, version
+from tests.support.given_state import after, deployment, group, store_of, version
 
 
 def register(name, *dependencies, **fields):
@@ -36,6 +37,7 @@ STORED = [TRAIN, ("store_files", "train"), ("run", "train", "model")]
     rerun_that_the_first_path_awaits=([*TRAINED, *DEPENDANT, AGAIN, register("b", "train")], "b a", "model"),
     rerun_that_the_last_path_awaits=([*TRAINED, *DEPENDANT, AGAIN, register("b", "train")], "a b", "model"),
     namesake_that_publishes_nothing=([*TRAINED, *DEPENDANT, ("purge", "train"), register("train")], "train", "model@5"),
+    rerun_that_no_longer_publishes=([*TRAINED, register("train")], "train", "model@4"),
     collected_dependency=([*TRAINED, ("collect", "train")], "train", "model@4"),
     chain_through_a_collected_job=([*TRAINED, *DEPENDANT, ("collect", "a", "train")], "a", "model@4"),
     chain_through_a_collected_publisher=(
@@ -103,7 +105,7 @@ def test_no_output_is_read_from_a(steps, message):
 )
 def test_a_reader_may_wait_for_the(declared, output):
     world = World()
-    producer = version(0, group(task={"Orch": {"Outputs": [declared]}}), job_id="train", kind="batch")
+    producer = version(0, group("plain"), group(task={"Orch": {"Outputs": [declared]}}), job_id="train", kind="batch")
     world.apply(JobRegister(job=producer))
     reader = job_of("j", inputs=[f"job:train:{output}"], after=["train"])
     assert input_pins.pin_inputs(world.state, reader).producers == ("train",)
@@ -122,6 +124,7 @@ def test_a_reader_gets_every_rank_of_the_output_of(steps, is_exact):
         world.store_record("train", part.name, kind="generation", part=part, file_bytes=rank, time=9 - rank)
     pin = f"job:train@{world.store.index}:out/model"
     world.play(("run", "train", "model"), *steps, register("j", inputs=[pin if is_exact else OUTPUT]))
+    world.store_record("j", "result", kind="blob", time=99)
     assert [(info.ref, info.origin, info.time) for info in world.described("j")] == [(pin, "stored by job train", 9)]
     job = world.state.job("default", "j")
     kept = input_pins.kept_output(world.state, ("default", "j", job.create_index), all_inputs(job)[0].source)
@@ -180,3 +183,15 @@ def test_a_folded_record_keeps_the_bytes_of_a_deleted_version_with_the(address, 
     deleted = DataRecord(name="r", job_id="data model@1", space="s", spans=pack_spans([(STRIDE, 1)]))
     other = replace(deleted, job_id="train", spans=pack_spans([(address, 1)]))
     assert len(list(explanations.holder_notes([deleted], [other]))) == shares
+
+
+def test_a_service_that_has_ended_uses_no_version():
+    world = World().play(register("j", inputs=["model@1"], Type="service"), ("run", "j"))
+    assert world.play(("delete", "model", 1)).numbers("model") == (2, 3)
+
+
+def test_a_missing_input_does_not_reject_the_failure_of_a_deployment_that_reverts():
+    failure = DeploymentStatusUpdate(deployment_id="d", status="failed")
+    revert = DeploymentStatusUpdateRequest(deployment_update=failure, job=job_of("web", inputs=["a@1"], Type="service"))
+    state = after(store_of(version(0), deployment()), revert)
+    assert (state.deployment("d").status, state.job("default", "web").version) == ("failed", 1)
