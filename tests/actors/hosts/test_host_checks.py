@@ -1,5 +1,7 @@
 """The checks of a host before its actors start, while some of its paths do not respond."""
 
+import threading
+
 import pytest
 
 from orch.actors.hosts.host_checks import check_host
@@ -57,3 +59,10 @@ def test_a_server_needs_valid_certificates(tmp_path, block, more):
     files = {f"{block}.{name}_file": str(tmp_path / "empty") for name in ("cert", "key")}
     with pytest.raises(UserError, match="empty"):
         check(tmp_path, is_server=True, server_options=files | more)
+
+
+def test_all_volumes_are_checked_at_once(tmp_path, monkeypatch):
+    together = threading.Barrier(2, timeout=20)
+    monkeypatch.setattr("orch.actors.hosts.host_checks._exists", lambda _: together.wait() >= 0)
+    volumes = tuple(ClientHostVolume(name=name, path=f"/{name}") for name in "ab")
+    assert check(tmp_path, host_volumes=volumes)[1] == []

@@ -150,7 +150,7 @@ async def follow(monkeypatch, rounds, *, is_leader=True):
 @pytest.mark.parametrize("is_leader", [True, False])
 async def test_only_the_leader_tells_the_agents_their_deadlines_in_ns(ray, monkeypatch, is_leader):
     expected = [("node-n1", 7 * MILLISECOND), ("node-n2", 0)] * is_leader
-    assert await follow(monkeypatch, [{"id-n1": 7, "id-n2": 0}], is_leader=is_leader) == (expected, 0)
+    assert await follow(monkeypatch, [{"id-n1": 7, "id-unknown": 1, "id-n2": 0}], is_leader=is_leader) == (expected, 0)
 
 
 async def test_the_hosts_are_listed_again_only_for_an_unknown_host(monkeypatch):

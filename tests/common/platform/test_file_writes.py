@@ -57,3 +57,23 @@ def test_only_files_that_are_open_for_writing_are_listed(module, watch, tmp_path
     with (tmp_path / "read").open() as read, (tmp_path / "written").open("w") as written:
         listed = {int(link.name) for link, _ in module.open_for_writing(os.getpid())}
         assert listed & {read.fileno(), written.fileno(), pipe} == {written.fileno()}
+
+
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_a_file_has_its_mount_and_its_birth_time_if_that_is_recorded(module, tmp_path, monkeypatch, is_recorded):
+    def statx(_, __, ___, mask, result):
+        module.STATX.pack_into(result, 0, mask * is_recorded, 3, 7)
+
+    monkeypatch.setattr(module, "LIBC", SimpleNamespace(statx=statx))
+    file = module.describe(tmp_path)
+    assert file.created == 3_000_000_007 * is_recorded
+    assert f"\n{file.mount_id} " in "\n" + Path("/proc/self/mountinfo").read_text()
+
+
+def test_a_watch_never_blocks_and_closes_its_group(module, monkeypatch):
+    given, group = [], os.open(os.devnull, os.O_RDONLY)
+    monkeypatch.setattr(module, "LIBC", SimpleNamespace(fanotify_init=lambda *flags: given.extend(flags) or group))
+    monkeypatch.setattr(module, "os", SimpleNamespace(**{**vars(os), "close": given.append}))
+    module.MountWatch()
+    os.close(group)
+    assert given == [module.FAN_CLOEXEC | module.FAN_NONBLOCK, os.O_NONBLOCK | os.O_CLOEXEC, group]

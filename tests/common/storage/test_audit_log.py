@@ -36,3 +36,8 @@ def test_a_log_in_the_data_directory_needs_no_thread(tmp_path, monkeypatch):
     monkeypatch.setattr(audit_log, "append_line", lambda *_: writers.add(threading.current_thread()) or 0)
     open_audit_log({"audit.enabled": "1", "data_dir": str(tmp_path)}).write(0, {})
     assert writers == {threading.current_thread()}
+
+
+def test_a_file_that_cannot_be_written_rejects_even_the_first_request(tmp_path):
+    with pytest.raises(StorageError, match="cannot be written"):
+        audit_log.AuditLog(tmp_path).check_writable()
