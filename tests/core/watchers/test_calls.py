@@ -8,7 +8,7 @@ from orch.core.watchers.calls import CallQueue, standing
 from orch.model.allocs.alloc import Allocation, DesiredTransition, TaskEvent, TaskState
 from orch.model.allocs.exit_rules import HOST_FAULT, OUT_OF_TIME, REBOOTED
 from orch.model.allocs.termination import Reason
-from orch.model.runs.calls import MAX_BATCH, Exchange, Outcome
+from orch.model.runs.calls import MAX_BATCH, Exchange, Outcome, PrintedOutput
 
 WORKERS = "abc"
 STEPS = st.tuples(
@@ -177,3 +177,12 @@ def test_a_new_round_forgets_the_claims_and_the_returned_calls():
 
 def test_a_job_that_is_scaled_to_no_workers_still_hands_out_calls():
     assert CallQueue(9).decide(Exchange(worker="a", want=2), 0, lambda _: "live").holding == (0, 1)
+
+
+def test_an_entry_has_its_round_and_its_output_and_claims_each_unfinished_call_once():
+    queue = CallQueue(100)
+    queue.begin(2)
+    queue.apply(queue.decide(Exchange(worker="a", want=2), 1, lambda _: "live"))
+    request = Exchange(worker="a", holding=(0, 1), outcomes=(Outcome(call=0),), want=1, output=PrintedOutput())
+    entry = queue.decide(request, 1, lambda _: "live")
+    assert (entry.round, entry.holding, entry.output) == (2, (1, 2), request.output)

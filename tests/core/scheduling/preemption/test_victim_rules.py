@@ -129,3 +129,12 @@ def test_a_replica_names_its_victim_on_another_node_and_the_victim_names_the_cau
     (replica,), (victim,) = plan.node_allocation["n1"], plan.node_preemptions["n2"]
     assert (replica.preempted_allocations, victim.preempted_by_allocation) == (("far",), replica.id)
     assert victim.desired_description.endswith(YIELDED)
+
+
+def test_several_small_runs_of_one_node_yield_together():
+    runs = (row for at, name in enumerate("abcd") for row in run(name, cpu=250, alloc={"create_index": at}))
+    assert victims_of(REPLICA, node(1), *runs) == ["c", "d"]
+
+
+def test_a_run_of_lower_priority_yields_although_a_smaller_run_would_suffice():
+    assert victims_of(REPLICA, node(1, cpu=1100), *run("a", cpu=600, Priority=10), *run("b")) == ["a"]

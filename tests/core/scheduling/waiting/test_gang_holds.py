@@ -163,3 +163,9 @@ def test_the_trials_of_an_explanation_respect_the_holds():
     bundle, view = scene(job(), node(1), terms=QueueTerms(holds=(held(),)))
     trials = Trials(view, bundle, bundle.job, "g", 1)
     assert trials.before.failed and trials.run(trials.present)[0].failed
+
+
+def test_a_job_that_may_take_a_held_node_does_so_before_it_preempts():
+    rows = job(), node(1), node(2), make_job("low", Priority=10), make_alloc("low", "n2", cpu=900, job_id="low")
+    plan = first_request(*scene(*rows, preempts=True, terms=QueueTerms(holds=(held(borrows=True),))))
+    assert (list(plan.node_allocation), plan.node_preemptions) == (["n1"], {})
