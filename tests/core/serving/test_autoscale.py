@@ -130,3 +130,27 @@ def test_the_load_of_an_endpoint_that_has_yielded_or_gone_counts_no_longer():
         forget(scaled.core)
         scaled.count = 0
         assert scaled.run(1) == 0
+
+
+def test_a_sick_replica_does_not_lift_the_wait_for_a_starting_replica_under_load():
+    scaled = Scaled()
+    scaled.run(10, 80)
+    assert scaled.run(2 * IDLE, 1, healthy=1, sick=1, is_starting=True) == 8
+
+
+def test_a_rounding_error_adds_no_replica():
+    assert Scaled().run(10, 10.05) == 1
+
+
+def test_a_late_report_is_averaged_over_its_own_time():
+    scaled = Scaled()
+    scaled.core.hear(LoadReport(1, 1, 60.0, {"/a/b": Load(busy_seconds=60 * 15)}), now=scaled.second * SECOND)
+    assert scaled.run(1) == 2
+
+
+def test_an_idle_timeout_below_the_window_shortens_the_window():
+    scaled = Scaled()
+    scaled.endpoint = Endpoint.trusted(
+        {"MinReplicas": 0, "MaxReplicas": 1, "Concurrency": 10, "IdleTimeout": 2 * SECOND}
+    )
+    assert (scaled.run(5, 1), scaled.run(4)) == (1, 0)

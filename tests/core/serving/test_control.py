@@ -14,7 +14,7 @@ from orch.core.serving.dispatch import Dispatcher
 from orch.core.serving.releases import roomless_canary, served_releases, slow_drains
 from orch.core.serving.routes import Routes
 from orch.core.serving.yielding import live_replicas
-from orch.model.allocs.alloc import FAILED
+from orch.model.allocs.alloc import FAILED, STOP, AllocDeploymentStatus
 from orch.model.errors import BadRequest
 from orch.model.jobs.options import Endpoint
 from orch.model.serving.endpoint_load import Load, LoadReport, ServedRelease
@@ -591,3 +591,135 @@ def test_the_drain_of_an_endpoint_that_wants_no_replica_keeps_its_own_timeout():
     job, asleep = world.job("chat"), Replicas(0)
     for now in (world.now, world.now + 600 * SECOND):
         assert world.control.follow(world.state, job, asleep, SERVERS, now=now + 60 * SECOND) is None
+
+
+class Altered:
+    """A state in which some queries have the given results."""
+
+    def __init__(self, state, **results):
+        self._state, self._results = state, results
+
+    def __getattr__(self, name):
+        return (lambda *_, **__: self._results[name]) if name in self._results else getattr(self._state, name)
+
+
+CANARY, HEALTHY_CANARY = AllocDeploymentStatus(canary=True), AllocDeploymentStatus(canary=True, healthy=True)
+
+
+def test_only_the_loading_canaries_of_an_endpoint_with_nothing_else_block_its_stable_release():
+    world, spec = serving(idle_timeout=2)
+    release(world, spec)
+    world.call("chat")
+    world.run(3)
+    job, trial = world.job("chat"), deployment(world)
+    (canary,) = live_replicas(world.state, job)
+    (name, group), *_ = trial.task_groups.items()
+
+    def blocking(trial=trial, **results):
+        return trials.blocking_replicas(Altered(world.state, **results), job, trial)
+
+    assert blocking() == [canary]
+    assert blocking(stopping=True) == blocking(blocked_evals_by_job=()) == blocking(job_versions=()) == []
+    assert blocking(replace(trial, status="paused")) == []
+    assert blocking(replace(trial, task_groups={name: replace(group, healthy_allocs=1)})) == []
+    for other in ({"deployment_status": None}, {"deployment_status": HEALTHY_CANARY}, {"deployment_id": "earlier"}):
+        assert blocking(allocs_by_job=[canary, replace(canary, **other)]) == [], other
+
+
+def test_only_a_present_deployment_with_an_old_replica_and_no_canary_is_promoted_for_lack_of_room():
+    world, spec = serving(least=1)
+    spec.release = 1
+    world.serve(spec)
+    job, stuck, (old,) = world.job("chat"), deployment(world), world.state.allocs()
+    canary = replace(old, deployment_id=stuck.id, deployment_status=CANARY)
+    (name, group), *_ = stuck.task_groups.items()
+
+    def promoted(**results):
+        return roomless_canary(Altered(world.state, **results), job)
+
+    assert promoted() == promoted(allocs_by_job=[old, replace(canary, desired_status=STOP)]) == stuck
+    assert promoted(blocked_evals_by_job=()) is None
+    for other in ({"job_version": job.version - 1}, {"task_groups": {name: replace(group, promoted=True)}}):
+        assert promoted(latest_deployment=replace(stuck, **other)) is None, other
+    for allocs in ([old, canary], [replace(old, desired_status=STOP)], [replace(old, deployment_status=CANARY)]):
+        assert promoted(allocs_by_job=allocs) is None
+
+
+def test_only_a_replica_that_was_stopped_before_its_health_counts_as_an_interruption():
+    world, _ = serving()
+    (healthy,) = world.state.allocs()
+    loading = replace(healthy, deployment_status=None)
+    allocs = [loading, replace(loading, desired_status=STOP), replace(healthy, desired_status=STOP)]
+    assert trials.interruptions_of(Altered(world.state, allocs_by_deployment=allocs), deployment(world)) == 1
+
+
+def test_a_server_that_starts_beside_a_running_replica_knows_its_loading_time():
+    world, spec = serving(load_seconds=40, idle_timeout=20)
+    world.control = Control()
+    world.run(25)
+    release(world, spec)
+    world.call("chat")
+    world.run(41)
+    assert live(world) == ["1c"]
+
+
+def test_each_interruption_gives_the_stable_release_a_whole_turn():
+    world, spec = serving(idle_timeout=2)
+    release(world, spec)
+    job, replicas, trial = world.job("chat"), Replicas(1, healthy=1, is_unproven=True), deployment(world)
+    paused = replace(trial, status="paused", status_description=trials.TRIAL_INTERRUPTED)
+
+    def write(deployment, seconds):
+        now, state = world.now + seconds * SECOND, Altered(world.state, latest_deployment=deployment)
+        world.control.hear(LoadReport(1, 0, 1.0, {"/default/chat": Load(requests=1)}), now=now)
+        return world.control.follow(state, job, replicas, SERVERS, now=now)
+
+    assert write(paused, 0) is None
+    assert write(paused, 30).pause is False
+    assert [write(trial, 31), write(paused, 60), write(paused, 89)] == [None] * 3
+
+
+def test_a_drain_within_the_newest_timeout_is_left_to_its_node_and_the_status_names_its_own_limit():
+    world, spec = serving(drain_timeout=60)
+    drain(world, spec)
+    assert slow_drains(world.state, world.job("chat")) == []
+    assert "finishes its requests, for at most 1m" in reason(world)
+    assert "old replica" not in reasons.wait_reason(world.state, world.job("chat"), Replicas(1, healthy=1))
+
+
+@cases("replicas", serving=Replicas(1, healthy=1), sick=Replicas(1, sick=1))
+def test_a_replica_whose_health_a_scaling_has_cleared_is_not_said_to_start(replicas):
+    world, _ = serving()
+    cleared = replace(*world.state.allocs(), deployment_status=None)
+    state = Altered(world.state, allocs_by_job=[cleared, replace(cleared, client_status="complete")])
+    assert "yet" not in reasons.wait_reason(state, world.job("chat"), replicas)
+
+
+def test_a_failed_release_keeps_no_replica_awake():
+    world, spec = serving(2, least=1)
+    release(world, spec)
+    state = Altered(world.state, latest_deployment=replace(deployment(world), status="failed"))
+    assert not replicas_of(state, world.job("chat"), None).is_unproven
+
+
+def test_only_a_loading_replica_of_a_release_after_the_stable_release_is_superseded():
+    world, spec = serving(least=1)
+    (stable,) = world.state.allocs()
+    release(world, spec)
+    (superseded,) = live_replicas(world.state, world.job("chat"))
+    spec.release += 1
+    world.serve(spec)
+    state, job = Altered(world.state, allocs_by_job=[stable, superseded]), world.job("chat")
+    assert trials.superseded_replicas(state, job, {stable.id, superseded.id}) == [superseded]
+    assert trials.superseded_replicas(state, job, ()) == []
+
+
+def test_a_request_that_waits_beside_a_ready_replica_wakes_no_stable_release():
+    world, spec = serving(2, idle_timeout=2)
+    release(world, spec)
+    world.control.hear(LoadReport(1, 0, 1.0, {"/default/chat": Load(waiting=1)}), now=world.now)
+    served, starved = (
+        world.control.follow(world.state, world.job("chat"), Replicas(1, healthy), SERVERS, now=world.now)
+        for healthy in (1, 0)
+    )
+    assert (served, starved.count) == (None, 1)

@@ -240,8 +240,9 @@ def test_an_unproven_release_keeps_its_claim_during_a_handover(monkeypatch):
     assert hand_over(world, victims_of(world, search_for_chat(world))) == [("holder", 0)]
 
 
-def test_an_endpoint_below_its_minimum_withdraws_nothing():
+def test_an_endpoint_below_its_minimum_withdraws_nothing(monkeypatch):
     world = world_of([2], Spec("holder"), Spec("rival", least=2, most=2))
+    unproven(monkeypatch, "no endpoint")
     assert hand_over(world, victims_of(world, search_for_chat(world))) == [("holder", 0)]
 
 
@@ -291,3 +292,96 @@ def test_a_scaling_acts_with_the_rights_of_the_jobs_submitter():
     hear(world, chat=WAITING)
     write = world.control.follow(world.state, job, control.Replicas(0), SERVERS, now=world.now)
     assert (write.count, write.submitter) == (1, "submitter")
+
+
+def write_for(world, name):
+    job = world.job(name)
+    replicas = world.control.replicas(world.state, job, now=world.now)
+    return world.control.follow(world.state, job, replicas, SERVERS, now=world.now)
+
+
+def test_requests_that_do_not_wait_start_no_search():
+    world = world_of([1], Spec("holder"))
+    scale(world, "chat", 1)
+    hear(world, chat=Load(requests=1))
+    assert world.control.next_search(world.state, now=world.now) is None
+
+
+def test_a_report_of_a_purged_endpoint_hinders_no_other_search():
+    assert search_for_chat(world_of([1], Spec("holder")), absent=WAITING).job.id == "chat"
+
+
+def test_an_endpoint_with_a_loading_replica_yields_nothing():
+    world = world_of([2], Spec("holder", most=2))
+    scale(world, "holder", 2)
+    assert search_for_chat(world) is None
+
+
+def test_only_the_chosen_replica_yields_and_its_endpoints_earlier_load_does_not_take_the_room_back():
+    world = world_of([2], Spec("holder", most=2, concurrency=1))
+    scale(world, "holder", 2)
+    world.run(15)
+    (victim,) = victims_of(world, search_for_chat(world, holder=Load(busy_seconds=100)))
+    (write,) = world.control.hand_over(world.state, world.job("chat"), [victim], now=world.now)
+    assert (write.alloc_ids, write.count) == ((victim.id,), 1)
+    world.execute(write)
+    world.control.keep_only(["/default/holder"])
+    assert write_for(world, "holder") is None
+
+
+def test_a_handover_ends_when_the_waiting_endpoint_has_its_replica():
+    world = world_of([1], Spec("holder"))
+    world.call("chat")
+    while not live_replicas(world.state, world.job("chat")):
+        world.step()
+    write_for(world, "chat")
+    hear(world, holder=WAITING)
+    assert write_for(world, "holder").count == 1
+
+
+def test_an_endpoint_may_shrink_during_a_handover():
+    world = world_of([1], Spec("holder"), Spec("rival", idle_timeout=20))
+    hand_over(world, victims_of(world, search_for_chat(world)))
+    job, now = world.job("rival"), world.now + 30 * SECOND
+    world.control.follow(world.state, job, control.Replicas(2), SERVERS, now=world.now)
+    for report in tuple(world.control.reports.values()):
+        world.control.hear(LoadReport(report.server, report.number + 1), now=now)
+    assert world.control.follow(world.state, job, control.Replicas(2), SERVERS, now=now).count == 0
+
+
+def test_a_namesake_inherits_no_demand():
+    world = world_of([1])
+    hear(world, chat=Load(requests=1))
+    world.control.keep_only(())
+    assert write_for(world, "chat") is None
+
+
+def test_the_room_is_kept_for_the_whole_limit_of_a_handover():
+    world = world_of([1], Spec("holder"))
+    hand_over(world, victims_of(world, search_for_chat(world)))
+    scale(world, "holder", 0)
+    world.now += control.HANDOVER_LIMIT
+    hear(world, chat=WAITING, holder=WAITING)
+    world.control.follow(world.state, world.job("chat"), control.Replicas(1), SERVERS, now=world.now)
+    assert write_for(world, "holder") is None
+
+
+def test_the_idle_replica_of_an_endpoint_with_a_request_is_spare():
+    world = world_of([2], Spec("holder", most=2))
+    scale(world, "holder", 2)
+    world.run(15)
+    busy, idle = live_replicas(world.state, world.job("holder"))
+    assert search_for_chat(world, holder=Load(open=1, busy_replicas=(busy.id,))).spare == [idle]
+
+
+def test_a_victim_that_was_purged_meanwhile_saves_all_victims():
+    world = world_of([2], Spec("a"), Spec("b"), chat_gpus=2)
+    victims = victims_of(world, search_for_chat(world))
+    world.ask("job.deregister", JobID="a", Namespace="default", Purge=True)
+    assert hand_over(world, victims) == []
+
+
+def test_a_giver_that_lacks_room_itself_is_scaled_once():
+    world = world_of([1], Spec("holder", most=2))
+    scale(world, "holder", 2)
+    assert hand_over(world, victims_of(world, search_for_chat(world))) == [("holder", 0)]
