@@ -41,15 +41,15 @@ async def test_concurrent_tags_stay_within_the_limit(named, monkeypatch):
 
 @cases(
     "names",
-    tokens=(("acl.token.upsert", "acl.token.delete", "federation.revoke"),),
-    one_time_tokens=(("acl.onetime.make", "acl.onetime.exchange"),),
-    roles=(("acl.role.upsert", "acl.role.delete"),),
-    methods=(("acl.method.upsert", "acl.method.delete"),),
-    binding_rules=(("acl.rule.upsert", "acl.rule.delete"),),
-    webhooks=(("webhook.upsert", "webhook.delete"),),
-    kept_results=(("result.keep",),),
-    scheduler=(("scheduler.configure",),),
-    autopilot=(("autopilot.configure",),),
+    tokens=["acl.token.upsert", "acl.token.delete", "federation.revoke"],
+    one_time_tokens=["acl.onetime.make", "acl.onetime.exchange"],
+    roles=["acl.role.upsert", "acl.role.delete"],
+    methods=["acl.method.upsert", "acl.method.delete"],
+    binding_rules=["acl.rule.upsert", "acl.rule.delete"],
+    webhooks=["webhook.upsert", "webhook.delete"],
+    kept_results=["result.keep"],
+    scheduler=["scheduler.configure"],
+    autopilot=["autopilot.configure"],
 )
 def test_the_operations_on_one_kind_of_record_share_a_lock(names):
     (lock,) = {operation_type(name).LOCK for name in names}
