@@ -61,7 +61,8 @@ def _beside_nomad(title: str, name: str, *, is_time: bool = False) -> Row:
 
 def _beside_proxy(unit: str, peer: str, process: str) -> Row:
     own = f"serving.{unit}.ingress", f"serving.{unit}.relay"
-    return Row(f"CPU µs to proxy a {unit}", peer, own, f"serving.{unit}.{process}", is_time=True)
+    what = "request, new connection" if unit == "connection" else unit
+    return Row(f"CPU µs to proxy a {what}", peer, own, f"serving.{unit}.{process}", is_time=True)
 
 
 def _wait(title: str, name: str, *peers: str) -> tuple[Row, ...]:
@@ -110,6 +111,7 @@ BENCHMARKS: Final = {
         "serving --turns=1 --seconds=2 --only=cost --serve-python={peers}",
         (
             _beside_proxy("request", "Ray Serve", "ray_serve"),
+            _beside_proxy("connection", "Ray Serve", "ray_serve"),
             _beside_proxy("chunk", "Ray Serve", "ray_serve"),
             _beside_proxy("request", "HAProxy", "haproxy"),
             _beside_proxy("chunk", "HAProxy", "haproxy"),

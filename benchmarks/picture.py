@@ -15,8 +15,8 @@ MARGIN: Final = 64
 COLOURS: Final = ("#0b62a4", "#c2570c", "#2f7d32")
 LEGEND_WIDTH: Final = 90
 BAR_PITCH: Final = 28
-TITLE_WIDTH: Final = 270
-LABEL_WIDTH: Final = 260
+TITLE_WIDTH: Final = 310
+LABEL_WIDTH: Final = 280
 
 
 class Curve(NamedTuple):
