@@ -153,7 +153,8 @@ class IsolatedDriver(SupervisedDriver):
 
     def _try(self, runtime: str) -> str:
         """Run `true` as a task. Returns an error message, or ""."""
-        directory, probe = self._directory / f".probe-{self.name}", f"probe-{self.name}-{os.getpid()}"
+        directory = self._directory / f".probe-{self.name}"
+        probe = f"probe-{self.name}-{threading.get_native_id()}"  # names cgroups, and a process may run several nodes
         try:
             for path in self.host_paths:
                 probe_unless_recent(path)

@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -115,3 +116,10 @@ def test_java_runs_a_source_file_within_its_memory(supervisors: Supervisors, bun
     driver.destroy_task(running.handle)
     version = subprocess.run(["java", "-version"], capture_output=True, text=True, check=True).stderr
     assert version.splitlines()[-1] in running.output("stderr")
+
+
+def test_the_probes_of_several_nodes_in_one_process_do_not_disturb_each_other(supervisors, run_directory):
+    drivers = [IsolatedDriver(supervisors, run_directory / f"node-{number}") for number in range(150)]
+    with ThreadPoolExecutor(4) as threads:
+        descriptions = set(threads.map(lambda driver: driver.fingerprint().health_description, drivers))
+    assert descriptions == {"Healthy"}
