@@ -117,8 +117,9 @@ def test_an_end_that_was_reported_but_not_stored_stays_the_result(tmp_path: Path
     task = {"script": "[ -e ran ] || { touch ran; exec sleep 1000; }", "RestartPolicy": restart}
     with node_after_kill(tmp_path, task, type="batch") as (node, alloc):
         wait_until(lambda: list(tmp_path.rglob("ran")), "the first run")
-        os.kill(pid := task_pid(node, alloc), signal.SIGKILL)
-        wait_until(lambda: start_time(pid) == 0, "the exit")
+        os.kill(task_pid(node, alloc), signal.SIGKILL)
+        # The servers can know only an exit that the supervisor has recorded. Until then, the task counts as running.
+        wait_until((node.supervisors.run_folder(f"{alloc.id}.main") / "exit.json").exists, "the exit")
         ended = {"main": replace(alloc.task_states["main"], state="dead", failed=status == "failed", finished_at=1)}
         node.client.recover()
         wait_until(lambda: node.seen.get(alloc.id), "the report that the task waits for the servers")
