@@ -62,6 +62,7 @@ async def run_cycle(cluster: LocalCluster, client: Client, count: int) -> set[st
     await until(lambda: sum(job.status == "dead" for job in state().jobs()) == count)
     ids = {reply.data[key] for reply in replies for key in ("DispatchedJobID", "EvalID")}
     ids |= {alloc.id for alloc in state().allocs()}
+    await asyncio.to_thread(client.get, "/v1/ui/activity")  # fills the caches of the lists
     assert holders(cluster, ids) >= {"Table"}, "the search finds what is there"
     async with asyncio.timeout(60):
         while len(list(state().jobs())) > 1 or node.runners():

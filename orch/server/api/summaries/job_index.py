@@ -25,7 +25,7 @@ from orch.model.jobs.job import DEAD, Job
 from orch.model.values import MINUTE
 from orch.server.api.runs.labels import is_run
 from orch.server.api.summaries.allocs import health
-from orch.server.api.summaries.jobs import JobHealth, job_health
+from orch.server.api.summaries.jobs import JobHealth, forget_health, job_health
 from orch.server.server import Server
 
 RECENT: Final = 10 * MINUTE
@@ -143,6 +143,8 @@ class JobIndex:
 
     def _classify(self, state: Snapshot, job_id: str, now: int) -> Steps[tuple[bool, _Entry]]:
         job = state.job(self.namespace, job_id)
+        if job is None:
+            forget_health(self.namespace, job_id)
         positions: list[tuple[Hashable, Position]] = []
         if job is not None and is_run(job):
             positions.append((RunsOf(user_of(job)), (job.create_index, job_id)))

@@ -70,6 +70,11 @@ _tallies: Final[dict[tuple[str, str], tuple[Job, int, int, HealthCounts]]] = {}
 """By namespace and job ID: the job record, the index of its allocations, the expiry time and the health counts."""
 
 
+def forget_health(namespace: str, job_id: str) -> None:
+    """Drop the cached counts of a job that is gone, which would keep the job's record in memory."""
+    _tallies.pop((namespace, job_id), None)
+
+
 def _is_sleeping(job: Job) -> bool:
     return job.endpoint is not None and not job.task_groups[0].count
 
