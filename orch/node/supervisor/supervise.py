@@ -174,7 +174,8 @@ class Supervisor:
         now = time.monotonic()
         due = min((when for when, _ in self._deadlines), default=now + 3600)
         for key, _ in self._selector.select(max(due - now, 0)):
-            if key.fileobj in self._selector.get_map():
+            # An earlier event may have closed this connection, and a lookup by a closed socket raises an error.
+            if self._selector.get_map().get(key.fd) is key:
                 key.data()
         now = time.monotonic()
         ready = [action for when, action in self._deadlines if when <= now]
