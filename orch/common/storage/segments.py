@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, final
 
 from orch.common.platform import disk
 from orch.common.storage.data_dir import disk_error
-from orch.common.storage.frames import Damage, Frames, read_frames
+from orch.common.storage.frames import STEP, Damage, Frames, read_frames
 from orch.model.errors import DiskFull, StorageError
 
 MAGIC: Final = b"orch log 1\n\x00\x00\x00\x00\x00"
@@ -50,7 +50,7 @@ def read_segment(path: Path) -> Frames:
     Raises: StorageError with file and offset when synced data is unreadable.
     """
     try:
-        data = path.read_bytes()
+        data = _read_written(path)
     except OSError as error:
         raise StorageError(f"cannot read {path}: {error.strerror}") from error
     if not data.startswith(MAGIC):
@@ -61,6 +61,18 @@ def read_segment(path: Path) -> Frames:
         return read_frames(data, len(MAGIC))
     except Damage as damage:
         raise StorageError(f"{path} is damaged at offset {damage.offset}: {describe_repair()}") from damage
+
+
+def _read_written(path: Path) -> bytes:
+    """A segment without most of its unwritten zeros, which would take a server longer to load than its entries."""
+    blank = bytes(STEP)
+    end = 0
+    with path.open("rb") as file:
+        while step := file.read(STEP):  # forwards, so that the kernel reads ahead
+            if not blank.startswith(step):
+                end = file.tell()
+        file.seek(0)
+        return file.read(end)
 
 
 def describe_repair() -> str:

@@ -5,13 +5,15 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from orch.common.platform import disk
-from orch.common.storage.segments import MAGIC, SPARE, segment_path
+from orch.common.storage.frames import OVERHEAD, STEP, frame
+from orch.common.storage.segments import MAGIC, SPARE, read_segment, segment_path
 from orch.core.raft.messages import HardState, SnapshotMeta
 from orch.model.errors import DiskFull, StorageError
 from tests.common.storage.logs import SMALL, entries, fill, open_log
@@ -146,6 +148,34 @@ def test_a_lost_sector_in_the_last_write_counts_as_a_torn_write(tmp_path: Path) 
     path.write_bytes(content)
     with open_log(tmp_path) as log:
         assert log.recovered.entries == entries(1, 2)
+
+
+@pytest.mark.parametrize("length", [STEP - 1, STEP, STEP + 1, 2 * STEP, 2 * STEP + 1, 5 * STEP - 1, 5 * STEP])
+@pytest.mark.parametrize("size", [5 * STEP, 6 * STEP + 7])
+def test_a_segment_is_read_to_its_last_byte_wherever_the_zeros_begin(tmp_path: Path, length: int, size: int) -> None:
+    payload = b"x" * (length - len(MAGIC) - OVERHEAD)
+    path = segment_path(tmp_path, 1)
+    path.write_bytes((MAGIC + frame(payload)).ljust(size, b"\0"))
+    assert read_segment(path) == ([payload], length, False)
+
+
+def test_a_frame_beyond_a_long_run_of_zeros_proves_damage(tmp_path: Path) -> None:
+    path = segment_path(tmp_path, 1)
+    path.write_bytes(MAGIC + bytes(5 * STEP) + frame(b"synced") + bytes(5 * STEP))
+    with pytest.raises(StorageError, match=f"is damaged at offset {len(MAGIC)}"):
+        read_segment(path)
+
+
+def test_the_unwritten_part_of_a_segment_is_not_loaded(tmp_path: Path) -> None:
+    path = segment_path(tmp_path, 1)
+    path.write_bytes(MAGIC.ljust(100 * STEP + 5, b"\0"))
+    tracemalloc.start()
+    try:
+        assert read_segment(path) == ([], len(MAGIC), False)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 50 * STEP
 
 
 def test_missing_segment_is_named(tmp_path: Path) -> None:
