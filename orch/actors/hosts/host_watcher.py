@@ -20,7 +20,8 @@ from orch.actors.hosts.host_calls import on_hosts
 from orch.actors.hosts.ray_errors import is_outage, log_retry
 from orch.actors.hosts.running import call_actor, describe
 from orch.actors.ledger.attach import asks_for_parking
-from orch.actors.ledger.autoscaler import listing_period, watch_ray
+from orch.actors.ledger.autoscaler import watch_ray
+from orch.actors.ledger.periods import listing_period
 from orch.actors.settings.records import ClusterSettings, NodeSettings
 from orch.actors.settings.stored import remember_data_dir
 from orch.actors.supervisor import Host

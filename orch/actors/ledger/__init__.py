@@ -14,6 +14,7 @@ that the scheduler places around it; an allocation that loses a race with Ray is
     holders.py                   which of Ray's actors and tasks hold the GPUs
     readings.py                  runs on each server: one listing of Ray's free resources for all hosts
     feed.py                      a host's part of that listing
+    periods.py                   how often Ray's nodes are listed
     keeper.py                    runs the core on a node agent
     autoscaler.py                runs on the leader: demand, idle hosts, stale groups
     ray_driver.py                the environment of a task that is a Ray driver

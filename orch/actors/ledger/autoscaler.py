@@ -13,6 +13,7 @@ from orch.actors.hosts.ray_errors import log_retry
 from orch.actors.ledger import groups
 from orch.actors.ledger.demand import Demand, Need, blocked_needs
 from orch.actors.ledger.layout import ACCELERATORS, CPU
+from orch.actors.ledger.periods import PERIOD, listing_period
 from orch.actors.ledger.scaling import Scaling, ScalingCache
 from orch.common.rpc import ray_internals
 from orch.core.state.snapshot import Snapshot
@@ -20,16 +21,8 @@ from orch.model.nodes.node import AGENT_ATTRIBUTE, PARKED_ATTRIBUTE
 
 log: Final = logging.getLogger("orch.ledger")
 
-PERIOD: Final = 2.0
-HOSTS_PER_SECOND: Final = 250
-"""How many of Ray's node records one loop of the leader reads in a second."""
 WAKE_WINDOW: Final = 30.0
 """Seconds after new demand in which parked hosts are woken. It covers a host that was still parking."""
-
-
-def listing_period(shortest: float, hosts: int) -> float:
-    """The seconds between two listings of Ray's nodes. The period grows with the fleet, so that the load does not."""
-    return max(shortest, hosts / HOSTS_PER_SECOND) if hosts > HOSTS_PER_SECOND else shortest
 
 
 async def watch_ray(

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 from msgspec.structs import replace
 
 from orch.actors.hosts.ray_errors import is_outage
-from orch.actors.ledger.autoscaler import PERIOD, listing_period
+from orch.actors.ledger.periods import PERIOD, listing_period
 from orch.actors.ledger.readings import list_nodes
 from orch.common.protocols.ledger_messages import RayReading, RayView, WatchRay
 from orch.model.util.backoff import Backoff

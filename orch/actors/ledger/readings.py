@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, final
 
 from orch.actors.hosts.ray_errors import is_outage, log_retry
 from orch.actors.ledger import groups
-from orch.actors.ledger.autoscaler import PERIOD, listing_period
+from orch.actors.ledger.periods import PERIOD, listing_period
 from orch.common.protocols.ledger_messages import RayReading, RayView, WatchRay
 from orch.common.rpc import ray_internals
 
