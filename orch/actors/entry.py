@@ -6,7 +6,6 @@ Imports are inside the functions, so that a scheduler does not spend its start l
 from __future__ import annotations
 
 import asyncio
-import importlib
 import logging
 import os
 import socket
@@ -28,7 +27,7 @@ from orch.actors.settings.records import (
 from orch.common.platform import LINUX
 from orch.common.platform.memory_tuning import (
     calm_collector,
-    freeze_modules,
+    importing,
     reclaim,
     release_large_buffers,
     shorten_pauses,
@@ -81,22 +80,21 @@ def make_server(config: bytes) -> Receiver:
 
 
 def _open_server(settings: ServerSettings) -> Receiver:
-    import ray
+    with importing():
+        import ray
 
-    from orch.actors.hosts.dedicated import started_by_dedicated_agent
-    from orch.actors.hosts.host_watcher import watch_hosts
-    from orch.actors.hosts.ray_drains import RayDrains
-    from orch.actors.hosts.ray_launcher import RayLauncher
-    from orch.actors.server import open_server
-    from orch.actors.wiring.early_lookups import look_up_actors
-    from orch.actors.wiring.fast_failover import tie
-    from orch.actors.wiring.head_move import spare_waiting_hosts
-    from orch.common.rpc.server_list import publish_servers
+        from orch.actors.hosts.dedicated import started_by_dedicated_agent
+        from orch.actors.hosts.host_watcher import watch_hosts
+        from orch.actors.hosts.ray_drains import RayDrains
+        from orch.actors.hosts.ray_launcher import RayLauncher
+        from orch.actors.server import open_server
+        from orch.actors.wiring.early_lookups import look_up_actors
+        from orch.actors.wiring.fast_failover import tie
+        from orch.actors.wiring.head_move import spare_waiting_hosts
+        from orch.common.rpc.server_list import publish_servers
+        from orch.server.api.http.server import import_routes
 
-    importlib.import_module(
-        "orch.server.api.http.server"
-    )  # a server that waits for its directory is then ready to serve
-    freeze_modules()
+        import_routes()  # a server that waits for its directory is then ready to serve
     cluster = unpack(settings.fleet, ClusterSettings)
     peers = RayPeers()
     server = open_server(settings, peers, RayLauncher(cluster, settings.cluster_id, settings.data_dir))
@@ -182,7 +180,8 @@ def _come_first(niceness: int) -> None:
 
 def make_broker(config: bytes) -> Receiver:
     """An eval broker."""
-    from orch.actors.broker import open_broker
+    with importing():
+        from orch.actors.broker import open_broker
 
     settings = unpack(config, BrokerSettings) if config else BrokerSettings()
     _open_log(settings.name, settings.data_dir)
@@ -193,7 +192,8 @@ def make_broker(config: bytes) -> Receiver:
 
 def make_scheduler(config: bytes) -> Receiver:
     """A scheduler."""
-    from orch.actors.wiring.scheduler import open_scheduler
+    with importing():
+        from orch.actors.wiring.scheduler import open_scheduler
 
     settings = unpack(config, SchedulerSettings)
     _open_log(settings.name, settings.data_dir)
@@ -204,9 +204,10 @@ def make_scheduler(config: bytes) -> Receiver:
 
 def make_node(config: bytes) -> Receiver:
     """The node agent of a host."""
-    from orch.actors.wiring.log_setup import open_host_log
-    from orch.actors.wiring.memory import with_memory_offer
-    from orch.actors.wiring.node import open_node
+    with importing():
+        from orch.actors.wiring.log_setup import open_host_log
+        from orch.actors.wiring.memory import with_memory_offer
+        from orch.actors.wiring.node import open_node
 
     settings = unpack(config, NodeSettings)
     open_host_log(settings.actor, Path(settings.data_dir).parent, settings.log_options)

@@ -128,9 +128,23 @@ def bound_young(period: float = CHECK_SECONDS) -> None:
 
 @cache
 def freeze_modules() -> None:
-    """Exempt the server's imports from full collections. Call before any state is loaded; later calls do nothing."""
+    """Exempt an actor's imports from collections. Call before any state is loaded; later calls do nothing."""
     if is_on():
         gc.freeze()
+
+
+@contextmanager
+def importing() -> Iterator[None]:
+    """Speed up an actor's imports: modules are never garbage, so a collection during or after them finds nothing."""
+    is_paused = is_on() and gc.isenabled()
+    if is_paused:
+        gc.disable()
+    try:
+        yield
+        freeze_modules()
+    finally:
+        if is_paused:
+            gc.enable()
 
 
 def shorten_pauses() -> None:

@@ -52,7 +52,7 @@ async def test_a_server_does_all_duties_and_follows_rays_drains_unless_its_host_
         monkeypatch.setattr(f"orch.{path}", part(path.rpartition(".")[2]))
     peers = LocalPeers().seen_from("server-1")
     monkeypatch.setattr(entry, "RayPeers", lambda: peers)
-    monkeypatch.setattr(entry, "freeze_modules", lambda: None)
+    monkeypatch.setattr("orch.common.platform.memory_tuning.freeze_modules", lambda: None)
     monkeypatch.setattr(server, "start_duties", lambda _, given: duties.extend(given))
     monkeypatch.setattr("orch.actors.wiring.fast_failover.tie", lambda *_: [])
     monkeypatch.setattr("orch.actors.hosts.dedicated.started_by_dedicated_agent", lambda: is_dedicated)

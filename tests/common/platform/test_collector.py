@@ -82,6 +82,29 @@ def test_the_switch_leaves_the_collector_alone(value, is_tuned, monkeypatch):
     assert (done.stdout.strip(), "must be on or off" in done.stderr) == (str(is_tuned), value == "no")
 
 
+IMPORTING = """
+import contextlib, gc
+from orch.common.platform.memory_tuning import importing
+
+collections = []
+gc.callbacks.append(lambda phase, info: collections.append(phase))
+with importing():
+    collections.clear()
+    loaded = [[] for _ in range(100_000)]
+    is_paused = not collections
+is_frozen = gc.get_freeze_count() > len(loaded)
+with contextlib.suppress(ImportError), importing():
+    raise ImportError
+print(is_paused, is_frozen, gc.isenabled())
+"""
+
+
+@pytest.mark.parametrize(("value", "printed"), [("on", "True True True"), ("off", "False False True")])
+def test_the_collector_pauses_for_imports_and_resumes_even_if_they_fail(value, printed, monkeypatch):
+    monkeypatch.setenv("ORCH_MEMORY_TUNING", value)
+    assert subprocess.check_output([sys.executable, "-c", IMPORTING], text=True).strip() == printed
+
+
 async def test_the_switch_leaves_the_allocator_alone(monkeypatch):
     monkeypatch.setattr(memory_tuning, "is_on", lambda: False)
     monkeypatch.setattr(memory_tuning, "ctypes", SimpleNamespace(CDLL=lambda _: pytest.fail("glibc is called")))
