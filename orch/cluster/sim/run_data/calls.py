@@ -23,11 +23,12 @@ from msgspec.structs import replace
 
 from orch.cluster.sim.checkers import Violation
 from orch.cluster.sim.loop import VirtualLoop
+from orch.cluster.sim.run_data.allocs import running_alloc
 from orch.cluster.sim.run_data.checkers import NAMESPACE
 from orch.cluster.sim.run_data.client import Client
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
-from orch.model.allocs.alloc import COMPLETE, LOST, RUN, RUNNING, Allocation
+from orch.model.allocs.alloc import COMPLETE, LOST, Allocation
 from orch.model.command import AllocClientUpdate, ApplyPlanResults, JobRegister
 from orch.model.command_base import Command
 from orch.model.errors import OrchError, SystemFailure
@@ -241,18 +242,7 @@ class Calls:
     def _new_alloc(self, job: _KeptJob) -> Allocation:
         registered = self._state().job(NAMESPACE, job.id)
         assert registered is not None
-        return Allocation(
-            id=f"worker-{next(self._serials)}",
-            name=f"{job.id}.g[0]",
-            namespace=NAMESPACE,
-            job_id=job.id,
-            job_version=registered.version,
-            job_create_index=registered.create_index,
-            node_id="0" * 36,
-            task_group="g",
-            desired_status=RUN,
-            client_status=RUNNING,
-        )
+        return replace(running_alloc(registered, f"worker-{next(self._serials)}"), job_version=registered.version)
 
     async def _work(self, job: _KeptJob, worker: str) -> None:
         """Each attempt has a result of its own, so that a reader can tell a second outcome from the first."""

@@ -11,6 +11,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from orch.cluster.sim.cluster.world import BEGIN
+from orch.cluster.sim.run_data.allocs import running_alloc
 from orch.cluster.sim.run_data.calls import KEPT_PREFIX
 from orch.cluster.sim.run_data.checkers import NAMESPACE
 from orch.cluster.sim.run_data.client import Client
@@ -20,7 +21,7 @@ from orch.cluster.sim.run_data.releases import SERVICE_ID
 from orch.cluster.sim.run_data.segments import new_record
 from orch.core.run_data import protocol
 from orch.core.state.workloads.job_history import histories
-from orch.model.allocs.alloc import COMPLETE, LOST, RUN, RUNNING, Allocation, TaskState
+from orch.model.allocs.alloc import COMPLETE, LOST, RUNNING, Allocation, TaskState
 from orch.model.command import (
     AllocClientUpdate,
     ApplyPlanResults,
@@ -171,20 +172,10 @@ class Jobs:
         return _stop(live, self._rng.choice((RUNNING, LOST)))  # a lost attempt does not know, and keeps storing
 
     def _place(self, job: Job) -> Command:
-        alloc = Allocation(
-            namespace=NAMESPACE,
-            job_id=job.id,
-            job_create_index=job.create_index,
-            node_id="0" * 36,
-            task_group="g",
-            desired_status=RUN,
-            client_status=RUNNING,
-            task_states={"t": TaskState(state=RUNNING, started_at=BEGIN)},
-        )
-        names = (f"{job.id}.g[{rank}]" for rank in range(job.task_groups[0].count))
-        return ApplyPlanResults(
-            allocs_updated=tuple(replace(alloc, id=f"alloc-{next(self._serials)}", name=name) for name in names)
-        )
+        ranks = range(job.task_groups[0].count)
+        allocs = (running_alloc(job, f"alloc-{next(self._serials)}", rank) for rank in ranks)
+        started = {"t": TaskState(state=RUNNING, started_at=BEGIN)}
+        return ApplyPlanResults(allocs_updated=tuple(replace(alloc, task_states=started) for alloc in allocs))
 
     def _retire(self, job: Job) -> Command:
         if self._rng.random() < 0.5:

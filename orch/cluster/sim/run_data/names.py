@@ -12,6 +12,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from orch.cluster.sim.checkers import Violation
+from orch.cluster.sim.run_data.allocs import running_alloc
 from orch.cluster.sim.run_data.checkers import NAMESPACE
 from orch.cluster.sim.run_data.client import Client
 from orch.cluster.sim.run_data.segments import new_record
@@ -21,7 +22,7 @@ from orch.core.state.run_data import named_data
 from orch.core.state.run_data.input_pins import pin_inputs
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.holds import failure_of
-from orch.model.allocs.alloc import COMPLETE, FAILED, RUN, RUNNING, Allocation, TaskState
+from orch.model.allocs.alloc import COMPLETE, FAILED, TaskState
 from orch.model.command import AllocClientUpdate, ApplyPlanResults, EvalUpdate, JobDeregister, JobRegister
 from orch.model.command_base import Command
 from orch.model.errors import SystemFailure, UserError
@@ -143,7 +144,7 @@ class Names:
             return None
         allocs = state.allocs_by_job(NAMESPACE, job.id, False)
         if not allocs:
-            return ApplyPlanResults(allocs_updated=(self._alloc(job),))
+            return ApplyPlanResults(allocs_updated=(running_alloc(job, f"alloc-{job.id}-{next(self._serials)}"),))
         if evaluations := [one for one in state.evals_by_job(NAMESPACE, job.id) if not one.is_terminal]:
             return EvalUpdate(evals=tuple(replace(one, status=COMPLETE) for one in evaluations))
         for publish in (publish for task in tasks_of(job) for publish in published_by(task)):
@@ -152,19 +153,6 @@ class Names:
         ended = {"t": TaskState(state=DEAD, failed=has_failed)}
         status = FAILED if has_failed else COMPLETE
         return AllocClientUpdate(alloc=(replace(allocs[0], client_status=status, task_states=ended),))
-
-    def _alloc(self, job: Job) -> Allocation:
-        return Allocation(
-            id=f"alloc-{job.id}-{next(self._serials)}",
-            name=f"{job.id}.g[0]",
-            namespace=NAMESPACE,
-            job_id=job.id,
-            job_create_index=job.create_index,
-            node_id="0" * 36,
-            task_group="g",
-            desired_status=RUN,
-            client_status=RUNNING,
-        )
 
     # --- promises --------------------------------------------------------------------------------------------------
 
