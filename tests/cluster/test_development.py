@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import os
 import sys
+import zipfile
 from contextlib import suppress
+from pathlib import Path
 
 import psutil
 import pytest
 
 from orch import cluster
 from orch.actors.settings.records import ClusterSettings
+from orch.cluster.dev_ray.forked_workers import FORK_SERVER, ForkServer
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
 from tests.support.ports import free_port
@@ -58,3 +62,49 @@ def test_a_ray_driver_gets_its_environment_and_its_workers_output() -> None:
         client.put("/v1/jobs", {"Job": {"ID": "driver", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}})
         wait_until(lambda: b"hello from a worker" in output(client), "the worker's output", timeout=180)
     wait_until(lambda: not commands(started), "Ray's processes to exit")
+
+
+def archive(directory: Path, name: str, files: dict[str, str]) -> str:
+    """The URI of a new zip file. Ray uploads a plain directory only for a whole job."""
+    with zipfile.ZipFile(directory / name, "w") as file:
+        for path, text in files.items():
+            file.writestr(path, text)
+    return (directory / name).as_uri()
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+def test_workers_with_a_runtime_environment_are_no_forks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def describe() -> dict[str, object]:
+        seen = {"parent": os.getppid(), "has_orch": "orch.actors.preload" in sys.modules}
+        with suppress(KeyError, OSError, ImportError):
+            seen["variable"] = os.environ["GREETING"]
+            seen["file"] = Path("greeting.txt").read_text()
+            seen["module"] = __import__("greetings").TEXT
+        return seen
+
+    class Describer:
+        def describe(self) -> dict[str, object]:
+            return describe()
+
+    runtime_env = {
+        "env_vars": {"GREETING": "hello"},
+        "working_dir": archive(tmp_path, "work.zip", {"work/greeting.txt": "hi"}),
+        "py_modules": [archive(tmp_path, "modules.zip", {"modules/greetings.py": "TEXT = 'hey'"})],
+    }
+    monkeypatch.setattr(ForkServer, "stop_forking", lambda _: None)  # after that call, no worker at all is a fork
+    with cluster.dev(ClusterSettings(http_port=free_port())):
+        import ray
+
+        (server,) = [one for one in psutil.Process().children() if str(FORK_SERVER) in one.cmdline()]
+        actors = {one["Pid"] for one in ray._private.state.actors().values() if one["State"] == "ALIVE"}
+        assert actors and {psutil.Process(pid).ppid() for pid in actors} == {server.pid}
+
+        task = ray.remote(num_cpus=0, runtime_env=runtime_env)(describe)
+        actor = ray.remote(num_cpus=0, runtime_env=runtime_env)(Describer).remote()
+        for seen in ray.get([task.remote(), actor.describe.remote()], timeout=180):
+            assert seen.pop("parent") != server.pid
+            assert seen == {"has_orch": False, "variable": "hello", "file": "hi", "module": "hey"}
+
+        plain = ray.remote(num_cpus=0)(Describer).remote()
+        assert ray.get(plain.describe.remote(), timeout=180) == {"parent": server.pid, "has_orch": True}
