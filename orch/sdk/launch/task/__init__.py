@@ -6,6 +6,8 @@ uses relative imports, and keeps to the syntax of Python 3.9. Windows imports it
 
 Imports take most of a small run's time in its task. So the modules that a call loads import neither `typing` nor
 `pathlib`, and leave other slow imports to the code that needs them. `tests/sdk/test_warm_starts.py` checks this.
+Likewise, a run whose packages are in the node's cache imports nothing that only an installation needs, such as `venv`,
+`subprocess` and `shutil`.
 
 For the same reason a call imports cloudpickle only for more than plain data (`late_imports.py`).
 

@@ -7,7 +7,6 @@ import hashlib
 import json
 import os
 import platform
-import shutil
 import sys
 import sysconfig
 import time
@@ -109,6 +108,8 @@ def _evict(cache: Path) -> None:
 
 
 def _remove(target: Path) -> None:
+    import shutil
+
     (target / COMPLETE).unlink(missing_ok=True)
     for path in (target.with_suffix(COPIES), target):
         shutil.rmtree(path, ignore_errors=True)

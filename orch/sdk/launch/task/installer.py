@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import subprocess
 import sys
 import time
 from collections import Counter
@@ -63,6 +62,8 @@ def compile_bytecode(target: Path) -> None:
 
 def _run(command: Sequence[str], variables: Mapping[str, str], target: Path, directory: Path | None = None) -> int:
     """Run a step of an installation, and report its progress. Returns the exit code."""
+    import subprocess
+
     begun = time.monotonic()
     with subprocess.Popen(command, stdout=sys.stderr, env=variables, cwd=directory) as installer:
         while installer.returncode is None:

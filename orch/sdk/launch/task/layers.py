@@ -6,11 +6,8 @@ import contextlib
 import json
 import os
 import re
-import shutil
-import subprocess
 import sys
 import sysconfig
-import venv
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -36,6 +33,8 @@ class Base(NamedTuple):
     def of(cls, python: str) -> Base:
         version, path, scripts = sys.version, sys.path, sysconfig.get_path("scripts")
         if python != sys.executable:
+            import subprocess
+
             version, path, scripts = json.loads(subprocess.check_output([python, "-I", "-c", _DESCRIBE]))
         return cls(
             python, version, [name for name in path if name.endswith(("site-packages", "dist-packages"))], scripts
@@ -44,6 +43,9 @@ class Base(NamedTuple):
 
 def create(target: Path, base: Base, parents: Iterable[str]) -> None:
     """A virtual environment that also imports from `parents`, after its own packages."""
+    import subprocess
+    import venv
+
     if base.python == sys.executable:
         venv.EnvBuilder(symlinks=True).create(target)
     else:
@@ -73,6 +75,8 @@ def showing(parents: Sequence[str], target: Path, locked: Collection[str]) -> It
     A stand-in has the metadata and lists no other file, so uv can replace it without touching the parent.
     The `locked` packages get no stand-in: a parent's package of the same version may have another hash.
     """
+    import shutil
+
     site = site_packages(target)
     for name, source in distributions(parents).items():
         if name in locked or not os.access(source / "METADATA", os.R_OK):

@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import os
-import shutil
-import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from . import environment, layers, poetry_sources
 from .environment_cache import cached, digest
 from .installer import InstallFailed, compile_bytecode, install, warn
 from .layers import Base
 from .pins import SURROUNDINGS, Pins, PoetryProject
-from .plan import Plan
 from .private_environment import private_environment
 from .release_packages import agreed_environment, constraint_arguments, constraints_of, release
 from .requirements import Sources, installer_arguments
+
+if TYPE_CHECKING:
+    from .plan import Plan
 
 LOCAL_PACKAGES = "local-packages.txt"
 """In the environment of a project's dependencies: the project's own packages, which each task installs."""
@@ -161,6 +161,9 @@ def pip_flags(project: str, directory: str) -> str:
 
 def _with_project(base: Base, name: str, pins: Pins, local: Path, directory: str) -> tuple[Path, list[OwnPackages]]:
     """The environment of a uv project: its dependencies are cached, and its own packages are this task's."""
+    import shutil
+    import subprocess
+
     uv = _uv(local)
     project, top, root = _locate(name, pins, local)
     selection = [f"--extra={extra}" for extra in pins.get("extras", ())]
@@ -215,6 +218,8 @@ def _lock_of(dependencies: Path) -> str:
 
 def _locate(name: str, pins: Pins, local: Path) -> tuple[Path, Path, Path]:
     """The directories of a project, of its lock, and of all that the project may refer to."""
+    import shutil
+
     if "place" in pins:
         place = local / SURROUNDINGS / pins["place"]
         if not place.is_symlink():
@@ -246,6 +251,8 @@ def _uv(local: Path) -> str:
     """In an image, the package uv may have its program outside `PATH`. Without the program, pip installs uv."""
     if program := environment.uv():
         return program
+    import subprocess
+
     command = [sys.executable, "-c", "import uv; print(uv.find_uv_bin())"]
     found = subprocess.run(command, cwd=local, capture_output=True, text=True, check=False)
     if found.returncode == 0:

@@ -6,7 +6,6 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from urllib.parse import unquote
 
 SETTING_PREFIXES = ("UV_", "PIP_")
 PATH_SETTINGS = ("FIND_LINKS", "CONSTRAINT", "OVERRIDE", "CONFIG_FILE", "INDEX", "INDEX_URL")
@@ -118,6 +117,8 @@ def _path(text: str, directory: Path) -> Path | None:
     """The local path that a requirement or an option names; None for a URL of another host."""
     text = text.strip("\"'")
     if text.startswith("file:"):
+        from urllib.parse import unquote
+
         text = unquote(re.sub(r"^file:(//)?", "", text).partition("#")[0])
     elif "://" in text:
         return None

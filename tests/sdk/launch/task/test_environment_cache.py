@@ -130,7 +130,7 @@ def test_an_environment_whose_removal_was_interrupted_is_not_complete(cache, mon
     old = cached(BASE, ["old"], cache, build)
     os.utime(old.with_suffix(".used"), (0, 0))
     end_tasks(cache)
-    monkeypatch.setattr(environment_cache, "shutil", SimpleNamespace(rmtree=lambda path, ignore_errors: None))
+    monkeypatch.setattr("shutil.rmtree", lambda path, ignore_errors: None)
     cached(BASE, ["new"], cache, build)
     assert old.exists() and not (old / COMPLETE).exists()
 

@@ -18,7 +18,7 @@ from orch.sdk.launch.task.environment_cache import path_of
 from orch.sdk.launch.task.layers import Base
 from orch.sdk.launch.task.package_reset import RECORD, PackageReset
 from tests.support.cases import cases
-from tests.support.packages import make_wheel
+from tests.support.packages import launch, make_wheel
 from tests.support.projects import package, write
 
 KIT = {"name": "kit", "marker": "", "version": ">=1"}
@@ -401,3 +401,19 @@ def test_a_poetry_project_in_a_subdirectory_is_installed_without_the_nodes_packa
     path = node.start(poetry(is_package=True, directory="app"))
     show = "import app, importlib.util; print(app.__file__, importlib.util.find_spec('big'))"
     assert printed(path / "bin/python", "-c", show) == f"{node.local}/code/app/src/app.py None"
+
+
+def test_a_run_with_cached_packages_imports_nothing_for_an_installation(tmp_path):
+    make_wheel(tmp_path / "wheels", "kit", "1.0")
+    variables = {"ORCH_PYTHON_CACHE": tmp_path / "cache", "UV_OFFLINE": "1", "UV_FIND_LINKS": tmp_path / "wheels"}
+
+    def imported_by(task):
+        plan = {"pip": ["kit"], "script": ["-c", "import kit"]}
+        process = launch(plan, tmp_path / task, {**variables, "PYTHONPROFILEIMPORTTIME": "1"})
+        _, report = process.communicate(timeout=60)
+        assert process.returncode == 0, report
+        return {line.rpartition("|")[2].strip() for line in report.splitlines()}
+
+    for_installing = {"logging", "shutil", "subprocess", "venv"}
+    assert for_installing <= imported_by("first")
+    assert not for_installing & imported_by("second")
