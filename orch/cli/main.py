@@ -9,16 +9,12 @@ from contextlib import suppress
 from pathlib import PurePath
 from typing import Final
 
-from click.exceptions import Exit
-
-from orch.cli.app import node
-from orch.cli.command import load
 from orch.cli.display.terminal import Output
 from orch.cli.failure import Failure
 from orch.common import platform
 from orch.model.errors import OrchError
 
-__all__ = ["load", "main", "run"]
+__all__ = ["main", "run"]
 
 VERSION: Final = ("-v", "-version", "--version")
 INTERRUPTED: Final = 130
@@ -48,6 +44,11 @@ def _exit(code: int) -> None:
 
 def main(words: tuple[str, ...], *, program: str = "orch") -> int:
     """Run one command line and return its exit code."""
+    # Imported only after `run` has raised the collector's threshold, or else these imports would trigger collections.
+    from click.exceptions import Exit
+
+    from orch.cli.app import node
+
     if words and words[0] in VERSION:
         words = ("version", *words[1:])
     elif words[:1] == ("help",):

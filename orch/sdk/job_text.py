@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import html
 import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -84,6 +83,8 @@ def as_text(job: Described) -> str:
 
 
 def as_html(job: Described) -> str:
+    import html  # only needed in a notebook
+
     status, rows = _rows(job)
     head = "".join(f"<th>{title}</th>" for title in ("Allocation", "Name", "Node", "Status", ""))
     body = "".join(

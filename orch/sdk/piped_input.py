@@ -10,7 +10,6 @@ detached run cannot be given its input, the program's first read ends the run.
 
 from __future__ import annotations
 
-import ctypes
 import io
 import os
 import select
@@ -179,6 +178,8 @@ class PipedInput:
         if stat.S_ISSOCK(self._mode):
             with socket.socket(fileno=os.dup(self._descriptor)) as connection:
                 return connection.recv(size, socket.MSG_PEEK)
+        import ctypes  # slow, and most runs have no pipe
+
         reader, writer = os.pipe()
         try:
             count = ctypes.CDLL(None, use_errno=True).tee(self._descriptor, writer, ctypes.c_size_t(size), 0)

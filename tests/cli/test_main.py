@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from orch.cli import tree
+from orch.cli.command import load
 from orch.cli.completion import complete
 from orch.cli.examples import EXAMPLES
 from orch.cli.flags import parse
-from orch.cli.main import load
 from tests.support.cli import Run
 
 HEAVY = ("ray", "numpy", "aiohttp", "pydantic", "rich")
@@ -180,6 +180,12 @@ def test_starting_a_script_imports_neither_asyncio_nor_pathspec() -> None:
         "import sys, orch.cli.commands.script_run, orch.cli.runs.run_streams, orch.sdk.runs\n"
         "print([name for name in ('asyncio', 'pathspec') if name in sys.modules])"
     )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout.strip() == "[]"
+
+
+def test_the_commands_load_after_the_entry_point_has_tuned_the_collector() -> None:
+    code = "import sys, orch.cli.main\nprint([name for name in ('click', 'orch.cli.command') if name in sys.modules])"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "[]"
 

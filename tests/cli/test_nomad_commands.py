@@ -9,9 +9,8 @@ from typing import Any, Final
 import pytest
 
 from orch.cli import tree
-from orch.cli.command import COMMON
+from orch.cli.command import COMMON, load
 from orch.cli.flags import parse
-from orch.cli.main import load
 from tests.support.vectors import documents
 
 LIST: Final = Path(__file__).with_name("nomad_commands.txt")

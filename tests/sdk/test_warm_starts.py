@@ -18,6 +18,7 @@ from tests.support.wait import wait_until
 
 TIMEOUT = 60
 JOB_MODEL = {"pydantic", "orch.model.jobs.job", "orch.model.lang.hcl"}
+UNUSED_BY_A_RUN = {"asyncio", "cloudpickle", "difflib", "fractions", "html", "orch.cli.commands.ls", "statistics"}
 SLOW_IN_A_CALL = {
     "cloudpickle",
     "logging",
@@ -141,7 +142,7 @@ def test_orch_run_imports_neither_the_job_model_nor_hcl(running, tmp_path):
     flags = (f"-address={running.address}", f"-token={running.cluster.client.token}", "-memory=200MiB")
     output, *modules = printed_by(code, "run", *flags, "slow.py", cwd=tmp_path)
     assert output == "done"
-    assert not {*JOB_MODEL, "asyncio", "cloudpickle"}.intersection(modules)
+    assert not {*JOB_MODEL, *UNUSED_BY_A_RUN}.intersection(modules)
 
 
 @pytest.mark.slow

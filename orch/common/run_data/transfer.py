@@ -12,8 +12,7 @@ from orch.core.run_data import manifest as manifests
 from orch.core.run_data.chunks import CHUNK_BYTES, INLINE_BYTES, Buffer, digest_of
 from orch.core.run_data.manifest import Manifest
 from orch.core.run_data.manifest_pages import joined, read_pages
-from orch.core.run_data.protocol import MAX_BATCH
-from orch.core.run_data.swarm import WINDOW
+from orch.core.run_data.protocol import MAX_BATCH, WINDOW
 from orch.model.errors import BadRequest
 from orch.model.run_data.stored import Content, DataRecord, Generation, Part, RecordKind, split_digests
 

@@ -14,6 +14,8 @@ from orch.model.run_data.stored import Chunk, ChunkKey, DataRecord, Generation, 
 PREFIX: Final = "store."
 MAX_BATCH: Final = 2048
 """The most chunks that one message asks about."""
+WINDOW: Final = 16
+"""Chunks in flight while other nodes fetch too, so that all links are busy."""
 FULL_BYTES: Final = 8 << 20
 """With less room, a disk rejects chunks."""
 

@@ -15,10 +15,8 @@ from math import inf
 from statistics import median
 from typing import Final, NamedTuple, final
 
-from orch.core.run_data.protocol import Peer
+from orch.core.run_data.protocol import WINDOW, Peer
 
-WINDOW: Final = 16
-"""Chunks in flight while other nodes fetch too, so that all links are busy."""
 SLACK: Final = 12
 """A peer that is so many chunks behind is still awaited. Less than `WINDOW`, so that the others can leave it behind."""
 STORE_REQUESTS: Final = 4

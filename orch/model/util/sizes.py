@@ -1,8 +1,6 @@
 """Amounts of memory as people write them: `4GiB`, `512 MB`, `1.5G`."""
 
 import re
-from fractions import Fraction
-from math import ceil
 from typing import Final
 
 MIB: Final = 1 << 20
@@ -22,4 +20,6 @@ def parse_bytes(text: str) -> int:
     if found is None:
         raise ValueError(f'{text!r:.40} is not a size: write a positive number with a unit, such as "12GiB" or "500MB"')
     unit: int = (1024 if found[3] else 1000) ** ("kmgt".index(found[2].lower()) + 1)
-    return ceil(Fraction(found[1]) * unit)
+    whole, _, decimals = found[1].partition(".")
+    scale: int = 10 ** len(decimals)  # exact, unlike a float
+    return -(-int(whole + decimals) * unit // scale)

@@ -13,7 +13,7 @@ from orch.common.run_data.packing import Packer
 from orch.common.run_data.transfer import Sender, read_content
 from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.manifest import Entry
-from orch.core.run_data.swarm import WINDOW
+from orch.core.run_data.protocol import WINDOW
 from orch.model.errors import BadRequest
 from orch.model.run_data.stored import Content
 from tests.support.memory_store import Memory

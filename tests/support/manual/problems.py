@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from orch.cli import tree
+from orch.cli.command import load
 from orch.cli.failure import Failure
 from orch.cli.flags import parse
-from orch.cli.main import load
 from orch.drivers.configs import CONFIGS
 from orch.drivers.schema import check_config
 from orch.model.errors import JobFileError

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from orch.cli.command import Call, command, option, switch
-from orch.cli.commands.ls import ls_line
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
 from orch.model.errors import OrchError
@@ -78,6 +77,8 @@ def take_files(call: Call, *, with_edits: bool = False) -> None:
         if note := done.stored.left_note:
             call.warn(note)
     if not has_files and _is_queued(call, job_id):
+        from orch.cli.commands.ls import ls_line  # `orch run` does without the modules of the listing
+
         raise Failure(
             f'Job "{job_id}" has stored no {"checkpoint" if checkpoint else "outputs"}, because the job has not '
             f"started. `{ls_line(call, job_id)}` says why the job waits"

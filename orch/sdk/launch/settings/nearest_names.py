@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from difflib import get_close_matches
 from typing import Final
 
 from orch.model.errors import OrchError, UserError
@@ -28,6 +27,8 @@ def suggesting_names(client: Client, ref: DataRef, namespace: str | None = None)
 
 
 def _nearest(client: Client, ref: DataRef, namespace: str | None) -> list[str]:
+    from difflib import get_close_matches  # only needed for errors
+
     refs: dict[str, list[str]] = {}
     with suppress(OrchError):
         for name in api.get_data(namespace=namespace or client.namespace or None).send(client):

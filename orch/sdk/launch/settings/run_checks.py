@@ -6,7 +6,6 @@ import math
 import re
 from collections.abc import Mapping
 from datetime import timedelta
-from difflib import get_close_matches
 from pathlib import Path
 from typing import Final
 
@@ -52,6 +51,8 @@ def check_settings(settings: RunSettings, declared: type) -> None:
         if name in _ADVICE:
             raise TypeError(f'a run has no setting "{name}": {_ADVICE[name]}')
         if name not in known:
+            from difflib import get_close_matches  # only needed for errors
+
             hint = "".join(f' Did you mean "{near}"?' for near in get_close_matches(name, known, 1, 0.75))
             raise TypeError(f'a run has no setting "{name}".{hint}')
         is_single = isinstance(value, str | Path) or (name != "secrets" and isinstance(value, Mapping))

@@ -13,8 +13,8 @@ from orch.common.run_data.transfer import THREADS, Lookahead, Source
 from orch.common.run_data.wire import TooSlow
 from orch.core.run_data import chunks
 from orch.core.run_data.chunks import Buffer
-from orch.core.run_data.protocol import Peer
-from orch.core.run_data.swarm import WINDOW, Ask, Failure, Progress, Swarm
+from orch.core.run_data.protocol import WINDOW, Peer
+from orch.core.run_data.swarm import Ask, Failure, Progress, Swarm
 from orch.model.errors import Unavailable
 from orch.node.run_data.host.peers.requests import Requests
 

@@ -7,8 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from orch.common.run_data.transfer import THREADS
-from orch.core.run_data.protocol import Peer
-from orch.core.run_data.swarm import WINDOW
+from orch.core.run_data.protocol import WINDOW, Peer
 from orch.model.errors import DataLost
 from orch.node.run_data.host.peers.topic import Fetch, Topic
 from tests.support.memory_store import Memory
