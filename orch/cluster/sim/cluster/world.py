@@ -350,7 +350,8 @@ def close_tasks(loop: VirtualLoop) -> None:
     loop.set_exception_handler(lambda *_: None)  # also hears of each task that is destroyed while pending
     for task in asyncio.all_tasks(loop):
         try:
-            task.get_coro().close()
+            if coroutine := task.get_coro():
+                coroutine.close()
         except Exception:
             continue
     loop.close()
