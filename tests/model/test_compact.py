@@ -17,11 +17,16 @@ from orch.model.allocs.packed_metric import packed_metric
 from orch.model.allocs.task_states import packed
 from orch.model.command import JobRegister
 from orch.model.encoding.codec import decode_command, encode_command, pack, to_json, unpack
+from orch.model.errors import Forbidden
 from orch.model.jobs.constraint import Constraint
-from orch.model.jobs.job import Task, TaskGroup
+from orch.model.jobs.job import Job, Task, TaskGroup
+from orch.model.runs.summary import ZIP_RUNNER
 from orch.model.spec.intake.prepare import prepare
+from orch.model.spec.intake.run_as import as_submitter
+from orch.model.tenants.security import NamespacePolicy
 from orch.server.api.encoding.wire import full
 from orch.server.api.filtering.evaluate import compile_filter
+from orch.server.api.runs.labels import is_run
 from tests.support.batch_world import World, group
 from tests.support.workload import mixed_job
 
@@ -62,6 +67,25 @@ def test_a_replica_stores_and_restores_a_job_without_decoding_a_task(monkeypatch
         store.apply(1, decode_command(entry))
         store = load(dump(store)())
     assert store.snapshot().job("default", job.id).asks_same(job)
+
+
+def test_a_server_admits_and_indexes_a_job_without_decoding_a_task(monkeypatch):
+    job = decode_command(encode_command(JobRegister(job=prepare(mixed_job("unread", 1, 5)).job))).job
+    Task.lazy({})  # looks up the defaults
+    monkeypatch.setattr(Task, "trusted", lambda *_: pytest.fail("a task was decoded"))
+    assert as_submitter(job, NamespacePolicy(), None, is_manager=False) is job
+    assert not is_run(job)
+
+
+def job_with_encoded_task(**fields):
+    return Job().changed(task_groups=(TaskGroup().changed(tasks=(Task.lazy(fields),)),))
+
+
+def test_what_is_searched_for_is_found_in_an_encoded_task():
+    assert is_run(job_with_encoded_task(Templates=[{"DestPath": ZIP_RUNNER}]))
+    assert not is_run(job_with_encoded_task(Env={"PROGRAM": ZIP_RUNNER}))
+    with pytest.raises(Forbidden, match="only a run_as block"):
+        as_submitter(job_with_encoded_task(User="uid=0"), NamespacePolicy(), None, is_manager=False)
 
 
 LIFE = (events.received(), events.setup(), events.started(), events.terminated(ExitResult()))

@@ -32,6 +32,11 @@ class LazyBlock(JobBlock):
         _VALUES.__set__(block, known)
         return block
 
+    def may_contain(self, text: str) -> bool:
+        """False if no field of an encoded block contains the text, so that a search for that text need not decode."""
+        encoded = _VALUES.__get__(self).get(_ENCODED)
+        return encoded is None or text.encode() in encoded
+
     if not TYPE_CHECKING:  # a type checker would accept any attribute
 
         def __getattr__(self, name: str) -> Any:

@@ -28,7 +28,8 @@ def as_submitter(job: Job, policy: NamespacePolicy, token: ACLToken | None, *, i
 
     A mapped user in the document is never kept: it comes from a stored version, or from a forger.
     """
-    has_mapped_user = any(task.user.startswith(PREFIX) for group in job.task_groups for task in group.tasks)
+    tasks = (task for group in job.task_groups for task in group.tasks)
+    has_mapped_user = any(task.may_contain(PREFIX) and task.user.startswith(PREFIX) for task in tasks)
     if not (policy.run_as or has_mapped_user):
         return job
     user = user_of(token, policy)

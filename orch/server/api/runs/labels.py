@@ -15,7 +15,8 @@ def is_run(job: Job) -> bool:
     """An endpoint has a label too, but no summary: that would describe attempts and a result."""
     if release_of(job):
         return False
-    templates = (template for group in job.task_groups for task in group.tasks for template in task.templates)
+    tasks = (task for group in job.task_groups for task in group.tasks if task.may_contain(ZIP_RUNNER))
+    templates = (template for task in tasks for template in task.templates)
     return INPUT_KEY in job.meta or any(template.dest_path == ZIP_RUNNER for template in templates)
 
 
