@@ -21,6 +21,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager
 from enum import Enum
+from itertools import chain
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -121,6 +122,8 @@ _MUTATORS: Final = frozenset(
         "__iadd__", "send", "write",
     }
 )  # fmt: skip
+_UNAMBIGUOUS: Final = _MUTATORS - {"update"}
+"""The names that mean a write even without a call. `update` is also a block of a job."""
 _WRITING_CALLS: Final = frozenset(
     {
         "setattr",
@@ -134,11 +137,15 @@ _WRITING_CALLS: Final = frozenset(
         "shuffle",
         "insort",
         "next",
+        "setitem",
+        "delitem",
     }
 )
 _CLASSES: Final = frozenset({"list", "dict", "set", "object"})
-_CONTAINERS: Final = frozenset({"list", "dict", "set", "defaultdict", "Counter", "deque", "OrderedDict", "iter"})
-_STATEFUL: Final = frozenset({"bytearray", "count", "cycle", "SimpleNamespace", "WeakValueDictionary", "Random"})
+_CONTAINERS: Final = frozenset({"list", "dict", "set", "defaultdict", "Counter", "deque", "OrderedDict"})
+_CONSTANT_MAKERS: Final = frozenset({"frozenset", "tuple", "FrozenMap", "TypeVar", "attrgetter"})
+"""The calls, apart from those of records, whose results may outlive a call."""
+_STATEFUL: Final = frozenset({"SimpleNamespace", "WeakValueDictionary", "Random"})
 _FRESH: Final = (ast.List, ast.Dict, ast.Set, ast.ListComp, ast.DictComp, ast.SetComp, ast.GeneratorExp)
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
@@ -154,7 +161,8 @@ class Finding(NamedTuple):
 def hidden_outputs(source: str) -> tuple[Finding, ...]:
     """Writes that the signature does not declare, ledgers that are read or not passed as `into`, and lasting state."""
     in_functions = (finding for function, owner in _functions(source) for finding in _check(function, owner))
-    return tuple(sorted((*in_functions, *_lasting_state(ast.parse(source)))))
+    tree = ast.parse(source)
+    return tuple(sorted((*in_functions, *_lasting_state(tree), *_disguised_ledgers(tree))))
 
 
 def written_parameters(source: str) -> tuple[str, ...]:
@@ -225,16 +233,36 @@ def _own_nodes(function: Function) -> Iterator[ast.AST]:
 
 
 def _check(function: Function, owner: str) -> Iterator[Finding]:
-    fresh = _fresh_names(function) | {"", *(["self"] if owner in LEDGERS else [])}
+    fresh = _fresh_names(function)
+    grouping = fresh & _grouping_dicts(function)
     yield from _signature(function)
     yield from _ledger_reads(function)
     yield from _private_reads(function)
+    called = {id(node.func) for node in _own_nodes(function) if isinstance(node, ast.Call)}
     for node in _own_nodes(function):
-        written = _written(node)
-        if written is not None and _root(written) not in fresh:
+        is_kept_method = isinstance(node, ast.Attribute) and node.attr in _UNAMBIGUOUS and id(node) not in called
+        written = node.value if is_kept_method else _written(node)
+        is_ledger_itself = written is not None and owner in LEDGERS and _root(written) == "self"
+        if written is not None and not is_ledger_itself and not _is_own(written, fresh, grouping):
             yield Finding(getattr(node, "lineno", 0), f"writes into `{ast.unparse(written)}`, which came from outside")
         if isinstance(node, ast.Global | ast.Nonlocal):
             yield Finding(node.lineno, f"keeps state outside the function: {', '.join(node.names)}")
+
+
+def _grouping_dicts(function: Function) -> set[str]:
+    """The names of the dicts whose members start as empty containers of their own."""
+    pattern = re.compile(r"(\w+).* = (defaultdict\(\w+\)|\{\w+: \[\] for .*\})")
+    assignments = (ast.unparse(node) for node in _own_nodes(function) if isinstance(node, ast.Assign | ast.AnnAssign))
+    return {found[1] for found in map(pattern.fullmatch, assignments) if found}
+
+
+def _is_own(value: ast.expr, fresh: AbstractSet[str], grouping: AbstractSet[str]) -> bool:
+    """Whether the function has made this container. The members of such a container may still be the caller's."""
+    if isinstance(value, ast.Subscript):
+        return ast.unparse(value.value) in grouping
+    if isinstance(value, ast.Call) and isinstance(value.func, ast.Attribute) and value.func.attr == "setdefault":
+        return _is_own(value.func.value, fresh, grouping) and _is_fresh(value.args[-1])
+    return value.id in fresh if isinstance(value, ast.Name) else _is_fresh(value)
 
 
 def _written(node: ast.AST) -> ast.expr | None:
@@ -260,10 +288,11 @@ def _signature(function: Function) -> Iterator[Finding]:
     arguments = function.args
     for argument in (*arguments.posonlyargs, *arguments.args, *arguments.kwonlyargs):
         is_ledger = argument.annotation is not None and _names_ledger(argument.annotation)
-        if (is_ledger or argument.arg == "into") and (argument.arg != "into" or argument not in arguments.kwonlyargs):
-            yield Finding(function.lineno, f"the ledger `{argument.arg}` must be the keyword-only parameter `into`")
+        is_into = argument.arg == "into"
+        if (is_ledger or is_into) and not (is_ledger and is_into and argument in arguments.kwonlyargs):
+            yield Finding(function.lineno, f"`{argument.arg}` must be a ledger, keyword-only and named `into`")
     for default in (*arguments.defaults, *arguments.kw_defaults):
-        if default is not None and _is_fresh(default):
+        if default is not None and _holds_mutable(default):
             yield Finding(function.lineno, f"the default `{ast.unparse(default)}` outlives the call")
     for decorator in getattr(function, "decorator_list", ()):
         if "cache" in ast.unparse(decorator):
@@ -294,9 +323,14 @@ def _ledger_reads(function: Function) -> Iterator[Finding]:
     for node in nodes:
         if isinstance(node, ast.Name) and node.id in {"into", *created, *LEDGERS} and id(node) not in allowed:
             yield Finding(node.lineno, f"the ledger `{node.id}` is read, kept, or written without `into=`")
+    for node in handed_on:
+        if ast.unparse(node) not in {"into", *created}:
+            yield Finding(node.lineno, f"`{ast.unparse(node)}` is passed as `into=`, and is no ledger")
     for call in freezes:
-        later = (node for node in handed_on if _root(node) == _root(call) and node.lineno > call.lineno)
-        if any(later) and not _is_returned(call, nodes):
+        position = (call.lineno, call.col_offset)
+        own = [node for node in handed_on if _root(node) == _root(call)]
+        reachable = _return_around(call, nodes) or nodes  # no write follows a `return`
+        if any((node.lineno, node.col_offset) > position and node in reachable for node in own):
             yield Finding(call.lineno, f"the ledger `{_root(call)}` is read by `freeze` before its last write")
 
 
@@ -304,8 +338,22 @@ def _is_new_ledger(value: ast.expr) -> bool:
     return isinstance(value, ast.Call) and isinstance(value.func, ast.Name) and value.func.id in LEDGERS
 
 
-def _is_returned(call: ast.Call, nodes: Sequence[ast.AST]) -> bool:
-    return any(call in ast.walk(node) for node in nodes if isinstance(node, ast.Return))
+def _return_around(call: ast.Call, nodes: Sequence[ast.AST]) -> list[ast.AST]:
+    """The nodes of the `return` statement that contains the call; empty without such a statement."""
+    returns = (list(ast.walk(node)) for node in nodes if isinstance(node, ast.Return))
+    return next((parts for parts in returns if call in parts), [])
+
+
+def _disguised_ledgers(tree: ast.Module) -> Iterator[Finding]:
+    """The ways to get a ledger that `_ledger_reads` cannot follow: another name for its class, or a record's field."""
+    fields = [node for scope in ast.walk(tree) if isinstance(scope, ast.ClassDef) for node in scope.body]
+    for node in ast.walk(tree):
+        is_renamed = isinstance(node, ast.alias) and node.name in LEDGERS and node.asname is not None
+        is_qualified = isinstance(node, ast.Attribute) and node.attr in LEDGERS
+        is_assigned = isinstance(node, ast.Assign | ast.AnnAssign) and getattr(node.value, "id", "") in LEDGERS
+        is_field = isinstance(node, ast.AnnAssign) and node in fields and _names_ledger(node.annotation)
+        if is_renamed or is_qualified or is_assigned or is_field:
+            yield Finding(node.lineno, f"`{ast.unparse(node)}` hides a ledger")
 
 
 def _private_reads(function: Function) -> Iterator[Finding]:
@@ -314,6 +362,8 @@ def _private_reads(function: Function) -> Iterator[Finding]:
         is_private = isinstance(node, ast.Attribute) and node.attr.startswith("_")
         if is_private and ast.unparse(node.value) not in ("self", "cls"):
             yield Finding(node.lineno, f"reaches into `{ast.unparse(node)}`")
+        if isinstance(node, ast.Call) and re.match(r"(vars|globals)\(|getattr\(.*, '_", ast.unparse(node)):
+            yield Finding(node.lineno, f"`{ast.unparse(node)}` can reach the insides of any object")
 
 
 def _lasting_state(scope: ast.Module | ast.ClassDef) -> Iterator[Finding]:
@@ -338,14 +388,17 @@ def _is_default_of_field(node: ast.Assign | ast.AnnAssign, scope: ast.Module | a
 
 
 def _holds_mutable(value: ast.expr) -> bool:
-    """Whether the value is a mutable container, or a tuple with such a container. `frozenset({1})` makes a copy."""
-    if isinstance(value, ast.Tuple):
-        return any(map(_holds_mutable, value.elts))
-    if isinstance(value, ast.BinOp):
-        return _holds_mutable(value.left)
+    """Whether a value may be mutable, or have a mutable part. Any function could return a list, so few calls pass."""
     if isinstance(value, ast.Call):
-        names = re.findall(r"\w+", ast.unparse(value.func))
-        return not (_CONTAINERS | _STATEFUL | LEDGERS).isdisjoint(names)
+        name = ast.unparse(value.func).partition("[")[0].removesuffix(".model_construct").rpartition(".")[2]
+        arguments = [*value.args, *(keyword.value for keyword in value.keywords)]
+        if name in _CONSTANT_MAKERS:  # `frozenset({1})` makes a copy, so only the members of the literal matter
+            literals = [list(ast.iter_child_nodes(one)) if _is_fresh(one) else [one] for one in arguments]
+            return any(map(_holds_mutable, chain.from_iterable(literals)))
+        is_record = name[:1].isupper() and name not in _CONTAINERS | _STATEFUL | LEDGERS
+        return not is_record or any(map(_holds_mutable, arguments))
+    if isinstance(value, ast.Tuple | ast.BinOp | ast.BoolOp | ast.IfExp):
+        return any(map(_holds_mutable, ast.iter_child_nodes(value)))
     return _is_fresh(value)
 
 
@@ -375,6 +428,10 @@ def _fresh_names(function: Function) -> set[str]:
             given |= {part.id for part in unpacked if isinstance(part, ast.Name)}
         elif isinstance(node, ast.For | ast.comprehension | ast.NamedExpr):
             given |= {name.id for name in ast.walk(node.target) if isinstance(name, ast.Name)}
+        elif isinstance(node, ast.withitem) and node.optional_vars is not None:
+            given.add(_root(node.optional_vars))
+        elif isinstance(node, ast.MatchAs) and node.name is not None:
+            given.add(node.name)
     return made - given
 
 

@@ -268,6 +268,96 @@ HIDDEN: Final = {
         class Rules:
             seen = set[str]()
     """,
+    "a member of a new list is written": """
+        def mark(allocs, state):
+            ordered = list(allocs)
+            ordered[0].task_states["web"] = state
+    """,
+    "a list of the caller grows inside a new dict": """
+        def stop(stops, alloc):
+            by_kind = {"stop": stops}
+            by_kind["stop"].append(alloc)
+    """,
+    "a parameter with a fallback is written": """
+        def next_due(dues):
+            return (dues or []).pop()
+    """,
+    "one of two parameters is written": """
+        def note(lost, failed, alloc):
+            (lost if alloc.is_lost else failed)[alloc.id] = alloc
+    """,
+    "a writing method gets a name": """
+        def stop(stops, allocs):
+            add = stops.append
+            return [add(alloc) for alloc in allocs]
+    """,
+    "a pattern binds the caller's list to a local name": """
+        def stop(by_kind, alloc):
+            stops = []
+            match by_kind:
+                case {"stop": stops}:
+                    stops.append(alloc)
+    """,
+    "an iterator of ids is used up under another name": """
+        def new_eval(ids):
+            source = iter(ids)
+            return Evaluation(id=next(source))
+    """,
+    "a library writes in an expression": """
+        def mark(states, state):
+            return operator.setitem(states, "web", state)
+    """,
+    "a default argument counts": """
+        def number(alloc, numbers=itertools.count()):
+            return dict(zip([alloc], numbers))
+    """,
+    "into is not a ledger": """
+        def forget(alloc, *, into: dict) -> None:
+            into.pop(alloc.id)
+    """,
+    "an input is passed as the ledger": """
+        def reconcile(view) -> None:
+            stop(view.allocs, into=view.versions)
+    """,
+    "the ledger is created through its module": """
+        def reconcile(kept):
+            log = changes.Changes()
+            return check_limits(kept, log), log.freeze()
+    """,
+    "the ledger's class is imported under another name": """
+        from orch.reconcile.changes import Changes as Log
+    """,
+    "the ledger's class gets a second name": """
+        Log = Changes
+    """,
+    "a record holds the ledger": """
+        class Kept(Record):
+            log: Changes
+    """,
+    "the ledger is read and written in one return": """
+        def reconcile(allocs):
+            changes = Changes()
+            return changes.freeze().stops or stop(allocs, into=changes)
+    """,
+    "the insides of an argument are read by name": """
+        def is_full(log):
+            return len(vars(log)["_stops"]) > 50
+    """,
+    "a module has a sorted list": """
+        ORDER = sorted(STATUSES)
+    """,
+    "a module has the words of a string": """
+        ORDER = "lost failed".split()
+    """,
+    "a module has a list inside a frozen map": """
+        STOPPED = FrozenMap({"web": []})
+    """,
+    "a module has a list under a condition": """
+        STOPPED = [] if EXPLAINS else ()
+    """,
+    "a module has a cached function": """
+        group_of = functools.cache(find_group)
+    """,
 }
 
 DROPPED: Final = {
