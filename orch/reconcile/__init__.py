@@ -59,7 +59,8 @@ Surprising rules
 ----------------
 These match Nomad, whose recorded results `tests/vectors/` replays:
 
-- An unknown allocation is not terminal: its node is disconnected and may reconnect. It does not count for scaling down.
+- An unknown allocation is not terminal: its node is disconnected and may reconnect. It does not count for scaling down
+  until its substitute is due.
 - A failed allocation on a lost node follows the reschedule policy; only running allocations become lost.
 - A draining node keeps each allocation until the drainer marks it for migration.
 - An allocation follows the policies of the job version that it runs. Only the reconnect strategy is the current one.

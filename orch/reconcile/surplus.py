@@ -46,7 +46,8 @@ def stop_surplus(
     """Stop lost allocations and those beyond the count, and return the allocations that stay.
 
     Unpromoted canaries are in addition to the count. Unknown allocations do not count, as they may never reconnect, but
-    they may be stopped. `stored` is the group's progress before this pass.
+    they may be stopped. An unknown allocation whose substitute is due counts like that substitute.
+    `stored` is the group's progress before this pass.
     """
     count = count_in_force(classified, view, history, stored)
     holders = classified.untainted | classified.migrating | classified.due | classified.lost
@@ -57,8 +58,8 @@ def stop_surplus(
     into.stop(classified.lost, because=descriptions.NODE_DOWN, client_status=LOST, followups=classified.followup_of)
 
     unpromoted, promoted = (canaries, NOTHING) if stored.is_canarying else (NOTHING, canaries)
-    standing = (classified.untainted | failed_in_slots(classified)) - unpromoted
-    unknown = standing.where(lambda alloc: alloc.client_status == UNKNOWN)
+    standing = (classified.untainted | due_in_slots(classified)) - unpromoted
+    unknown = standing.where(lambda alloc: alloc.client_status == UNKNOWN) - classified.due
     surplus = len(standing) - len(unknown) + len(classified.migrating) - count
     if surplus <= 0:
         return everything
@@ -100,12 +101,12 @@ def superseded_by(promoted: AllocSet, allocs: AllocSet) -> AllocSet:
     return (allocs - promoted).where(lambda alloc: alloc.name in names)
 
 
-def failed_in_slots(classified: ClassifiedAllocs) -> AllocSet:
-    """The failed allocations whose replacement is due. Each counts like the replacement that it would get."""
+def due_in_slots(classified: ClassifiedAllocs) -> AllocSet:
+    """The failed and unknown allocations whose replacement is due. Each counts like its replacement."""
     if not classified.due:
         return NOTHING
-    failed = classified.due - classified.migrating
-    return failed.where(lambda alloc: alloc.client_status == FAILED and not alloc.is_canary)
+    due = classified.due - classified.migrating
+    return due.where(lambda alloc: alloc.client_status in (FAILED, UNKNOWN) and not alloc.is_canary)
 
 
 def bad_copies(allocs: AllocSet, history: GroupHistory) -> AllocSet:
