@@ -11,7 +11,7 @@ places the stable version in slot 0. When that allocation runs, a second pass st
 slots 1 and 2 stay, and the next release replaces the allocation of slot 2 with an allocation in slot 0.
 
 A batch job's index names a piece of work, so no batch allocation moves. An endpoint's stray stays until the next
-release, because requests would wait while the repair loads.
+release, because requests would wait while the repair loads. For the same reason, a new range of replicas moves none.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ from collections.abc import Mapping, Sequence
 
 from orch.model.allocs.alloc import PENDING, RUNNING, Allocation, alloc_name
 from orch.model.allocs.slots import is_repair_of_bad_copy
+from orch.model.jobs.job import Job
+from orch.model.jobs.releases import differ_only_in_counts, differ_only_in_range
 from orch.model.scheduling import deployment
 from orch.reconcile.admission import Admission
 from orch.reconcile.allocs import NOTHING, AllocSet
@@ -60,10 +62,20 @@ def strays_to_move(allocs: AllocSet, admission: Admission, view: GroupView) -> A
     count = max(admission.group.count, admission.slot_count)
     strays = [alloc for alloc, index in zip(allocs, indexes_of(allocs), strict=True) if index >= count]
     live = AllocSet([alloc for alloc in strays if not alloc.is_terminal and not alloc.is_canary])
+    if live and _changes_only_the_range(view):
+        live = live.where(lambda alloc: not _differ_only_in_size(admission.job, view.job_of(alloc) or admission.job))
     is_stable = view.releases[0].is_stable if view.releases else admission.job.stable
     if admission.status == deployment.RUNNING and not is_stable:
         return live  # a repair may have given the release to a stray
     return live.where(lambda alloc: _runs_earlier_release(alloc, admission, view))
+
+
+def _changes_only_the_range(view: GroupView) -> bool:
+    return len(view.releases) > 1 and differ_only_in_range(view.releases[0].newest, view.releases[1].newest)
+
+
+def _differ_only_in_size(job: Job, other: Job) -> bool:
+    return differ_only_in_range(job, other) or differ_only_in_counts(job, other)
 
 
 def _runs_earlier_release(alloc: Allocation, admission: Admission, view: GroupView) -> bool:

@@ -12,7 +12,7 @@ from tests.guarantees.capacity import slot_of
 from tests.guarantees.properties import check_state
 from tests.guarantees.rollouts import APART, CANARY, SHORT, THREE, check, releases, run
 from tests.support.checker.actions import play
-from tests.support.checker.scopes import JOB, SCOPES, Scope
+from tests.support.checker.scopes import JOB, SCOPES, WAITS, Scope
 from tests.support.checker.world import World
 
 ONE = Scope(nodes=1, count=1, is_automatic=True)
@@ -57,6 +57,25 @@ def test_next_release_closes_a_gap_in_the_indexes(sequence: str) -> None:
     assert indexes(run(GAPS, "tick")) == [1, 2]
     world = run(GAPS, sequence)
     assert (indexes(world), world.deployment.status) == ([0, 1], "successful")
+
+
+@pytest.mark.parametrize("release", ["sick", "large"])
+def test_automatic_revert_closes_a_gap_whether_or_not_the_failed_release_has_allocations(release: str) -> None:
+    world = run(replace(GAPS, is_automatic=True), f"submit {release}, fail, wait")
+    assert (indexes(world), releases(world), world.deployment.status) == ([0, 1], "good good", "successful")
+
+
+def test_new_count_restarts_no_allocation_beside_a_gap() -> None:
+    world = run(GAPS, "tick")
+    before = {alloc.id for alloc in world.running()}
+    assert {alloc.id for alloc in play(world, "scale 2", "wait", "scale 1", "wait").running()} < before
+
+
+@pytest.mark.parametrize("node", [1, 2, 3])
+def test_substitute_of_a_disconnected_allocation_stays_within_a_lower_count(node: int) -> None:
+    world = run(replace(THREE, nodes=3, disconnect=WAITS), f"disconnect {node}, scale 2, tick")
+    assert indexes(world) == [0, 1]
+    check_state(world)
 
 
 def test_release_that_fits_nowhere_keeps_the_copies_beside_a_gap() -> None:

@@ -9,6 +9,7 @@ from orch.model.nodes.node import Node
 from orch.reconcile import reconcile_cluster
 from orch.reconcile.descriptions import NOT_NEEDED
 from orch.reconcile.view import UpdateDecisions
+from tests.reconcile.release_views import ENDPOINT, decisions, job, reconciled
 from tests.reconcile.service_views import (
     make_alloc,
     make_deployment,
@@ -20,6 +21,7 @@ from tests.reconcile.service_views import (
     stopped_in,
     with_job_fields,
 )
+from tests.support.cases import cases
 
 FAILED = make_deployment("failed")
 BAD = new_alloc(0, False)
@@ -109,6 +111,21 @@ def test_nothing_moves_for_a_new_count_or_in_a_batch_job():
     scaled = replace(view, releases=(JobRelease(versions=tuple(reversed(view.versions.values()))),))
     assert moves_in(reconcile_cluster(scaled)) == []
     assert moves_in(reconcile_cluster(with_job_fields(view, type="batch"))) == []
+
+
+WIDER = {"Orch": {"Endpoint": {"MinReplicas": 1, "MaxReplicas": 9}}}
+SERVED = job(0, 1, **ENDPOINT)
+
+
+@cases(
+    "jobs, expected",
+    only_the_range=([SERVED, job(1, 1, "old", **WIDER)], []),
+    the_range_and_then_the_count=([SERVED, job(1, 2, "old", **WIDER), job(2, 1, "old", **WIDER)], []),
+    the_range_and_the_priority=([SERVED, job(1, 1, "old", Priority=60, **WIDER)], ["update 1"]),
+    the_range_during_a_release=([SERVED, job(1, 1, **ENDPOINT), job(2, 1, **WIDER)], ["update 1"]),
+)
+def test_a_new_range_of_an_endpoint_restarts_no_replica_beyond_the_count(jobs, expected):
+    assert decisions(reconciled(jobs, [make_alloc(1)], in_place=True)) == expected
 
 
 def test_an_allocation_on_a_draining_node_moves():

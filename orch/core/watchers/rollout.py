@@ -13,7 +13,7 @@ from orch.model.errors import UserError
 from orch.model.jobs.history import ScalingHistory
 from orch.model.jobs.job import Job
 from orch.model.jobs.policies import ReschedulePolicy
-from orch.model.jobs.releases import differ_only_in_counts, has_same_content, releases_of
+from orch.model.jobs.releases import differ_only_in_counts, differ_only_in_range, has_same_content, releases_of
 from orch.model.scheduling import evaluation as evals
 from orch.model.scheduling.deployment import (
     FAILED,
@@ -24,7 +24,7 @@ from orch.model.scheduling.deployment import (
     GroupDeployment,
 )
 from orch.model.scheduling.evaluation import Evaluation
-from orch.model.spec.intake.endpoints import differ_only_in_range, with_count
+from orch.model.spec.intake.endpoints import with_count
 from orch.model.spec.intake.policy import admitted
 
 Ids = Callable[[], str]

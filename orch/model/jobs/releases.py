@@ -123,6 +123,17 @@ def differ_only_in_counts(job: Job, other: Job) -> bool:
     return _content(job, job.task_groups).asks_same(_content(other, other.task_groups))
 
 
+def differ_only_in_range(job: Job, other: Job) -> bool:
+    """Whether both versions are endpoints with different ranges, and equal apart from those and their counts."""
+    if job.orch is None or job.endpoint is None or other.endpoint is None:
+        return False
+    least, most = other.endpoint.min_replicas, other.endpoint.max_replicas
+    if (job.endpoint.min_replicas, job.endpoint.max_replicas) == (least, most):
+        return False
+    scaled = job.orch.changed(endpoint=job.endpoint.changed(min_replicas=least, max_replicas=most))
+    return differ_only_in_counts(job.changed(orch=scaled), other)
+
+
 def is_same_rollout(job: Job, other: Job) -> bool:
     """Whether both versions stem from one submission of a multi-region job. Feature level 4 does not record that."""
     return job.rollout_time != 0 and job.rollout_time == other.rollout_time

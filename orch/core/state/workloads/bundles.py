@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
@@ -13,11 +13,13 @@ from orch.core.state.workloads.progress import is_finished
 from orch.core.state.workloads.windows import claim_holders, slot_windows
 from orch.model.allocs.alloc import COMPLETE, FAILED, LOST, RUN, Allocation
 from orch.model.jobs.holds import array_limit
-from orch.model.jobs.job import Job
+from orch.model.jobs.job import SERVICE, Job
+from orch.model.jobs.releases import count_of
 from orch.model.scheduling.bundle import EvalBundle, NodeScope
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.tenants.security import policy_of
 from orch.model.volumes.volume import HostVolume
+from orch.reconcile.facts import index_of
 
 
 def eval_bundle(
@@ -43,7 +45,7 @@ def eval_bundle(
     else:
         stored = view.job_progress(*key).open() if windows else view.allocs_by_job(*key)
     allocs = tuple([_with_live_followup(view, one) if one.followup_eval_id else one for one in stored])
-    versions = _older_versions(view, key, job, {alloc.job_version for alloc in allocs})
+    versions = _older_versions(view, key, job, allocs)
     return EvalBundle(
         eval=evaluation,
         token=token,
@@ -114,13 +116,29 @@ def _current(view: Snapshot, key: tuple[str, str]) -> Job | None:
     return job.changed(stop=True) if job is not None and is_held else job
 
 
-def _older_versions(view: Snapshot, key: tuple[str, str], job: Job | None, running: set[int]) -> tuple[Job, ...]:
+def _older_versions(
+    view: Snapshot, key: tuple[str, str], job: Job | None, allocs: Sequence[Allocation]
+) -> tuple[Job, ...]:
     """The versions that allocations run. Until a version is stable, its history also decides (R-212, R-269)."""
+    running = {alloc.job_version for alloc in allocs}
     known = (*view.job_versions(*key), *view.kept_versions(*key))
     if job is None:
         return tuple(version for version in known if version.version in running)
     older = [version for version in known if version.version != job.version]
-    return tuple([version for version in older if version.version in running or not job.is_wholly_stable])
+    needs_history = not job.is_wholly_stable or _has_outdated_stray(job, allocs)
+    return tuple([version for version in older if needs_history or version.version in running])
+
+
+def _has_outdated_stray(job: Job, allocs: Sequence[Allocation]) -> bool:
+    """Whether a service has a live allocation of an older version beyond its count.
+
+    An automatic revert moves that allocation, and a new count does not (R-2381). Both are stable versions with the
+    allocation's content, so only the history tells them apart.
+    """
+    if job.type != SERVICE:
+        return False
+    outdated = [alloc for alloc in allocs if alloc.job_version != job.version and not alloc.is_terminal]
+    return any(index_of(alloc) >= count_of(job, alloc.task_group) for alloc in outdated)
 
 
 def _volumes(view: Snapshot, job: Job | None, versions: tuple[Job, ...]) -> tuple[HostVolume, ...]:

@@ -80,17 +80,6 @@ def with_count(job: Job, count: int) -> Job:
     return job.changed(task_groups=(job.task_groups[0].changed(count=job.endpoint.nearest_count(count)),))
 
 
-def differ_only_in_range(job: Job, other: Job) -> bool:
-    """Whether both versions are endpoints with different ranges, and equal apart from those and their counts."""
-    if job.orch is None or job.endpoint is None or other.endpoint is None:
-        return False
-    least, most = other.endpoint.min_replicas, other.endpoint.max_replicas
-    if (job.endpoint.min_replicas, job.endpoint.max_replicas) == (least, most):
-        return False
-    scaled = job.orch.changed(endpoint=job.endpoint.changed(min_replicas=least, max_replicas=most))
-    return differ_only_in_counts(job.changed(orch=scaled), other)
-
-
 def port_of(alloc: Allocation, label: str) -> PortMapping | None:
     """A port of the allocation's group."""
     ports = alloc.allocated_resources.shared.ports if alloc.allocated_resources else ()

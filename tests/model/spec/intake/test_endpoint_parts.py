@@ -1,9 +1,10 @@
 """The ports, constraints, defaults and counts that an endpoint's job gets."""
 
 from orch.model.allocs.alloc import Allocation
+from orch.model.jobs.releases import differ_only_in_range
 from orch.model.jobs.resources import AllocatedResources, PortMapping, SharedResources
 from orch.model.serving.endpoints import DEFAULT_PORT, PROGRAM_PORT, RELAY_PORT, endpoint_path
-from orch.model.spec.intake.endpoints import differ_only_in_range, endpoint_variables, with_replicas
+from orch.model.spec.intake.endpoints import endpoint_variables, with_replicas
 from orch.model.spec.intake.prepare import prepare
 from orch.model.values import HOUR, MINUTE, SECOND
 from tests.support.cases import cases
