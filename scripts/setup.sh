@@ -70,7 +70,9 @@ install_program() {
     fi
     [ ! -d .venv/programs/conda-meta ] || verb=install
     say "installing $1"
-    micromamba "$verb" --yes --quiet --prefix "$PWD/.venv/programs" --channel conda-forge "${2:-$1}" >/dev/null ||
+    # By default, micromamba unpacks its packages in the home directory.
+    CONDA_PKGS_DIRS=$PWD/.venv/conda-packages \
+        micromamba "$verb" --yes --quiet --prefix "$PWD/.venv/programs" --channel conda-forge "${2:-$1}" >/dev/null ||
         say "$1 could not be installed: its tests are skipped"
 }
 
