@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final
+from datetime import timedelta
+from typing import Any, Final, get_args
 
-DURATIONS: Final = ("time_limit", "timeout", "stall_timeout", "min_run_duration", "kill_timeout")
-"""The settings of a run that are durations."""
 _DAYS: Final = re.compile(r"([0-9]{1,6}(?:\.[0-9]+)?)d(?![a-z])")
 
 
@@ -17,9 +16,14 @@ def without_days(text: str) -> str:
     return f"{float(days[1]) * 24:.12g}h{text[days.end() :]}" if days else text
 
 
-def in_hours(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """The settings with no duration in days."""
+def in_hours(settings: Mapping[str, Any], declared: type) -> dict[str, Any]:
+    """The settings with no duration in days. The class that has `declared` the settings says which are durations."""
+    durations = {name for name, hint in declared.__annotations__.items() if _is_duration(hint)}
     return {
-        name: without_days(value) if name in DURATIONS and isinstance(value, str) else value
+        name: without_days(value) if name in durations and isinstance(value, str) else value
         for name, value in settings.items()
     }
+
+
+def _is_duration(hint: object) -> bool:
+    return hint is timedelta or any(map(_is_duration, get_args(hint)))

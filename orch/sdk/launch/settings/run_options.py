@@ -66,7 +66,7 @@ class RunOptions:
     def __init__(self, settings: RunSettings, *, declared: type = RunSettings) -> None:
         """Raises: TypeError for a wrong setting, so that it is reported where it is written."""
         check_settings(settings, declared)
-        self.settings = settings = cast(RunSettings, in_hours(settings))
+        self.settings = settings = cast(RunSettings, in_hours(settings, declared))
         others = declared.__annotations__.keys() - TaskSettings.__annotations__.keys()
         self.job: dict[str, Any] = {
             name: value for name, value in settings.items() if name in JobSettings.__annotations__

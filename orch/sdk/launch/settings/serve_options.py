@@ -7,6 +7,7 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Any, Final, cast, final
 
+from orch.model.spec.python.day_durations import in_hours
 from orch.model.spec.python.run_settings import RunSettings, rejected_by
 from orch.model.spec.python.serve_settings import EndpointSettings, ServeSettings
 from orch.sdk.launch.settings.run_options import CODE, RunOptions
@@ -43,7 +44,9 @@ class ServeOptions(RunOptions):
         self.release = token_hex(8)
         own = EndpointSettings.__annotations__
         self._block: dict[str, Any] = {
-            key: value for key, value in settings.items() if key in own and value is not None
+            key: value
+            for key, value in in_hours(settings, EndpointSettings).items()
+            if key in own and value is not None
         }
         self._block["min_replicas"], self._block["max_replicas"] = replica_range(self._block.pop("replicas", 1))
         if isinstance(origins := self._block.get("allowed_origins"), str):

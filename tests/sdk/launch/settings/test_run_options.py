@@ -22,6 +22,7 @@ from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_inputs import output_name
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.run_root import DIRECTORY_KEY, rooted, top_for_download
+from orch.sdk.launch.settings.serve_options import ServeOptions
 from orch.sdk.launch.task.environment import HAS_PACKAGES
 from orch.sdk.launch.task.stopping import KILL_SIGNAL
 from orch.sdk.launch.uploads.libraries import SAVING, saving_module
@@ -195,6 +196,12 @@ def test_a_wrong_setting_registers_no_job(run, space, tmp_path, settings, error,
 )
 def test_an_item_is_stopped_as_a_node_stops_a_task(settings, stop):
     assert item_stop(settings) == stop
+
+
+@pytest.mark.parametrize("name", ["shutdown_delay", "idle_timeout", "start_timeout", "drain_timeout"])
+def test_each_setting_that_is_declared_as_a_duration_takes_days(name):
+    in_days, in_hours = (ServeOptions({"name": "chat", name: text})._job("chat", 1, {}) for text in ("1d", "24h"))
+    assert in_days.checked().to_json() == in_hours.checked().to_json()
 
 
 def test_volumes_are_mounted_with_their_own_modes(node_space):
