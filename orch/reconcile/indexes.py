@@ -25,7 +25,7 @@ from orch.model.jobs.releases import differ_only_in_counts, differ_only_in_range
 from orch.model.scheduling import deployment
 from orch.reconcile.admission import Admission
 from orch.reconcile.allocs import NOTHING, AllocSet
-from orch.reconcile.facts import health_of, in_order, index_of, indexes_of, is_older
+from orch.reconcile.facts import in_order, index_of, indexes_of, is_older
 from orch.reconcile.group import GroupView
 
 # --- scaling down ------------------------------------------------------------------------------------------
@@ -38,9 +38,9 @@ def possible_covers(good: AllocSet, count: int, view: GroupView) -> list[Allocat
     return in_order([alloc for alloc in good if alloc.client_status == RUNNING and index_of(alloc) >= count])
 
 
-def starting_repairs(allocs: AllocSet, view: GroupView) -> AllocSet:
-    """The repairs of bad copies that an earlier pass has placed, and that do not run yet."""
-    pending = allocs.where(lambda alloc: alloc.client_status == PENDING and health_of(alloc) is not False)
+def starting_repairs(good: AllocSet, view: GroupView) -> AllocSet:
+    """Among the `good` copies, the repairs of bad copies that an earlier pass has placed, and that do not run yet."""
+    pending = good.where(lambda alloc: alloc.client_status == PENDING)
     by_id = {alloc.id: alloc for alloc in view.allocs} if pending else {}
     return pending.where(lambda alloc: is_repair_of_bad_copy(alloc, by_id.get(alloc.previous_allocation)))
 

@@ -81,6 +81,11 @@ def test_updates_in_place_while_the_deployment_is(status, count):
     assert (len(result.in_place_updates), len(result.ignores)) == (count, 2 - count)
 
 
+def test_an_update_on_standby_may_take_the_turn_of_an_empty_slot():
+    standby = reconciled(releases(4), OLD[:3]).groups["api"].standby
+    assert ([update.stop.id for update in standby.updates], standby.turns) == (["a1", "a2"], 2)
+
+
 def test_no_canary_starts_beside_a_single_copy_on_an_unreachable_node():
     allocs = [make_alloc(0, "unknown", alloc_states=AWAY)]
     result = reconciled(releases(1, canary=1, blocks=PINNED), allocs, tainted=UNREACHABLE)
@@ -111,6 +116,14 @@ PROVEN = [job(0, 3), job(1, 2).changed(stable=True)]
     ),
     stray_that_is_a_canary=(releases(2), [new_alloc(1, True), STRAY_CANARY], make_deployment(), {}),
     slots_of_the_earlier_count_during_a_trial=([job(0, 3), job(1, 2, canary=1)], OLD[1:3], None, {}),
+    slot_of_the_earlier_count_beside_a_gap=(
+        [job(0, 3), job(1, 2, canary=1)],
+        *([*OLD[1:3], make_alloc(5)], None, {"a5": "0"}),
+    ),
+    slot_that_only_the_promotion_adds=(
+        [job(0, 1), job(1, 2, canary=1)],
+        *([OLD[0], OLD[3]], None, {}),
+    ),
 )
 def test_moves_with_a(jobs, allocs, deployment, expected):
     assert moves(reconciled(jobs, allocs, deployment, tainted=UNREACHABLE if STRAY_AWAY in allocs else {})) == expected
