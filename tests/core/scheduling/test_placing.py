@@ -146,6 +146,12 @@ def test_an_update_from_standby_is_queued_and_counted():
     assert (attempt.queued, counts.destructive_update, counts.ignore) == ({"g": 2}, 2, 0)
 
 
+def test_an_update_from_standby_moves_a_stray_to_the_vacant_slot():
+    rows = [release(0, count=2), release(1, 900, 2), node(1, cpu=500), node(2), running(1, "n1"), running(2, "n2")]
+    stops, placements = changes(attempted(*rows))
+    assert (stops, placements) == (["2@n2"], ["0@n2 v1"])
+
+
 def test_a_plan_counts_its_victims():
     attempt = attempted(release(0, 900), node(1), *neighbour("n1", Priority=10), preempts=True)
     assert attempt.plan.annotations.desired_tg_updates["g"].preemptions == 1
