@@ -120,6 +120,10 @@ PROVEN = [job(0, 3), job(1, 2).changed(stable=True)]
         [job(0, 3), job(1, 2, canary=1)],
         *([*OLD[1:3], make_alloc(5)], None, {"a5": "0"}),
     ),
+    cover_and_another_stray=(
+        releases(2),
+        *([make_alloc(0, "pending", previous_allocation="collected"), *OLD[2:]], None, {"a3": "1"}),
+    ),
     slot_that_only_the_promotion_adds=(
         [job(0, 1), job(1, 2, canary=1)],
         *([OLD[0], OLD[3]], None, {}),
