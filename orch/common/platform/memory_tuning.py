@@ -17,6 +17,7 @@ import asyncio
 import ctypes
 import gc
 import logging
+import math
 import os
 import sys
 import time
@@ -38,6 +39,8 @@ NEVER: Final = 1 << 30
 FULL_SECONDS: Final = 600.0
 """The shortest time between two full collections."""
 CHECK_SECONDS: Final = 0.5
+IDLE_SHARE: Final = 0.2
+"""Counting young objects takes a millisecond, so a server counts only after working for this share of a period."""
 PERIOD: Final = 2.0
 MIN_REMOVED: Final = 100
 MANY_REMOVED: Final = 1_000
@@ -115,12 +118,17 @@ class Pacer:
             gc.set_threshold(*YOUNG, OLD if self._clock() - self._full_at >= FULL_SECONDS else NEVER)
 
 
-def bound_young(period: float = CHECK_SECONDS) -> None:
+def bound_young(period: float = CHECK_SECONDS, counted_at: float = -math.inf) -> None:
     """Collect the young generations whenever they are overdue, for as long as the running loop lives.
 
     Python's threshold counts new objects minus freed objects, so records that replace older records never reach it.
+    `counted_at` is the process's CPU time at the last count.
     """
-    asyncio.get_running_loop().call_later(period, bound_young, period)
+    now = time.process_time()
+    is_idle = now - counted_at < IDLE_SHARE * period
+    asyncio.get_running_loop().call_later(period, bound_young, period, counted_at if is_idle else now)
+    if is_idle:
+        return
     # No other thread runs inside this call. A thread could not resize a tuple while the list refers to the tuple.
     if sum(map(len, map(gc.get_objects, (0,)))) > 2 * YOUNG[0]:
         gc.collect(1)

@@ -59,6 +59,18 @@ async def test_records_that_replace_older_records_do_not_stay_young():
         gc.enable()
 
 
+def test_young_objects_are_counted_only_after_enough_work(monkeypatch):
+    timers, counts, cpu = [], [], [0.0]
+    loop = SimpleNamespace(call_later=lambda _, *call: timers.append(partial(*call)))
+    monkeypatch.setattr(memory_tuning, "asyncio", SimpleNamespace(get_running_loop=lambda: loop))
+    monkeypatch.setattr(memory_tuning, "time", SimpleNamespace(process_time=lambda: cpu[0]))
+    monkeypatch.setattr(memory_tuning, "gc", SimpleNamespace(get_objects=lambda _: counts.append(cpu[0]) or []))
+    memory_tuning.bound_young(period=1.0)
+    for cpu[0] in (0.1, 0.15, 0.25, 0.3, 1.0):
+        timers.pop()()
+    assert counts == [0.0, 0.25, 1.0]
+
+
 TUNED = """
 import asyncio, gc
 from orch.common.platform import memory_tuning
