@@ -8,8 +8,10 @@ so what a crash leaves behind is found and removed.
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import ipaddress
 import logging
+import os
 import shutil
 import socket
 import subprocess
@@ -44,6 +46,9 @@ NAMESPACES: Final = Path("/run/netns")
 FORWARDING: Final = Path("/proc/sys/net/ipv4/ip_forward")
 HOST_MODES: Final = ("", "host")
 """Modes in which an allocation has no network of its own."""
+CLONE_NEWNET: Final = 0x40000000
+_NAMING: Final = threading.Lock()
+"""The first name on a host mounts `NAMESPACES`. Two threads would each mount the directory, and hide a name."""
 
 
 class Made(NamedTuple):
@@ -306,8 +311,19 @@ def _cable(alloc_id: str) -> str:
 def _own_sandbox(alloc_id: str) -> Sandbox:
     """A network namespace that no driver owns."""
     if not (NAMESPACES / _name(alloc_id)).exists():
-        _namespaces().create(_name(alloc_id))
+        in_namespace("", lambda: _enter_new_namespace(_name(alloc_id)))
     return Sandbox(namespace=str(NAMESPACES / _name(alloc_id)), owner="")
+
+
+def _enter_new_namespace(name: str) -> None:
+    """Move this thread to a new network namespace, which outlasts the thread under its name. Raises: OSError.
+
+    pyroute2's `create` would fork. In a Ray worker, filelock makes a fork fail while another thread forks.
+    """
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
+        raise OSError(ctypes.get_errno(), f"cannot create a network namespace: {os.strerror(ctypes.get_errno())}")
+    with _NAMING:
+        _namespaces().attach(name, "thread-self")
 
 
 def network_facts(cni: CniNetworks) -> tuple[dict[str, str], tuple[AllocatedNetwork, ...]]:

@@ -6,7 +6,9 @@ import os
 import shutil
 import subprocess
 import sys
+import uuid
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +19,7 @@ from orch.drivers.containers.driver import ContainerDriver
 from orch.drivers.processes.process import RawExecDriver
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.resources import NetworkResource
+from orch.node.networking import network
 from orch.node.networking.network import Networks
 from orch.node.processes.executor import Supervisors
 from tests.node.networking.probes import ANSWER, NETWORK, ask, traces
@@ -36,6 +39,28 @@ def node(tmp_path: Path) -> Iterator[TestNode]:
     made = TestNode(tmp_path)
     yield made
     made.close()
+
+
+def test_namespaces_are_created_side_by_side_without_a_fork() -> None:
+    """In a Ray worker, the second of two concurrent forks fails."""
+    forks: list[str] = []
+    os.register_at_fork(before=lambda: forks.append("a copy"))
+    alloc_ids = [str(uuid.uuid4()) for _ in range(4)]
+    own = Path("/proc/thread-self/ns/net").stat().st_ino
+
+    def create(alloc_id: str) -> int:
+        namespace = network._own_sandbox(alloc_id).namespace
+        assert Path("/proc/thread-self/ns/net").stat().st_ino == own
+        return Path(namespace).stat().st_ino
+
+    try:
+        with ThreadPoolExecutor(len(alloc_ids)) as threads:
+            created = set(threads.map(create, alloc_ids))
+        assert not forks
+        assert len(created - {own}) == len(alloc_ids)
+    finally:
+        for alloc_id in alloc_ids:
+            subprocess.run(["ip", "netns", "delete", network._name(alloc_id)], check=False)
 
 
 def test_network_setup_does_not_fork_this_process(tmp_path: Path) -> None:
