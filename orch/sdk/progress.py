@@ -40,9 +40,12 @@ def status_of(alloc: responses.AllocationListStub) -> str:
 
 
 def failing_task(alloc: responses.AllocationListStub) -> str:
-    """The task that failed, else one that was restarted; empty if there is none."""
+    """The task that failed, else a task that was restarted or could not be set up; empty if there is none."""
     states = alloc["TaskStates"] or {}
-    return next((name for key in ("Failed", "Restarts") for name, state in states.items() if state[key]), "")
+    marked = (name for key in ("Failed", "Restarts") for name, state in states.items() if state[key])
+    # A failed set-up of the whole allocation marks no task as failed, and leaves only this event.
+    noted = (name for name, state in states.items() for one in state["Events"] or () if one["Type"] == "Setup Failure")
+    return next(marked, "") or next(noted, "")
 
 
 def _holds_slot(alloc: responses.AllocationListStub) -> bool:
@@ -61,11 +64,12 @@ def last_error(alloc: responses.AllocationListStub) -> str:
     if not task and (checks := _failing_checks(alloc)):
         return f"check {checks[0]['Check']!r} of service {checks[0]['Service']!r} fails: {checks[0]['Output']}"
     events = ((alloc["TaskStates"] or {})[task]["Events"] or ()) if task else ()
+    last_start = max((position for position, event in enumerate(events) if event["Type"] == "Started"), default=-1)
     causes = [
         event["DisplayMessage"]
-        for event in events
+        for position, event in enumerate(events)
         if event["Type"] == "Terminated"
-        or "Fail" in event["Type"]
+        or ("Fail" in event["Type"] and position > last_start)  # a later start has overcome the failure
         or (event.get("FailsTask") and event["Type"] != "Not Restarting")
     ]
     return f"task {task!r}: {causes[-1]}" if causes else ""

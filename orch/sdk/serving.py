@@ -6,6 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final, Unpack
 
@@ -25,7 +26,7 @@ from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.serve_options import ServeOptions
 from orch.sdk.launch.task.plan import Plan
 from orch.sdk.logs import log_tail
-from orch.sdk.progress import OVER, Progress, last_error
+from orch.sdk.progress import OVER, Progress, failure_of, last_error
 from orch.sdk.runs import script_words, submit_run
 
 log: Final = logging.getLogger("orch.sdk")
@@ -188,13 +189,26 @@ def _waiting_for(job: JobHandle, progress: Progress, replicas: Sequence[response
     return f"Waiting for replica {starting['ID'][:8]} to {_readiness(progress.job)}{last}"
 
 
+def _why_unhealthy(replica: responses.AllocationListStub, job: responses.Job) -> str:
+    """The cause to report for a replica that has failed its release."""
+    if error := last_error(replica):
+        return error
+    if replica["ClientStatus"] in ("failed", "lost"):  # a `complete` replica may only have been stopped by the revert
+        return failure_of(replica)
+    state = (replica["TaskStates"] or {}).get("main")
+    if state and state["StartedAt"]:
+        return f"did not {_readiness(job)} within start_timeout"
+    events = (state["Events"] or ()) if state else ()
+    steps = list(takewhile(lambda event: event["Type"] != "Alloc Unhealthy", events))  # later events are of the stop
+    return "did not start within start_timeout" + "".join(f": {event['DisplayMessage']}" for event in steps[-1:])
+
+
 def _failure(job: JobHandle, deployment: responses.Deployment) -> str:
     lines = [f"the release of endpoint {job.id!r} did not become ready: {deployment['StatusDescription']}"]
     allocs = api.get_deployment_allocations(deployment["ID"], namespace=job.namespace).send(job.client)
     current = job._get()
     if culprit := next((one for one in allocs if _health(one) is False), None):
-        reason = last_error(culprit) or f"did not {_readiness(job._submitted(current) or current)} within start_timeout"
-        lines.append(f"replica {culprit['ID'][:8]}: {reason}")
+        lines.append(f"replica {culprit['ID'][:8]}: {_why_unhealthy(culprit, job._submitted(current) or current)}")
         for kind in ("stdout", "stderr"):
             if tail := log_tail(job.client, (culprit["ID"], "main"), kind):
                 lines += [f"the end of its {kind}:", tail]

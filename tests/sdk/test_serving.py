@@ -4,12 +4,18 @@ from types import SimpleNamespace
 
 import pytest
 
+from orch.core.lifecycle import events as task_events
+from orch.core.lifecycle.alloc import AllocMachine
 from orch.model.errors import OrchError, Unavailable
+from orch.model.jobs.job import Task, TaskGroup
+from orch.model.jobs.policies import RestartPolicy
 from orch.model.run_data.names import INPUT_KEY
+from orch.model.values import MINUTE, SECOND
 from orch.sdk import serving
 from orch.sdk.handle import JobHandle
 from orch.sdk.launch import retries
 from orch.sdk.progress import Progress
+from orch.server.api.encoding.wire import full
 from tests.sdk.scripted_logs import in_turn
 from tests.support.cases import cases
 
@@ -44,7 +50,8 @@ def deployment(status, index=SUBMITTED + 1, version=1, **group):
 
 
 def replica(healthy=True, events=(), **fields):
-    state = {"Failed": False, "Restarts": 0, "Events": [{"DisplayMessage": text} for text in events]}
+    noted = [{"Type": "Driver", "DisplayMessage": text} for text in events]
+    state = {"Failed": False, "Restarts": 0, "StartedAt": "2026-01-01T00:00:00Z", "Events": noted}
     return {
         "ID": "replica1",
         "Name": "chat.main[0]",
@@ -140,6 +147,52 @@ def test_a_failed_release_shows_the_replica_at_fault(follow, is_reverted):
         "the end of its stdout:\nfirst\nstdout of replica1\nthe end of its stderr:\nfirst\nstderr of replica1"
     )
     assert ("The job keeps trying" in message) != is_reverted
+
+
+def start_fails(event, *, recoverable=False):
+    return lambda machine, now: machine.task_start_failed("main", event, now, recoverable=recoverable)
+
+
+def notes(event):
+    return lambda machine, now: machine.note("main", event, now)
+
+
+STARTS = [AllocMachine.tick, lambda machine, now: machine.task_started("main", now)]
+NO_DOWNLOAD = start_fails(task_events.artifact_failure("no such file"), recoverable=True)
+TOO_LATE = notes(task_events.unhealthy("The deadline has passed"))
+
+
+@cases(
+    "steps, reason",
+    allocation_setup=([lambda machine, now: machine.setup_failed("no bridge", now)], "task 'main': no bridge"),
+    task_setup=([start_fails(task_events.setup_failure("no volume"))], "task 'main': no volume"),
+    validation=([start_fails(task_events.failed_validation("no command"))], "task 'main': no command"),
+    driver=([start_fails(task_events.driver_failure("no image"))], "task 'main': no image"),
+    download_that_awaits_a_retry=([NO_DOWNLOAD, TOO_LATE], "task 'main': no such file"),
+    slow_pull=(
+        [notes(task_events.driver_message("Pulling")), TOO_LATE, AllocMachine.stop],
+        "did not start within start_timeout: Pulling",
+    ),
+    silent_program_after_a_retried_download=(
+        [NO_DOWNLOAD, *STARTS, TOO_LATE],
+        "did not pass the check /health on port $PORT within start_timeout",
+    ),
+)
+def test_a_failed_release_names_the_cause(follow, steps, reason):
+    policy = RestartPolicy(attempts=2, interval=30 * MINUTE, delay=SECOND, mode="fail")
+    group = TaskGroup(name="main", tasks=(Task(name="main", restart_policy=policy),))
+    machine = AllocMachine(group, "service", now=MINUTE, draw=lambda: 0.0)
+    for minutes, step in enumerate([AllocMachine.begin, *steps], 1):
+        step(machine, minutes * MINUTE)
+    culprit = replica(False, TaskStates=full(machine.states))
+    message, _ = follow(state(deployment("failed"), allocs=[culprit]))
+    assert message.splitlines()[1] == f"replica replica1: {reason}"
+
+
+def test_a_failed_release_names_a_cause_that_no_task_event_has(follow):
+    how = {"Reason": "lost", "Task": "", "Message": "its node is down"}
+    message, _ = follow(state(deployment("failed"), allocs=[replica(False, ClientStatus="lost", Termination=how)]))
+    assert message.splitlines()[1] == "replica replica1: it is lost: its node is down"
 
 
 @cases(
