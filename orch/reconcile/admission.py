@@ -40,7 +40,15 @@ class Admission(GroupHistory):
 
     @property
     def slot_count(self) -> int:
-        """How many slots repair fills. An unpromoted or failed version adds no slot by its higher count."""
+        """How many slots repair keeps filled.
+
+        A release's count is part of the release, and is as unproven as its tasks. The earlier count therefore stays
+        while canaries await promotion, and while a release with a lower count finds no node. A failed release keeps the
+        slots that it has already added, and adds no more. A sleeping endpoint has no slot beside its canary.
+
+        For example, the stable version has a count of 2, and a release has a count of 4. The result is 2 until the
+        promotion, and 4 afterwards. If the deployment fails after it has filled slot 2 but not slot 3, the result is 3.
+        """
         if (self.is_canarying or self.is_unplaced) and self.earlier_count:
             return self.earlier_count
         if self.is_canarying and self.follows_sleep:  # until a request has the endpoint scaled
@@ -69,9 +77,15 @@ class Admission(GroupHistory):
         return self.earlier_count <= _index_in(name) < self.group.count
 
     def may_fall_back(self, slot: Slot) -> bool:
-        """Whether an admitted slot gets the stable version if the current release finds no node.
+        """Whether the scheduler may fill an empty slot with the stable version, if the current release finds no node.
 
-        A slot that a healthy release has taken never returns to older code for lack of capacity.
+        The stable version may fit where the release does not, and is better than an empty slot. Two kinds of slot wait
+        for capacity instead. A slot that only the release's higher count adds was never the stable version's. A slot
+        that a healthy release has taken must not return to older code. Without rolling updates no health is judged, so
+        every slot that the release has taken waits.
+
+        For example, a rolling release raises the count from 2 to 4. Its allocation in slot 0 was unhealthy, and its
+        allocation in slot 1 was healthy. Slot 0 may fall back. Slot 1 waits, and so do the added slots 2 and 3.
         """
         if self.is_added(slot[0]):
             return False

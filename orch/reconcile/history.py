@@ -133,7 +133,16 @@ def history_of(
 def _taken_by_promotion(
     slots: Mapping[Slot, Allocation], allocs: Sequence[Allocation], state: GroupDeployment | None, own: Collection[int]
 ) -> dict[Slot, Allocation]:
-    """The promoted canaries that hold their slots, although repair has placed a newer, stable copy beside them."""
+    """Corrections to `slots`, so that a healthy, promoted canary holds its slot instead of a newer stable allocation.
+
+    `holders` gives each slot to its newest allocation. But repair may place the stable version in a slot while that
+    slot's canary awaits promotion. Without the correction, the release would seem not to have taken the slot. The slot
+    could then return to the stable version during a pause, or for lack of capacity. `own` has the release's versions.
+
+    For example, slot 0 gets a canary at log index 10. The slot's old allocation fails, and repair places a stable
+    allocation at index 20. The promotion modifies the canary at index 30, so the result gives slot 0 to the canary.
+    A stable allocation from index 40 would keep the slot, because that allocation is newer than the promotion.
+    """
     if state is None or not state.promoted:
         return {}
     canary_ids = frozenset(state.placed_canaries)

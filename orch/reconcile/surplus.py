@@ -121,7 +121,15 @@ def first_stopped(candidates: Sequence[Allocation], surplus: int, uncounted: Con
 
 
 def count_in_force(classified: ClassifiedAllocs, view: GroupView, history: GroupHistory, stored: Progress) -> int:
-    """The count that applies now. A release's lower count waits until the release has a node and is promoted."""
+    """The count above which `stop_surplus` stops allocations in this pass.
+
+    The result is the group's count, unless a release lowers that count and has yet to prove itself. Such a release
+    must not cost the service its working allocations. The earlier count therefore stays while the release finds no
+    node, and while its canaries await promotion. A count that scaling has set applies at once.
+
+    For example, the stable version has a count of 5, and a release with new tasks and one canary has a count of 3.
+    The result is 5 until the promotion, and 3 afterwards. Scaling to 4 before the promotion makes the result 4.
+    """
     group = history.group
     if history.is_unplaced:
         return history.earlier_count
