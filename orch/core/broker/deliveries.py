@@ -105,6 +105,11 @@ class Deliveries(ABC, Generic[E]):
         delivery = self._out.get(eval_id)
         return None if delivery is None else delivery.token
 
+    def delivered_at(self, eval_id: str) -> int:
+        """When the evaluation's current delivery began; 0 if no scheduler holds the evaluation."""
+        delivery = self._out.get(eval_id)
+        return 0 if delivery is None else delivery.dequeued_at
+
     def unacked(self) -> tuple[Delivery[E], ...]:
         """All current deliveries."""
         return tuple(self._out.values())

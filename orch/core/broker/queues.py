@@ -260,7 +260,14 @@ class LeaderQueues(Generic[B]):
         """What a scheduler needs for an evaluation, with the reservations and holds that the job must respect."""
         scope = self._scopes.scope(snapshot, evaluation)
         may_omit = not evaluation.annotate_plan
-        bundle = eval_bundle(snapshot, evaluation, token=token, may_omit=may_omit, scope=scope if takes_scope else None)
+        bundle = eval_bundle(
+            snapshot,
+            evaluation,
+            token=token,
+            may_omit=may_omit,
+            scope=scope if takes_scope else None,
+            delivered_at=self.broker.delivered_at(evaluation.id),
+        )
         terms = self.waiting.terms(snapshot, evaluation)
         if self._holds:
             terms = replace(terms or bundle.terms, holds=self._holds.current(snapshot))

@@ -11,7 +11,7 @@ from orch.core.state.tenants.quotas import borrowers, job_quota
 from orch.core.state.workloads.job_nodes import allocs_on
 from orch.core.state.workloads.progress import is_finished
 from orch.core.state.workloads.windows import claim_holders, slot_windows
-from orch.model.allocs.alloc import COMPLETE, FAILED, LOST, RUN, Allocation
+from orch.model.allocs.alloc import COMPLETE, FAILED, LOST, RUN, UNKNOWN, Allocation
 from orch.model.jobs.holds import array_limit
 from orch.model.jobs.job import SERVICE, Job
 from orch.model.jobs.releases import count_of
@@ -30,11 +30,13 @@ def eval_bundle(
     job: Job | None = None,
     may_omit: bool = False,
     scope: NodeScope | None = None,
+    delivered_at: int = 0,
 ) -> EvalBundle:
     """Gather the evaluation's job as of this index: versions, allocations, deployments, volumes.
 
     `job`: an unstored job version to use instead, for a dry run. `may_omit`: only the plan is wanted, and no
-    explanation, so allocations that cannot change the plan may be left out.
+    explanation, so allocations that cannot change the plan may be left out. `delivered_at`: the leader's time
+    when a scheduler got the evaluation.
     """
     key = (evaluation.namespace, evaluation.job_id)
     job = job or _current(view, key)
@@ -44,7 +46,9 @@ def eval_bundle(
         stored = allocs_on(view, key, scope.node_ids)
     else:
         stored = view.job_progress(*key).open() if windows else view.allocs_by_job(*key)
-    allocs = tuple([_with_live_followup(view, one) if one.followup_eval_id else one for one in stored])
+    allocs = tuple(
+        [_with_live_followup(view, one, evaluation, delivered_at) if one.followup_eval_id else one for one in stored]
+    )
     versions = _older_versions(view, key, job, allocs)
     return EvalBundle(
         eval=evaluation,
@@ -69,16 +73,22 @@ def eval_bundle(
     )
 
 
-def _with_live_followup(view: Snapshot, alloc: Allocation) -> Allocation:
-    """A failed or lost allocation without a follow-up that has ended and has not replaced it.
+def _with_live_followup(view: Snapshot, alloc: Allocation, evaluation: Evaluation, delivered_at: int) -> Allocation:
+    """A failed, lost or unknown allocation without a follow-up that has ended, or that may never run.
 
-    A scheduler whose clock is behind then plans a new follow-up, instead of counting on the old follow-up.
+    The scheduler then replaces the allocation or plans a new follow-up, instead of counting on the old follow-up.
     """
     is_failed = alloc.client_status == FAILED and alloc.desired_status == RUN
-    if not (is_failed or alloc.client_status == LOST) or alloc.next_allocation:
+    awaits_replacement = (is_failed or alloc.client_status == UNKNOWN) and not alloc.next_allocation
+    # A lost allocation with a follow-up counts as the occupant of a slot, even after its replacement (R-142).
+    if not awaits_replacement and alloc.client_status != LOST:
         return alloc
     followup = view.eval(alloc.followup_eval_id)
-    return replace(alloc, followup_eval_id="") if followup is not None and followup.is_terminal else alloc
+    if followup is None:
+        return alloc
+    # The broker may have superseded a due follow-up (R-706), which stays pending until its cancellation is applied.
+    may_be_superseded = followup.id != evaluation.id and 0 < followup.wait_until <= delivered_at
+    return replace(alloc, followup_eval_id="") if followup.is_terminal or may_be_superseded else alloc
 
 
 def _completed_as_stubs(allocs: tuple[Allocation, ...], job: Job) -> tuple[Allocation, ...]:
