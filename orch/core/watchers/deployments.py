@@ -184,7 +184,7 @@ class DeploymentWatcher:
             for alloc in allocs
             if (rollout.is_unhealthy(alloc) or _awaits_replacement(alloc)) and not alloc.desired_transition.reschedule
         }
-        if not replaceable and not has_new_health(snapshot, deployment, allocs):
+        if not replaceable and not _has_new_health(snapshot, deployment, allocs):
             self._pushes.pop(deployment.id, None)
             return
         due = self._pushes.setdefault(deployment.id, _in_step(now + PUSH_DELAY))
@@ -273,7 +273,7 @@ def _is_equivalent(before: Allocation | None, after: Allocation) -> bool:
     )
 
 
-def has_new_health(snapshot: Snapshot, deployment: Deployment, allocs: tuple[Allocation, ...]) -> bool:
+def _has_new_health(snapshot: Snapshot, deployment: Deployment, allocs: tuple[Allocation, ...]) -> bool:
     """Whether an allocation became healthy after the latest state that any evaluation of the job has seen."""
     seen = max(
         (
