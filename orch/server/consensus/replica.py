@@ -246,7 +246,8 @@ class Replica:
         try:
             check_level(command, self.release, level)
         except UserError as error:
-            waiter.set_exception(error)
+            # A new cluster gets its level with its identity, which the first leader is about to apply.
+            waiter.set_exception(error if self.store.snapshot().cluster_id else NoLeader())
             return waiter
         response = self.core.propose(encode_command(command, level))
         if isinstance(response, Rejection):

@@ -14,11 +14,11 @@ from orch.core.operations.jobs import RegisterJob
 from orch.core.raft.membership import members
 from orch.core.watchers import upgrade
 from orch.model.encoding.level_gate import check_level
-from orch.model.errors import BadRequest
+from orch.model.errors import BadRequest, NoLeader
 from orch.model.levels import Member, UpgradeStatus
 from orch.model.method import Binding
 from orch.model.spec.intake.prepare import prepare
-from orch.server.consensus.replica import Replica
+from orch.server.consensus.replica import READ_SECONDS, Replica
 
 log: Final = logging.getLogger("orch.leader")
 
@@ -42,7 +42,7 @@ class Upgrades:
     async def check(self, request: Operation[Any]) -> None:
         """Check a write where it arrives, since an older leader would drop the fields that it does not know.
 
-        Raises: BadRequest.
+        Raises: BadRequest, NoLeader.
         """
         release, state = self._replica.release, self._replica.store.snapshot()
         if state.level >= release.newest:
@@ -55,7 +55,16 @@ class Upgrades:
             check_level(checked, release, self._replica.store.snapshot().level)
         except BadRequest:
             await self._replica.read_barrier()  # the level may have just been raised
+            await self._wait_for_identity()
             check_level(checked, release, self._replica.store.snapshot().level)
+
+    async def _wait_for_identity(self) -> None:
+        """Wait until a new cluster has its level, which its first leader writes with its ID. Raises: NoLeader."""
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + READ_SECONDS
+        while not self._replica.store.snapshot().cluster_id:
+            if not await self._replica.changed(deadline - loop.time()):
+                raise NoLeader
 
     async def _status(self) -> UpgradeStatus:
         servers = await asyncio.gather(*map(self._facts_of, members(self._replica.core.status().conf)))
