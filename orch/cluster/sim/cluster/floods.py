@@ -44,7 +44,7 @@ class Floods:
     def begin(self, server: Server, seconds: float, rng: Random) -> None:
         """Flood one server, until the time is over or the server dies."""
         context = self._cluster.process(f"server-{server.id}").context
-        self._cluster.loop.create_task(self._flood(server, seconds, rng), context=context)
+        self._cluster.spawn(self._flood(server, seconds, rng), context=context)
 
     async def _flood(self, server: Server, seconds: float, rng: Random) -> None:
         async with asyncio.TaskGroup() as writes:

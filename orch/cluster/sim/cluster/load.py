@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 from contextlib import suppress
 from itertools import count
 from random import Random
@@ -33,6 +33,8 @@ JOBS: Final = {"service": 12, "batch": 4, "system": 1, "periodic": 2, "template"
 """How many jobs of each kind there are; their ids are `service-3` and so on."""
 GONE: Final = "stopped"
 REQUEST_TIMEOUT: Final = 20.0
+EXPECTED_ERRORS: Final = (NoLeader, Timeout, NotFound)
+"""How a request may fail under faults, or because another user has removed its subject."""
 
 
 @final
@@ -55,9 +57,9 @@ class Users:
     def begin(self) -> None:
         """Start sending requests."""
         for number in range(USERS):
-            self._cluster.loop.create_task(self._work(f"user-{number}"))
+            self._cluster.spawn(self._work(f"user-{number}"))
         if self._cluster.options.seed % 4 == 1:
-            self._cluster.loop.create_task(self._crowd_out())
+            self._cluster.spawn(self._crowd_out())
 
     def end(self) -> None:
         """Stop sending new requests."""
@@ -66,7 +68,7 @@ class Users:
     def evaluate(self, jobs: Sequence[tuple[str, str]]) -> None:
         """Have these jobs evaluated; the user is active until all evaluations exist."""
         self.active += 1
-        self._cluster.loop.create_task(self._evaluate(jobs))
+        self._cluster.spawn(self._evaluate(jobs))
 
     async def _evaluate(self, jobs: Sequence[tuple[str, str]]) -> None:
         servers = self._cluster.ask_from("user-0")
@@ -96,7 +98,7 @@ class Users:
             self.active += 1
             try:
                 await action(name, servers)
-            except (NoLeader, Timeout, NotFound):
+            except EXPECTED_ERRORS:
                 self._cluster.probes["request failed"] += 1
             finally:
                 self.active -= 1
@@ -135,7 +137,7 @@ class Users:
         job_id = self._some_job("service")
         asked = {"Namespace": "default", "JobID": job_id, "Group": "g", "Count": self._rng.randrange(1, 16)}
         changes = (self._submit(job_id, user, servers), self._quietly(servers, "job.scale", **asked))
-        await asyncio.gather(*changes, return_exceptions=True)
+        await _at_once(changes)
         await self._read_job(job_id, user)
 
     async def _submit(self, job_id: str, user: str, servers: Servers) -> None:
@@ -149,7 +151,7 @@ class Users:
 
     async def _register_many(self, user: str, servers: Servers) -> None:
         """Register several jobs at once, so that schedulers compete for capacity."""
-        await asyncio.gather(*(self._register(user, servers) for _ in range(6)), return_exceptions=True)
+        await _at_once(self._register(user, servers) for _ in range(6))
 
     async def _stop(self, user: str, servers: Servers) -> None:
         job_id = self._some_job("service", "batch")
@@ -227,7 +229,7 @@ class Users:
         setup, jobs = quota_requests(self._rng)
         for operation, arguments in setup:
             await self._ask(servers, operation, **arguments)
-        await asyncio.gather(*(self._quietly(servers, name, **asked) for name, asked in jobs), return_exceptions=True)
+        await _at_once(self._quietly(servers, name, **asked) for name, asked in jobs)
         if (draw := Random(str(jobs))).random() < 0.5:
             await asyncio.sleep(1 + draw.random())
             for operation, arguments in purge_requests(jobs[:2]):
@@ -260,6 +262,13 @@ class Users:
             raise
         except OrchError:
             return  # for example, the job does not exist
+
+
+async def _at_once(requests: Iterable[Awaitable[None]]) -> None:
+    """Send requests concurrently, and wait for all of them. Raises: the first error that is not expected."""
+    for outcome in await asyncio.gather(*requests, return_exceptions=True):
+        if outcome is not None and not isinstance(outcome, EXPECTED_ERRORS):
+            raise outcome
 
 
 def _version(server: Server, job_id: str) -> str:

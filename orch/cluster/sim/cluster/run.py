@@ -179,8 +179,8 @@ class ClusterRun:
             raise Violation("idle loops", f"more than {MOST_CALLBACKS} callbacks in a second, at {error}") from error
         if self._violation is not None:
             raise self._violation
-        if self._complaints.found:
-            raise Violation("unexpected error", self._complaints.found[0])
+        if errors := self._complaints.found or self.cluster.errors:
+            raise Violation("unexpected error", errors[0])
         self._check_clocks()
         self._disconnects.check_nodes()
         leader = self.cluster.leader()

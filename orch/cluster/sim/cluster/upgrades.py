@@ -49,7 +49,7 @@ class UpgradeOperator:
     def begin(self) -> None:
         """Start the upgrade."""
         self._servers = self._cluster.ask_from("operator")
-        self._cluster.loop.create_task(self._work())
+        self._cluster.spawn(self._work())
 
     def end(self) -> None:
         """Take no more steps."""

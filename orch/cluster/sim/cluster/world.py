@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
+from contextvars import Context
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
@@ -104,6 +105,8 @@ class Cluster:
         )
         self.network.on_restart = self._restart
         self.probes: Counter[str] = Counter()
+        self.errors: list[str] = []
+        """The exceptions that have ended tasks of `spawn`."""
         self.clock = VirtualClock(self.loop)
         self.on_server: Callable[[Server], None] = lambda server: None
         """Called for each server that starts."""
@@ -137,6 +140,15 @@ class Cluster:
             self._end(running)
         close_tasks(self.loop)
         self._directory.cleanup()
+
+    def spawn(self, work: Coroutine[Any, Any, None], *, context: Context | None = None) -> None:
+        """Start a task of the simulation itself, such as a user. An exception of the task fails the run."""
+
+        def note_error(task: asyncio.Task[None]) -> None:
+            if not task.cancelled() and (error := task.exception()) is not None:
+                self.errors.append(f"{work.__qualname__}: {error!r}")
+
+        self.loop.create_task(work, context=context).add_done_callback(note_error)
 
     def trace(self, text: str) -> None:
         """Add a line to the trace, if one is recorded."""
@@ -270,7 +282,7 @@ class Cluster:
         agent.start(cast(NodeRuntime, host), lock=-1)  # the agent only crashes, so it never closes the lock
         agent._host_rpc._sampling.cancel()  # it would measure the real host, on a real thread
         agent._spooling.cancel()  # likewise for the real disk
-        self.loop.create_task(host.report_to(agent))
+        self.spawn(host.report_to(agent))
 
     async def within(self, name: str, look: Callable[[Server], Any], *, timeout: float) -> Any:
         """The result of a consistent read on a server.
