@@ -123,7 +123,8 @@ def omitted(monkeypatch):
         assert world.view.job_allocs.places(JOB) == places
         bundle = bundle_of(world.queues, world.state, evaluation, token)
         if bundle.windows:
-            whole = replace(eval_bundle(world.state, evaluation, token=token), terms=bundle.terms)
+            whole = eval_bundle(world.state, evaluation, token=token, delivered_at=world.now)
+            whole = replace(whole, terms=bundle.terms)
             assert outcome(world, bundle) == outcome(world, whole)
             counts.append(len(whole.allocs) - len(bundle.allocs))
         schedule(world, evaluation, token)
