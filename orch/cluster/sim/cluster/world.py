@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
+import traceback
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from contextvars import Context
@@ -146,7 +147,7 @@ class Cluster:
 
         def note_error(task: asyncio.Task[None]) -> None:
             if not task.cancelled() and (error := task.exception()) is not None:
-                self.errors.append(f"{work.__qualname__}: {error!r}")
+                self.errors.append(f"{traceback.extract_tb(error.__traceback__)[0].name}: {error!r}")
 
         self.loop.create_task(work, context=context).add_done_callback(note_error)
 
