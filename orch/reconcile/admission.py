@@ -10,7 +10,7 @@ stable version.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from msgspec.structs import asdict
 
@@ -114,21 +114,8 @@ class Admission(GroupHistory):
         if holder is not None and self.is_current(holder):
             return True
         running = (alloc for alloc in self.holders.values() if not alloc.is_terminal)
-        is_held_back = self._is_stalled(running) and self.restarts_stable  # a stall holds back no update in place
+        is_held_back = self.is_stalled(running) and self.restarts_stable  # a stall holds back no update in place
         return self.status != PAUSED and not is_held_back
-
-    def _is_stalled(self, allocs: Iterable[Allocation]) -> bool:
-        """Whether the release was unhealthy more often than healthy, and has not recovered in `allocs` since.
-
-        Repair and updates both ask here, so that no slot is repaired with the stable version and then updated at once.
-        """
-        if self.state.unhealthy_allocs <= self.state.healthy_allocs:
-            return False
-        return not self.state.healthy_allocs or not all(self._healths(allocs))
-
-    def _healths(self, allocs: Iterable[Allocation]) -> list[bool | None]:
-        """Of the deployment's allocations; None where the health is not known yet."""
-        return [health_of(alloc) for alloc in allocs if self.deployment and alloc.deployment_id == self.deployment.id]
 
     def system_repair_time(self, previous: Allocation | None) -> int:
         """When the stable version takes a system job's slot in which the new version has crashed; otherwise 0."""
@@ -146,8 +133,8 @@ class Admission(GroupHistory):
             return 0
         if self.deployment is None or not is_rolling(self.group.update):
             return max_parallel
-        healths = self._healths(allocs)
-        return 0 if False in healths or self._is_stalled(allocs) else max(0, max_parallel - healths.count(None))
+        healths = self.healths(allocs)
+        return 0 if False in healths or self.is_stalled(allocs) else max(0, max_parallel - healths.count(None))
 
 
 def admission_of(history: GroupHistory, *, is_canarying: bool) -> Admission:

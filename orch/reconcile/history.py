@@ -80,6 +80,20 @@ class GroupHistory(Record):
         """Whether the allocation runs a failed or paused release, for which there is a stable version."""
         return self.status in (FAILED, PAUSED) and self.stable is not None and self.is_current(alloc)
 
+    def is_stalled(self, allocs: Iterable[Allocation]) -> bool:
+        """Whether the release was unhealthy more often than healthy, and has not recovered in `allocs` since.
+
+        Repair, canaries and updates all ask here, so that a slot that is repaired with the stable version is not
+        challenged by the release at once.
+        """
+        if self.state.unhealthy_allocs <= self.state.healthy_allocs:
+            return False
+        return not self.state.healthy_allocs or not all(self.healths(allocs))
+
+    def healths(self, allocs: Iterable[Allocation]) -> list[bool | None]:
+        """Of the deployment's allocations; None where the health is not known yet."""
+        return [health_of(alloc) for alloc in allocs if self.deployment and alloc.deployment_id == self.deployment.id]
+
 
 def history_of(
     job: Job,

@@ -23,7 +23,7 @@ from orch.reconcile.facts import health_of, in_order, indexes_of, is_substituted
 from orch.reconcile.group import GroupView
 from orch.reconcile.history import GroupHistory
 from orch.reconcile.indexes import new_names, strays_to_move
-from orch.reconcile.repair import Repairs, slot_occupants
+from orch.reconcile.repair import Repairs, slot_occupants, without_substituted
 from orch.reconcile.rollout import Progress, Rollout, is_rolling, progress_of
 from orch.reconcile.surplus import Kept
 from orch.reconcile.view import NO_UPDATES, UpdateDecisions
@@ -79,6 +79,9 @@ def start_canaries(
     if stored.is_canarying:
         kept = replace(kept, untainted=kept.untainted - canaries)
     if not needs_canaries(history, stored, canaries, updates.destructive or updates.pinned_destructive):
+        return kept, stored
+    if not stored.is_canarying and history.is_stalled(without_substituted(kept.untainted)):
+        # The release began with nothing to replace. Its stall has since given empty slots to the stable version.
         return kept, stored
     is_only_pinned = bool(updates.pinned_destructive) and not updates.destructive
     if not is_only_pinned:  # beside a pinned allocation, a canary would be a second copy

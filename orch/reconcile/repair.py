@@ -101,6 +101,11 @@ def slot_occupants(allocs: Sequence[Allocation], admission: Admission) -> Sequen
     """The allocations that fill a slot: neither unpromoted canaries, nor unknown allocations with a replacement."""
     if admission.is_canarying:
         allocs = [alloc for alloc in allocs if not (alloc.is_canary and admission.is_current(alloc))]
+    return without_substituted(allocs)
+
+
+def without_substituted(allocs: Sequence[Allocation]) -> Sequence[Allocation]:
+    """The allocations, apart from the unknown allocations that have a replacement."""
     return [alloc for alloc in allocs if not (alloc.next_allocation and is_substituted(alloc))]
 
 
