@@ -55,6 +55,19 @@ def evaluate_if(matters: bool, snapshot: Snapshot, node: Node, *, now: int, ids:
     return (EvalUpdate(evals=concerned),) if concerned else ()
 
 
+def evaluate_system_deployments(snapshot: Snapshot, node: Node, *, now: int, ids: Ids) -> tuple[EvalUpdate, ...]:
+    """The evaluations for a node that stops taking work: of the system jobs whose deployments may wait for that node.
+
+    A system job's deployment does not wait for an ineligible node, and so may be complete now.
+    """
+    concerned = []
+    for job in snapshot.system_jobs():
+        deployment = snapshot.latest_deployment(job.namespace, job.id)
+        if deployment is not None and deployment.is_undecided and _reaches(job, node):
+            concerned.append(node_eval(job, now=now, ids=ids, node=node))
+    return (EvalUpdate(evals=tuple(concerned)),) if concerned else ()
+
+
 def node_evals(snapshot: Snapshot, node: Node, *, now: int, ids: Ids) -> Iterator[Evaluation]:
     """One evaluation for every job that this node affects (R-753).
 

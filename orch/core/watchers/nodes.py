@@ -17,7 +17,15 @@ from msgspec.structs import replace
 
 from orch.core.state.quarantine import admitted, leaving
 from orch.core.state.snapshot import Snapshot
-from orch.core.watchers.node_evals import Ids, changes_capacity, evaluate_if, matters, node_eval, node_evals
+from orch.core.watchers.node_evals import (
+    Ids,
+    changes_capacity,
+    evaluate_if,
+    evaluate_system_deployments,
+    matters,
+    node_eval,
+    node_evals,
+)
 from orch.core.watchers.successors import awaited
 from orch.model.allocs.alloc import UNKNOWN, Allocation, DesiredTransition
 from orch.model.allocs.termination import Reason
@@ -274,7 +282,9 @@ def update_eligibility(
     message += f": {description}" if description else ""
     event = NodeEvent(message=message, subsystem="Quarantine" if is_release else "Cluster", timestamp=now)
     change = NodeUpdateEligibility(node_id=node_id, eligibility=eligibility, updated_at=now // SECOND, node_event=event)
-    return (change, *evaluate_if(eligibility == states.ELIGIBLE, snapshot, node, now=now, ids=ids))
+    if eligibility == states.INELIGIBLE:
+        return (change, *evaluate_system_deployments(snapshot, node, now=now, ids=ids))
+    return (change, *evaluate_if(True, snapshot, node, now=now, ids=ids))
 
 
 def evaluate(snapshot: Snapshot, node_id: str, *, now: int, ids: Ids) -> tuple[Command, ...]:
