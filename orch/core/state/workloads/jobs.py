@@ -17,7 +17,14 @@ from orch.model.errors import Conflict, NotFound
 from orch.model.jobs.history import GroupSummary, JobSubmission, JobSummary, StoredSubmission
 from orch.model.jobs.job import BATCH, SYSBATCH, Job, TaskGroup
 from orch.model.jobs.policies import ScalingPolicy
-from orch.model.jobs.releases import JobRelease, differ_only_in_counts, group_releases, is_same_release, releases_of
+from orch.model.jobs.releases import (
+    JobRelease,
+    differ_only_in_counts,
+    group_releases,
+    is_same_release,
+    releases_of,
+    repair_candidates,
+)
 from orch.model.run_data.names import OWN_VARIABLE_KEY, release_of, variable_path
 from orch.model.values import NIL, FrozenMap
 
@@ -170,7 +177,30 @@ def _surplus_versions(versions: list[Job], view: Snapshot) -> set[int]:
     if view.level < 5:
         return {untagged[TRACKED_VERSIONS - (untagged[TRACKED_VERSIONS] is stable)].version}
     surplus = {version.version for version in stable_first[TRACKED_VERSIONS:]} - _release_versions(untagged, view)
+    if view.level >= 6:
+        surplus -= set(_repair_limits(versions, surplus))
     return surplus - set(_separators(versions, surplus))
+
+
+def _repair_limits(versions: Sequence[Job], surplus: Container[int]) -> Iterator[int]:
+    """The versions without which repair would find a stable version from before a stop, or before an empty group.
+
+    For example, version 0 was stable, version 1 stopped the job, and every later release has failed. The history keeps
+    version 0 for a revert, and so must keep version 1 too.
+    """
+    job = versions[0]
+    stable = [version.version for version in versions if version.stable and version.version not in surplus]
+    if not stable or job.stable:
+        return
+    job_releases = releases_of(job, versions)
+    for group in job.task_groups:
+        releases = group_releases(job_releases, group.name)
+        reach = 1 + len(repair_candidates(releases, group.name))
+        if reach == len(releases) or any(release.is_stable for release in releases[:reach]):
+            continue
+        limit = releases[reach].newest.version
+        if min(stable) < limit:
+            yield limit
 
 
 def _separators(versions: Sequence[Job], surplus: Container[int]) -> Iterator[int]:
