@@ -9,8 +9,8 @@ import pytest
 from orch.model.errors import BadRequest
 from tests.guarantees.properties import check_state
 from tests.guarantees.rollouts import APART, CANARY, SHORT, THREE, check, releases, run
-from tests.support.checker.actions import play
-from tests.support.checker.scopes import JOB, SELF_STOP, SINGLE, WAITS, Scope
+from tests.support.checker.actions import play, started
+from tests.support.checker.scopes import JOB, SCOPES, SELF_STOP, SINGLE, WAITS, Scope
 from tests.support.checker.world import release_in
 
 SHARDS = Scope(nodes=3, count=3, needs=("volume",))
@@ -272,3 +272,42 @@ def test_lower_count_waits_for_canaries_that_only_a_constraint_needs() -> None:
     world.ask("job.register", Job=CANARY.job("good", 1) | {"Constraints": [constraint]})
     assert {alloc.id for alloc in play(world, "join").running() if not alloc.is_canary} == stable
     assert [alloc.node_name for alloc in play(world, "tick", "promote").running()] == ["fake-3"]
+
+
+def test_stalled_release_that_began_without_canaries_gets_none_beside_a_repair() -> None:
+    world = run(SCOPES["three-slots"], "scale 1, busy, finish a[0], submit sick, tick, scale 2")
+    world.evaluate([("default", JOB)])
+    assert releases(world) == "good sick-2"
+    assert world.deployment.task_groups["a"].desired_canaries == 0
+
+
+@pytest.mark.parametrize(("closed", "status"), [(1, "successful"), (2, "paused")])
+def test_system_deployment_stops_waiting_for_a_node_that_becomes_ineligible(closed: int, status: str) -> None:
+    world = run(SCOPES["system-quota"], "submit good, submit good, pause, tick")
+    assert releases(world) == "good-1 good-2"
+    assert play(world, f"close {closed}").deployment.status == status
+
+
+def test_ineligible_node_evaluates_no_system_job_whose_deployment_has_ended() -> None:
+    world = started(SCOPES["system"])
+    before = list(world.state.evals())
+    assert list(play(world, "close 1").state.evals()) == before
+
+
+SIX_FAILURES = ", ".join(["submit bad, wait"] * 6)
+
+
+@pytest.mark.parametrize(
+    ("level", "start", "versions", "repairs_with_stable"),
+    [
+        (6, "submit bad, wait, halt", [8, 7, 6, 5, 4, 2, 0], False),
+        (5, "submit bad, wait, halt", [8, 7, 6, 5, 4, 0], True),
+        (6, "submit bad", [7, 6, 5, 4, 3, 0], True),
+        (6, "halt, submit good, wait", [8, 7, 6, 5, 4, 2], True),
+    ],
+)
+def test_history_keeps_the_stop_that_limits_repair(level, start, versions, repairs_with_stable) -> None:
+    world = run(Scope(count=1, level=level), f"{start}, {SIX_FAILURES}")
+    history = world.state.job_versions("default", JOB)
+    assert [version.version for version in history] == versions
+    assert releases(world).startswith("good") == repairs_with_stable
