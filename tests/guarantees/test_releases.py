@@ -311,3 +311,18 @@ def test_history_keeps_the_stop_that_limits_repair(level, start, versions, repai
     history = world.state.job_versions("default", JOB)
     assert [version.version for version in history] == versions
     assert releases(world).startswith("good") == repairs_with_stable
+
+
+@pytest.mark.parametrize(
+    ("max_parallel", "sequence", "expected"),
+    [
+        (1, "submit good, drain 2, drain 1, join", "good-1"),
+        (1, "submit good, join", "good good good-1"),
+        (2, "submit good, join", "good good-1 good-1"),
+        (2, "submit good, pause, join", "good good good-1"),
+    ],
+)
+def test_system_job_gets_the_canary_that_a_new_node_allows(max_parallel: int, sequence: str, expected: str) -> None:
+    world = run(Scope(kind="system", count=1, canary=50, max_parallel=max_parallel), sequence)
+    assert releases(world) == expected
+    check_state(world)

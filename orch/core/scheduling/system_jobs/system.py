@@ -28,6 +28,7 @@ from orch.core.scheduling.system_jobs.system_nodes import (
 from orch.core.scheduling.system_jobs.system_placing import SystemPlacing
 from orch.core.scheduling.system_jobs.system_rollout import (
     GroupProgress,
+    allows_further_canary,
     deployment_for,
     has_run_stable,
     plan_canaries,
@@ -227,6 +228,14 @@ class _Run:
             self.kept_groups.add(name)  # the update is only delayed, and the allocation keeps its slot
             if not admission.is_left_out:
                 self._resume_later(group)
+        if is_canary and allows_further_canary(admission, progress, updates, unplaced=limit):
+            self._try_further_canary()
+
+    def _try_further_canary(self) -> None:
+        """Evaluate the job again at once, because a plan cannot replace an allocation that the same plan places."""
+        is_follow_up = self.bundle.eval.triggered_by == ROLLING_UPDATE
+        if not is_follow_up:  # or a plan that is always rejected would make evaluations without a pause
+            self._evaluate_after(0, ROLLING_UPDATE)
 
     def _on_trial(self, name: str, own: Sequence[Allocation]) -> list[Allocation]:
         """The allocations whose health decides on the next updates: those that can report, and those that failed."""
@@ -287,6 +296,7 @@ class _Run:
             is_placed = self.placing.place(item, version, quota)
             if not is_placed and (fallback := self.versions.fallback(item)) is not None:
                 is_placed = self._may_fall_back(item) and self.placing.place(item, fallback, quota)
+            self.progress[name].downgrades += is_placed and item.is_downgrade
             if is_placed or item.is_downgrade:  # a slot that the release was not offered keeps the deployment open
                 self.progress[name].unfinished += 1
             if not is_placed and (self.is_system or self.placing.is_filtered(item, version)):

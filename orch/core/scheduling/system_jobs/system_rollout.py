@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from orch.core.scheduling.draft import PlanDraft
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import SYSTEM, Job
+from orch.model.jobs.policies import UpdateStrategy
 from orch.model.jobs.releases import count_of, earlier_versions, has_same_content
 from orch.model.scheduling.deployment import (
     INITIALIZING,
@@ -39,6 +40,8 @@ class GroupProgress:
     """Allocations that join in place, and were not healthy in their own deployment. Each takes a turn."""
     unfinished: int = 0
     """The slots that the attempt changes, or that still wait for their update."""
+    downgrades: int = 0
+    """The empty slots that the attempt fills with the stable version."""
     desired_canaries: int = 0
     canaries: tuple[str, ...] = ()
 
@@ -78,9 +81,24 @@ def plan_canaries(admission: Admission, allocs: Iterable[Allocation], updates: i
     assert group.update is not None and admission.is_canarying, "only an update block asks for canaries"
     own = [alloc for alloc in allocs if alloc.task_group == group.name]
     into.canaries = tuple(alloc.id for alloc in own if alloc.is_canary and admission.is_current(alloc))
-    share = ceil(group.update.canary * (updates + len(into.canaries)) / 100)
-    into.desired_canaries = min(share, group.update.max_parallel)
+    into.desired_canaries = _canaries_among(updates + len(into.canaries), group.update)
     return 0 if is_held(admission.deployment) else into.desired_canaries - len(into.canaries)
+
+
+def allows_further_canary(admission: Admission, progress: GroupProgress, updates: int, *, unplaced: int) -> bool:
+    """Whether the slots that have just got the stable version make a further canary possible.
+
+    Such a slot may take a canary that has found no node, and raises the number of which `canary` is a percentage.
+    """
+    update = admission.group.update
+    if update is None or not progress.downgrades or is_held(admission.deployment):
+        return False
+    slots = updates + len(progress.canaries) + progress.downgrades
+    return unplaced > 0 or _canaries_among(slots, update) > progress.desired_canaries
+
+
+def _canaries_among(slots: int, update: UpdateStrategy) -> int:
+    return min(ceil(update.canary * slots / 100), update.max_parallel)
 
 
 def roll_out(
