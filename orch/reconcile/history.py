@@ -39,7 +39,7 @@ class GroupHistory(Record):
     is_unplaced: bool = False
     """The release has found no node, so its lower count waits."""
     holders: Mapping[Slot, Allocation] = {}
-    """The newest allocation of each slot, terminal or not."""
+    """The newest allocation of each slot, terminal or not, unless its successor has moved to another slot."""
     own_versions: frozenset[int] = frozenset()
     """The versions of the current release."""
 
@@ -119,6 +119,8 @@ def history_of(
     slots = holders(allocs, job)
     if job.type == SERVICE and deployment is not None and deployment.is_active:
         slots = slots | _taken_by_promotion(slots, allocs, deployment.task_groups.get(group.name), own_versions)
+    # An allocation whose successor has another index has given up its slot, and garbage collection may delete it.
+    slots = {slot: alloc for slot, alloc in slots.items() if not (alloc.is_terminal and alloc.next_allocation)}
     if is_rolling(group.update):
         stable = _stable_version(earlier, group.name, slots.values())
     else:
@@ -188,11 +190,9 @@ def _stable_version(earlier: Sequence[JobRelease], name: str, slots: Collection[
         group = release.newest.group(name)
         if release.is_stable or (group is not None and not is_rolling(group.update)):
             return release.newest
-    # An allocation whose successor has another index has given up its slot, and garbage collection may delete it.
-    in_use = [alloc for alloc in slots if not (alloc.is_terminal and alloc.next_allocation)]
-    healthy = [alloc for alloc in in_use if health_of(alloc) is not False]
+    healthy = [alloc for alloc in slots if health_of(alloc) is not False]
     # Newer releases took their slots from the oldest release, in rollouts that did not finish.
-    return _first_in_use(reversed(earlier), healthy) or _first_in_use(reversed(earlier), in_use)
+    return _first_in_use(reversed(earlier), healthy) or _first_in_use(reversed(earlier), slots)
 
 
 def _replaced_version(earlier: Sequence[JobRelease], group: TaskGroup, slots: Collection[Allocation]) -> Job | None:
