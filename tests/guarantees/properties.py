@@ -140,7 +140,8 @@ def _system_problem(world: World, group: TaskGroup, filled: list[Allocation]) ->
 def _gang_problem(world: World, group: TaskGroup) -> str:
     running = world.running()
     if running:
-        members = [alloc for alloc in world.allocs() if alloc.gang == running[0].gang]
+        attempt = running[0].job_version, running[0].gang  # each version counts its attempts from 1
+        members = [alloc for alloc in world.allocs() if (alloc.job_version, alloc.gang) == attempt]
         is_whole = len(members) == group.count and all(alloc in members for alloc in running)
         return "" if is_whole and all(alloc.desired_status == RUN for alloc in members) else "runs a part of a gang"
     if world.job.status == "dead" or release_in(world.job).startswith("bad"):

@@ -138,6 +138,8 @@ def _is_undisturbed_stable_copy(world: World, alloc: Allocation) -> bool:
     stable = stable_version(job, world.state, alloc.task_group)
     if job.type != "service" or stable is None or stable.version != alloc.job_version:
         return False
+    if alloc.previous_allocation in world.processes:  # the predecessor is still stopping, so this stop frees no place
+        return False
     if world.is_busy or world.is_lagging or any(other.status == "pending" for other in world.state.evals()):
         return False
     if world.unreachable or world.state.job("default", URGENT) or world.scope.groups > 1:
