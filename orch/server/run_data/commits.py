@@ -23,6 +23,7 @@ from orch.model.errors import (
     Conflict,
     DiskFull,
     PreconditionFailed,
+    Unavailable,
 )
 from orch.model.jobs.job_history import DIRECTORY
 from orch.model.run_data import spans
@@ -31,6 +32,7 @@ from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL
 from orch.model.run_data.segments import has_member, masks_of
 from orch.model.run_data.stored import (
     DIGEST_BYTES,
+    FINAL_NUMBER,
     Chunk,
     ChunkKey,
     ChunksReserve,
@@ -226,6 +228,7 @@ class Commits:
             return await self._commit(request)
 
     async def _commit(self, request: Commit) -> Done:
+        arrival_index = self._host.state().index
         is_exempt = request.is_import or request.job[1] == DIRECTORY
         limit, cached = (0, 0) if is_exempt else await self._limit(request.job[0])
         while True:
@@ -239,6 +242,7 @@ class Commits:
                     await self._folding.fold_upload(space, await self._sized(record, attrgetter("row_digests")))
             layout = stored.layout(self._host.state(), space)
             checked, index = await self._durability.checked(partial(self._check_durable, space, request))
+            self._check_exit_is_current(request, arrival_index)
             command = DataCommit(records=self._completed(checked), checked_index=index, limit=limit, cached=cached)
             try:
                 await self._host.propose(command)
@@ -249,6 +253,16 @@ class Commits:
             except BadRequest:
                 if not (limit and await self._free_spare_generations(request.job[0])):
                     raise
+
+    def _check_exit_is_current(self, request: Commit, arrival_index: int) -> None:
+        """Keep a rank's last files out of the log if a snapshot restore has overtaken their commit.
+
+        The restore may start the rank again in the same allocation, and a record does not tell the two starts apart.
+        The error is a SystemFailure, so a rank that the restore has left alone repeats its commit.
+        """
+        is_exit = any(record.part is not None and record.part.number == FINAL_NUMBER for record in request.records)
+        if is_exit and request.alloc_id and self._host.has_restore_after(arrival_index):
+            raise Unavailable("a snapshot restore has interrupted the commit of this rank's last files")
 
     async def _sized(self, record: DataRecord, work: Callable[[DataRecord], T]) -> T:
         """Work on a large record leaves the event loop."""

@@ -34,6 +34,9 @@ class Host(Protocol):
     def leading_term(self) -> int:
         """The Raft term in which this server leads; 0 if it does not."""
 
+    def has_restore_after(self, index: int) -> bool:
+        """Whether a snapshot restore follows this index of the state. A restore that is only proposed counts too."""
+
     def now(self) -> int: ...
 
     def new_id(self) -> str: ...

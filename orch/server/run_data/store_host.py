@@ -9,6 +9,7 @@ from orch.common.protocols import to_server
 from orch.common.rpc.transport import NoActor
 from orch.core.raft.messages import ConfState
 from orch.core.state.snapshot import Snapshot
+from orch.model.command import StateRestore
 from orch.model.command_base import Command
 from orch.model.errors import Conflict, Unavailable
 from orch.model.method import Method, Q, R
@@ -37,6 +38,11 @@ class StoreHost:
     def leading_term(self) -> int:
         replica = self._replica
         return replica.core.status().term if replica.is_leader else 0
+
+    def has_restore_after(self, index: int) -> bool:
+        replica = self._replica
+        is_proposed = any(isinstance(command, StateRestore) for command in replica.unapplied.values())
+        return is_proposed or replica.store.restored > index
 
     def now(self) -> int:
         return self._clock.now()
