@@ -13,12 +13,16 @@ import asyncio
 import heapq
 import sys
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextvars import Context, ContextVar, copy_context
 from random import Random
-from typing import Any, Final, TypeVarTuple, Unpack, final
+from typing import Any, Final, TypeVar, TypeVarTuple, Unpack, final
+from unittest.mock import patch
 
 Given = TypeVarTuple("Given")
+T = TypeVar("T")
+
+_ASYNCIO_WAIT_FOR: Final = asyncio.wait_for
 
 
 @final
@@ -156,7 +160,8 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             self.stop()
 
         super().call_soon(run)  # asyncio's own queue has only this callback
-        self.run_forever()
+        with patch.object(asyncio, "wait_for", _wait_for):
+            self.run_forever()
         if failures:
             raise failures.pop()
 
@@ -184,6 +189,17 @@ class VirtualLoop(asyncio.SelectorEventLoop):
                 return
         self.ran += 1
         handle.context.run(handle.function, *handle.args)
+
+
+async def _wait_for(awaitable: Awaitable[T], timeout: float | None) -> T:
+    """Replaces `asyncio.wait_for`, so that a seed gives the same run on every Python version.
+
+    Python 3.11 waits in a separate task, which wakes the caller some callbacks later than newer versions do.
+    """
+    if timeout is not None and timeout <= 0:  # all versions treat this case alike
+        return await _ASYNCIO_WAIT_FOR(awaitable, timeout)
+    async with asyncio.timeout(timeout):
+        return await awaitable
 
 
 def _work(result: asyncio.Future[Any], func: Callable[..., Any], args: tuple[Any, ...]) -> None:

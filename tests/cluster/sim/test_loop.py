@@ -41,3 +41,36 @@ def test_the_garbage_collector_cannot_schedule_the_end_of_a_generator(loop):
     loop.call_soon(lambda: hooks.extend(sys.get_asyncgen_hooks()))
     loop.run_until(0)
     assert hooks == [None, None]
+
+
+def test_a_wait_with_a_timeout_wakes_in_the_same_order_on_every_python(loop):
+    event, woken = asyncio.Event(), []
+
+    async def wait_with_timeout():
+        await asyncio.wait_for(event.wait(), 5)
+        woken.append("with a timeout")
+
+    async def wait():
+        await event.wait()
+        woken.append("without")
+
+    tasks = [loop.create_task(work()) for work in (wait_with_timeout, wait)]
+    loop.call_later(1, event.set)
+    loop.run_until(2)
+    assert all(task.done() for task in tasks) and woken == ["with a timeout", "without"]
+
+
+@pytest.mark.parametrize(
+    ("timeout", "outcome"), [(-1, (0, "late")), (0, (0, "late")), (1, (1, "late")), (None, (2, "done"))]
+)
+def test_a_wait_ends_at_its_timeout(loop, timeout, outcome):
+    async def wait():
+        try:
+            result = await asyncio.wait_for(asyncio.sleep(2, "done"), timeout)
+        except TimeoutError:
+            result = "late"
+        return loop.time(), result
+
+    task = loop.create_task(wait())
+    loop.run_until(3)
+    assert task.result() == outcome
