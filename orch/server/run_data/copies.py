@@ -299,6 +299,7 @@ class Copies:
     async def _get_named(self, chunk: Chunk) -> bytes:
         """As `get`. The rebuilding of a segment spreads members that the index cannot find yet."""
         if chunk.address and not await self._known(chunk.key) and (data := await self.read(chunk)):
+            self.lost.pop(chunk.key, None)  # or two servers would fetch a deleted member from each other for ever
             return data
         return await self.get(chunk.key)
 

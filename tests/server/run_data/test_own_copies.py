@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 import zstandard
+from msgspec.structs import replace
 
 from orch.core.run_data import protocol
 from orch.core.run_data.protocol import Scope
@@ -117,3 +118,15 @@ def test_a_reader_verifies_what_another_server_sends(single, monkeypatch):
         single.do(single.parts.server.run_data.contents.block("", bytes(32)))
     with single.node() as remote, pytest.raises(StorageError, match=r"chunk 0{16} was damaged on its way from the"):
         remote.get(bytes(32))
+
+
+def test_a_fetched_member_that_the_index_lacks_is_no_longer_lost(single, monkeypatch):
+    monkeypatch.setattr("orch.core.run_data.folds.MIN_ROWS", 4)
+    store(single, SIZED)
+    (member, *_), other = found(single), parts_of(single, add_non_voter(single)).copies
+    unknown = replace(member, space="9-deleted")
+    parts_of(single).copies.disk.put(unknown.name, parts_of(single).copies.own_copy(member))
+    other.lost[unknown.key] = unknown
+    single.do(other.fetch([unknown]))
+    assert other.disk.has(unknown.name)
+    assert not other.lost, "each round would delete the file, and fetch the file again"
