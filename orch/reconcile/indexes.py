@@ -66,8 +66,13 @@ def strays_to_move(allocs: AllocSet, admission: Admission, view: GroupView) -> A
         live = live.where(lambda alloc: not _differ_only_in_size(admission.job, view.job_of(alloc) or admission.job))
     is_stable = view.releases[0].is_stable if view.releases else admission.job.stable
     if admission.status == deployment.RUNNING and not is_stable:
-        return live  # a repair may have given the release to a stray
+        # A repair may have given the release to a stray. The evaluation after that stray's health report moves it.
+        return live.where(lambda alloc: not _awaits_health(alloc, admission))
     return live.where(lambda alloc: _runs_earlier_release(alloc, admission, view))
+
+
+def _awaits_health(alloc: Allocation, admission: Admission) -> bool:
+    return admission.healths([alloc]) == [None]
 
 
 def _changes_only_the_range(view: GroupView) -> bool:
