@@ -49,7 +49,10 @@ class Admission(GroupHistory):
         For example, the stable version has a count of 2, and a release has a count of 4. The result is 2 until the
         promotion, and 4 afterwards. If the deployment fails after it has filled slot 2 but not slot 3, the result is 3.
         """
-        if (self.is_canarying or self.is_unplaced) and self.earlier_count:
+        # Repair's own stable allocations make a failed release want canaries, and must not change the count.
+        has_failed_without_canaries = self.status == FAILED and not self.state.desired_canaries
+        is_on_trial = self.is_canarying and not has_failed_without_canaries
+        if (is_on_trial or self.is_unplaced) and self.earlier_count:
             return self.earlier_count
         if self.is_canarying and self.follows_sleep:  # until a request has the endpoint scaled
             return 0
