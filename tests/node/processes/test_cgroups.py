@@ -52,9 +52,8 @@ def test_a_task_is_in_its_cgroup_from_its_first_instruction(root: Path, tmp_path
                 "logs": {"folder": str(tmp_path), "name": "t", "max_files": 1, "max_bytes": 1 << 20},
             },
         )
-        assert str(started["supervisor"]) in (home / "cgroup.procs").read_text().split(), (
-            "it stayed in the task's group"
-        )
+        # Under cgroup v1, a read of cgroup.procs may omit a member while another member forks.
+        assert cgroups.group_of(started["supervisor"], "pids", root) == str(home), "it stayed in the task's group"
         gate.write_text("")
         assert supervisors.wait("t", 60) is not None
         assert "/orch/test-first\n" in seen.read_text()
