@@ -134,7 +134,8 @@ class ScriptedRelay:
         response = self.response
         if not isinstance(response, State):
             raise response
-        return response
+        # A paused relay is never ready, or a replica could be healthy before the hook has opened its relay.
+        return State.BUSY if response is State.READY and order is Order.PAUSE else response
 
     def respond(self, response, *, later=0):
         """Returns once the hook has acted on the response, or has ended the relay."""
