@@ -68,6 +68,7 @@ class Client(Caller, Calls):
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             raise self.broken(error) from error
+        response.close()  # or its finalizer would, and would drop a KeyboardInterrupt that arrives meanwhile
         if response.will_close:
             connection.close()
         else:
