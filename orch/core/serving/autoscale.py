@@ -23,6 +23,7 @@ from orch.core.watchers.rollout import is_healthy, lacks_health
 from orch.model.jobs.job import Job
 from orch.model.jobs.options import Endpoint
 from orch.model.jobs.releases import releases_of
+from orch.model.scheduling.evaluation import PENDING
 from orch.model.serving.endpoint_load import LoadReport
 from orch.model.values import SECOND
 
@@ -82,12 +83,25 @@ def _is_unproven(state: Snapshot, job: Job, wanted: int) -> bool:
     """Whether the endpoint's current release has yet to prove healthy in a deployment."""
     key = job.namespace, job.id
     deployment = state.latest_deployment(*key) if wanted else None
-    if deployment is None or not deployment.is_active:
-        # A job that is held, as for a dependency, has yet to get its deployment.
-        return state.job_hold(*key) is not None
-    # Waking a sleeping endpoint makes a deployment too, but of a release that is already stable.
-    current_release = releases_of(job, state.job_versions(*key))[0]
-    return not current_release.is_stable
+    is_rolling_out = deployment is not None and deployment.is_active
+    if not is_rolling_out:
+        if state.job_hold(*key) is not None:  # as for a dependency; the job has yet to get its deployment
+            return True
+        if not wanted or not _awaits_scheduler(state, job):
+            return False
+    release = releases_of(job, state.job_versions(*key))[0]
+    if release.is_stable:  # waking a sleeping endpoint makes an evaluation and a deployment too
+        return False
+    has_deployment = deployment is not None and release.includes(deployment.job_version, deployment.job_create_index)
+    return is_rolling_out or not has_deployment
+
+
+def _awaits_scheduler(state: Snapshot, job: Job) -> bool:
+    """Whether an evaluation of the job is due. A release has no deployment until a scheduler takes its evaluation."""
+    key = job.namespace, job.id
+    if not state.live_eval_count(*key):  # asked every second, so the finished evaluations are not read
+        return False
+    return any(evaluation.status == PENDING and not evaluation.wait_until for evaluation in state.evals_by_job(*key))
 
 
 class _Sample(NamedTuple):

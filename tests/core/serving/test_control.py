@@ -525,6 +525,46 @@ def test_a_held_endpoint_keeps_its_first_replica_and_says_why_requests_wait():
     assert reason(world) == "the job is held: see `orch job status chat`"
 
 
+def run_without_schedulers(world, seconds):
+    world.settle = lambda: None
+    world.run(seconds)
+    del world.settle
+
+
+@cases("is_first", a_first_release=True, a_release_of_a_sleeping_endpoint=False)
+def test_a_release_keeps_its_replica_until_a_late_scheduler_has_tried_the_release(is_first):
+    world, spec = (World([1], [spec := Spec("chat", idle_timeout=2)]), spec) if is_first else serving(idle_timeout=2)
+    spec.release = 1
+    world.ask("job.register", Job=spec.job(), JobID="chat", Namespace="default")
+    submitted = world.job("chat").version
+    run_without_schedulers(world, 10)
+    assert world.job("chat").task_groups[0].count == 1
+    world.run(20)
+    assert world.state.job_version("default", "chat", submitted).stable
+    assert world.job("chat").task_groups[0].count == 0
+
+
+def test_waking_a_stable_release_is_no_trial():
+    world, _ = serving(idle_timeout=2)
+    world.ask("job.scale", JobID="chat", Namespace="default", Group="g", Count=1)
+    assert not replicas_of(world.state, world.job("chat"), None).is_unproven
+
+
+@cases(
+    "has_failed, wait_until, is_unproven",
+    a_due_evaluation=(False, 0, True),
+    a_delayed_reschedule=(False, 1, False),
+    the_release_has_had_its_deployment=(True, 0, False),
+)
+def test_which_open_evaluation_may_still_begin_a_trial(has_failed, wait_until, is_unproven):
+    world, spec = serving(2, least=1)
+    release(world, spec)
+    latest = replace(deployment(world), status="failed") if has_failed else None
+    evaluation = replace(world.state.evals_by_job("default", "chat")[0], status="pending", wait_until=wait_until)
+    state = Altered(world.state, latest_deployment=latest, live_eval_count=1, evals_by_job=[evaluation])
+    assert replicas_of(state, world.job("chat"), None).is_unproven == is_unproven
+
+
 def test_a_trial_is_interrupted_only_while_a_request_waits():
     world, spec = serving(idle_timeout=2)
     release(world, spec)
