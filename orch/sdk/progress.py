@@ -166,6 +166,14 @@ class Progress:
         return found if is_own and any(self._counts.values()) else None  # at a count of 0, a deployment only waits
 
     @property
+    def _is_outdated(self) -> bool:
+        """Whether the job was replaced between the reads, as by a revert, so that its own deployment is not seen."""
+        found, job = self.deployment, self.job
+        if found is None:
+            return False
+        return (found["JobCreateIndex"], found["JobVersion"]) > (job["CreateIndex"], job["Version"])
+
+    @property
     def rollout_index(self) -> int:
         """The index after which the present version's running deployment changes next; 0 if none is running."""
         deployment = self._own_deployment
@@ -177,6 +185,8 @@ class Progress:
             return self.outcome["Status"] == "complete"
         if self.job["Stop"] or (goal == "complete" and self.job["Type"] in ("batch", "sysbatch")):
             return False  # only the servers know whether more allocations are due
+        if goal == "healthy" and self._is_outdated:
+            return False
         if goal == "healthy" and (deployment := self._own_deployment):
             return deployment["Status"] == "successful"
         if self._options.get("Gang") and any(alloc["DesiredStatus"] != "run" for alloc in self.newest):

@@ -40,3 +40,16 @@ def test_a_service_without_replicas_is_healthy_although_its_deployment_waits():
     assert Progress(job(CreateIndex=1, TaskGroups=[{"Name": "web", "Count": 0}]), (), (), deployment).has_reached(
         "healthy"
     )
+
+
+@cases(
+    "version, create_index, is_healthy",
+    this_version_has_no_deployment=(0, 5, True),
+    a_purged_job_had_the_deployment=(2, 4, True),
+    a_revert_came_between_the_reads=(2, 5, False),
+    a_purge_and_a_new_job_came_between_the_reads=(0, 6, False),
+)
+def test_a_running_replica_is_healthy_only_if_its_version_had_no_deployment(version, create_index, is_healthy):
+    deployment = {"JobVersion": version, "JobCreateIndex": create_index, "Status": "running"}
+    progress = Progress(job(Version=1, CreateIndex=5), (), [alloc(0, JobVersion=1)], deployment)
+    assert progress.has_reached("healthy") == is_healthy
