@@ -7,6 +7,7 @@ machine. Each blocking method has a twin for `async` programs, with the suffix `
 - `cluster.py`    connects and submits; `functions.py`, `runs.py` and `serving.py` submit Python work
 - `connection.py` finds the cluster, and remembers the cluster that was named last
 - `handle.py`     a submitted job, with `logs.py`, `results.py`, `sweeps.py` and `stored_files.py`
+- `progress.py`, `release_failures.py`: whether a wait has reached its goal, or never will
 - `kept_workers.py`, `kept_call.py`: the calls of a function with `keep_warm`, and the handle of one such call
 - `call_output.py`, `interrupts.py`, `habits.py`: what a person sees of a wait, an interrupt and a wrong name
 - `endpoints.py`, `named_data.py`: endpoints and named data

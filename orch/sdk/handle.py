@@ -31,6 +31,7 @@ from orch.sdk.item_results import Item
 from orch.sdk.launch import regions, retries, threads
 from orch.sdk.logs import Source, follow_logs, read_chunks, read_lines
 from orch.sdk.progress import GOALS, Progress
+from orch.sdk.release_failures import is_reverted, sleeping_failure
 from orch.sdk.submission import submit_job
 from orch.sdk.sweeps import CallCounts, Sweep, memory_in_mib, work_of
 
@@ -192,6 +193,8 @@ class JobHandle(CallResults[R]):
         suspected = ""
         for progress in self._watch(until, timeout, self._arrive(until, timeout)):
             if progress.has_reached(until):
+                if until == "healthy":
+                    self._check_not_failed_asleep(progress)
                 break
             # The responses are not one snapshot: a replacement may fall between them, so a second look confirms.
             if (reason := progress.dead_end(until)) and reason == suspected:
@@ -199,6 +202,16 @@ class JobHandle(CallResults[R]):
                     f"job {self.id!r} will not be {until}: {reason}{job_text.evidence(self.client, progress, reason)}"
                 )
             suspected = reason
+
+    def _check_not_failed_asleep(self, progress: Progress) -> None:
+        failed = retries.patiently(lambda: sleeping_failure(progress.job, progress.deployment, self._versions))
+        if failed is not None:
+            raise OrchError(
+                f"job {self.id!r} will not be healthy: its deployment finished: {failed['StatusDescription']}"
+            )
+
+    def _versions(self) -> list[responses.Job]:
+        return self._read(api.get_job_versions)["Versions"]
 
     def _sweep(self, timeout: float | None) -> Sweep:
         return Sweep(self, timeout)
@@ -295,19 +308,25 @@ class JobHandle(CallResults[R]):
         """The version that this program submitted; None if the cluster has it no more."""
         is_present = job["JobModifyIndex"] <= self.submitted_index
         if is_present or "submitted" not in self._seen:  # the servers may pin the version's inputs later
-            versions = [job] if is_present else self._read(api.get_job_versions)["Versions"]
+            versions = [job] if is_present else self._versions()
             older = [one for one in versions if one["JobModifyIndex"] <= self.submitted_index]
             self._seen["submitted"] = max(older, key=lambda one: one["Version"], default=None)
         return self._seen["submitted"]
+
+    def _is_in_force(self, submitted: responses.Job, job: responses.Job, goal: str) -> bool:
+        """Whether the job's present version still stands for the submitted version."""
+        if submitted["CreateIndex"] != job["CreateIndex"] or work_of(submitted) != work_of(job):
+            return False
+        if goal != "healthy" or submitted["Version"] == job["Version"]:
+            return True
+        # A revert leaves the work as it is if only a count or a setting, such as an endpoint's check, has failed.
+        return not is_reverted(submitted, job, self._read(api.get_job_deployments))
 
     def _check_not_replaced(self, job: responses.Job, goal: str) -> None:
         if not self.submitted_index:
             return
         submitted = self._submitted(job)
-        if submitted is not None and (submitted["CreateIndex"], work_of(submitted)) == (
-            job["CreateIndex"],
-            work_of(job),
-        ):
+        if submitted is not None and self._is_in_force(submitted, job, goal):
             return
         reason = ""
         if submitted is not None:

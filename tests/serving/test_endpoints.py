@@ -102,6 +102,19 @@ def test_an_endpoint_sleeps_survives_collection_and_wakes_with_a_release_from_me
     wait_until(lambda: sum(point["Requests"] for point in endpoint.status()["Points"]) == 3)
 
 
+def test_a_wait_reports_a_failed_release_while_its_endpoint_sleeps(cluster):
+    broken = cluster.submit(endpoint_job("failing", MinReplicas=0, task={"Config": {"command": "/bin/false"}}))
+    wait_for_sleep(orch.endpoint("failing", cluster=cluster))
+    with pytest.raises(orch.OrchError, match="its deployment finished: Failed"):
+        broken.wait("healthy", 90)
+
+
+def test_a_wait_reports_the_revert_of_a_release_with_unchanged_tasks(cluster):
+    start(cluster, "checked")
+    with pytest.raises(orch.OrchError, match="rolling back"):
+        start(cluster, "checked", Check="/exit")
+
+
 def test_no_request_fails_through_updates_a_bad_release_and_a_drain(cluster, tmp_path):
     endpoint = start(cluster, "steady", env={"RELEASE": "1"})
     with traffic(endpoint.url) as seen, request(f"{endpoint.url}/stream?{tmp_path}/end") as stream:
