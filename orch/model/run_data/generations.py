@@ -30,14 +30,19 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.model.errors import NotFound
+from orch.model.levels import FORMAT_VERSION
 from orch.model.record import Record
 from orch.model.run_data.stored import Generation, Origin, Part, is_restorable
 from orch.model.values import HOUR, MINUTE
 
 FROM_LEVEL: Final = 5
 """The feature level from which a part records its origin and its suspicion."""
+EARLY_FAILURES_FROM_LEVEL: Final = 6
+"""The feature level from which retries do not displace the files of a run's first failures."""
 KEPT_AGES: Final = (10 * MINUTE, HOUR, 24 * HOUR)
 """The oldest good generation within each of these times before the newest good generation stays."""
+FIRST_FAILURE_AGE: Final = 24 * HOUR
+"""The oldest failure within this time before the newest generation stays."""
 KEPT_STARTS: Final = 2
 """The last good generation of so many earlier starts stays, and so do the files with which those starts failed."""
 KEPT_WORKS: Final = 2
@@ -52,7 +57,7 @@ class Room(IntEnum):
     SOME = 1
     """Those of `_fallbacks` stay too. The namespace or the store is short of space."""
     PLENTY = 2
-    """Those of `_past`, and those of earlier versions of the task, stay too."""
+    """Those of `_past` and `_first_failure`, and those of earlier versions of the task, stay too."""
 
 
 class StoredGeneration(Record):
@@ -325,8 +330,11 @@ def with_same_files(generation: Generation, generations: Sequence[Generation]) -
     return next((other for other in generations if generation_id(other) == repeated), generation)
 
 
-def kept(generations: Sequence[Generation], room: Room) -> list[Generation]:
-    """The generations that stay when there is this much room. More room only adds generations."""
+def kept(generations: Sequence[Generation], room: Room, level: int = FORMAT_VERSION) -> list[Generation]:
+    """The generations that stay when there is this much room. More room only adds generations.
+
+    The rules depend on the cluster's feature `level`, because servers of two releases must keep the same generations.
+    """
     if not generations:
         return []
     # Each version of the task that does other work has generations of its own.
@@ -338,9 +346,11 @@ def kept(generations: Sequence[Generation], room: Room) -> list[Generation]:
 
     staying = _needed(present_work)
     if room >= Room.SOME:
-        staying += _fallbacks(present_work)
+        staying += _fallbacks(present_work, level)
     if room >= Room.PLENTY:
         staying += _past(present_work)
+        if level >= EARLY_FAILURES_FROM_LEVEL:
+            staying += _first_failure(present_work)
         for earlier_work in earlier_works[:KEPT_WORKS]:
             staying += _needed(earlier_work)
     staying_ids = set(map(generation_id, staying))
@@ -351,6 +361,10 @@ def _good(generations: Sequence[Generation]) -> list[Generation]:
     return [generation for generation in distinct(generations) if is_good(generation)]
 
 
+def _failures(generations: Sequence[Generation]) -> list[Generation]:
+    return [generation for generation in distinct(generations) if origin_of(generation) == "failure"]
+
+
 def _needed(generations: Sequence[Generation]) -> list[Generation]:
     """What stays at any limit: the newest generation with its files, the default, and the last good generation."""
     newest = generations[0]
@@ -358,13 +372,15 @@ def _needed(generations: Sequence[Generation]) -> list[Generation]:
     return [newest, with_same_files(newest, generations), default, *_good(generations)[:1]]
 
 
-def _fallbacks(generations: Sequence[Generation]) -> list[Generation]:
+def _fallbacks(generations: Sequence[Generation], level: int) -> list[Generation]:
     """What a user can go back to if the last good generation only looks good."""
     good = _good(generations)
     if not good:
         # A gang may fail twice before its ranks take a generation together. The second start has continued from the
         # files of the first failure, so those files are a whole save, and must outlast the second failure.
-        with_new_save = [generation for generation in distinct(generations) if not _has_failed_again(generation)]
+        # A generation of a running task is no candidate here: that generation would be good if it had a new save.
+        candidates = _failures(generations) if level >= EARLY_FAILURES_FROM_LEVEL else distinct(generations)
+        with_new_save = [generation for generation in candidates if not _has_failed_again(generation)]
         return with_new_save[:2]
     declared = [generation for generation in good if origin_of(generation) == "declared"]
     with_all_files = [generation for generation in good if not warning_of(generation)]
@@ -377,7 +393,7 @@ def _fallbacks(generations: Sequence[Generation]) -> list[Generation]:
 def _past(generations: Sequence[Generation]) -> list[Generation]:
     """What stays only while there is plenty of room: the last failure, earlier starts, and a few by their age."""
     good = _good(generations)
-    failures = [generation for generation in distinct(generations) if origin_of(generation) == "failure"]
+    failures = _failures(generations)
     staying = failures[:1]
     for last_good in _last_of_starts(good, generations)[:KEPT_STARTS]:
         staying.append(last_good)
@@ -385,6 +401,17 @@ def _past(generations: Sequence[Generation]) -> list[Generation]:
         # only whole save, and the attempts that cannot load that generation must not displace those files.
         staying += [failure for failure in failures if _start_of(failure) == _start_of(last_good)]
     return staying + _by_age(good)
+
+
+def _first_failure(generations: Sequence[Generation]) -> list[Generation]:
+    """The oldest failure of the last day, which may have the only whole save.
+
+    The other rules guess which starts have saved. A retry that cannot load its checkpoint, but writes its settings
+    there, misleads those rules. No number of retries displaces the oldest failure.
+    """
+    newest_time = time_of(generations[0])
+    recent = [failure for failure in _failures(generations) if newest_time - time_of(failure) <= FIRST_FAILURE_AGE]
+    return recent[-1:]
 
 
 def _start_of(generation: Generation) -> tuple[int, int]:

@@ -95,7 +95,7 @@ def test_the_last_good_and_the_last_declared_generation_stay(kinds, room):
     good = [number for number, kind in enumerate(kinds) if kind in ("running", "declared", "exit", "uncaptured")]
     declared = [number for number, kind in enumerate(kinds) if kind == "declared" and room > Room.LEAST]
     assert {len(kinds) - 1, *good[-1:], *declared[-1:]} <= set(numbers(staying))
-    assert len(staying) <= {Room.LEAST: 3, Room.SOME: 6, Room.PLENTY: 10}[room]
+    assert len(staying) <= {Room.LEAST: 3, Room.SOME: 6, Room.PLENTY: 11}[room]
 
 
 def test_without_a_good_generation_the_failure_that_a_start_has_loaded_stays():
@@ -105,15 +105,43 @@ def test_without_a_good_generation_the_failure_that_a_start_has_loaded_stays():
     assert numbers(staying) == [5, 2, 1]
 
 
-def test_attempts_that_cannot_load_a_good_generation_leave_the_last_files_of_the_attempts_before():
-    """A gang's generation may look good and have shards of different steps, while the ranks' last files are whole."""
-    attempts = [["running+running", "exit+failure"]] * 2 + [["exit+failure"]] * 4
-    steps = [(attempt, kinds) for attempt, generations in enumerate(attempts) for kinds in generations]
+def committed(text, room, **options):
+    """The numbers of what stays after each generation of the text was committed in turn. `|` begins an attempt."""
+    steps = [(attempt, kinds) for attempt, words in enumerate(text.split("|")) for kinds in words.split()]
     staying = []
     for number, (attempt, kinds) in enumerate(steps):
-        staying = kept([generation(number, kinds, attempt=attempt), *staying], Room.PLENTY)
-    assert numbers(staying) == [7, 3, 2, 1, 0]
-    assert numbers(kept(staying, Room.SOME)) == [7, 2, 0]
+        staying = kept([generation(number, kinds, attempt=attempt), *staying], room, **options)
+    return numbers(staying)
+
+
+@cases(
+    "text, room, staying, staying_at_level_5",
+    retry_that_loads_slowly=("failure | failure | inherited again", Room.SOME, [3, 1, 0], [3, 2, 1]),
+    retry_that_is_stopped=("failure | failure | again | failure", Room.PLENTY, [3, 1, 0], [3, 1]),
+    first_generation_that_looks_good=("failure | running torn | failure", Room.PLENTY, [3, 2, 1, 0], [3, 2, 1]),
+    retries_whose_generations_look_good=(
+        "running failure" + " | running failure" * 3,
+        Room.PLENTY,
+        [7, 6, 5, 4, 3, 2, 1, 0],
+        [7, 6, 5, 4, 3, 2, 0],
+    ),
+)
+def test_the_first_failure_may_have_the_only_whole_save_and_outlasts_a(text, room, staying, staying_at_level_5):
+    assert (committed(text, room), committed(text, room, level=5)) == (staying, staying_at_level_5)
+
+
+@cases("hours, staying", within_a_day=(8, [3, 2, 1, 0]), after_a_day=(9, [3, 2, 1]))
+def test_the_first_failure_stays_only(hours, staying):
+    kinds = ["failure", "running", "failure", "running"]
+    generations = [generation(number, kinds[number], every=hours * HOUR) for number in reversed(range(4))]
+    assert numbers(kept(generations, Room.PLENTY)) == staying
+
+
+def test_attempts_that_cannot_load_a_good_generation_leave_the_last_files_of_the_attempts_before():
+    """A gang's generation may look good and have shards of different steps, while the ranks' last files are whole."""
+    text = "running+running exit+failure | " * 2 + "exit+failure | " * 4
+    assert committed(text, Room.PLENTY) == [7, 3, 2, 1, 0]
+    assert committed(text, Room.SOME) == [7, 2, 0]
 
 
 def test_a_few_generations_stay_by_age_and_the_last_before_each_of_two_restarts():
@@ -190,7 +218,7 @@ def test_generation_with(parts, origin, suspicion, is_unsafe):
     files_of_an_unchanged_exit=("running torn exit=1", [2, 1, 0], [2, 1, 0], [2, 1, 0]),
     last_declaration=("exit declared declared running running", [4], [4, 3, 2], [4, 3, 2, 0]),
     last_with_all_files=("exit running running uncaptured uncaptured", [4], [4, 3, 2], [4, 3, 2, 0]),
-    last_failure=("failure failure running running", [3], [3, 2], [3, 2, 1]),
+    first_and_last_failure=("failure failure failure running running", [4], [4, 3], [4, 3, 2, 0]),
     default_behind_a_torn_save=("running failure torn", [2, 1, 0], [2, 1, 0], [2, 1, 0]),
 )
 def test_retention_of(text, least, some, plenty):

@@ -111,6 +111,23 @@ def test_a_program_that_saves_before_each_failure_never_goes_back(run):
     assert run.log().split() == ["0", "2", "3", "4", "5"]
 
 
+def test_the_only_whole_save_outlasts_the_retries_that_cannot_load_a_later_save(run):
+    """The node cannot tell that a retry, which writes its settings, has made no new save."""
+    code = """
+        draft = open("c/draft", "w")  # no moment is good for a generation
+        write("c/settings", str(time.time()))
+        if not os.path.exists("c/last"):
+            write("c/last", "whole")
+        elif read("c/last") == "whole":
+            write("c/last", "mixed")
+        os._exit(1)
+    """
+    run.start(code, group=retries(3))
+    run.end("failed")
+    saves = [resumed(run, 'print(read("c/last"))', row.id) for row in run.generations()]
+    assert saves == ["mixed\n", "mixed\n", "whole\n"]
+
+
 def test_a_save_that_was_deleted_before_a_failure_comes_back(run):
     code = """
         if os.path.exists("c/config"):

@@ -158,7 +158,7 @@ def _prune(owner: Owner, part: Part, room: Room, view: Snapshot, *, into: Tables
     in_slot = stored.partial_generations(into.records_by_slot.find((owner, part.slot)))
     complete = list(filter(stored.is_complete, in_slot))
     count = 1 if room is Room.LEAST else KEPT_GENERATIONS
-    staying = kept(complete, room) if view.level >= FROM_LEVEL else _kept_at_level_4(complete, count)
+    staying = kept(complete, room, view.level) if view.level >= FROM_LEVEL else _kept_at_level_4(complete, count)
     for generation in complete:
         if generation not in staying:
             _drop(generation, "discarded", view, into=into)

@@ -157,7 +157,7 @@ def needed_generations(state: Snapshot, owner: Owner) -> list[Generation]:
     needed = []
     for in_slot in by_slot(generations(state, owner)):
         if state.level >= FROM_LEVEL:
-            needed += kept(in_slot, Room.LEAST)
+            needed += kept(in_slot, Room.LEAST, state.level)
         else:  # every server must compute the same result, so the rule of the older release holds
             restorable = list(filter(is_restorable, in_slot))
             needed += [in_slot[0], *restorable[:1]]

@@ -105,6 +105,15 @@ def test_unfinished_rounds_of_two_ranks(parts, limit, left):
     assert sorted(name.removeprefix("s.") for name in owned(store)) == left
 
 
+@cases("level, left", level_5=(5, [2, 3]), level_6=(6, [1, 2, 3]))
+def test_servers_of_two_releases_keep_the_same_failures_at(level, left):
+    store = store_of(version(0, kind="batch", CreateIndex=7), level=level)
+    for attempt in (1, 2, 3):
+        part = Part(slot="s", attempt=attempt, origin="failure", suspicion="changed")
+        commit(store, part.name, kind="generation", part=part)
+    assert sorted(one.part.attempt for one in stored.records(store.snapshot()).values()) == left
+
+
 @cases(
     "name, is_carried",
     named_release=(upload_name(FIRST), True),
