@@ -49,6 +49,21 @@ def follow_a_job(cluster: Agents) -> None:
     assert "[DEBUG]" not in output(cluster, "a", "b", "c")
 
 
+def logs_a_restore_as_json(cluster: Agents) -> bool:
+    """Have the server of host b log a line. A server polls its log settings, and logs nothing when they change."""
+
+    def restores() -> list[str]:
+        return re.findall(r"^.*restored a snapshot.*$", output(cluster, "b"), re.MULTILINE)
+
+    wait_until(lambda: cluster.is_healthy("a", "b", "c"), "a healthy cluster")
+    earlier = len(restores())
+    for command in ("save", "restore"):
+        ran = cluster.orch("a", "operator", "snapshot", command, str(cluster.home / "state.snap"))
+        assert ran.returncode == 0, ran.stderr
+    wait_until(lambda: len(restores()) > earlier, "the server's line")
+    return '"@message": "restored a snapshot' in restores()[-1]
+
+
 def test_a_normal_life_logs_no_warning() -> None:
     with agents("a", "b", "c") as (cluster, writer):
         writer.done.set()
@@ -60,10 +75,7 @@ def test_a_normal_life_logs_no_warning() -> None:
             config.write("log_json = true\n")
         cluster.running["b"].send_signal(signal.SIGHUP)
         wait_until(lambda: "SIGHUP reloads only" in output(cluster, "b"), "the reload")
-        for command in ("save", "restore"):
-            ran = cluster.orch("a", "operator", "snapshot", command, str(cluster.home / "state.snap"))
-            assert ran.returncode == 0, ran.stderr
-        wait_until(lambda: '"@message": "restored a snapshot' in output(cluster, "b"), "a server's line as JSON")
+        wait_until(lambda: logs_a_restore_as_json(cluster), "a server's line as JSON", timeout=120)
         assert json.loads(output(cluster, "b").splitlines()[-1])["actor"]
         wait_until(lambda: cluster.is_healthy("a", "b", "c"), "the restored cluster")
 
