@@ -1,4 +1,4 @@
-"""Says why an endpoint's requests wait, for `orch endpoint status`."""
+"""Says why an endpoint does not serve, and why its requests wait, for `orch endpoint status`."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.rollout import is_healthy
 from orch.model.allocs.alloc import FAILED, PENDING, Allocation
 from orch.model.jobs.job import Job
+from orch.model.jobs.releases import releases_of
+from orch.model.scheduling.deployment import FAILED as DEPLOYMENT_FAILED
 from orch.model.spec.files.durations import format_duration
 
 
@@ -50,6 +52,20 @@ def sickness(job: Job, replicas: Replicas) -> str:
         f"{text}; they count towards the maximum of {job.endpoint.max_replicas}, so no further substitute starts: "
         f"run `orch job restart {job.id}`, or raise the maximum with `orch endpoint scale`"
     )
+
+
+def release_failure(state: Snapshot, job: Job, replicas: Replicas) -> str:
+    """Says that the current release has failed, and that no replica serves; otherwise empty.
+
+    Such an endpoint goes to sleep as any idle endpoint does, and would then look sound.
+    """
+    deployment = state.latest_deployment(job.namespace, job.id)
+    if job.stop or replicas.healthy or deployment is None or deployment.status != DEPLOYMENT_FAILED:
+        return ""
+    release = releases_of(job, state.job_versions(job.namespace, job.id))[0]
+    if release.is_stable or not release.includes(deployment.job_version, deployment.job_create_index):
+        return ""
+    return f"the release has failed ({deployment.status_description}): see `orch job status {job.id}`"
 
 
 def _reasons(state: Snapshot, job: Job, replicas: Replicas) -> Iterator[str]:

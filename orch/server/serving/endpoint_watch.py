@@ -20,7 +20,7 @@ from orch.core.raft.membership import members
 from orch.core.scheduling.views.view import ClusterView
 from orch.core.serving.autoscale import Replicas, replicas_of
 from orch.core.serving.control import Control
-from orch.core.serving.reasons import lack_of_room, sickness, state_name, wait_reason
+from orch.core.serving.reasons import lack_of_room, release_failure, sickness, state_name, wait_reason
 from orch.core.serving.releases import served_releases
 from orch.core.serving.traffic import STEP, Totals, Traffic
 from orch.core.serving.trials import is_interrupted
@@ -206,6 +206,8 @@ class EndpointWatch:
                 "or a firewall closes the nodes' dynamic ports"
             )
         if problem := sickness(job, replicas):
+            yield problem
+        if problem := release_failure(self._replica.store.snapshot(), job, replicas):
             yield problem
         deployment = self._replica.store.snapshot().latest_deployment(job.namespace, job.id)
         if deployment is not None and is_interrupted(deployment):

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from orch.common.tasks import end_tasks
+from orch.core.operations.deployments import FailDeployment
 from orch.core.operations.endpoints import InterruptTrial
 from orch.core.state.store import StateStore
 from orch.model.errors import BadRequest, JobModified, NoLeader
@@ -199,6 +200,30 @@ async def test_a_replica_that_still_loads_is_no_problem_but_its_interruption_is(
     (alloc,) = world.live("chat")
     await world.execute(InterruptTrial(deployment_id=alloc.deployment_id, alloc_ids=(alloc.id,)))
     assert world.status().problems == (TRIAL_INTERRUPTED,)
+
+
+async def test_an_endpoint_that_sleeps_after_its_release_has_failed_says_so(world, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(world, "_run_nodes", lambda: None)
+        world.serve("chat")
+        await world.run(1)
+        await world.execute(FailDeployment(deployment_id=world.live("chat")[0].deployment_id))
+        description = "Deployment marked as failed - no stable job version to auto revert to"
+        failure = (f"the release has failed ({description}): see `orch job status chat`",)
+        assert (world.status().state, world.status().problems) == ("starting", failure)
+    await world.run(15)
+    assert (world.status().state, world.status().problems) == ("sleeping", failure)
+    world.serve("chat", Check="/health")
+    await world.run(15)
+    assert (world.status().state, world.status().problems) == ("sleeping", ())
+
+
+async def test_a_stable_release_whose_later_start_has_failed_is_no_problem(asleep, monkeypatch):
+    monkeypatch.setattr(asleep, "_run_nodes", lambda: None)
+    await asleep.run(1, WAITING)
+    await asleep.execute(FailDeployment(deployment_id=asleep.live("chat")[0].deployment_id))
+    await asleep.run(1)
+    assert asleep.status().problems == ()
 
 
 @cases("loads, problems", requests_wait=(WAITING, ["no room for a replica"]), nobody_waits=({}, []))
