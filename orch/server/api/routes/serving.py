@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import time
+from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 import msgspec
@@ -26,6 +28,9 @@ from orch.server.server import Server
 READ: Final = permissions.READ_JOB
 WRITE: Final = permissions.spaces("submit-job")
 SYNC_SECONDS: Final = 6.0
+REPORT_LAG_SECONDS = 2.0
+"""The time in which an ingress reports on new routes. An ingress of release 0.5.0 reports only once a second."""
+POLL_SECONDS: Final = 0.02
 
 
 class EndpointTokenRequest(Record):
@@ -52,6 +57,14 @@ async def _sync(server: Server, index: int) -> tuple[int, ...]:
         return 0
 
     return tuple(filter(None, await asyncio.gather(*map(failure, server.endpoints.servers))))
+
+
+async def settled_status(read: Callable[[], Awaitable[EndpointStatus]]) -> EndpointStatus:
+    """Read a status just after new routes, without the problems that only an outdated report of an ingress shows."""
+    deadline = time.monotonic() + REPORT_LAG_SECONDS
+    while (status := await read()).problems and time.monotonic() < deadline:
+        await asyncio.sleep(POLL_SECONDS)
+    return status
 
 
 @call("/v1/ingress", methods=("GET",), needs=READ, gives=IngressInfo)
@@ -90,10 +103,15 @@ async def show_endpoint(server: Server, query: Query) -> Any:
     """An endpoint with its last hour of traffic. `sync` first waits until the ingresses have the present routes."""
     await server.replica.read_barrier()
     find_endpoint(server.state(), query.namespace, query.path["name"])
-    if query.flag("sync"):
-        await _sync(server, server.state().index)
-    (status,) = await server.rpc.call(to_server.ENDPOINTS, EndpointQuery(query.namespace, query.path["name"]))
-    return msgspec.to_builtins(status)
+
+    async def read() -> EndpointStatus:
+        (status,) = await server.rpc.call(to_server.ENDPOINTS, EndpointQuery(query.namespace, query.path["name"]))
+        return status
+
+    if not query.flag("sync"):
+        return msgspec.to_builtins(await read())
+    await _sync(server, server.state().index)
+    return msgspec.to_builtins(await settled_status(read))
 
 
 @call("/v1/endpoint/{name}/tokens", methods=("GET",), needs=READ, gives=list[EndpointTokenInfo])

@@ -35,11 +35,12 @@ class Endpoint:
 
     def __init__(self, route: Route, wake: Callable[[], None], retire: Callable[[Replica], None]) -> None:
         self.dispatcher: Dispatcher[Call, Replica] = Dispatcher(
-            route, lambda target: Replica(target, self._dispatch), now=time.monotonic()
+            route, lambda target: Replica(target, self._follow_replicas), now=time.monotonic()
         )
         self.calls, self.replicas = self.dispatcher.requests, self.dispatcher.replicas
         self._wake, self._retire = wake, retire
         self._granted: dict[Call, asyncio.Future[Replica | None]] = {}
+        self._ready = 0
 
     @property
     def route(self) -> Route:
@@ -52,7 +53,7 @@ class Endpoint:
         for call in self.calls:
             if call.digest and call.digest not in route.digests:
                 call.abort()
-        self._dispatch()
+        self._follow_replicas()
 
     async def acquire(self, call: Call) -> Replica:
         """A replica for the call, to be given to `release`. Raises: Rejection."""
@@ -88,8 +89,15 @@ class Endpoint:
         replica.open -= 1
         self._dispatch()
 
+    def _follow_replicas(self) -> None:
+        """React to a new route, or to a heartbeat of a replica."""
+        ready_before, self._ready = self._ready, self.dispatcher.ready
+        if self._ready > ready_before:  # until the next report, the servers take the new replica for sick
+            self._wake()
+        self._dispatch()
+
     def _dispatch(self) -> None:
-        """Wake the requests whose wait is over. This also runs at each heartbeat of a replica."""
+        """Wake the requests whose wait is over."""
         for call, replica in self.dispatcher.grants(time.monotonic()):
             self._granted[call].set_result(replica)
 

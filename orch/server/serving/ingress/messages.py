@@ -39,7 +39,7 @@ class Done(Record, tag=True):
 
 
 class Measured(Record, tag=True):
-    """Sent every second, and at once when a request finds its endpoint asleep."""
+    """Sent every second, and at once when a request finds its endpoint asleep or a replica becomes ready."""
 
     report: LoadReport
 

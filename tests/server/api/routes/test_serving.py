@@ -1,15 +1,18 @@
-"""Which capability each route of served endpoints needs."""
+"""Which capability each route of served endpoints needs, and when a status is current."""
 
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from orch.core.acl.capabilities import NAMESPACE_CAPABILITIES
 from orch.model.errors import BadRequest
 from orch.model.serving.endpoints import token_digest
+from orch.server.api.routes import serving
 from tests.server.api.markers import outsider
+from tests.support.cases import cases
 from tests.support.secured import secured
 from tests.support.serving import endpoint_job
 
@@ -54,3 +57,19 @@ def test_without_acls_no_token_is_created_that_nothing_would_check(client):
     assert client.get("/v1/ingress").data["NeedsToken"] is False
     with pytest.raises(BadRequest, match="ACLs are disabled"):
         client.put("/v1/endpoint/chat/token/laptop", {"Digest": token_digest("secret")})
+
+
+@cases(
+    "problems, lag, expected, left",
+    current_reports=([(), ("later",)], 600, (), 1),
+    outdated_reports=([("unready",), ("unready",), (), ("later",)], 600, (), 1),
+    lasting_problem=([("firewall",), ()], 0, ("firewall",), 1),
+)
+async def test_the_status_after_a_sync_with(monkeypatch, problems, lag, expected, left):
+    monkeypatch.setattr(serving, "REPORT_LAG_SECONDS", lag)
+    statuses = [SimpleNamespace(problems=one) for one in problems]
+
+    async def read():
+        return statuses.pop(0)
+
+    assert ((await serving.settled_status(read)).problems, len(statuses)) == (expected, left)

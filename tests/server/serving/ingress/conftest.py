@@ -80,6 +80,7 @@ class Rig:
     async def serve(self, *handlers, **route):
         endpoint = self.route(*[await self.replica(handler) for handler in handlers], **route)
         await until(lambda: all(replica.is_ready for replica in endpoint.replicas.values()))
+        self.front.has_news.clear()  # as the report of the ready replicas does
         return endpoint
 
     async def text(self, path="/team/chat/", method="GET", **more):

@@ -25,6 +25,7 @@ class Replica(Backend):
 
     def __init__(self, target, on_state):
         super().__init__(target)
+        self.on_state = on_state
 
     async def close(self):
         self.is_closed = True
@@ -110,6 +111,16 @@ async def test_a_removed_endpoint_rejects_its_waiting_requests_and_closes_its_re
     with pytest.raises(Rejection, match="the endpoint is stopped"):
         await acquiring
     assert replica.is_closed
+
+
+async def test_a_replica_that_becomes_ready_is_reported_at_once_and_its_heartbeats_are_not(front):
+    replica, reports = front.endpoints[ROUTE.path].replicas[TARGET], []
+    for is_ready in (False, True, True, False, True):
+        front.has_news.clear()
+        replica.set_ready(is_ready)
+        replica.on_state()
+        reports.append(front.has_news.is_set())
+    assert reports == [False, True, False, False, True]
 
 
 async def test_only_an_endpoint_with_replicas_has_a_count_of_ready_replicas(front):
