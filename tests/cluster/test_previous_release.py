@@ -144,6 +144,16 @@ def check_endpoint(hosts):
         assert hosts.run("a", request).splitlines()[-1] == "hello"
 
 
+def stop_endpoint(load):
+    """A replica has a network namespace of its own, and so would outlast its host."""
+
+    def statuses():
+        return {alloc["ClientStatus"] for alloc in load.client.get("/v1/job/files/allocations").data}
+
+    load.client.delete("/v1/job/files")
+    wait_until(lambda: not statuses() & {"pending", "running"}, "the replica to stop")
+
+
 def test_the_previous_release_upgrades_host_by_host_and_goes_back():
     with released_cluster() as (hosts, load):
         (old,) = set(upgrades.versions(load))
@@ -182,6 +192,7 @@ def test_the_previous_release_upgrades_host_by_host_and_goes_back():
             for jobs in runs:
                 check_outputs(hosts, "c", jobs)
             hosts.run("a", "cd project && python long_map.py finish")
+        stop_endpoint(load)
 
 
 def test_release_0_4_upgrades_with_all_hosts_together_and_its_run_data_migrates():
