@@ -16,8 +16,9 @@
     orch.submit(web)
 
 Every block also takes all its other settings by their names in a job file, inner blocks as dictionaries:
-`Task(..., kill_timeout="30s", restart={"attempts": 3})`. Durations are strings such as `"1h30m"` or `timedelta`s. CPU
-is in MHz, memory and disk in MiB.
+`Task(..., kill_timeout="30s", restart={"attempts": 3})`. A dictionary gives its block's label as `name`, or as `label`
+for a port and `value` for a spread's target. Durations are strings such as `"1h30m"` or `timedelta`s. CPU is in MHz,
+memory and disk in MiB.
 """
 
 from __future__ import annotations
@@ -432,7 +433,20 @@ def _inner(field: Field, value: Any) -> Block:
         return value
     if isinstance(value, Block) or not isinstance(value, Mapping):
         raise TypeError(f"here {_named(field.item)} is expected, not {shown(value)}")
-    return _block(field.item, value)
+    return _block_of_dict(field.item, value)
+
+
+def _block_of_dict(kind: str, values: Mapping[str, object]) -> Block:
+    """A block from a dict. The label that a job file would give the block is the dict's `name`, `label` or `value`."""
+    label_field = SCHEMA[kind].label
+    if label_field is None:
+        return _block(kind, values)
+    settings = dict(values)
+    key = label_field.json.lower()
+    label = settings.pop(key, None)
+    if label is not None and not isinstance(label, str):
+        raise TypeError(f"{key} of {_named(kind)}: text is expected, not {shown(label)}")
+    return _block(kind, settings, label)
 
 
 def shown(value: Any) -> str:

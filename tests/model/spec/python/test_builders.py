@@ -110,6 +110,27 @@ def test_an_unknown_setting_is_rejected_at_once() -> None:
         Task("t", exec("/bin/true"), memry=100)
 
 
+def test_a_dict_names_a_block_that_has_a_label_in_a_job_file() -> None:
+    task = Task(
+        "t",
+        exec("/bin/true"),
+        secret={"name": "db", "provider": "nomad", "path": "db"},
+        action=[{"name": "flush", "command": "/bin/sync"}],
+        resources={"device": {"name": "nvidia/gpu"}},
+    )
+    spread = {"attribute": "${node.datacenter}", "target": [{"value": "dc1", "percent": 70}]}
+    group = Group("g", task, spread=spread, network={"port": [{"label": "http"}]})
+    (checked,) = Job("j", group).checked().task_groups
+    assert (checked.spreads[0].spread_target[0].value, checked.networks[0].dynamic_ports[0].label) == ("dc1", "http")
+    (one,) = checked.tasks
+    assert (one.secrets[0].name, one.actions[0].name, one.resources.devices[0].name) == ("db", "flush", "nvidia/gpu")
+
+
+def test_a_label_in_a_dict_must_be_text() -> None:
+    with pytest.raises(TypeError, match="name of a secret: "):
+        Task("t", exec("/bin/true"), secret={"name": ["db"]})
+
+
 def test_an_invalid_job_is_rejected_with_all_reasons() -> None:
     with pytest.raises(JobFileError) as caught:
         Job("x", Group("g", Task("a b", exec("/bin/true"), kill_signal="NO"), count=-1), priority=5000).checked()
