@@ -65,7 +65,7 @@ def release_failure(state: Snapshot, job: Job, replicas: Replicas) -> str:
     release = releases_of(job, state.job_versions(job.namespace, job.id))[0]
     if release.is_stable or not release.includes(deployment.job_version, deployment.job_create_index):
         return ""
-    return f"the release has failed ({deployment.status_description}): see `orch job status {job.id}`"
+    return f"the last deployment has failed ({deployment.status_description}): see `orch job status {job.id}`"
 
 
 def _reasons(state: Snapshot, job: Job, replicas: Replicas) -> Iterator[str]:
