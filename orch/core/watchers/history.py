@@ -212,6 +212,11 @@ def _evicting(
     )
 
 
+def namespaces_losing_results(update: HistoryUpdate) -> list[str]:
+    """The namespaces in which the update evicts the last copy of a result for their `max_stored_bytes`."""
+    return sorted({key[0] for key, loss in update.reasons if loss.reason == QUOTA})
+
+
 def is_full(update: HistoryUpdate) -> bool:
     """Whether `trim` may have left work for another command."""
     evictions = len(update.evicted) + len(update.evicted_outputs) + len(update.evicted_checkpoints)

@@ -10,7 +10,6 @@ import logging
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
 from itertools import islice
 from typing import Final, final
 
@@ -21,7 +20,7 @@ from orch.common.protocols.messages import CallRequest
 from orch.core.state.run_data import stored
 from orch.core.state.workloads import job_history as index
 from orch.core.state.workloads.outcome import job_outcome
-from orch.core.watchers.history import is_full, trim
+from orch.core.watchers.history import is_full, namespaces_losing_results, trim
 from orch.model.allocs.alloc import RUNNING, Allocation
 from orch.model.command import Event, HistoryUpdate
 from orch.model.encoding.codec import pack
@@ -219,22 +218,35 @@ class HistoryKeeper:
 
     async def trim(self, now: int) -> None:
         """Evict what exceeds the limits, with as many commands as that takes."""
-        run_data = stored.usage(self._backend.state(), with_history=False)
         cached = await self._backend.rpc.call(to_server.CACHED_BYTES, "kept")
         statuses = await self._backend.run_data.upkeep.statuses()
         is_low = 2 * sum(status.is_low for status in statuses) > len(statuses)
         stays_low = is_low and self._was_low  # the store first deletes what nothing needs
         self._was_low = is_low
         doubt = max(self._backend.clock.now() - self._backend.clock.deletion_time(), 0)
-        decide = partial(trim, policy=self._pieces.policy, run_data=run_data, now=now, cached=cached, doubt=doubt)
-        update = decide(self._backend.state(), is_low=stays_low)
+
+        async def decide(*, is_low: bool) -> HistoryUpdate:
+            while True:
+                state = self._backend.state()
+                run_data = stored.usage(state, with_history=False)
+                update = trim(state, self._pieces.policy, run_data, now=now, cached=cached, is_low=is_low, doubt=doubt)
+                if not await self._make_room_for_results(update):
+                    return update
+
+        update = await decide(is_low=stays_low)
         await self._evict(update)
         while is_full(update):
             previous = update
-            update = decide(self._backend.state())
+            update = await decide(is_low=False)
             if update == previous:
                 return
             await self._evict(update)
+
+    async def _make_room_for_results(self, update: HistoryUpdate) -> bool:
+        """Delete spare generations where the update would evict a result instead. Returns whether there were any."""
+        commits = self._backend.run_data.commits
+        freed = [await commits.free_spare_generations(namespace) for namespace in namespaces_losing_results(update)]
+        return any(freed)
 
     async def _evict(self, update: HistoryUpdate) -> None:
         if update != HistoryUpdate():

@@ -180,17 +180,17 @@ class Commits:
             staying = 0 if request.replaces else used
             if staying + cached + more <= limit:
                 return
-            if cached + more > limit or not await self._free_spare_generations(namespace):
+            if cached + more > limit or not await self.free_spare_generations(namespace):
                 raise over_limit(namespace, used, more, limit, cached)
 
-    async def _free_spare_generations(self, namespace: str) -> bool:
-        """Returns whether the namespace had any."""
+    async def free_spare_generations(self, namespace: str) -> bool:
+        """Delete the generations that stay only while there is room. Returns whether the namespace had any."""
         state = self._host.state()
         if state.level < FROM_LEVEL:
             return False
         index = state.index
         records = [record for record in stored.records(state).values() if record.namespace == namespace]
-        if spare := await self._workers.on_thread(stored.spare_records, records):
+        if spare := await self._workers.on_thread(stored.spare_records, records, state.level):
             await self._host.propose(DataSweep(decided_index=index, records=tuple(spare[: rules.MAX_DELETIONS])))
         return bool(spare)
 
@@ -251,7 +251,7 @@ class Commits:
                 if layout == stored.layout(self._host.state(), space):  # otherwise rows may only have been folded
                     raise
             except BadRequest:
-                if not (limit and await self._free_spare_generations(request.job[0])):
+                if not (limit and await self.free_spare_generations(request.job[0])):
                     raise
 
     def _check_exit_is_current(self, request: Commit, arrival_index: int) -> None:

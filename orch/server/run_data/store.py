@@ -78,9 +78,9 @@ class RunDataStore:
         folding = Folding(host, workers, self.copies, durability, self.ownership)
         repair = IndexRepair(host, workers, self.copies, durability, folding, listings)
         self.upkeep = Upkeep(host, workers, self.copies, self.ownership, folding, repair, listings, settings)
-        self._commits = Commits(host, workers, self.copies, self.ownership, durability, folding, repair)
+        self.commits = Commits(host, workers, self.copies, self.ownership, durability, folding, repair)
         self._voter_changes = VoterChanges(host, workers, self.copies, durability)
-        self.gateway = Gateway(workers, self.copies, self._commits.put, RUN_DATA_PORT.of(settings))
+        self.gateway = Gateway(workers, self.copies, self.commits.put, RUN_DATA_PORT.of(settings))
         self.restores = Restores(host, workers, self.copies, durability, self.ownership)
         self._cuts = Coordinator()
         self._tracker = Tracker(os.urandom(32))
@@ -96,12 +96,12 @@ class RunDataStore:
         """The handlers of the control messages. All of them are asynchronous."""
         yield protocol.DESCRIBE.bind(self._describe)
         yield protocol.FIND_INPUTS.bind(partial(find_inputs, self._host))
-        yield protocol.RESERVE.bind(self._commits.reserve)
-        yield protocol.COMMIT.bind(self._commits.commit)
+        yield protocol.RESERVE.bind(self.commits.reserve)
+        yield protocol.COMMIT.bind(self.commits.commit)
         yield protocol.FOLDED.bind(self._folded)
         yield protocol.DOUBTED.bind(self._doubted)
         yield protocol.CUT.bind(self._cut)
-        yield protocol.DISCARD.bind(self._commits.discard)
+        yield protocol.DISCARD.bind(self.commits.discard)
         yield protocol.DROP_UNFINISHED.bind(self._drop_unfinished)
         yield protocol.ACCESS.bind(self._access)
         yield protocol.ANNOUNCE.bind(self._announce)
@@ -293,7 +293,7 @@ class RunDataStore:
         return access
 
     async def _drop_unfinished(self, _: Done) -> Done:
-        await self._commits.unfinished.drop_stopped()
+        await self.commits.unfinished.drop_stopped()
         return Done()
 
     async def _announce(self, request: protocol.Announce) -> protocol.Announced:
@@ -311,7 +311,7 @@ class RunDataStore:
 
     async def put_chunk(self, request: protocol.Transfer) -> None:
         """Store a reserved chunk."""
-        await self._commits.put(await self._key(request), request.stored)
+        await self.commits.put(await self._key(request), request.stored)
 
     async def stored_form(self, request: protocol.Transfer) -> bytes:
         """A chunk as it is stored."""

@@ -85,13 +85,14 @@ class Sweeps:
         chunks = list(stored.chunks(state).values())
         rows = list(histories(state).values())
         overflowing = set(state.rows(OVERFLOWS))
-        has_spares = state.level >= FROM_LEVEL
+        level = state.level
         plan = await self._workers.on_thread(
             lambda: rules.plan_sweep(
                 records, chunks, rows, overflowing, clock=clock, delay=self._delay, is_full=is_full
             )
         )
-        if is_full and has_spares and (spare := await self._workers.on_thread(stored.spare_records, records)):
+        wants_spares = is_full and level >= FROM_LEVEL
+        if wants_spares and (spare := await self._workers.on_thread(stored.spare_records, records, level)):
             plan = plan or DataSweep()
             plan = replace(plan, records=(*plan.records, *spare)[: rules.MAX_DELETIONS])
         return None if plan is None else replace(plan, decided_index=index, seconds=seconds)

@@ -202,6 +202,7 @@ def test_quota_of_30_kb_with(rows, history_bytes, used, cached, expected):
     state = state_of(*rows, namespace, DataUsage(namespace="default", total=history_bytes + used, live=used))
     update = history.trim(state, HistoryPolicy(), {"default": used}, now=5, cached={"default": cached})
     assert summary(update) == expected
+    assert history.namespaces_losing_results(update) == ["default"] * ("reasons" in expected)
 
 
 def test_the_quota_evicts_nothing_that_awaits_the_archive():

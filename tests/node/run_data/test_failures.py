@@ -3,6 +3,7 @@
 import json
 import os
 import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -189,6 +190,25 @@ def test_spare_generations_make_way_for_another_jobs_upload(run):
     run.end()
     run.name = "run"
     assert len(run.generations()) == 2
+
+
+def test_spare_generations_make_way_before_a_result_in_history(run):
+    run.name = "earlier"
+    run.start("write('out', os.urandom(15_000).hex())", outputs=["out"])
+    run.end()
+    run.world.collect("earlier", run.namespace)
+    run.name = "run"
+    code = """
+        save = open("c/last", "wb", buffering=0)  # stays open, so that only the failures make generations
+        save.write(os.urandom(30_000))
+        os._exit(1)
+    """
+    run.start(code, group=retries(3))
+    run.end("failed")
+    assert len(run.generations()) == 3
+    run.limit(110_000)
+    run.world.do(run.world.keeper().trim(time.time_ns()))
+    assert (len(run.generations()), run.world.row("earlier").has_result) == (2, True)
 
 
 def report_exits_late(monkeypatch):
