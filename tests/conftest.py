@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import logging
+import math
 import os
 import signal
 import sys
@@ -14,6 +15,7 @@ from hypothesis import HealthCheck, settings
 
 from orch.common.platform.memory_tuning import freeze_heap
 from orch.common.storage.wal import WriteAheadLog
+from orch.sdk.launch import transfers
 from scripts.lanes import LANES, lane_of, lanes_of_file
 from tests.support import wait
 from tests.support.metadata import serve_no_cloud
@@ -46,6 +48,7 @@ for _number in (signal.SIGHUP, signal.SIGQUIT) if os.name == "posix" else ():
 
 gc.set_threshold(50_000, 20, 20)  # as in orch's own processes
 wait.max_backoff = 0.05  # many conditions send a request, and take CPU time from the work that they wait for
+transfers.QUIET_SECONDS = math.inf  # on a busy machine, even a small transfer would add its progress to stderr
 # A server reads a whole log segment when it starts. Servers in other processes keep the real segment size.
 WriteAheadLog.__init__.__kwdefaults__["segment_bytes"] = 4 << 20
 

@@ -1,6 +1,7 @@
 """Small projects on disk, and `orch run` in them."""
 
 import os
+import re
 import subprocess
 import sys
 import textwrap
@@ -60,12 +61,19 @@ def wheel(directory, code):
         made.writestr("tiny-1.0.dist-info/RECORD", "")
 
 
+def without_progress(text):
+    """A command's output without the lines that any transfer prints if the machine is busy."""
+    return re.sub(r"(?m)^(Uploading|Downloading|Checking the upload's size): [\d.]+ of [\d.]+ MiB .*\n", "", text)
+
+
 def cli(running, directory, *words, env=None, timeout=300, stdin=None):
     variables = {"ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token, **(env or {})}
-    return subprocess.run(
+    done = subprocess.run(
         [Path(sys.executable).with_name("orch"), *words],
         cwd=directory, env={**os.environ, **variables}, capture_output=True, text=True, timeout=timeout, input=stdin,
     )  # fmt: skip
+    done.stderr = without_progress(done.stderr)
+    return done
 
 
 class Chunks:
