@@ -16,9 +16,11 @@ from typing import NamedTuple
 import pytest
 
 import orch
+from tests.support.manual.transcripts import on_screen
 from tests.support.nvml import FakeNvml
 from tests.support.projects import write
 from tests.support.threaded_cluster import threaded_cluster
+from tests.support.transfer_progress import without_progress
 from tests.support.wait import TIMEOUT, wait_until
 
 termios = pytest.importorskip("termios")
@@ -89,7 +91,7 @@ class Person:
             line, shell=True, cwd=self.directory, env=self.environment, capture_output=True, text=True,
             stdin=subprocess.DEVNULL, timeout=TIMEOUT,
         )  # fmt: skip
-        return done.returncode, done.stdout, done.stderr
+        return done.returncode, done.stdout, without_progress(done.stderr)
 
     @contextmanager
     def terminal(self, line):
@@ -123,8 +125,7 @@ class Person:
                 process.send_signal(signal.SIGINT)
             elif then:
                 os.write(screen, then.encode())
-        text = re.sub(r"\x1b\[[\d;?]*[A-Za-z]", "", written.decode()).replace("\r\n", "\n")
-        seen = Seen(process.returncode, "\n".join(one.rpartition("\r")[2] for one in text.split("\n")))
+        seen = Seen(process.returncode, without_progress(on_screen(written.decode())))
         print(f"$ {line}\n{seen.text}")
         return seen
 

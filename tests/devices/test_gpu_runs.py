@@ -20,6 +20,7 @@ from tests.support.nvml import FakeNvml
 from tests.support.paths import ROOT
 from tests.support.projects import cli, package, wheel, write
 from tests.support.sdk_cluster import Running
+from tests.support.transfer_progress import next_message
 
 NODES = 2
 HAS_TORCH = find_spec("torch") is not None
@@ -99,7 +100,7 @@ def test_a_run_that_waited_says_what_it_got_once_it_is_placed(hosts, tmp_path):
     ]
     pipes = {"stdin": subprocess.DEVNULL, "stderr": subprocess.PIPE}
     with subprocess.Popen(command, cwd=tmp_path, env=env, text=True, **pipes) as process:
-        first = process.stderr.readline()
+        first = next_message(process.stderr)
         holder.stop()
         placed = next((line for line in process.stderr if line.startswith("Placed")), "")
         hosts.cluster.job(first.split()[3]).stop()

@@ -11,6 +11,7 @@ import orch
 from orch.cli.teams.plan import RULES
 from orch.sdk.client.sync_client import Client
 from tests.support.history import batch
+from tests.support.transfer_progress import without_progress
 from tests.support.wait import wait_until
 
 
@@ -66,7 +67,7 @@ class Team:
             check=False,
         )
         assert done.returncode == code, done.stderr
-        return done.stdout + done.stderr
+        return done.stdout + without_progress(done.stderr)
 
     def trees(self):
         return sorted(path for node in self.world.parts.nodes.values() for path in self.trees_of(node))

@@ -31,6 +31,7 @@ from orch.sdk.handle import JobHandle, register
 from tests.support.ports import free_port
 from tests.support.sdk_cluster import Running
 from tests.support.secured import secured
+from tests.support.transfer_progress import next_message, without_progress
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -289,7 +290,7 @@ def test_a_shell_has_the_runs_environment_and_ends_its_job(running: Running, tmp
         script = (
             "cat note; python -c \"import os; print(os.environ['WORD'], os.environ['OMP_NUM_THREADS'])\" >out; exit 7\n"
         )
-        output = re.sub(r"Uploading: .*\n", "", process.communicate(script, timeout=120)[0])  # progress, if slow
+        output = without_progress(process.communicate(script, timeout=120)[0])
     assert (process.returncode, output.splitlines()[1:]) == (7, ["uploaded"]), output
     assert (tmp_path / "out").read_text() == "it's 1\n"
     assert running.cluster.job(output.split()[2].rstrip(",")).outcome()["Status"] == "complete"
@@ -315,7 +316,7 @@ def test_a_shell_whose_client_dies_ends_its_job(running: Running, tmp_path: Path
         assert process.stdin
         assert process.stdout
         print("echo here; sleep 300", file=process.stdin, flush=True)
-        starting = next(line for line in process.stdout if not line.startswith("Uploading: "))
+        starting = next_message(process.stdout)
         started = running.cluster.job(starting.split()[2].rstrip(","))
         assert process.stdout.readline() == "here\n"
         process.kill()

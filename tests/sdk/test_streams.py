@@ -18,6 +18,7 @@ from orch.model.run_data.names import STDIN_PREFIX
 from orch.sdk.launch.task.standard_input import SEGMENT
 from tests.support.projects import cli, write
 from tests.support.stopped_runs import LINES, check_a_stop
+from tests.support.transfer_progress import next_message, without_progress
 
 pytestmark = pytest.mark.slow
 TIMEOUT = 300
@@ -198,7 +199,7 @@ def test_redirected_output_is_complete_for_a_reader_that_starts_after_the_run(ru
     command = [PROGRAM, "run", "-memory", "200MiB", "lines.py", str(count)]
     pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(command, cwd=tmp_path, env=environment(running), **pipes) as process:
-        running.cluster.job(process.stderr.readline().split()[3].decode()).wait("complete", TIMEOUT)
+        running.cluster.job(next_message(process.stderr).split()[3]).wait("complete", TIMEOUT)
         for number in range(count):
             assert process.stdout.readline() == b"%09d" % number + b"\xff" * 990 + b"\n"
         assert (process.stdout.read(), process.wait(TIMEOUT)) == (b"", 0), process.stderr.read()
@@ -213,7 +214,7 @@ def test_missing_output_is_named(running, shell, tmp_path):
     done = shell("run gap.py")
     assert (done.returncode, done.stdout) == (1, "late\n")
     assert "stdout is incomplete: log rotation has removed 3 files at the start" in done.stderr
-    logs = cli(running, tmp_path, "job", "logs", done.stderr.split()[3])
+    logs = cli(running, tmp_path, "job", "logs", without_progress(done.stderr).split()[3])
     assert logs.returncode == 0 and "is incomplete: log rotation has removed 3 files" in logs.stderr
 
 

@@ -1,7 +1,6 @@
 """Small projects on disk, and `orch run` in them."""
 
 import os
-import re
 import subprocess
 import sys
 import textwrap
@@ -11,6 +10,7 @@ from pathlib import Path
 from orch.common.run_data.transfer import read_manifest
 from orch.sdk.launch.downloads.checkout import Checkout
 from orch.sdk.launch.uploads.upload import Upload
+from tests.support.transfer_progress import without_progress
 
 BACKEND = """
 import pathlib, tomllib, zipfile
@@ -59,11 +59,6 @@ def wheel(directory, code):
         made.writestr("tiny-1.0.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
         made.writestr("tiny-1.0.dist-info/entry_points.txt", "[console_scripts]\ntinyrun = tiny:main\n")
         made.writestr("tiny-1.0.dist-info/RECORD", "")
-
-
-def without_progress(text):
-    """A command's output without the lines that any transfer prints if the machine is busy."""
-    return re.sub(r"(?m)^(Uploading|Downloading|Checking the upload's size): [\d.]+ of [\d.]+ MiB .*\n", "", text)
 
 
 def cli(running, directory, *words, env=None, timeout=300, stdin=None):

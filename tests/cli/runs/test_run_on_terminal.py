@@ -13,6 +13,7 @@ import pytest
 from tests.support.manual.shell import cluster_shell
 from tests.support.manual.transcripts import on_screen
 from tests.support.marks import needs_isolation
+from tests.support.transfer_progress import without_progress
 from tests.support.wait import TIMEOUT
 
 pytestmark = [pytest.mark.slow, needs_isolation]
@@ -39,7 +40,7 @@ class Terminal:
             assert select.select([self._screen], [], [], TIMEOUT)[0], text
             data += os.read(self._screen, 1 << 16)
         self.drawn = data.decode(errors="replace")
-        return text
+        return without_progress(text)
 
     def press(self, keys):
         os.write(self._screen, keys.encode())

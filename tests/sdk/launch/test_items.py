@@ -19,6 +19,7 @@ from orch.node.task_hooks.items import ItemsHook
 from tests.support.marks import needs_isolation
 from tests.support.packages import make_wheel
 from tests.support.threaded_cluster import threaded_cluster
+from tests.support.transfer_progress import without_progress
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -318,7 +319,7 @@ def test_each_item_can_have_a_directory(cli, tmp_path):
     script = "mkdir model; echo $ORCH_ARRAY_INDEX > model/e1; ln -s e1 model/last; ln -s $PWD/model/e1 model/best"
     words = ("-array", "0-1", "-output", "model", "--", "sh", "-c", script)
     cli("run", "-item-directories", *words)
-    job_id = cli("run", *words).stderr.split()[3]
+    job_id = without_progress(cli("run", *words).stderr).split()[3]
     cli("job", "outputs", "-item-directories", "-o", "later", job_id)
     for pattern in ("item-{}/model/last", "later/item-{}/model/best", "model/last.item-{}"):
         assert [(tmp_path / pattern.format(index)).read_text() for index in range(2)] == ["0\n", "1\n"]
