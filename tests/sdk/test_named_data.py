@@ -174,7 +174,8 @@ def test_an_import_is_purged_if_the_cluster_would_reject_its_base(space, monkeyp
 
 
 def test_an_import_that_fails_without_a_reason_of_its_own_gives_the_runs_error(node_space):
-    with pytest.raises(OrchError, match=r"(?s)will not be complete.*killed"):
+    """The run may fail before the import has seen it running."""
+    with pytest.raises(OrchError, match=r"(?s)will not be (running|complete).*killed"):
         bucket_import.follow_import(node_space.register(script="echo killed >&2; exit 9"))
 
 
