@@ -17,7 +17,7 @@ import psutil
 
 from benchmarks.support import note, progress
 from orch import cluster
-from orch.actors.settings.records import ClusterSettings, FakeNodeSettings
+from orch.config.settings.records import ClusterSettings, FakeNodeSettings
 from orch.model.errors import OrchError
 from orch.model.values import MILLISECOND
 from orch.sdk.client.sync_client import Client

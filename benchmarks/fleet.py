@@ -14,8 +14,8 @@ from threading import Event
 
 from benchmarks.support import argument_parser
 from orch import cluster
-from orch.actors.settings.records import FakeNodeSettings
 from orch.actors.supervisor import actor_names, end_actor
+from orch.config.settings.records import FakeNodeSettings
 from orch.model.errors import OrchError
 from orch.model.values import SECOND
 

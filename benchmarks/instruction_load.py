@@ -132,7 +132,7 @@ class Map:
         shutil.copytree(task_program, local / "lib/orch_task")
         sys.path.append(str(local / "lib"))
         importlib.import_module("orch_task.node_api").exchange = self._exchange
-        self._worker = importlib.import_module("orch_task.worker")
+        self._worker = importlib.import_module("orch_task.calls.worker")
         self._worker.CallProcess = self._call_process
 
     def _request(self, method: str, values: dict[str, str], body: bytes | None = None) -> bytes:
@@ -148,15 +148,15 @@ class Map:
         return SimpleNamespace(data=json.loads(self._request("GET", values)))
 
     def _call_process(self, *_: object, **__: object) -> SimpleNamespace:
-        process = importlib.import_module("orch_task.process")
+        process = importlib.import_module("orch_task.calls.process")
         main = sys.modules["__main__"]
-        program = importlib.import_module("orch_task.program").Program()
+        program = importlib.import_module("orch_task.calls.program").Program()
         sys.modules["__main__"] = main
         return SimpleNamespace(stops=[], call=lambda number, _: process.attempt(program, number), close=lambda _: None)
 
     def run(self, job: dict[str, Any], calls: int) -> None:
         """Make the calls, and check their values."""
-        from orch.sdk.results import OutcomeReader
+        from orch.sdk.function.results import OutcomeReader
 
         pickle_calls = importlib.import_module(f"orch.{self._package}.bundle").pickle_calls
         entries, _ = pickle_calls(lambda number: number * number, [((number,), {}) for number in range(calls)])

@@ -24,9 +24,9 @@ import aiohttp
 from benchmarks.support import argument_parser, job, progress, report
 from benchmarks.ui import fill
 from orch.actors.scheduler import WAIT_MS
-from orch.actors.settings.records import FakeNodeSettings
 from orch.actors.wiring.fake_nodes import open_fake_nodes
 from orch.common.platform.memory_tuning import calm_collector, shorten_pauses
+from orch.config.settings.records import FakeNodeSettings
 from tests.support.secured import Secured, secured
 
 TICK_SECONDS: Final = 0.001

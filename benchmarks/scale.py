@@ -33,8 +33,8 @@ from benchmarks.clusters import CLIENTS, POOL, TIMEOUT, Placed, add_fake_nodes, 
 from benchmarks.picture import Curve, draw
 from benchmarks.support import add_only, argument_parser, job, progress, report, spread
 from orch import cluster
-from orch.actors.settings.records import ClusterSettings
 from orch.actors.supervisor import actor_names
+from orch.config.settings.records import ClusterSettings
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
 

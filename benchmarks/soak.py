@@ -36,7 +36,7 @@ import orch
 from benchmarks.clusters import NO_METADATA, TIMEOUT, poll
 from benchmarks.footprint import MIB, collect_garbage, role_of
 from benchmarks.support import argument_parser, job, note, progress, report
-from orch.actors.hosts.ray_settings import ray_variables
+from orch.config.settings.ray_settings import ray_variables
 from orch.node.processes import cgroups
 from orch.node.processes.executor import MAX_SPARE
 from orch.sdk.client.sync_client import Client

@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from benchmarks.support import argument_parser, job, note, report
-from orch.actors.settings.records import FakeNodeSettings
 from orch.actors.wiring.fake_nodes import open_fake_nodes
+from orch.config.settings.records import FakeNodeSettings
 from tests.support.chromium import Page, chromium
 from tests.support.secured import Secured, secured
 

@@ -14,11 +14,8 @@ first used, so `import orch` costs nothing.
 
 from __future__ import annotations
 
-import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
-
-from orch.compat import MOVES, OldPaths
 
 if TYPE_CHECKING:
     from orch.model.errors import BadRequest as BadRequest
@@ -58,17 +55,15 @@ if TYPE_CHECKING:
     from orch.sdk.client.async_client import AsyncClient as AsyncClient
     from orch.sdk.client.base import TLS as TLS
     from orch.sdk.client.sync_client import Client as Client
-    from orch.sdk.current_data import data as data
-    from orch.sdk.endpoints import EndpointHandle as EndpointHandle
-    from orch.sdk.endpoints import endpoint as endpoint
-    from orch.sdk.functions import function as function
-    from orch.sdk.launch.task.saving import save_complete as save_complete
-    from orch.sdk.results import RemoteError as RemoteError
+    from orch.sdk.data.current_data import data as data
+    from orch.sdk.endpoint.endpoints import EndpointHandle as EndpointHandle
+    from orch.sdk.endpoint.endpoints import endpoint as endpoint
+    from orch.sdk.endpoint.serving import serve as serve
+    from orch.sdk.function.functions import function as function
+    from orch.sdk.function.results import RemoteError as RemoteError
     from orch.sdk.runs import run_command as run_command
     from orch.sdk.runs import run_script as run_script
-    from orch.sdk.serving import serve as serve
-
-sys.meta_path.insert(0, OldPaths)
+    from orch.task.saving import save_complete as save_complete
 
 _BUILDERS: Final = (
     "Artifact",
@@ -100,15 +95,15 @@ _HOMES: Final = {
     "JobHandle": "orch.sdk",
     "TLS": "orch.sdk.client.base",
     "connect": "orch.sdk",
-    "data": "orch.sdk.current_data",
-    "EndpointHandle": "orch.sdk.endpoints",
-    "endpoint": "orch.sdk.endpoints",
-    "serve": "orch.sdk.serving",
-    "function": "orch.sdk.functions",
+    "data": "orch.sdk.data.current_data",
+    "EndpointHandle": "orch.sdk.endpoint.endpoints",
+    "endpoint": "orch.sdk.endpoint.endpoints",
+    "serve": "orch.sdk.endpoint.serving",
+    "function": "orch.sdk.function.functions",
     "run_command": "orch.sdk.runs",
     "run_script": "orch.sdk.runs",
-    "save_complete": "orch.sdk.launch.task.saving",
-    "RemoteError": "orch.sdk.results",
+    "save_complete": "orch.task.saving",
+    "RemoteError": "orch.sdk.function.results",
     "job": "orch.sdk",
     "submit": "orch.sdk",
     "submit_async": "orch.sdk",
@@ -177,8 +172,6 @@ _HABITS = {
 
 
 def __getattr__(name: str) -> Any:
-    if name not in _HOMES and f"orch.{name}" in MOVES:  # a package that orch's own imports used to load
-        return import_module(f"orch.{name}")
     if name not in _HOMES:
         advice = f": write {_HABITS[name]}" if name in _HABITS else ""
         raise AttributeError(f"module 'orch' has no attribute {name!r}{advice}")

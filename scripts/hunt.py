@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from orch.cluster.sim.worlds import WORLDS
+from orch.sim.worlds import WORLDS
 from tests.core.serving.simulation import promises
 from tests.guarantees import holds
 from tests.guarantees.search import Result, draw_actions, explore, wander

@@ -19,12 +19,11 @@ from typing import Annotated, Any, Final, Union, get_args, get_origin
 import msgspec
 
 from orch.actors.hosts.survey import Report
-from orch.actors.settings import records as settings
 from orch.actors.supervisor import Shell
 from orch.cluster.agent.status import Status
 from orch.common import protocols
 from orch.common.rpc.batching import Batch, Reply
-from orch.compat import present_path
+from orch.config.settings import records as settings
 from orch.core.raft.messages import ConfChange, Entry, HardState, Message, SnapshotMeta
 from orch.core.state.snapshots.pieces import ROWS, Head, Piece
 from orch.model.command import CODES
@@ -84,7 +83,7 @@ def sent_at(level: int) -> Facts:
 
 
 def _path_of(kind: type) -> str:
-    return f"{present_path(kind.__module__).removeprefix('orch.')}.{kind.__name__}"
+    return f"{kind.__module__.removeprefix('orch.')}.{kind.__name__}"
 
 
 def _fields(kind: Any) -> Iterator[tuple[str, str]]:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from orch.actors.settings.node_options import NODE_OPTIONS
+from orch.config.settings.node_options import NODE_OPTIONS
 from orch.model.options.option import Option
 from orch.model.options.server import FLAGS, OPTIONS
 

@@ -64,7 +64,7 @@ logging.root.manager.loggerDict = _Loggers(logging.root.manager.loggerDict)
 
 _SHARED_GROUPS = {
     "ray": (
-        "tests/common/rpc/test_on_ray.py", "tests/campaign/", "tests/cluster/test_", "tests/actors/ledger/",
+        "tests/common/rpc/test_on_ray.py", "tests/campaign/", "tests/cluster/test_", "tests/ledger/",
         "tests/survival/", "tests/procedures/", "tests/named_data/test_real_pipeline.py",
         "tests/serving/test_real_model.py", "tests/serving/test_benchmark.py",
     ),
@@ -77,12 +77,12 @@ _SHARED_GROUPS = {
 }  # fmt: skip
 """The tests that start a Ray cluster, those that use a container daemon or the host's bridge, and long subpackages."""
 _FIRST_GROUPS = (
-    "ray", "docker", "metrics", "cluster/sim", "sdk", "vectors", "server/api", "server/ui", "actors", "node", "cli",
+    "ray", "docker", "metrics", "sim", "sdk", "vectors", "server/api", "server/ui", "actors", "node", "cli",
     "manual", "core/regions", "multiregion", "scenarios", "server/history",
 )  # fmt: skip
 """The long groups start first, so that the run does not end with one busy worker.
 
-`metrics` and `cluster/sim` patch orch's classes, so they get workers in which no session's cluster runs yet.
+`metrics` and `sim` patch orch's classes, so they get workers in which no session's cluster runs yet.
 """
 _WITH_MANY_SUBJECTS = (
     "tests/cluster/", "tests/common/", "tests/core/", "tests/model/", "tests/server/", "tests/sdk/",

@@ -32,7 +32,7 @@ from orch.model.run_data.data_refs import DataRef, cache_key
 from orch.model.util.sizes import MIB
 from orch.model.values import SECOND
 from orch.node.run_data.tasks.transfers import SHARED_FROM_BYTES
-from orch.sdk.named_data import NamedData
+from orch.sdk.data.named_data import NamedData
 from tests.support.network import run
 
 NAMESPACE: Final = "names"

@@ -31,18 +31,18 @@ from benchmarks.hosts.raylets_rig import Rig, run_isolated
 from benchmarks.hosts.raylets_script import Script
 from benchmarks.support import progress, spread
 from orch import cluster
-from orch.actors.ledger import keeper
-from orch.actors.ledger.attach import asking
-from orch.actors.ledger.core import LINGER
-from orch.actors.ledger.feed import Ask
-from orch.actors.ledger.groups import HostGroups
-from orch.actors.ledger.keeper import TICK, VERIFY_PERIOD, Keeper
-from orch.actors.ledger.layout import MIB, Slot
+from orch.actors.wiring.ledger import asking
+from orch.common.ledger.groups import HostGroups
 from orch.common.rpc.server_pool import Servers
 from orch.common.rpc.transport import RayPeers
+from orch.core.ledger.layout import MIB, Slot
+from orch.core.ledger.reservations import LINGER
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.resources import AllocatedDevice, AllocatedResources, CPUShare, MemoryShare, TaskResources
 from orch.model.nodes.node import DeviceGroup, DeviceInstance, Node, NodeCPU, NodeMemory, NodeResources
+from orch.node.ledger import keeper
+from orch.node.ledger.feed import Ask
+from orch.node.ledger.keeper import TICK, VERIFY_PERIOD, Keeper
 
 LEDGER_HOSTS: Final = (300,)
 PLAIN_HOSTS: Final = (2000,)

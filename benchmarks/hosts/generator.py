@@ -34,11 +34,11 @@ from orch import cluster
 from orch.actors import node as node_agent
 from orch.actors import supervisor
 from orch.actors.entry import SCHEDULER_NICENESS
-from orch.actors.settings.node_options import limits
 from orch.cluster.agent.settings import AgentSettings
 from orch.common.interfaces import Servers
 from orch.common.platform.memory_tuning import LARGEST_KEPT, keep_buffers
 from orch.common.rpc.transport import Receiver
+from orch.config.settings.node_options import limits
 from orch.drivers.catalog import open_client
 from orch.model.encoding.codec import pack, unpack
 from orch.model.nodes.node import Node

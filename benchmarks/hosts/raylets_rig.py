@@ -27,8 +27,8 @@ import psutil
 from benchmarks.clusters import NO_METADATA, ORCH, poll
 from benchmarks.hosts.raylets_trace import Call, Recorder
 from benchmarks.support import note
-from orch.actors.hosts.ray_settings import ray_variables
 from orch.cluster.dev_ray.own_ray import RAY_ENVIRONMENT
+from orch.config.settings.ray_settings import ray_variables
 from orch.sdk.client.sync_client import Client
 from tests.support.ray_cluster import RayCluster
 

@@ -19,10 +19,7 @@ assumes that a plan is accepted (`inflight_plans.py`), and redoes what is reject
 simulates thousands of nodes.
 
 - `wiring/`    assembles schedulers and node agents, and connects servers to their hosts
-- `settings/`  the arguments of the actors, and the cluster's stored settings
-- `config/`    reads configuration files and Ray labels
 - `hosts/`     surveys and checks hosts, and starts actors there
-- `ledger/`    shares a host's resources with Ray
 
 Actors run on asyncio's own event loop, even where Ray would take uvloop (`common/platform/event_loop.py`): uvloop's
 gain is below the variation between runs. The servers' threads do not use `SCHED_BATCH`. That policy gives about a tenth

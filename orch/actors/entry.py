@@ -16,14 +16,6 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from orch.actors.settings.records import (
-    BrokerSettings,
-    ClusterSettings,
-    FakeNodeSettings,
-    NodeSettings,
-    SchedulerSettings,
-    ServerSettings,
-)
 from orch.common.platform import LINUX
 from orch.common.platform.memory_tuning import (
     calm_collector,
@@ -34,6 +26,14 @@ from orch.common.platform.memory_tuning import (
     shrink_server,
 )
 from orch.common.rpc.transport import RayPeers, Receiver, send
+from orch.config.settings.records import (
+    BrokerSettings,
+    ClusterSettings,
+    FakeNodeSettings,
+    NodeSettings,
+    SchedulerSettings,
+    ServerSettings,
+)
 from orch.model.encoding.codec import unpack
 from orch.model.errors import OrchError, UserError
 

@@ -9,8 +9,6 @@ from pathlib import Path
 from typing import Final
 
 from orch.actors.hosts.disks import check_prepared, prepare
-from orch.actors.ledger.readings import Readings
-from orch.actors.settings.records import ServerSettings
 from orch.actors.wiring.vitals import watch_vitals
 from orch.common.clock import Sources
 from orch.common.protocols import to_server
@@ -19,6 +17,7 @@ from orch.common.storage.data_dir import Identity, own_directory
 from orch.common.storage.keyring import Keyring, read_master
 from orch.common.storage.snapshots import SnapshotStore
 from orch.common.storage.wal import WriteAheadLog
+from orch.config.settings.records import ServerSettings
 from orch.core.raft.config import RaftConfig, StorageState
 from orch.core.raft.core import RaftCore
 from orch.core.raft.messages import Snapshot
@@ -34,6 +33,7 @@ from orch.server.history.notifier import Notifier
 from orch.server.history.uploads import Uploader
 from orch.server.leader.membership import ServerLauncher
 from orch.server.leader.stall_watch import StallWatch
+from orch.server.ray_readings import Readings
 from orch.server.server import Server
 from orch.server.serving.ingress_keeper import IngressKeeper
 

@@ -27,19 +27,17 @@ from orch.common.protocols.to_any import DESCRIBE, PING, Description
 from orch.common.rpc.batching import Sessions
 from orch.common.rpc.bulk import BULK_GROUP
 from orch.common.rpc.dispatch import Dispatcher
+from orch.common.rpc.host_resource import HOST_RESOURCE, PIN
 from orch.common.rpc.ray_internals import has_concurrency_group
 from orch.common.rpc.transport import LIVENESS_METHOD, RAY_NAMESPACE, Receiver, liveness_response, respond_in_envelope
 from orch.model.errors import OrchError, SystemFailure
 
 log: Final = logging.getLogger("orch.actors")
 
-ENTRY_MODULE: Final = "orch.entry"
-"""The path under which a new actor imports `entry.py`. Its host may run release 0.5.0, which has no other path."""
-HOST_RESOURCE: Final = "orch_host_"
+ENTRY_MODULE: Final = "orch.actors.entry"
+"""Ray stores this name with each actor, and the actor's host may run the previous release."""
 USER_HOME: Final = "ORCH_USER_HOME"
 """Names the real home directory in a Ray that orch started with a private `HOME`."""
-PIN: Final = 0.001
-"""The share of a host's resource that pins an actor to the host."""
 MAX_CALLS: Final = 100_000
 """Concurrent Ray calls per actor; most wait for a long poll."""
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from orch.actors.config.loader import FlagValue
 from orch.cli.command import Call, option, switch
 from orch.cli.flags import Flag
+from orch.config.files.loader import FlagValue
 
 
 def _named(block: str, names: str) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Starts, changes, stops and simulates clusters: the code behind `orch up`, `orch down`, `orch dev` and `orch agent`.
+"""Starts, changes and stops clusters: the code behind `orch up`, `orch down`, `orch dev` and `orch agent`.
 
 Ray only starts actors and keeps them running. Which hosts are servers, and the cluster's settings, are on the servers'
 disks. `up` reads the disks first, so the same cluster comes back after the loss of the whole Ray cluster.
@@ -7,8 +7,7 @@ disks. `up` reads the disks first, so the same cluster comes back after the loss
 checks and starts, `rollout` restarts actors whose settings changed, and `readiness` waits for them.
 
 `upgrade` replaces one host's actors, `recovery` forms a new peer set after a loss of quorum, and `shutdown` stops the
-cluster. `development` is `orch dev`, with its private Ray in `dev_ray/`. `agent/` is `orch agent`, and `sim/` has the
-simulators.
+cluster. `development` is `orch dev`, with its private Ray in `dev_ray/`. `agent/` is `orch agent`.
 
 With `ray.dedicated`, a client host's raylet publishes no resources, so only a process on that host can start an actor
 there. `orch up` starts the servers and leaves an order in Ray's head (`orders.py`). Each agent learns of the order
@@ -17,7 +16,6 @@ agent and reports the result to the head.
 """
 
 from orch.actors.hosts.running import ask_actor
-from orch.actors.settings.records import ClusterSettings, FakeNodeSettings
 from orch.cluster.changes import Changes
 from orch.cluster.connection import KNOCK_SECONDS, MAX_PORT, connect
 from orch.cluster.development import dev
@@ -27,6 +25,7 @@ from orch.cluster.readiness import ERROR_SECONDS, LOADING_SECONDS, READY_SECONDS
 from orch.cluster.recovery import Survivor, recover
 from orch.cluster.shutdown import down, leave
 from orch.cluster.startup import Running, check_settings, log, up
+from orch.config.settings.records import ClusterSettings, FakeNodeSettings
 
 __all__ = [
     "ERROR_SECONDS",

@@ -7,9 +7,10 @@ from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import Final
 
-from orch.actors.config import Layer, Setting
-from orch.actors.config.joins import with_region_joins
-from orch.actors.config.layers import (
+from orch.actors.hosts.survey import CLUSTER_WIDE, PROTECTIONS
+from orch.config.files import Layer, Setting
+from orch.config.files.joins import with_region_joins
+from orch.config.files.layers import (
     ACL,
     HOST_ONLY,
     OPTION,
@@ -22,8 +23,7 @@ from orch.actors.config.layers import (
     redacted,
     under,
 )
-from orch.actors.hosts.survey import CLUSTER_WIDE, PROTECTIONS
-from orch.actors.settings.stored import StoredSettings
+from orch.config.settings.stored import StoredSettings
 from orch.model.errors import UserError
 from orch.model.options.kinds import is_true
 from orch.model.options.legacy import valid_spelling

@@ -10,10 +10,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from orch.actors.config import ConfigError, host_paths, load
-from orch.actors.hosts.ray_settings import is_too_old
 from orch.cluster.agent.local_ray import agent_environment
 from orch.common.rpc.transport import RAY_NAMESPACE
+from orch.config.files import ConfigError, host_paths, load
+from orch.config.settings.ray_settings import is_too_old
 from orch.model.errors import UserError
 
 KNOCK_SECONDS: Final = 10.0

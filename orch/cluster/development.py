@@ -9,18 +9,18 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from orch.actors.config import Setting
-from orch.actors.config.loader import HOST_VARIABLE
 from orch.actors.hosts.host_calls import in_this_process
 from orch.actors.hosts.host_checks import check_port
-from orch.actors.settings.address_templates import resolve_address
-from orch.actors.settings.records import ClusterSettings
 from orch.cluster.changes import Changes
 from orch.cluster.dev_ray.home import DATA, clear_homes, temporary_home
 from orch.cluster.dev_ray.own_ray import environment, private_ray, set_ray_environment
 from orch.cluster.shutdown import down
 from orch.cluster.startup import Running, up
 from orch.common.storage.data_dir import own_directory
+from orch.config.files import Setting
+from orch.config.files.loader import HOST_VARIABLE
+from orch.config.settings.address_templates import resolve_address
+from orch.config.settings.records import ClusterSettings
 from orch.model.options.server import INGRESS_CERT_FILE
 from orch.server.options import is_tls_on
 

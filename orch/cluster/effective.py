@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from orch.actors.config import Layer, Setting
-from orch.actors.config.layers import ACL, from_settings
 from orch.actors.hosts.ray_launcher import differs, host_named, host_settings, node_settings
 from orch.actors.hosts.survey import CLUSTER_WIDE
-from orch.actors.settings.records import ClusterSettings
 from orch.cluster.inventory import take_inventory
+from orch.config.files import Layer, Setting
+from orch.config.files.layers import ACL, from_settings
+from orch.config.settings.records import ClusterSettings
 from orch.model.errors import UserError
 
 

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from orch.actors import supervisor
 from orch.actors.hosts.running import call_actor
-from orch.actors.settings.records import FakeNodeSettings
 from orch.cluster.startup import log
 from orch.common.protocols import to_any
+from orch.config.settings.records import FakeNodeSettings
 from orch.model.encoding.codec import pack
 
 FAKE_NODES_PER_ACTOR: Final = 5_000

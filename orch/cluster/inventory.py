@@ -7,16 +7,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from orch.actors import supervisor
-from orch.actors.config.layers import to_settings
 from orch.actors.hosts import running
 from orch.actors.hosts.dedicated import managed_hosts
 from orch.actors.hosts.survey import Report, Survey, survey
-from orch.actors.settings.records import DEFAULT_DATA_DIR, ClusterSettings, NodeSettings, ServerSettings
-from orch.actors.settings.stored import StoredSettings
 from orch.actors.supervisor import Host
 from orch.cluster.changes import newest
 from orch.common.protocols.to_any import Description
 from orch.common.storage.data_dir import Identity
+from orch.config.files.layers import to_settings
+from orch.config.settings.records import DEFAULT_DATA_DIR, ClusterSettings, NodeSettings, ServerSettings
+from orch.config.settings.stored import StoredSettings
 from orch.model.encoding.codec import unpack
 from orch.model.errors import UserError
 

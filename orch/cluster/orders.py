@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Final
 
 from orch.actors import supervisor
-from orch.actors.config import Layer
 from orch.actors.hosts.dedicated import (
     ORDER_FILE,
     Board,
@@ -24,6 +23,7 @@ from orch.actors.hosts.host_calls import try_on_hosts
 from orch.actors.supervisor import Host
 from orch.cluster.readiness import NODE_SECONDS
 from orch.common.storage.data_dir import write_file
+from orch.config.files import Layer
 from orch.model.errors import OrchError, SystemFailure, Timeout
 
 RESTARTS_PER_SECOND: Final = 25

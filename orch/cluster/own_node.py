@@ -17,14 +17,11 @@ import psutil
 from msgspec.structs import replace
 
 from orch.actors import supervisor
-from orch.actors.config.layers import to_settings
 from orch.actors.hosts import survey
 from orch.actors.hosts.dedicated import Board, Order, Result, Started, host_problems, replace_node, server_hosts
 from orch.actors.hosts.host_checks import check_host
 from orch.actors.hosts.ray_launcher import differs, host_settings, node_settings
 from orch.actors.hosts.running import call_actor, describe
-from orch.actors.settings.records import NodeSettings
-from orch.actors.settings.stored import remember_data_dir
 from orch.actors.supervisor import Host
 from orch.cluster import readiness
 from orch.cluster.agent.node_starter import NO_RETRY
@@ -33,6 +30,9 @@ from orch.common.platform.jitter import JITTER
 from orch.common.protocols import to_server
 from orch.common.rpc import ray_internals
 from orch.common.rpc.transport import RAY_NAMESPACE
+from orch.config.files.layers import to_settings
+from orch.config.settings.records import NodeSettings
+from orch.config.settings.stored import remember_data_dir
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import OrchError, SystemFailure, UserError
 from orch.model.options.drivers import RAW_EXEC

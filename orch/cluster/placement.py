@@ -7,16 +7,16 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from orch.actors.config import Layer
-from orch.actors.config.layers import flag
 from orch.actors.hosts import disks
 from orch.actors.hosts.host_calls import on_hosts, server_dir
 from orch.actors.hosts.survey import Report
-from orch.actors.ledger.groups import NODE_GROUP
-from orch.actors.settings.records import DEFAULT_DATA_DIR, ClusterSettings
 from orch.actors.supervisor import Host
 from orch.cluster.inventory import Inventory, Places, check_one_cluster
+from orch.common.ledger.groups import NODE_GROUP
 from orch.common.storage.data_dir import Identity
+from orch.config.files import Layer
+from orch.config.files.layers import flag
+from orch.config.settings.records import DEFAULT_DATA_DIR, ClusterSettings
 from orch.model.errors import UserError
 
 

@@ -8,8 +8,20 @@ from pathlib import Path
 from typing import Final
 
 from orch.actors import supervisor
-from orch.actors.config import Layer, Setting, load
-from orch.actors.config.layers import (
+from orch.actors.hosts import host_calls
+from orch.actors.hosts.dedicated import is_dedicated, server_hosts, unusable_options
+from orch.actors.hosts.host_calls import node_dir, server_dir
+from orch.actors.hosts.host_checks import check_host, check_master_key
+from orch.actors.hosts.ray_launcher import host_settings
+from orch.actors.hosts.survey import Survey, survey
+from orch.actors.supervisor import Host
+from orch.cluster.changes import KEYRING, Changes, apply, cluster_part
+from orch.cluster.inventory import Inventory, Places, take_inventory
+from orch.cluster.placement import founding_plan, planned_places
+from orch.common.installation import own_release
+from orch.common.storage.data_dir import Identity
+from orch.config.files import Layer, Setting, load
+from orch.config.files.layers import (
     META,
     OPTION,
     SERVER_OPTION,
@@ -20,22 +32,10 @@ from orch.actors.config.layers import (
     to_settings,
     under,
 )
-from orch.actors.config.loader import absolute
-from orch.actors.hosts import host_calls
-from orch.actors.hosts.dedicated import is_dedicated, server_hosts, unusable_options
-from orch.actors.hosts.host_calls import node_dir, server_dir
-from orch.actors.hosts.host_checks import check_host, check_master_key
-from orch.actors.hosts.ray_launcher import host_settings
-from orch.actors.hosts.survey import Survey, survey
-from orch.actors.settings.legacy import SOURCE, infer_settings
-from orch.actors.settings.node_options import invalid_options
-from orch.actors.settings.records import ClusterSettings
-from orch.actors.supervisor import Host
-from orch.cluster.changes import KEYRING, Changes, apply, cluster_part
-from orch.cluster.inventory import Inventory, Places, take_inventory
-from orch.cluster.placement import founding_plan, planned_places
-from orch.common.installation import own_release
-from orch.common.storage.data_dir import Identity
+from orch.config.files.loader import absolute
+from orch.config.settings.legacy import SOURCE, infer_settings
+from orch.config.settings.node_options import invalid_options
+from orch.config.settings.records import ClusterSettings
 from orch.model.encoding.codec import unpack
 from orch.model.errors import OrchError, StorageError, UserError
 from orch.model.options.server import KEYRING_FILE

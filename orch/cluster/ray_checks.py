@@ -6,13 +6,14 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
-from orch.actors.config.layers import OPTION, flag, under
 from orch.actors.hosts.dedicated import is_dedicated
-from orch.actors.hosts.ray_settings import LONG_LIMITS, SHORT_LIMITS
 from orch.actors.hosts.survey import Report
-from orch.actors.supervisor import HOST_RESOURCE, Host
+from orch.actors.supervisor import Host
 from orch.cluster.changes import newest
 from orch.cluster.placement import is_autoscaled, is_spot
+from orch.common.rpc.host_resource import HOST_RESOURCE
+from orch.config.files.layers import OPTION, flag, under
+from orch.config.settings.ray_settings import LONG_LIMITS, SHORT_LIMITS
 from orch.model.options.node import RAY_LEDGER
 
 RECONNECT_SECONDS: Final = 600

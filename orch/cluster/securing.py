@@ -14,13 +14,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from orch.actors.config import Layer, Setting, load
-from orch.actors.config.layers import ACL, SERVER_OPTION, TLS, flag, to_settings
 from orch.actors.hosts import host_certificates
 from orch.actors.hosts.host_calls import on_hosts
 from orch.cluster.changes import Changes
 from orch.cluster.inventory import take_inventory
 from orch.common.platform import certificates
+from orch.config.files import Layer, Setting, load
+from orch.config.files.layers import ACL, SERVER_OPTION, TLS, flag, to_settings
 from orch.model.errors import BadRequest, Forbidden, NotFound, UserError
 from orch.model.options.server import TLS_CA_FILE, TLS_CERT_FILE, TLS_KEY_FILE, TLS_VERIFY_CLIENT, TOKEN_MAX_TTL
 from orch.sdk.client import api

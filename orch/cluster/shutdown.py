@@ -12,9 +12,9 @@ from orch.actors.hosts.dedicated import Board
 from orch.actors.hosts.host_calls import last_line
 from orch.actors.hosts.ray_launcher import STOP_SECONDS, host_named, stop_tasks_of
 from orch.actors.hosts.running import call_actor
-from orch.actors.ledger.attach import close_ledgers
-from orch.actors.ledger.groups import remove_stale
+from orch.actors.wiring.ledger import close_ledgers
 from orch.cluster.startup import log
+from orch.common.ledger.groups import remove_stale
 from orch.common.protocols import to_node, to_server
 from orch.common.protocols.messages import LeaveHost
 from orch.model.errors import NotFound, OrchError

@@ -12,15 +12,10 @@ from typing import Final
 import msgspec
 
 from orch.actors import supervisor
-from orch.actors.config import Setting
-from orch.actors.config.layers import from_settings, under
 from orch.actors.hosts import disks
 from orch.actors.hosts.host_calls import HostCall, on_hosts, server_dir
 from orch.actors.hosts.ray_launcher import api_address, start_broker, start_node, start_schedulers, start_server
 from orch.actors.hosts.running import describe
-from orch.actors.settings.node_options import check_options
-from orch.actors.settings.records import ClusterSettings
-from orch.actors.settings.stored import StoredSettings, remember_data_dir, write_settings
 from orch.actors.supervisor import Host
 from orch.cluster import orders, readiness, rollout
 from orch.cluster.changes import Changes
@@ -28,6 +23,11 @@ from orch.cluster.placement import found_cluster
 from orch.cluster.planning import Plan, make_plan
 from orch.cluster.ray_checks import check_ray, check_server_hosts, check_withheld
 from orch.cluster.waves import in_waves
+from orch.config.files import Setting
+from orch.config.files.layers import from_settings, under
+from orch.config.settings.node_options import check_options
+from orch.config.settings.records import ClusterSettings
+from orch.config.settings.stored import StoredSettings, remember_data_dir, write_settings
 from orch.core.acl.principals import is_on
 from orch.model.errors import SystemFailure, UserError
 from orch.model.options.drivers import RAW_EXEC

@@ -14,86 +14,12 @@ from typing import Final
 
 from orch.model.record import Record
 
-FORMAT_VERSION: Final = 6
+FORMAT_VERSION: Final = 7
 """The newest level. Each format added only commands and optional fields, so earlier formats are read unchanged."""
 FIRST_LEVEL: Final = 4
 """The level of a state that names no level. Releases with earlier formats run only beside themselves."""
-ADDED: Final[frozenset[str]] = frozenset(
-    {
-        "DataNoteUpdate",
-        "DataRecord.inputs",
-        "DataRecord.warning",
-        "DataVersion.meta",
-        "DataVersion.note",
-        "DataVersion.warnings",
-        "DataVersionCreate.commit",
-        "DataVersionCreate.inputs",
-        "DataVersionCreate.job_id",
-        "Endpoint.allowed_origins",
-        "Endpoint.localhost",
-        "Endpoint.sticky",
-        "JobRegister.references",
-        "Publication.after",
-        "Publication.is_former",
-        "ReadingJob.references",
-        "TaskOptions.fresh",
-    }
-)
+ADDED: Final[frozenset[str]] = frozenset()
 """What the newest level adds to the level before: commands as `Class`, and stored fields as `Class.attribute`."""
-_ADDED_AT_5: Final = frozenset(
-    {
-        "Allocation.held_for",
-        "Chunk.address",
-        "ChunksReserve.layout",
-        "ChunksReserve.members",
-        "DataRecord.fingerprint",
-        "DataRecord.spans",
-        "DataShareUpdate",
-        "DataSweep.members",
-        "DataTagUpdate",
-        "DataVersionCreate",
-        "DataVersionsDelete",
-        "Deployment.lacks_capacity",
-        "DeploymentStatusUpdate.is_note",
-        "DeploymentStatusUpdate.lacks_capacity",
-        "DesiredTransition.dismissed",
-        "EndpointTokenCreate",
-        "EndpointTokenDelete",
-        "GroupDeployment.verdict",
-        "HistoryUpdate.expiring",
-        "HistoryUpdate.reasons",
-        "HistoryUpdate.time",
-        "Job.owner",
-        "Job.rejected_groups",
-        "Job.rollout_time",
-        "JobHistory.eviction",
-        "JobHistory.expires_at",
-        "JobHistory.is_kept",
-        "JobHistory.webhooks",
-        "JobOptions.endpoint",
-        "JobOptions.requeue_at_time_limit",
-        "JobOptions.restore_own_files",
-        "JobOptions.stall_timeout",
-        "JobOptions.yield_to_endpoints",
-        "Part.has_answered_stop",
-        "Part.has_failed_again",
-        "Part.origin",
-        "Part.repeats",
-        "Part.restarts",
-        "Part.suspicion",
-        "Part.uncaptured",
-        "QuotaResources.disk_mb",
-        "ResultKeep",
-        "SegmentCreate",
-        "SegmentsMark",
-        "TaskOptions.inputs",
-        "TaskOptions.publish",
-        "TaskState.history",
-        "TokensRevoke",
-    }
-)
-EARLIER_ADDITIONS: Final[Mapping[str, int]] = dict.fromkeys(_ADDED_AT_5, 5)
-"""The level that each command or field of an earlier `ADDED` needs."""
 FINALIZE: Final = "orch operator upgrade finalize"
 RELEASE_ATTRIBUTE: Final = "orch.version"
 LEVELS_ATTRIBUTE: Final = "orch.levels"

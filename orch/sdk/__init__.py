@@ -4,17 +4,16 @@ Functions of `orch` use the cluster that `orch.connect` named last. Without one 
 (`ORCH_ADDR`, `NOMAD_ADDR`), of the current context, of the Ray cluster that this program has joined, or on this
 machine. Each blocking method has a twin for `async` programs, with the suffix `_async`.
 
-- `cluster.py`    connects and submits; `functions.py`, `runs.py` and `serving.py` submit Python work
+- `cluster.py`    connects and submits job files; `runs.py` submits a run of any kind
 - `connection.py` finds the cluster, and remembers the cluster that was named last
-- `handle.py`     a submitted job, with `logs.py`, `results.py`, `sweeps.py` and `stored_files.py`
-- `progress.py`, `release_failures.py`: whether a wait has reached its goal, or never will
-- `kept_workers.py`, `kept_call.py`: the calls of a function with `keep_warm`, and the handle of one such call
-- `call_output.py`, `interrupts.py`, `habits.py`: what a person sees of a wait, an interrupt and a wrong name
-- `endpoints.py`, `named_data.py`: endpoints and named data
+- `jobs/`         a submitted job of any kind
+- `script/`, `function/`, `array/`, `kept_worker/`, `endpoint/`: what is particular to each kind of run
+- `data/`         named data
 - `launch/`       turns a function, script or command into a job and an upload
 - `client/`       the client of the HTTP API, which the CLI uses too
 
-`lint-imports` checks this order, from the top: `cluster.py`, `handle.py`, `launch/`, then `client/` and `jobfiles.py`.
+`lint-imports` checks this order, from the top: `cluster.py`, `jobs/handle.py`, `launch/`, then `client/` and
+`jobfiles.py`.
 """
 
 from __future__ import annotations
@@ -24,12 +23,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from orch.sdk.cluster import Cluster, connect, job, submit, submit_async
-    from orch.sdk.handle import JobHandle
-    from orch.sdk.progress import GOALS, OVER
+    from orch.sdk.jobs.handle import JobHandle
 
-__all__ = ["GOALS", "OVER", "Cluster", "JobHandle", "connect", "job", "submit", "submit_async"]
+__all__ = ["Cluster", "JobHandle", "connect", "job", "submit", "submit_async"]
 
-_HOMES: Final = {**dict.fromkeys(__all__, "cluster"), "JobHandle": "handle", "GOALS": "progress", "OVER": "progress"}
+_HOMES: Final = {**dict.fromkeys(__all__, "cluster"), "JobHandle": "jobs.handle"}
 
 
 def __getattr__(name: str) -> Any:

@@ -16,11 +16,11 @@ from orch.sdk.client.environment import variable
 from orch.sdk.client.settings import Settings
 from orch.sdk.client.sync_client import Client
 from orch.sdk.connection import Connection, chosen, current_connection, open_client
-from orch.sdk.handle import JobHandle, register
 from orch.sdk.jobfiles import host_at, read_text
+from orch.sdk.jobs.handle import JobHandle, register
 
 if TYPE_CHECKING:
-    from orch.sdk.named_data import NamedData
+    from orch.sdk.data.named_data import NamedData
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -57,7 +57,7 @@ class Cluster(Connection):
         if call is None:
             handle = JobHandle(self.client, job_id, namespace, home=self.client)
         else:
-            from orch.sdk.kept_call import KeptCall  # most programs do without
+            from orch.sdk.kept_worker.kept_call import KeptCall  # most programs do without
 
             handle = KeptCall(self.client, job_id, namespace, position=call)
         handle.status()
@@ -73,7 +73,7 @@ class Cluster(Connection):
     @property
     def data(self) -> NamedData:
         """The named data sets and models of the connection's namespace."""
-        from orch.sdk.named_data import NamedData
+        from orch.sdk.data.named_data import NamedData
 
         return NamedData(lambda: self.client)
 

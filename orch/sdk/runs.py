@@ -15,14 +15,14 @@ from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.client import api, run_data
 from orch.sdk.client.sync_client import Client
 from orch.sdk.connection import current_connection
-from orch.sdk.handle import JobHandle, register
+from orch.sdk.jobs.handle import JobHandle, register
+from orch.sdk.jobs.pinned_inputs import submission_lines
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings import arrays
 from orch.sdk.launch.settings.run_options import PreparedRun, RunOptions
 from orch.sdk.launch.settings.run_root import rooted
-from orch.sdk.launch.task.plan import Plan
 from orch.sdk.launch.uploads import upload
-from orch.sdk.pinned_inputs import submission_lines
+from orch.task.plan import Plan
 
 
 def start(

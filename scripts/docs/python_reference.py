@@ -11,8 +11,8 @@ from typing import Any, Final, get_overloads
 import orch
 from orch.model.spec.python import run_settings, serve_settings
 from orch.sdk.client.base import Caller
-from orch.sdk.functions import Function
-from orch.sdk.launch.task.standin import LocalFunction
+from orch.sdk.function.functions import Function
+from orch.task.calls.standin import LocalFunction
 
 WIDTH: Final = 100
 WITH_METHODS: Final = ("Client", "Cluster", "EndpointHandle", "Job", "JobHandle")

@@ -22,10 +22,10 @@ from scripts.strength.selection import file_of, related_files, within_budget
 from scripts.strength.workspace import ROOT, TIMED_OUT, Workspace, load, save
 from tests.tidy.cores import PURE
 
-COVERAGE_TESTS: Final = [f"tests/{name}" for name in (*PURE, "guarantees", "cluster/sim", "vectors")]
+COVERAGE_TESTS: Final = [f"tests/{name}" for name in (*PURE, "guarantees", "sim", "vectors")]
 TOO_SLOW: Final = (
-    "tests/guarantees/test_search.py", "tests/reconcile/test_table.py", "tests/cluster/sim/test_clocks.py",
-    "tests/cluster/sim/test_cluster.py", "tests/cluster/sim/test_mutants.py", "tests/model/spec/test_hostile.py",
+    "tests/guarantees/test_search.py", "tests/reconcile/test_table.py", "tests/sim/test_clocks.py",
+    "tests/sim/test_cluster.py", "tests/sim/test_mutants.py", "tests/model/spec/test_hostile.py",
 )  # fmt: skip
 """Left out unless `--tests` names the file."""
 

@@ -11,10 +11,8 @@ import pytest
 from msgspec.structs import replace
 
 from orch.actors import supervisor
-from orch.actors.hosts import host_watcher
-from orch.actors.ledger import autoscaler, groups
-from orch.cluster.sim.cluster.world import close_tasks
-from orch.cluster.sim.loop import VirtualLoop
+from orch.actors.hosts import autoscaler, host_watcher
+from orch.common.ledger import groups
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads import job_history
 from orch.core.watchers import caches, nodes
@@ -27,6 +25,8 @@ from orch.model.values import MINUTE
 from orch.server.history import keeper
 from orch.server.history.backend import Backend
 from orch.server.history.pieces import Pieces
+from orch.sim.cluster.world import close_tasks
+from orch.sim.loop import VirtualLoop
 from tests.support.call_counts import count_calls
 from tests.support.virtual_cluster import VirtualCluster, job, machine
 

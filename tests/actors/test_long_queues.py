@@ -9,7 +9,6 @@ from random import Random
 
 import pytest
 
-from orch.cluster.sim.cluster.floods import Floods
 from orch.core.operations.variables import ApplyVariable
 from orch.model.errors import OrchError
 from orch.model.tenants.security import StoredVariable
@@ -17,6 +16,7 @@ from orch.model.tenants.shares import Owner
 from orch.model.work import WorkClass
 from orch.server.consensus.raft_transport import RaftTransport
 from orch.server.leader.queue_lag import QueueLag
+from orch.sim.cluster.floods import Floods
 from tests.support.relayed_fleet import disturbed_nodes, followers, relayed, run, seconds_to_deliver
 
 

@@ -1,7 +1,7 @@
 """A plan that is in flight while its job is purged and registered again."""
 
-from orch.actors.settings.records import FakeNodeSettings
 from orch.actors.wiring.fake_nodes import open_fake_nodes
+from orch.config.settings.records import FakeNodeSettings
 from orch.core.operations.jobs import DeregisterJob, RegisterJob
 from orch.server.leader.plan_apply import PlanApplier
 from tests.support.cluster import local_cluster, until

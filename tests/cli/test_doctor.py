@@ -11,8 +11,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from orch.actors.settings.stored import remember_data_dir
 from orch.cli.commands import doctor
+from orch.config.settings.stored import remember_data_dir
 from orch.server import ray_report
 from tests.support.cli import Run
 from tests.support.cluster import local_cluster

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from orch.actors.config.loader import load
+from orch.config.files.loader import load
 from orch.sdk.client.sync_client import Client
 from tests.cli.job_files import job
 from tests.support.cli import Run

@@ -124,7 +124,7 @@ def test_doctor(run: Run, address: str, tmp_path: Path, monkeypatch: pytest.Monk
 def test_the_simulator_starts_at_the_first_seed_and_stops_at_its_budget(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from orch.cluster.sim import hunt
+    from orch.sim import hunt
 
     real, calls = hunt.hunt, []
 

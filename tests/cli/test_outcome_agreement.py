@@ -26,7 +26,7 @@ from orch.node.watchers.giving_way import kill
 from orch.sdk import runs
 from orch.sdk.client.base import error_of
 from orch.sdk.client.sync_client import Client
-from orch.sdk.handle import JobHandle
+from orch.sdk.jobs.handle import JobHandle
 from tests.support.cli import Run
 from tests.support.threaded_cluster import ThreadedCluster, threaded_cluster
 from tests.support.wait import wait_until

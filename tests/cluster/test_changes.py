@@ -1,7 +1,7 @@
 """The warnings about flags of `orch up` that a host's own files override."""
 
-from orch.actors.config import Setting
 from orch.cluster.changes import KEYRING, Changes, apply
+from orch.config.files import Setting
 from tests.support.cases import cases
 
 KEY = "option.driver.raw_exec.enable"

@@ -20,15 +20,10 @@ from ray.exceptions import GetTimeoutError
 
 from orch import cluster
 from orch.actors import supervisor
-from orch.actors.config import Setting
-from orch.actors.config.labels import from_labels
-from orch.actors.config.layers import ACL, TLS
 from orch.actors.hosts import host_calls
 from orch.actors.hosts.disks import prepare
 from orch.actors.hosts.ray_launcher import RayLauncher
 from orch.actors.hosts.survey import Report
-from orch.actors.settings.records import ClusterSettings, NodeSettings, ServerSettings
-from orch.actors.settings.stored import StoredSettings, write_settings
 from orch.actors.supervisor import Host
 from orch.cluster import readiness
 from orch.cluster.changes import KEYRING, Changes, newest
@@ -38,6 +33,11 @@ from orch.common.protocols.to_any import Description
 from orch.common.storage.data_dir import Identity, read_identity
 from orch.common.storage.keyring import Keyring
 from orch.common.storage.wal import WriteAheadLog
+from orch.config.files import Setting
+from orch.config.files.labels import from_labels
+from orch.config.files.layers import ACL, TLS
+from orch.config.settings.records import ClusterSettings, NodeSettings, ServerSettings
+from orch.config.settings.stored import StoredSettings, write_settings
 from orch.core.raft.messages import Entry, EntryKind
 from orch.model.command import RootKeyUpsert
 from orch.model.encoding.codec import encode_command, pack, unpack

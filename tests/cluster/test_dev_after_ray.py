@@ -10,7 +10,7 @@ PROGRAM = """
 import ray, grpc, ipaddress, psutil, pytest
 from ray.core.generated import gcs_service_pb2 as messages, gcs_service_pb2_grpc as services
 from orch import cluster
-from orch.actors.settings.records import ClusterSettings
+from orch.config.settings.records import ClusterSettings
 from tests.support.ports import free_port
 
 with cluster.dev(ClusterSettings(http_port=free_port())):

@@ -12,8 +12,8 @@ import psutil
 import pytest
 
 from orch import cluster
-from orch.actors.settings.records import ClusterSettings
 from orch.cluster.dev_ray.forked_workers import FORK_SERVER, ForkServer
+from orch.config.settings.records import ClusterSettings
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
 from tests.support.ports import free_port

@@ -4,13 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.actors.config.labels import from_labels
-from orch.actors.config.layers import Setting
 from orch.actors.hosts.dedicated import LABEL
 from orch.actors.hosts.survey import Report, withheld_capacity
 from orch.actors.supervisor import Host
 from orch.cluster.placement import founding_plan, is_spot
 from orch.cluster.ray_checks import check_ray, check_server_hosts, check_withheld
+from orch.config.files.labels import from_labels
+from orch.config.files.layers import Setting
 
 GROUP = ("ray.io/node-group", "group")
 SPOT = Host("node:1", "1", labels=(GROUP, ("ray.io/market-type", "spot")))

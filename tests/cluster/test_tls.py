@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from orch.actors.entry import listen
-from orch.actors.settings.records import ClusterSettings, ServerSettings
 from orch.cli.main import main
 from orch.cluster import dev
+from orch.config.settings.records import ClusterSettings, ServerSettings
 from orch.model.errors import UserError
 from orch.sdk.client.sync_client import Client
 from tests.support.certificates import SERVER, client_tls, make, server_options

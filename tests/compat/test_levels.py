@@ -8,12 +8,9 @@ from orch.core.state.snapshots.pieces import ROWS
 from orch.core.state.store import StateStore
 from orch.core.watchers.upgrade import check_node
 from orch.model.command import CODES, ClusterMetadata
-from orch.model.encoding.level_gate import check_level
 from orch.model.encoding.schemas import records_in
-from orch.model.errors import BadRequest
-from orch.model.levels import ADDED, EARLIER_ADDITIONS, FIRST_LEVEL, FORMAT_VERSION, this_release
+from orch.model.levels import ADDED, FIRST_LEVEL, FORMAT_VERSION, this_release
 from orch.model.nodes.node import Node
-from orch.model.run_data.named_data import DataTagUpdate
 from scripts.level_schema import REQUIRED, read_pin, release_in_progress, sent, sent_at, stored
 
 
@@ -48,16 +45,6 @@ def test_a_released_level_gains_nothing_and_keeps_its_messages():
             assert broken(sent_at(level), sent()) == []
             allowed = ADDED if level < FORMAT_VERSION else set()
             assert additions(pin["stored"], stored()) == allowed, "raise FORMAT_VERSION, and list these in ADDED"
-
-
-def test_the_additions_of_every_released_level_stay_gated():
-    for level in range(FIRST_LEVEL + 1, FORMAT_VERSION):
-        added = additions(read_pin(level - 1)["stored"], read_pin(level)["stored"])
-        assert {name for name, needed in EARLIER_ADDITIONS.items() if needed == level} == added
-    command = DataTagUpdate(namespace="default", name="a", tag="t")
-    check_level(command, this_release("new"), 5)
-    with pytest.raises(BadRequest, match="needs feature level 5, but the cluster is at level 4"):
-        check_level(command, this_release("new"), 4)
 
 
 @pytest.mark.parametrize("level", range(FIRST_LEVEL, FORMAT_VERSION + 1))

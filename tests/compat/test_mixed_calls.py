@@ -35,7 +35,7 @@ for name, content in {**bundle.pickle_calls(own.work.__wrapped__, []).entries, *
 call = f'''
 import sys
 sys.path[:0] = ["lib", "code", {node!r}]
-from orch_task import process, program
+from orch_task.calls import process, program
 made = program.Program()
 assert sys.modules[process.DECORATOR].__file__.startswith({node!r})
 sys.stdout.buffer.write(made.pickled(made.function()))

@@ -9,8 +9,8 @@ import subprocess
 
 import pytest
 
-from orch.actors.config import load
 from orch.cli.main import main
+from orch.config.files import load
 from tests.deploy.provisioning import DEPLOY, apply, files_of, tofu
 from tests.support.marks import needs_root
 from tests.support.programs import INSTALLED, program

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from orch.actors.config import load
-from orch.actors.hosts.ray_settings import ray_variables
 from orch.cli.main import main
+from orch.config.files import load
+from orch.config.settings.ray_settings import ray_variables
 from orch.model.options.kinds import is_true
 from tests.deploy.provisioning import DEPLOY, SERVERS, apply, tofu
 

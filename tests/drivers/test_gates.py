@@ -10,9 +10,9 @@ from typing import Any, Final
 import pytest
 from msgspec.structs import replace
 
-from orch.actors.settings.node_options import NODE_OPTIONS
 from orch.common.interfaces import LogFiles, TaskConfig
 from orch.common.storage.node_db import NodeDatabase
+from orch.config.settings.node_options import NODE_OPTIONS
 from orch.drivers.catalog import OFF_BY_DEFAULT, make_drivers
 from orch.drivers.configs import CONFIGS
 from orch.drivers.containers.driver import ContainerDriver

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from orch.cluster.sim.checkers import Violation
+from orch.sim.checkers import Violation
 from tests.guarantees.capacity import slot_of
 from tests.support.checker.actions import actions, play
 from tests.support.checker.scopes import JOB

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from orch.cluster.sim.checkers import Violation
-from orch.cluster.sim.guarantees import allows_no_second_copy, stable_version
-from orch.cluster.sim.lone_leader import check_decisions_stay
 from orch.model.allocs.alloc import COMPLETE, FAILED, RUN, RUNNING, Allocation
 from orch.model.jobs.job import TaskGroup
 from orch.model.nodes.node import READY
 from orch.model.scheduling.deployment import GroupDeployment
 from orch.server.api.summaries.health import health_of as job_health
+from orch.sim.checkers import Violation
+from orch.sim.guarantees import allows_no_second_copy, stable_version
+from orch.sim.lone_leader import check_decisions_stay
 from tests.guarantees.capacity import fits, room, slot_of
 from tests.guarantees.fingerprint import fingerprint
 from tests.guarantees.indexes import check_indexes

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from random import Random
 
-from orch.cluster.sim.checkers import Violation
+from orch.sim.checkers import Violation
 from tests.guarantees.fingerprint import fingerprint
 from tests.guarantees.properties import check_state
 from tests.support.checker.actions import Impossible, actions, play, started

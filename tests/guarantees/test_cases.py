@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from orch.cluster.sim import lone_leader
 from orch.core.broker.verify import verify_plan
 from orch.core.state.workloads.outcome import job_outcome
 from orch.core.watchers import nodes
@@ -15,6 +14,7 @@ from orch.model.allocs.alloc import COMPLETE
 from orch.model.command import EvalDelete
 from orch.model.scheduling.evaluation import Plan, PlanResult
 from orch.model.values import SECOND
+from orch.sim import lone_leader
 from tests.guarantees.properties import check_state, health
 from tests.support.checker.actions import play, started
 from tests.support.checker.scopes import JOB, SCOPES, SINGLE, WAITS, Scope

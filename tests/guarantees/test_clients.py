@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from orch.sdk.progress import Progress
+from orch.sdk.jobs.progress import Progress
 from tests.support.checker.actions import play, started
 from tests.support.checker.scopes import Scope
 from tests.support.checker.world import World

@@ -11,8 +11,8 @@ from typing import Any
 import aiohttp
 import pytest
 
-from orch.actors.settings.records import FakeNodeSettings
 from orch.actors.wiring.fake_nodes import open_fake_nodes
+from orch.config.settings.records import FakeNodeSettings
 from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation
 from orch.model.nodes.node import Node

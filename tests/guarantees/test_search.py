@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from orch.cluster.sim.checkers import Violation
 from orch.core.scheduling.draft import PlanDraft
 from orch.core.watchers import clients
 from orch.core.watchers.retention import Retention
 from orch.reconcile import alloc_status, classify, placements
 from orch.reconcile.admission import Admission
 from orch.reconcile.allocs import NOTHING
+from orch.sim.checkers import Violation
 from scripts.hunt import hunt
 from tests.guarantees.__main__ import replay
 from tests.guarantees.properties import check_state

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from orch.actors.config import load as load_config
-from orch.actors.config.layers import to_settings
+from orch.config.files import load as load_config
+from orch.config.files.layers import to_settings
 from tests.manual.fragments import FRAGMENT_WRAPPERS, flag_values, orch_commands
 from tests.support.consul import TestConsul
 from tests.support.issuer import Issuer, new_key, signed

@@ -15,8 +15,8 @@ OWN_NAME = re.compile(r"(?:ORCH|NOMAD)_\w+")
 TASK_SOURCES = (
     "model/spec/tasks/task_env.py",
     "model/spec/intake/gangs.py",
-    "sdk/launch/task/environment.py",
-    "sdk/launch/task/member.py",
+    "task/environment.py",
+    "task/processes/member.py",
     "node/gpu/reserve.py",
 )
 """Modules in which every string of the form `UPPER_CASE` is the name of a task's variable."""

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from orch.actors.config import load as load_config
-from orch.actors.config.layers import to_settings
-from orch.actors.settings.node_options import check_options
+from orch.config.files import load as load_config
+from orch.config.files.layers import to_settings
+from orch.config.settings.node_options import check_options
 from orch.core.acl.policy import read_policy
 from orch.model.errors import OrchError
 from orch.model.lang.hcl import parse_hcl

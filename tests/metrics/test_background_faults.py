@@ -11,19 +11,19 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from orch.actors import supervisor
+from orch.actors.hosts import autoscaler
 from orch.actors.hosts.host_watcher import watch_hosts
-from orch.actors.ledger import autoscaler
-from orch.actors.ledger.groups import HostGroups
-from orch.actors.ledger.keeper import Keeper
 from orch.actors.server import start_duties
-from orch.actors.settings.records import ClusterSettings
+from orch.common.ledger.groups import HostGroups
 from orch.common.telemetry import FAULTS
 from orch.common.workers import faults
+from orch.config.settings.records import ClusterSettings
 from orch.core.operations.multiregion.driver import Driver
 from orch.core.state.workloads.job_history import histories
 from orch.model.errors import Timeout
 from orch.model.nodes.node import Node
 from orch.node.consul import queries, upkeep
+from orch.node.ledger.keeper import Keeper
 from orch.node.node_health import CheckProgram
 from orch.node.processes import executor
 from orch.server.history.keeper import HistoryKeeper

@@ -12,13 +12,13 @@ from itertools import count
 import pytest
 
 from orch.actors.hosts.host_checks import check_host
-from orch.actors.settings.records import ClusterSettings
 from orch.common.integrations.consul import open_agents
 from orch.common.interfaces import LogFiles, TaskConfig
 from orch.common.limits import deadlines
 from orch.common.run_data.bucket import read_key
 from orch.common.storage import archive
 from orch.common.workers import Workers
+from orch.config.settings.records import ClusterSettings
 from orch.drivers.containers import registry_login
 from orch.drivers.hidden_paths import HiddenPaths
 from orch.drivers.processes import qemu_image

@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from orch.cluster.sim.lone_leader import LoneLeader
 from orch.core.state.store import StateStore
 from orch.core.watchers import nodes
 from orch.model.nodes.node import READY, NodeNetwork, NodeNetworkAddress, ReservedNetworks
@@ -11,6 +10,7 @@ from orch.model.nodes.port_use import PortsInUse
 from orch.node.config import ClientConfig
 from orch.node.describe import reserved_ports
 from orch.server.serving.ingress_settings import server_ports
+from orch.sim.lone_leader import LoneLeader
 from tests.support.cluster import local_cluster, until
 from tests.support.virtual_cluster import START, job, machine
 

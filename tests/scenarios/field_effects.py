@@ -111,7 +111,7 @@ OBSERVED: Final = {
     "tests/core/scheduling/test_gpu_choice.py::test_cpu_and_memory_follow_the_share_of_each_host": (
         "OrchTask.host_share"
     ),
-    "tests/actors/ledger/test_with_ray.py::test_a_task_can_be_a_ray_driver": "OrchTask.ray_driver",
+    "tests/ledger/test_with_ray.py::test_a_task_can_be_a_ray_driver": "OrchTask.ray_driver",
     "tests/named_data/test_unisolated.py::test_readers_share_a_mounted_tree_which_the_next_agent_removes": (
         "OrchTask.inputs"
     ),

@@ -15,8 +15,8 @@ from orch.core.run_data.manifest import Entry, Manifest
 from orch.model.run_data.generations import id_of
 from orch.model.run_data.stored import Part
 from orch.model.runs.calls import Exchange
-from orch.sdk.handle import JobHandle
-from orch.sdk.launch.task.entry import PLAN
+from orch.sdk.jobs.handle import JobHandle
+from orch.task.entry import PLAN
 from tests.support.history import batch
 from tests.support.store_world import World
 from tests.support.threaded_cluster import threaded_cluster

@@ -14,7 +14,7 @@ import orch
 from orch.common.run_data.remote import Remote
 from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.watchers.calls import CallQueue
-from orch.sdk.launch.task.item_outcomes import BLOB_BYTES
+from orch.task.items.item_outcomes import BLOB_BYTES
 from tests.support.arrays import files, worker_in
 from tests.support.projects import cli, write
 from tests.support.sdk_cluster import Running
@@ -177,7 +177,7 @@ def test_a_download_continues_within_a_file_and_stages_nothing_twice(running, ar
 def test_workers_without_capacity_are_neither_awaited_nor_started_afterwards(running, array, monkeypatch, caplog):
     run = array("until test -e ../go; do sleep 0.05; done", array="0-99", max_parallel=64, cpu=9000)
     wait_until(lambda: run.progress().running == 2, "two workers", timeout=TIMEOUT)
-    monkeypatch.setattr("orch.sdk.handle.QUIET_SECONDS", 0)
+    monkeypatch.setattr("orch.sdk.jobs.handle.QUIET_SECONDS", 0)
     with pytest.raises(orch.OrchError, match="62 unplaced"):
         run.wait("complete", 0.3)
     assert "is waiting" not in caplog.text

@@ -6,9 +6,9 @@ import pytest
 
 from orch.model.errors import Forbidden, NotFound, OrchError, Unavailable
 from orch.model.run_data.names import LOST_OUTPUT_KEY
-from orch.sdk import attached_output
-from orch.sdk.attached_output import AttachedOutput
 from orch.sdk.launch import retries
+from orch.sdk.script import attached_output
+from orch.sdk.script.attached_output import AttachedOutput
 from tests.sdk.scripted_logs import LoggingJob
 from tests.support.cases import cases
 

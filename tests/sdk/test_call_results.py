@@ -16,13 +16,15 @@ import orch
 from orch.common.run_data.remote import Remote
 from orch.model.errors import BadRequest, Forbidden, OrchError, Timeout, Unavailable
 from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, KEEP_WARM_KEY, ROUND_KEY, Outcome, OutcomePage, PrintedOutput
-from orch.sdk import call_output, call_results, handle, item_cancel, sweeps
-from orch.sdk.handle import JobHandle
-from orch.sdk.kept_call import KeptCall
+from orch.sdk.array import item_cancel
+from orch.sdk.function import call_output, call_results, sweeps
+from orch.sdk.function.results import OutcomeReader
+from orch.sdk.jobs import handle
+from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.kept_worker.kept_call import KeptCall
 from orch.sdk.launch import retries
-from orch.sdk.launch.task import heads
-from orch.sdk.launch.task.item_record import Head
-from orch.sdk.results import OutcomeReader
+from orch.task.calls import heads
+from orch.task.items.item_record import Head
 from tests.sdk.scripted_logs import in_turn
 from tests.support.cases import cases
 from tests.support.wait import wait_until

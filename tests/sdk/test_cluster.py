@@ -25,7 +25,7 @@ def test_importing_orch_loads_no_other_modules() -> None:
         "import sys\nimport orch\nprint([name for name in sys.modules if name.startswith('orch.')], orch.Job.__name__)"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.strip() == "['orch.compat'] Job"
+    assert done.stdout.strip() == "[] Job"
 
 
 def test_an_invalid_job_file_lists_its_problems(tmp_path: Path) -> None:

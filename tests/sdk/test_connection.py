@@ -9,9 +9,10 @@ import pytest
 import orch
 from orch.model.errors import BadRequest, SystemFailure
 from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY
-from orch.sdk import cluster, connection, kept_workers
+from orch.sdk import cluster, connection
 from orch.sdk.client.base import NEEDS_TLS, error_of
-from orch.sdk.launch.task.standin import IN_CALL
+from orch.sdk.kept_worker import kept_workers
+from orch.task.calls.standin import IN_CALL
 from tests.support.cases import cases
 from tests.support.ports import refusing_address
 from tests.support.web_server import Reply, serve

@@ -4,8 +4,8 @@ import pytest
 
 from orch.model.errors import Unavailable
 from orch.model.serving.endpoints import token_digest
-from orch.sdk import endpoints
-from orch.sdk.handle import JobHandle
+from orch.sdk.endpoint import endpoints
+from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.launch import retries
 from tests.sdk.scripted_client import ScriptedClient
 

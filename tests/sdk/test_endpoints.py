@@ -10,7 +10,8 @@ from orch.model.errors import BadRequest, ChunksMissing, Conflict, Forbidden, Jo
 from orch.model.run_data.names import INPUT_KEY
 from orch.model.serving.endpoints import token_digest
 from orch.model.values import SECOND
-from orch.sdk import endpoints, runs, serving
+from orch.sdk import runs
+from orch.sdk.endpoint import endpoints, serving
 from orch.sdk.launch.settings.serve_options import ServeOptions, replica_range
 from orch.sdk.launch.uploads import upload
 from tests.sdk.spaces import Space, small_world

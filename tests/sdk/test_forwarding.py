@@ -26,8 +26,8 @@ import websocket
 import orch
 from orch.cli.websocket import WebSocket
 from orch.model.errors import Conflict, Forbidden, NotFound
-from orch.sdk.forwarding import forward
-from orch.sdk.handle import JobHandle, register
+from orch.sdk.jobs.forwarding import forward
+from orch.sdk.jobs.handle import JobHandle, register
 from tests.support.ports import free_port
 from tests.support.sdk_cluster import Running
 from tests.support.secured import secured

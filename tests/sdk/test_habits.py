@@ -8,8 +8,8 @@ import traceback
 import pytest
 
 import orch
-from orch.sdk.handle import JobHandle
-from orch.sdk.interrupts import Interruptible
+from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.jobs.interrupts import Interruptible
 
 
 @orch.function

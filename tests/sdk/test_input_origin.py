@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from orch.sdk import input_origin
+from orch.sdk.script import input_origin
 from tests.support.cases import cases
 from tests.support.projects import write
 

@@ -14,10 +14,10 @@ from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound
 from orch.model.run_data.stored import split_digests
 from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ITEM_OUTPUTS_KEY, ITEM_WORK, Outcome
 from orch.model.runs.item_records import ItemFile, Span
-from orch.sdk import item_outputs
-from orch.sdk.handle import JobHandle
-from orch.sdk.item_listings import ListedBlocks
-from orch.sdk.launch.task.item_record import Head
+from orch.sdk.array import item_outputs
+from orch.sdk.array.item_listings import ListedBlocks
+from orch.sdk.jobs.handle import JobHandle
+from orch.task.items.item_record import Head
 from tests.sdk.spaces import packed, texts_below
 from tests.support.cases import cases
 

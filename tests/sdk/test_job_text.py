@@ -12,10 +12,10 @@ import orch
 from orch.model.errors import Forbidden, OrchError, Timeout, Unavailable
 from orch.model.run_data.data_info import InputInfo
 from orch.model.values import HOUR, MINUTE
-from orch.sdk import pinned_inputs
-from orch.sdk.handle import JobHandle
-from orch.sdk.interrupts import Interruptible, shorten_asyncio_interrupt
-from orch.sdk.job_text import command_for, state_text
+from orch.sdk.jobs import pinned_inputs
+from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.jobs.interrupts import Interruptible, shorten_asyncio_interrupt
+from orch.sdk.jobs.job_text import command_for, state_text
 from tests.sdk.scripted_client import ScriptedClient
 from tests.support.cases import cases
 from tests.support.wait import wait_until

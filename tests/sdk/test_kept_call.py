@@ -9,12 +9,13 @@ import pytest
 import orch
 from orch.model.errors import BadRequest, Forbidden, NotFound, Unavailable
 from orch.model.runs.calls import PrintedOutput
-from orch.sdk import function_runs, kept_workers
-from orch.sdk.handle import JobHandle
-from orch.sdk.interrupts import continues
-from orch.sdk.kept_call import KeptCall, OutputCursor
+from orch.sdk.function import function_runs
+from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.jobs.interrupts import continues
+from orch.sdk.kept_worker import kept_workers
+from orch.sdk.kept_worker.kept_call import KeptCall, OutputCursor
 from orch.sdk.launch import retries
-from orch.sdk.launch.task import heads
+from orch.task.calls import heads
 from tests.sdk.scripted_client import ScriptedClient
 
 CLIENT = orch.Client("http://127.0.0.1:1")

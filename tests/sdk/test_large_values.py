@@ -11,9 +11,10 @@ import pytest
 import orch
 from orch.common.run_data.remote import Remote
 from orch.model.errors import DiskFull, Unavailable
+from orch.sdk.function.results import OutcomeReader
 from orch.sdk.launch.functions import bundle
-from orch.sdk.launch.task import heads, node_api
-from orch.sdk.results import OutcomeReader
+from orch.task import node_api
+from orch.task.calls import heads
 
 TIMEOUT = 90
 

@@ -14,7 +14,8 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest, ChunksMissing, DataLost, Forbidden, NotFound, OrchError
 from orch.model.run_data.data_refs import LIST_ADVICE, DataRef
 from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL, UPLOAD_PREFIX
-from orch.sdk import bucket_import, named_data, pinned_inputs
+from orch.sdk.data import bucket_import, named_data
+from orch.sdk.jobs import pinned_inputs
 from orch.sdk.launch.downloads import versions
 from orch.sdk.launch.imports.copy_objects import ERROR
 from orch.sdk.launch.settings.nearest_names import suggesting_names
@@ -89,7 +90,7 @@ def test_an_output_without_data_gets_no_name(space, files, source, error, messag
 @pytest.mark.parametrize("path", ["job:run:out", "s3://bucket"])
 def test_a_local_path_beats_its_other_meaning(space, tmp_path, monkeypatch, path):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("orch.sdk.bucket_import.submit_import", pytest.fail)
+    monkeypatch.setattr("orch.sdk.data.bucket_import.submit_import", pytest.fail)
     write(tmp_path, {f"{path}/rows": "a"})
     assert space.cluster.data.files(space.cluster.data.put("local", path).ref) == {"rows": 1}
 

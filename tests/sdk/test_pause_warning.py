@@ -3,7 +3,7 @@
 import pytest
 
 from orch.model.values import SECOND
-from orch.sdk.serving import pause_warning
+from orch.sdk.endpoint.serving import pause_warning
 
 
 @pytest.mark.parametrize(("drain_timeout", "shown"), [(None, "1h"), ("5s", "5s"), (7 * SECOND, "7s")])

@@ -10,11 +10,11 @@ from threading import Event
 import pytest
 
 from orch.model.errors import NotFound, Unavailable
-from orch.sdk import piped_input
-from orch.sdk.handle import JobHandle
+from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.launch import retries
-from orch.sdk.launch.task.standard_input import DROPPED, FILE, RECEIPT, SEGMENT, STREAMED, unread_bytes
-from orch.sdk.piped_input import AS_PIPE, FAILS_ON_READ, INHERITED, NOT_PASSED, REST_SENT, PipedInput
+from orch.sdk.script import piped_input
+from orch.sdk.script.piped_input import AS_PIPE, FAILS_ON_READ, INHERITED, NOT_PASSED, REST_SENT, PipedInput
+from orch.task.processes.standard_input import DROPPED, FILE, RECEIPT, SEGMENT, STREAMED, unread_bytes
 from tests.sdk.scripted_client import ScriptedClient
 from tests.support.cases import cases
 from tests.support.wait import wait_until

@@ -1,6 +1,6 @@
 """Which allocations count when a wait decides whether a service runs."""
 
-from orch.sdk.progress import Progress
+from orch.sdk.jobs.progress import Progress
 from tests.support.cases import cases
 
 

@@ -20,7 +20,7 @@ from orch.model.values import SECOND
 from orch.node.health.checks import CheckResult
 from orch.node.health.services import _output
 from orch.sdk.client.sync_client import Client
-from orch.sdk.handle import JobHandle
+from orch.sdk.jobs.handle import JobHandle
 from tests.support.secured import job_of, shell_task
 from tests.support.threaded_cluster import ThreadedCluster, threaded_cluster
 from tests.support.wait import wait_until

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orch.sdk.release_failures import is_reverted, sleeping_failure
+from orch.sdk.jobs.release_failures import is_reverted, sleeping_failure
 from tests.support.cases import cases
 
 BACK_TO_0 = "Failed due to unhealthy allocations - rolling back to job version 0"

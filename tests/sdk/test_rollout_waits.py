@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from orch.sdk import handle
 from orch.sdk.client.sync_client import Client
-from orch.sdk.progress import Progress
+from orch.sdk.jobs import handle
+from orch.sdk.jobs.progress import Progress
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, shell_task
 

@@ -17,7 +17,7 @@ import orch
 from orch.drivers.processes.python_interpreters import find_interpreters
 from orch.model.errors import BadRequest
 from orch.model.run_data.names import COMMIT_KEY
-from orch.sdk.launch.task.versions import numbers
+from orch.task.packages.versions import numbers
 from tests.support.paths import ROOT
 from tests.support.projects import cli, git, package, release, write
 from tests.support.sdk_cluster import Running

@@ -11,10 +11,10 @@ from orch.model.jobs.job import Task, TaskGroup
 from orch.model.jobs.policies import RestartPolicy
 from orch.model.run_data.names import INPUT_KEY
 from orch.model.values import MINUTE, SECOND
-from orch.sdk import serving
-from orch.sdk.handle import JobHandle
+from orch.sdk.endpoint import serving
+from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.jobs.progress import Progress
 from orch.sdk.launch import retries
-from orch.sdk.progress import Progress
 from orch.server.api.encoding.wire import full
 from tests.sdk.scripted_logs import in_turn
 from tests.support.cases import cases

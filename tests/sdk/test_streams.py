@@ -15,7 +15,7 @@ import pytest
 import orch
 from orch.model.errors import Forbidden
 from orch.model.run_data.names import STDIN_PREFIX
-from orch.sdk.launch.task.standard_input import SEGMENT
+from orch.task.processes.standard_input import SEGMENT
 from tests.support.projects import cli, write
 from tests.support.stopped_runs import LINES, check_a_stop
 from tests.support.transfer_progress import next_message, without_progress

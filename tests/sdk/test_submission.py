@@ -8,9 +8,11 @@ import orch
 from orch.model.errors import BadRequest, JobFileError, NotFound, Unavailable
 from orch.model.run_data.names import ARGUMENTS_PREFIX, COMMIT_KEY
 from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY
-from orch.sdk import function_runs, kept_workers, runs
-from orch.sdk.launch.task.item_plan import LINES
+from orch.sdk import runs
+from orch.sdk.function import function_runs
+from orch.sdk.kept_worker import kept_workers
 from orch.sdk.launch.uploads import upload
+from orch.task.items.item_plan import LINES
 from tests.support.cases import cases
 from tests.support.projects import git, write
 

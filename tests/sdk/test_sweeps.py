@@ -11,8 +11,8 @@ import pytest
 
 import orch
 from orch.model.errors import BadRequest, Timeout
-from orch.sdk.launch.task import heads
 from orch.server.run_data.copies import Copies
+from orch.task.calls import heads
 from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until
 

@@ -9,7 +9,7 @@ import pytest
 
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
-from orch.sdk.handle import JobHandle
+from orch.sdk.jobs.handle import JobHandle
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, shell_task
 

@@ -9,10 +9,10 @@ import pytest
 
 import orch
 from orch.model.jobs.job_history import CUT
-from orch.sdk.attached_output import HISTORY_MARK
 from orch.sdk.launch.functions import bundle
-from orch.sdk.launch.task.pickling import Unpickler
 from orch.sdk.launch.uploads import libraries
+from orch.sdk.script.attached_output import HISTORY_MARK
+from orch.task.calls.pickling import Unpickler
 from tests.support.projects import write
 from tests.support.wait import wait_until
 
@@ -56,7 +56,7 @@ def test_the_task_package_is_three_files_and_a_program_can_import_it(tmp_path):
     for name, content in files.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_bytes(content)
-    (origin,) = printed_by("from orch_task import heads; print(heads.__file__)", cwd=tmp_path / "lib")
+    (origin,) = printed_by("from orch_task.calls import heads; print(heads.__file__)", cwd=tmp_path / "lib")
     assert origin.endswith("heads.pyc")
 
 
@@ -89,7 +89,7 @@ def test_the_mark_of_history_starts_the_line_of_a_cut_log():
 @pytest.mark.slow
 def test_a_plain_call_imports_nothing_slow(remote):
     modules = set(remote(lambda: list(sys.modules)).submit().result(TIMEOUT))
-    assert "orch_task.process" in modules
+    assert "orch_task.calls.process" in modules
     assert not modules & SLOW_IN_A_CALL
 
 

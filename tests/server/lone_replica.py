@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 from msgspec.structs import replace
 
-from orch.cluster.sim.lone_leader import LoneLeader
 from orch.common.telemetry import Telemetry
 from orch.core.operations import Context
 from orch.core.state.store import StateStore
@@ -14,6 +13,7 @@ from orch.model.allocs.alloc import COMPLETE, RUNNING, Allocation, AllocDeployme
 from orch.model.command import ClusterMetadata
 from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import READY, NodeNetwork, NodeNetworkAddress
+from orch.sim.lone_leader import LoneLeader
 from tests.support.virtual_cluster import START, machine
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from orch.actors.config.loader import FlagValue
 from orch.cli import agent_flags
 from orch.cli.command import Call
 from orch.cli.flags import parse
+from orch.config.files.loader import FlagValue
 
 KEYS: Final = {
     "agent -server": "server { enabled = true }",

@@ -2,12 +2,12 @@
 
 from typing import Any
 
-from orch.cluster.sim.gangs import check_batch
 from orch.core.watchers import clients
 from orch.model.allocs.alloc import FAILED, Allocation, TaskState
 from orch.model.command import Event
 from orch.model.jobs.job import Job
 from orch.model.values import SECOND
+from orch.sim.gangs import check_batch
 from tests.support.small_world import LeaderDied, SmallWorld
 
 HOUR = 3600 * SECOND

@@ -17,11 +17,11 @@ from orch.actors.hosts.disks import prepare
 from orch.actors.node import NodeAgent
 from orch.actors.scheduler import Scheduler
 from orch.actors.server import open_server
-from orch.actors.settings.records import NodeSettings, SchedulerSettings, ServerSettings
 from orch.actors.wiring.node import open_node
 from orch.actors.wiring.scheduler import open_scheduler
 from orch.common.rpc.transport import LocalPeers
 from orch.common.storage.data_dir import Identity, read_identity
+from orch.config.settings.records import NodeSettings, SchedulerSettings, ServerSettings
 from orch.model.errors import Conflict, NotFound, Timeout
 from orch.server.api.http.server import serve
 from orch.server.broker import Broker, broker_name

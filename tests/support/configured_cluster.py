@@ -14,8 +14,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from orch.actors.config import load
-from orch.actors.config.layers import to_settings
+from orch.config.files import load
+from orch.config.files.layers import to_settings
 from tests.support.disk import unmount_all
 from tests.support.ports import free_port
 from tests.support.scenarios import MANAGEMENT, ApiError, Run, block

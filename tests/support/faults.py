@@ -6,9 +6,9 @@ import asyncio
 from typing import Any, Final
 
 from orch.actors.entry import make_server
-from orch.actors.settings.records import SchedulerSettings
 from orch.actors.wiring.scheduler import open_scheduler
 from orch.common.rpc.transport import Peers, RayPeers, Receiver
+from orch.config.settings.records import SchedulerSettings
 from orch.core.broker import verify
 from orch.model.encoding.codec import unpack
 

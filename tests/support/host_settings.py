@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from orch.actors.config import load
 from orch.cluster.agent.election import Head
 from orch.cluster.agent.settings import AgentSettings, agent_settings
+from orch.config.files import load
 from tests.support.ports import free_port
 
 SERVER = "server { enabled = true }"

@@ -13,7 +13,7 @@ import zipfile
 
 from uv import find_uv_bin
 
-from orch.sdk.launch.task import entry
+from orch.task import entry
 
 
 def make_wheel(directory, name, version, *, origin="", needs=()):

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
 from orch import cluster
-from orch.actors.settings.records import ClusterSettings, FakeNodeSettings
+from orch.config.settings.records import ClusterSettings, FakeNodeSettings
 from orch.model.errors import OrchError
 from orch.model.values import MILLISECOND
 from orch.sdk.client.sync_client import Client

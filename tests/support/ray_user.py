@@ -65,7 +65,7 @@ class Calls:
         return sum(one["state"] == "REMOVED" for one in ray.util.placement_group_table().values())
 
     def scaling(self, worker_type: str) -> str:
-        from orch.actors.ledger.scaling import ask_head
+        from orch.actors.hosts.scaling import ask_head
 
         return ask_head(worker_type).value
 
@@ -85,7 +85,7 @@ class Calls:
 
     def pending_group(self, name: str, node_id: str, gpus: list[int]) -> dict[str, Any]:
         """Create and remove a group as orch does. Returns the record of the live group."""
-        from orch.actors.ledger import groups
+        from orch.common.ledger import groups
 
         group = groups.create(name, [{"GPU": count} for count in gpus], node_id, is_spread=True)
         record = {**ray.util.placement_group_table(group), "stats": None}
@@ -95,7 +95,7 @@ class Calls:
         return record
 
     def demanded(self) -> list[str]:
-        from orch.actors.ledger.groups import demanded
+        from orch.common.ledger.groups import demanded
 
         return sorted(demanded())
 

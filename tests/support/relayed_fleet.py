@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import closing, contextmanager
 from dataclasses import replace
 
-from orch.cluster.sim.cluster.memory import shared_memory
-from orch.cluster.sim.cluster.options import draw_cluster_options
-from orch.cluster.sim.cluster.world import Cluster
+from orch.sim.cluster.memory import shared_memory
+from orch.sim.cluster.options import draw_cluster_options
+from orch.sim.cluster.world import Cluster
 from tests.support.virtual_cluster import job
 
 TTL = 60

@@ -6,8 +6,8 @@ from collections import Counter
 from typing import Any
 
 from orch.actors.fake_nodes import FakeNodeAgent
-from orch.actors.settings.records import FakeNodeSettings
 from orch.actors.wiring.fake_nodes import open_fake_nodes
+from orch.config.settings.records import FakeNodeSettings
 from orch.model.values import MILLISECOND
 from tests.support.cluster import LocalCluster
 

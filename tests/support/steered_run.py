@@ -11,7 +11,7 @@ from orch.core.run_data.manifest import Entry, Manifest
 from orch.model.run_data.names import INPUT_KEY
 from orch.model.run_data.stored import INPUT_NAME
 from orch.sdk.client.run_data import open_remote
-from orch.sdk.stored_files import list_generations
+from orch.sdk.jobs.stored_files import list_generations
 from tests.support.history import batch
 from tests.support.wait import wait_until
 

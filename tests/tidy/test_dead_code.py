@@ -8,14 +8,11 @@ released public surface (`tests/compat`).
 from __future__ import annotations
 
 import ast
-import json
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
-
-from orch.compat import MOVES
 
 ROOT: Final = Path(__file__).parents[2]
 WORD: Final = re.compile(r"[A-Za-z_]\w*")
@@ -92,12 +89,8 @@ def test_the_product_uses_all_its_functions() -> None:
         str(path.relative_to(ROOT)): path.read_text("utf-8")
         for directory in ("orch", "examples", "benchmarks", "scripts")
         for path in (ROOT / directory).rglob("*.py")
-        if path != ROOT / "orch/compat/peg.py"  # only redirects lead there
     }
-    released = json.loads((ROOT / "tests/compat/v1/surface.json").read_text())
-    kept = [new for new in MOVES.values() if new.startswith("orch.compat.members:")]
-    known = set(WORD.findall(" ".join([*released["python"], *kept]))) | CALLED_BY_LIBRARIES
-    assert unused(product, known) == []
+    assert unused(product, CALLED_BY_LIBRARIES) == []
 
 
 def test_a_function_that_only_dead_code_calls_is_dead() -> None:

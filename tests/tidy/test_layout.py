@@ -12,8 +12,10 @@ TESTS = ROOT / "tests"
 SUITES = {
     "benchmarks": "the programs in benchmarks/",
     "campaign": "random faults on whole hosts",
+    "compat": "what earlier releases have stored",
     "deploy": "the files in deploy/",
     "guarantees": "the model checker",
+    "ledger": "the ledger, from its decisions to Ray",
     "manual": "the examples in docs/",
     "metrics": "each metric, from its event to a scrape",
     "named_data": "named data on a whole cluster",

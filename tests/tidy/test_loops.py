@@ -13,7 +13,8 @@ from tests.support.fault_places import COVERED
 
 SOURCE: Final = Path(__file__).parents[2] / "orch"
 PLACES: Final = (
-    "actors/node.py", "actors/server.py", "actors/hosts/host_watcher.py", "actors/ledger/*.py",
+    "actors/node.py", "actors/server.py", "actors/hosts/host_watcher.py", "actors/hosts/autoscaler.py",
+    "node/ledger/*.py", "server/ray_readings.py",
     "server/leader/*.py", "server/history/*.py", "server/regions/*.py", "server/run_data/store.py",
     "server/serving/*.py", "node/*.py", "node/allocs/*.py", "node/background/*.py", "node/consul/*.py", "node/csi/*.py",
     "node/health/*.py", "node/host/*.py", "node/metering/*.py", "node/processes/*.py", "node/rpc/*.py",
@@ -23,8 +24,8 @@ PLACES: Final = (
 """The code of the leader's duties and of the node's agent."""
 LABELS: Final = {
     "actors/hosts/host_watcher.py run": "hosts",
-    "actors/ledger/keeper.py _decide_forever": "ledger",
-    "actors/ledger/keeper.py _sync_forever": "ledger",
+    "node/ledger/keeper.py _decide_forever": "ledger",
+    "node/ledger/keeper.py _sync_forever": "ledger",
     "actors/node.py _check_spool": "agent",
     "actors/node.py _park": "agent",
     "actors/node.py _evacuate": "agent",

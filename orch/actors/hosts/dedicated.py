@@ -13,10 +13,10 @@ from math import inf
 from typing import Any, Final, TypeVar, final
 
 from orch.actors import supervisor
-from orch.actors.config.layers import OPTION, Layer, Setting, flag, under
 from orch.actors.hosts.running import describe
 from orch.actors.supervisor import Host
 from orch.common.rpc import ray_internals
+from orch.config.files.layers import OPTION, Layer, Setting, flag, under
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import DriverError, Timeout
 from orch.model.jobs.job import Task

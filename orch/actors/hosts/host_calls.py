@@ -16,8 +16,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from orch.actors import supervisor
 from orch.actors.supervisor import Host
+from orch.common.rpc.host_resource import PIN
 from orch.model.errors import OrchError, SystemFailure, Timeout, error_named
 
 CALL_SECONDS: Final = 120.0
@@ -149,7 +149,7 @@ def _remote_call() -> Any:
 
         importlib.invalidate_caches()  # a worker outlives `pip install`
         try:
-            installation = importlib.import_module("orch.actors.installation")  # the path that 0.5.0 knows too
+            installation = importlib.import_module("orch.common.installation")
         except ImportError:
             if needs_orch:
                 raise
@@ -181,7 +181,7 @@ def _pinned(host: Host) -> dict[str, Any]:
 
     if host.run:
         return {"scheduling_strategy": NodeAffinitySchedulingStrategy(host.run, soft=False)}
-    return {"resources": {host.resource: supervisor.PIN}}
+    return {"resources": {host.resource: PIN}}
 
 
 def last_line(error: BaseException) -> str:

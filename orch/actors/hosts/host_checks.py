@@ -15,11 +15,11 @@ from typing import Final
 import psutil
 from msgspec.structs import replace
 
-from orch.actors.settings.address_templates import resolve_address
-from orch.actors.settings.node_options import check_options
-from orch.actors.settings.records import ClusterSettings
 from orch.common.limits.deadlines import PathHangs, responds, within_deadline
 from orch.common.platform import WINDOWS
+from orch.config.settings.address_templates import resolve_address
+from orch.config.settings.node_options import check_options
+from orch.config.settings.records import ClusterSettings
 from orch.model.errors import UserError
 from orch.model.options.node import NETWORK_INTERFACE
 from orch.model.options.server import INGRESS_CERT_FILE, KEYRING_FILE
@@ -116,8 +116,8 @@ def _check_server(settings: ClusterSettings, needs_port: bool) -> None:
 
 def check_master_key(server_dir: str, keyring_file: str) -> None:
     """Check that a keyring file unwraps the root keys on a server's disk. Raises: UserError, StorageError."""
-    from orch.actors.settings.legacy import read_state
     from orch.common.storage.keyring import Keyring, read_master
+    from orch.config.settings.legacy import read_state
 
     keyring, directory = Keyring(read_master(keyring_file)), Path(server_dir)
     with tempfile.TemporaryDirectory(prefix="key-check-", dir=directory) as copy:  # a running server locks its log

@@ -12,24 +12,24 @@ from functools import partial
 from typing import Final
 
 from orch.actors import supervisor
-from orch.actors.config import Layer
-from orch.actors.config.layers import to_settings
 from orch.actors.hosts import ray_launcher
+from orch.actors.hosts.autoscaler import watch_ray
 from orch.actors.hosts.dedicated import started_by_dedicated_agent
 from orch.actors.hosts.host_calls import on_hosts
-from orch.actors.hosts.ray_errors import is_outage, log_retry
 from orch.actors.hosts.running import call_actor, describe
-from orch.actors.ledger.attach import asks_for_parking
-from orch.actors.ledger.autoscaler import watch_ray
-from orch.actors.ledger.periods import listing_period
-from orch.actors.settings.records import ClusterSettings, NodeSettings
-from orch.actors.settings.stored import remember_data_dir
+from orch.actors.hosts.scaling import asks_for_parking
 from orch.actors.supervisor import Host
 from orch.common.protocols import to_node
 from orch.common.protocols.messages import LeaveHost
 from orch.common.rpc import ray_internals
+from orch.common.rpc.ray_errors import is_outage, log_retry
 from orch.common.rpc.transport import RAY_NAMESPACE
 from orch.common.telemetry import Telemetry
+from orch.config.files import Layer
+from orch.config.files.layers import to_settings
+from orch.config.settings.records import ClusterSettings, NodeSettings
+from orch.config.settings.stored import remember_data_dir
+from orch.core.ledger.periods import listing_period
 from orch.core.state.snapshot import Snapshot
 from orch.model.encoding.codec import unpack
 from orch.model.errors import Timeout

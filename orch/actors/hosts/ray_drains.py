@@ -13,10 +13,10 @@ from contextlib import suppress
 from typing import Final, NamedTuple, final
 
 from orch.actors import supervisor
-from orch.actors.hosts.ray_errors import is_outage, log_retry
 from orch.common.protocols import to_node
 from orch.common.protocols.status import ServerFacts
 from orch.common.rpc import ray_internals
+from orch.common.rpc.ray_errors import is_outage, log_retry
 from orch.common.rpc.transport import Peers, send
 from orch.model.errors import OrchError
 from orch.model.values import MILLISECOND

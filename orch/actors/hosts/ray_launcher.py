@@ -12,26 +12,26 @@ from typing import Any, Final, TypeVar
 from msgspec.structs import replace
 
 from orch.actors import supervisor
-from orch.actors.config import Layer
-from orch.actors.config.layers import flag, from_settings, to_settings
 from orch.actors.hosts import disks
 from orch.actors.hosts.host_calls import last_line, node_dir, on_hosts, server_dir
 from orch.actors.hosts.host_checks import check_host
+from orch.actors.hosts.private_paths import named_by
 from orch.actors.hosts.running import start_call
 from orch.actors.hosts.survey import Report, survey
-from orch.actors.settings.records import (
+from orch.actors.supervisor import Host
+from orch.common.protocols import to_node
+from orch.common.rpc.transport import open_envelope
+from orch.common.storage.data_dir import Identity
+from orch.config.files import Layer
+from orch.config.files.layers import flag, from_settings, to_settings
+from orch.config.settings.records import (
     BrokerSettings,
     ClusterSettings,
     NodeSettings,
     SchedulerSettings,
     ServerSettings,
 )
-from orch.actors.settings.stored import read_settings, remember_data_dir, write_settings
-from orch.actors.supervisor import Host
-from orch.actors.wiring.private_paths import named_by
-from orch.common.protocols import to_node
-from orch.common.rpc.transport import open_envelope
-from orch.common.storage.data_dir import Identity
+from orch.config.settings.stored import read_settings, remember_data_dir, write_settings
 from orch.model.encoding.codec import pack
 from orch.model.errors import Conflict, NotFound, OrchError, UserError
 from orch.server.broker import broker_name

@@ -9,19 +9,19 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from orch.actors import supervisor
-from orch.actors.config import Layer, Setting, host_paths, load
-from orch.actors.config.labels import from_labels
-from orch.actors.config.layers import ACL, SERVER_OPTION, TLS, flag, is_agent_only
-from orch.actors.config.loader import HOST_VARIABLE
 from orch.actors.hosts import disks, host_calls
 from orch.actors.hosts.host_calls import node_dir, server_dir
-from orch.actors.hosts.ray_settings import SHORT_LIMITS
-from orch.actors.ledger import groups
-from orch.actors.settings.records import DEFAULT_DATA_DIR
-from orch.actors.settings.stored import StoredSettings, read_settings, remembered_data_dir
 from orch.actors.supervisor import Host
 from orch.common.installation import own_release
+from orch.common.ledger import groups
 from orch.common.rpc import ray_internals
+from orch.config.files import Layer, Setting, host_paths, load
+from orch.config.files.labels import from_labels
+from orch.config.files.layers import ACL, SERVER_OPTION, TLS, flag, is_agent_only
+from orch.config.files.loader import HOST_VARIABLE
+from orch.config.settings.ray_settings import SHORT_LIMITS
+from orch.config.settings.records import DEFAULT_DATA_DIR
+from orch.config.settings.stored import StoredSettings, read_settings, remembered_data_dir
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import OrchError, StorageError, Timeout
 from orch.model.levels import Release
@@ -219,7 +219,7 @@ def withheld_capacity(
 
 def _has_gpus() -> bool:
     """Whether the node would offer an NVIDIA card."""
-    from orch.actors.wiring.device_limits import limits_of_this_host
+    from orch.actors.hosts.device_limits import limits_of_this_host
     from orch.devices.nvidia import NvidiaDevice
     from orch.model.nodes.device_limits import within_limits
 

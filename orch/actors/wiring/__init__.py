@@ -4,7 +4,7 @@
 actor, and must be called inside an event loop. The functions are in separate modules, so that a worker imports only
 what it runs.
 
-- for a node: `caches.py`, `memory.py`, `private_paths.py`
+- for a node: `caches.py`, `ledger.py`, `memory.py`
 - for a server: `fast_failover.py`, `vitals.py`, `head_move.py`, `waiting_hosts.py`
 - for every actor: `log_setup.py`
 """

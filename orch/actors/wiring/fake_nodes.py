@@ -5,9 +5,9 @@ from __future__ import annotations
 from random import Random
 
 from orch.actors.fake_nodes import FakeNodeAgent
-from orch.actors.settings.records import FakeNodeSettings
 from orch.common.rpc.server_pool import Servers
 from orch.common.rpc.transport import Peers
+from orch.config.settings.records import FakeNodeSettings
 from orch.core.lifecycle.fake_nodes import FakeNodes, Script, fake_node
 
 

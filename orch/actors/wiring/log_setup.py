@@ -11,11 +11,11 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from orch.actors.config.layers import under
-from orch.actors.config.loader import host_paths, load
 from orch.common.logs.output import LogOutput, open_log
 from orch.common.logs.settings import LogSettings, read_settings, settings_path
 from orch.common.storage.data_dir import own_directory
+from orch.config.files.layers import under
+from orch.config.files.loader import host_paths, load
 from orch.model.errors import OrchError, UserError
 from orch.model.options.log import LEVEL, PREFIX
 

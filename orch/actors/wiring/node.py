@@ -10,18 +10,17 @@ from typing import cast
 
 from orch.actors import supervisor
 from orch.actors.hosts.dedicated import reject_ray_driver, started_by_dedicated_agent
-from orch.actors.ledger.attach import attach_ledger
-from orch.actors.ledger.ray_driver import driver_environment
+from orch.actors.hosts.device_limits import limits_of_this_host
+from orch.actors.hosts.private_paths import named_by, of_this_host
 from orch.actors.node import NodeAgent
-from orch.actors.settings.node_options import limits
-from orch.actors.settings.records import NodeSettings
 from orch.actors.wiring.caches import TaskCaches
-from orch.actors.wiring.device_limits import limits_of_this_host
-from orch.actors.wiring.private_paths import named_by, of_this_host
+from orch.actors.wiring.ledger import attach_ledger
 from orch.common.integrations.vault import open_vaults
 from orch.common.rpc.server_pool import Servers
 from orch.common.rpc.transport import Peers, RayPeers
 from orch.common.storage.data_dir import lock_directory, own_directory
+from orch.config.settings.node_options import limits
+from orch.config.settings.records import NodeSettings
 from orch.devices.xid import XidEvents, fatal_xids
 from orch.drivers.catalog import open_client
 from orch.drivers.processes.python import PythonDriver
@@ -29,6 +28,7 @@ from orch.model.options.node import RAY_DRAIN, RAY_MASKS
 from orch.node.config import ClientConfig
 from orch.node.host.host_checks import checks_of
 from orch.node.host.node_identity import node_identity
+from orch.node.ledger.ray_driver import driver_environment
 from orch.node.node_health import NodeHealth
 
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from orch.actors.scheduler import Scheduler
-from orch.actors.settings.records import SchedulerSettings
 from orch.common.rpc.server_pool import Servers
 from orch.common.rpc.transport import Peers
+from orch.config.settings.records import SchedulerSettings
 from orch.core.scheduling.ranking.select import Shard
 
 

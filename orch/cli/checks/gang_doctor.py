@@ -15,7 +15,7 @@ from orch.devices import gang_check
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
 from orch.sdk.cluster import Cluster
-from orch.sdk.handle import JobHandle
+from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.runs import run_script
 
 TIME_LIMIT: Final = 1200

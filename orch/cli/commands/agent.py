@@ -7,8 +7,6 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-from orch.actors.config import load
-from orch.actors.config.loader import flags_file
 from orch.actors.hosts.dedicated import conflicts, host_problems
 from orch.cli import agent_flags
 from orch.cli.command import Call, command, option, switch
@@ -16,6 +14,8 @@ from orch.cli.flags import parse
 from orch.cluster.agent.lifetime import run_agent
 from orch.cluster.agent.settings import FLAGS_FILE, agent_settings
 from orch.common.platform.event_loop import use_standard_loops
+from orch.config.files import load
+from orch.config.files.loader import flags_file
 from orch.model.errors import UserError
 
 

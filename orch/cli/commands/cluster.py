@@ -11,10 +11,6 @@ from pathlib import Path
 from typing import Final
 
 from orch import cluster
-from orch.actors.config import Setting, load
-from orch.actors.config.joins import RETRY_JOIN, unsupported_join, with_region_joins
-from orch.actors.config.layers import ACL, META, OPTION, SERVER_OPTION, is_agent_only, to_settings
-from orch.actors.settings.records import DEFAULT_DATA_DIR, FakeNodeSettings
 from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.access.contexts import warn_of_overrides
 from orch.cli.display.render import table
@@ -23,6 +19,10 @@ from orch.cluster import securing
 from orch.cluster.connection import NoRayCluster
 from orch.cluster.planning import check_changes
 from orch.common.protocols.messages import LeaveHost
+from orch.config.files import Setting, load
+from orch.config.files.joins import RETRY_JOIN, unsupported_join, with_region_joins
+from orch.config.files.layers import ACL, META, OPTION, SERVER_OPTION, is_agent_only, to_settings
+from orch.config.settings.records import DEFAULT_DATA_DIR, FakeNodeSettings
 from orch.model.errors import UserError
 from orch.model.spec.files.durations import parse_duration
 from orch.sdk.client.contexts import Contexts

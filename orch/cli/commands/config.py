@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from orch.actors.config import load
-from orch.actors.config.layers import redacted, to_settings
 from orch.actors.hosts.dedicated import host_problems
-from orch.actors.settings.node_options import check_options
 from orch.cli.command import JSON, Call, command, option
 from orch.cli.display.render import table
 from orch.cli.failure import Failure
 from orch.cluster.agent.settings import parse_address
+from orch.config.files import load
+from orch.config.files.layers import redacted, to_settings
+from orch.config.settings.node_options import check_options
 from orch.node.host.host_checks import missing_programs
 from orch.server.options import check_server_options, is_tls_on
 

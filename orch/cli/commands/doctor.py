@@ -21,11 +21,11 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from orch.actors.hosts.ray_settings import OLDEST_RAY, is_too_old
-from orch.actors.settings.records import DEFAULT_DATA_DIR
 from orch.cli.command import Call, command, option, switch
 from orch.cli.display.problems import graded_problems
 from orch.common.platform import WINDOWS, sockets
+from orch.config.settings.ray_settings import OLDEST_RAY, is_too_old
+from orch.config.settings.records import DEFAULT_DATA_DIR
 from orch.model.errors import OrchError
 from orch.model.nodes.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT
 from orch.model.options.drivers import BRIDGE_NAME
@@ -206,7 +206,7 @@ def _clock(call: Call) -> Iterator[Finding]:
 
 
 def _disk(call: Call) -> Iterator[Finding]:
-    from orch.actors.settings.stored import remembered_data_dir
+    from orch.config.settings.stored import remembered_data_dir
 
     remembered = "" if call.has("data-dir") else remembered_data_dir("")
     directory = Path(remembered or call.text("data-dir"))

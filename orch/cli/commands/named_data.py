@@ -16,21 +16,21 @@ from orch.sdk.client import api
 if TYPE_CHECKING:
     from orch.model import responses
     from orch.model.run_data.data_info import DataVersionInfo
-    from orch.sdk.handle import JobHandle
-    from orch.sdk.named_data import NamedData
+    from orch.sdk.data.named_data import NamedData
+    from orch.sdk.jobs.handle import JobHandle
 
 SUMMARY_LENGTH: Final = 60
 
 
 def _data(call: Call) -> NamedData:
-    from orch.sdk.named_data import NamedData
+    from orch.sdk.data.named_data import NamedData
 
     return NamedData(lambda: call.client)
 
 
 def name_pins(call: Call, job: Mapping[str, Any], namespace: str | None) -> None:
     """Print the versions that a job file's job reads."""
-    from orch.sdk.pinned_inputs import submission_lines
+    from orch.sdk.jobs.pinned_inputs import submission_lines
 
     for line in submission_lines(call.client, job, namespace):
         call.warn(line)
@@ -38,7 +38,7 @@ def name_pins(call: Call, job: Mapping[str, Any], namespace: str | None) -> None
 
 def input_fields(call: Call, job: responses.Job) -> list[tuple[str, object]]:
     """For `job status`: the versions that the job reads."""
-    from orch.sdk.pinned_inputs import describe, inputs_of
+    from orch.sdk.jobs.pinned_inputs import describe, inputs_of
 
     inputs = inputs_of(call.client, job, job["Namespace"])
     warnings = [("Warning", given.warning) for given in inputs if given.warning]

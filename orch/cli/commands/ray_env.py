@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from orch.actors.hosts.ray_settings import ray_variables
 from orch.cli.command import Call, command, switch
+from orch.config.settings.ray_settings import ray_variables
 
 
 @command(

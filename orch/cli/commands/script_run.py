@@ -33,9 +33,9 @@ from orch.model.errors import Forbidden, OrchError
 from orch.sdk.client import api
 
 if TYPE_CHECKING:
-    from orch.sdk.handle import JobHandle
+    from orch.sdk.jobs.handle import JobHandle
     from orch.sdk.launch.downloads.outputs import Stored
-    from orch.sdk.piped_input import PipedInput
+    from orch.sdk.script.piped_input import PipedInput
 
 _SCRIPT_FLAGS: Final = (*(flag for flag in FLAGS if flag.name != "output"), OUTPUT_PATH)
 _LISTED_FLAGS: Final = (

@@ -18,7 +18,7 @@ from orch.sdk.client import api
 
 if TYPE_CHECKING:
     from orch.cli.endpoint_proxy import Upstream
-    from orch.sdk.endpoints import EndpointHandle
+    from orch.sdk.endpoint.endpoints import EndpointHandle
 
 INTERRUPTED: Final = 130
 _SETTINGS: Final = flags_of(ServeSettings, "endpoint")
@@ -41,7 +41,7 @@ def serve(call: Call) -> int:
     Example:
       $ orch serve -name chat -gpus 1 -pip vllm -port 8000 -check /health -input model:weights -- vllm serve weights
     """
-    from orch.sdk.serving import follow_release, submit_release
+    from orch.sdk.endpoint.serving import follow_release, submit_release
 
     if not call.text("name"):
         raise call.usage_error("Name the endpoint with -name, before the program")
@@ -87,8 +87,8 @@ def _curl(call: Call, found: responses.EndpointStatus) -> str:
 
 
 def _handle(call: Call) -> EndpointHandle:
-    from orch.sdk.endpoints import EndpointHandle
-    from orch.sdk.handle import JobHandle
+    from orch.sdk.endpoint.endpoints import EndpointHandle
+    from orch.sdk.jobs.handle import JobHandle
 
     return EndpointHandle(JobHandle(call.client, call.args[0]))
 

@@ -24,7 +24,7 @@ from orch.sdk.client import api
 from orch.sdk.client.request import at
 
 if TYPE_CHECKING:
-    from orch.sdk.handle import JobHandle
+    from orch.sdk.jobs.handle import JobHandle
 
 TIME_LIMIT: Final = "4h"
 READY: Final = "the shell is ready"

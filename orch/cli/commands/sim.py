@@ -11,8 +11,8 @@ from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure
 
 if TYPE_CHECKING:
-    from orch.cluster.sim.checkers import Violation
-    from orch.cluster.sim.hunt import Kind
+    from orch.sim.checkers import Violation
+    from orch.sim.hunt import Kind
 
 SHOWN: Final = 60
 """Number of trace lines printed without -verbose."""
@@ -41,7 +41,7 @@ def sim(call: Call) -> int:
     Simulates crashes, network partitions, slow disks and clock skew, one seed after another, until an invariant is
     violated. A seed produces the same run on every machine. Arguments filter the trace to lines that contain them.
     """
-    from orch.cluster.sim.worlds import WORLDS
+    from orch.sim.worlds import WORLDS
 
     kind = WORLDS.get(call.text("world"))
     if kind is None:
@@ -50,7 +50,7 @@ def sim(call: Call) -> int:
         return _measure(call, kind)
     if call.number("seed") >= 0:
         return _replay(call, kind)
-    from orch.cluster.sim.hunt import hunt
+    from orch.sim.hunt import hunt
 
     found = hunt(kind, count(call.number("first")), limit_s=call.number("seconds"))
     call.say(f"{found.runs} runs in {found.cpu_s:.0f} s of CPU time")
@@ -62,7 +62,7 @@ def sim(call: Call) -> int:
 
 def _replay(call: Call, kind: Kind[Any]) -> int:
     """Print the trace of one run. If the run violates an invariant, minimize it."""
-    from orch.cluster.sim.hunt import shrink
+    from orch.sim.hunt import shrink
 
     options = kind.draw(call.number("seed"))
     call.say(str(options))
@@ -83,8 +83,8 @@ def _replay(call: Call, kind: Kind[Any]) -> int:
 
 
 def _run_traced(call: Call, kind: Kind[Any], options: Any) -> tuple[object, Violation | None]:
-    from orch.cluster.sim.checkers import Violation
-    from orch.cluster.sim.story import Story
+    from orch.sim.checkers import Violation
+    from orch.sim.story import Story
 
     story, result, violation = Story(), None, None
     try:
@@ -103,7 +103,7 @@ def _run_traced(call: Call, kind: Kind[Any], options: Any) -> tuple[object, Viol
 
 
 def _measure(call: Call, kind: Kind[Any]) -> int:
-    from orch.cluster.sim.hunt import hunt
+    from orch.sim.hunt import hunt
 
     missed, times = 0, []
     for mutant in kind.mutants:

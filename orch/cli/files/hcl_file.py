@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from orch.cli.failure import Failure
 
 if TYPE_CHECKING:
-    from orch.actors.config.syntax import Value
+    from orch.config.files.syntax import Value
     from orch.model.lang.hcl.diagnostics import Diagnostics
     from orch.model.lang.hcl.tree import Body
 
@@ -109,7 +109,7 @@ def _evaluated(body: Body, *, into: Diagnostics) -> dict[str, object]:
 
 def _from_hcl1(text: str, where: str, block: str) -> dict[str, object]:
     """Most such files are HCL 1, which allows quoted keys and takes `${attr.kernel.name}` literally."""
-    from orch.actors.config.syntax import Block, ConfigError, parse
+    from orch.config.files.syntax import Block, ConfigError, parse
 
     def plain(value: Value) -> Any:
         if not isinstance(value, Block):

@@ -24,13 +24,13 @@ from orch.core.run_data.tree import is_within
 from orch.model.errors import OrchError
 from orch.model.run_data.data_refs import FRESH
 from orch.model.spec.python.run_settings import ProgramSettings
-from orch.sdk.handle import JobHandle
-from orch.sdk.item_results import Item
+from orch.sdk.array.item_results import Item
+from orch.sdk.function.results import RemoteError
+from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.jobs.progress import OVER
 from orch.sdk.launch.downloads.outputs import describe
 from orch.sdk.launch.settings.run_options import CODE
-from orch.sdk.launch.task.standard_input import unread_bytes
-from orch.sdk.progress import OVER
-from orch.sdk.results import RemoteError
+from orch.task.processes.standard_input import unread_bytes
 
 MAX_NAMED: Final = 10
 REDRAW_SECONDS: Final = 0.2

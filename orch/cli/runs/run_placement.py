@@ -20,8 +20,8 @@ from orch.model.util.sizes import MHZ_PER_CPU
 from orch.sdk.client import api
 
 if TYPE_CHECKING:
-    from orch.sdk.handle import JobHandle
-    from orch.sdk.progress import Progress
+    from orch.sdk.jobs.handle import JobHandle
+    from orch.sdk.jobs.progress import Progress
 
 PLACEMENT_SECONDS: Final = 3.0
 """How long the first line waits for the scheduler."""

@@ -15,11 +15,11 @@ from orch.cli.runs.run_hints import TAIL_BYTES
 from orch.model.errors import OrchError
 from orch.model.run_data.names import WHOLE_OUTPUT_KEY
 from orch.model.spec.python.run_settings import RunSettings
-from orch.sdk.attached_output import AttachedOutput
 from orch.sdk.client.interruptible import join
-from orch.sdk.handle import JobHandle
-from orch.sdk.launch.task.standard_input import FILE
-from orch.sdk.piped_input import PipedInput
+from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.script.attached_output import AttachedOutput
+from orch.sdk.script.piped_input import PipedInput
+from orch.task.processes.standard_input import FILE
 
 SAME_OUTAGE_SECONDS: Final = 60.0
 SILENT_SECONDS: Final = 10.0

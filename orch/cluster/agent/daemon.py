@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable
 from typing import Final, final
 
-from orch.actors.hosts.ray_settings import LONG_MS
 from orch.actors.wiring.waiting_hosts import WaitingHosts
 from orch.cluster.agent.auto_mode import must_follow
 from orch.cluster.agent.bring_up import BringUp
@@ -28,6 +27,7 @@ from orch.common.installation import own_release
 from orch.common.platform import LINUX
 from orch.common.platform.stalled import reset_stalled
 from orch.common.storage.data_dir import write_file
+from orch.config.settings.ray_settings import LONG_MS
 from orch.model.util.backoff import delay_after
 from orch.model.values import host_port
 

@@ -12,9 +12,9 @@ import os
 from pathlib import Path
 from typing import Final
 
-from orch.actors.settings.stored import POINTERS
 from orch.cluster.agent.settings import FLAGS_FILE, AgentSettings, stored_names
 from orch.common.storage.data_dir import write_file
+from orch.config.settings.stored import POINTERS
 from orch.model.errors import UserError
 
 log: Final = logging.getLogger("orch.agent")

@@ -25,12 +25,13 @@ from typing import Final, final
 import psutil
 
 from orch.actors.hosts import dedicated
-from orch.actors.hosts.ray_settings import QUIET, SILENT, ray_variables
-from orch.actors.supervisor import HOST_RESOURCE, OrchServer
+from orch.actors.supervisor import OrchServer
 from orch.cluster.agent.election import Head
 from orch.cluster.agent.settings import Address, AgentSettings
 from orch.cluster.dev_ray.own_ray import QUICK_START, RAY_ENVIRONMENT, private_home
 from orch.common.platform import LINUX
+from orch.common.rpc.host_resource import HOST_RESOURCE
+from orch.config.settings.ray_settings import QUIET, SILENT, ray_variables
 
 SESSION_FILES: Final = "session*.pid"
 """Each of these files names the session of one run of Ray."""

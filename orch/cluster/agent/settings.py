@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from orch.actors.config import HostConfig
-from orch.actors.config.joins import unsupported_join
-from orch.actors.config.layers import AUTO
-from orch.actors.settings.address_templates import resolve_address
+from orch.config.files import HostConfig
+from orch.config.files.joins import unsupported_join
+from orch.config.files.layers import AUTO
+from orch.config.settings.address_templates import resolve_address
 from orch.model.errors import UserError
 from orch.model.options.kinds import DURATION, is_true
 from orch.model.values import SECOND

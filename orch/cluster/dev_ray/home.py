@@ -17,10 +17,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from orch.actors.settings.records import NodeSettings
 from orch.common.platform.event_loop import new_loop
 from orch.common.rpc.transport import LocalPeers
 from orch.common.storage.data_dir import LOCK_FILE, lock_directory
+from orch.config.settings.records import NodeSettings
 from orch.model.errors import OrchError, StorageError
 
 log: Final = logging.getLogger("orch.home")

@@ -11,12 +11,12 @@ from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from orch.actors.hosts.ray_settings import REQUIRED
 from orch.actors.supervisor import USER_HOME
 from orch.cluster.dev_ray.forked_workers import ForkServer, fork_server
 from orch.cluster.dev_ray.ray_daemons import LogForwarder, fewer_daemons, without_ctrl_break
 from orch.common.rpc.ray_internals import reload_authentication, stay_on_loopback
 from orch.common.rpc.transport import RAY_NAMESPACE
+from orch.config.settings.ray_settings import REQUIRED
 from orch.model.errors import SystemFailure
 
 RAY_ENVIRONMENT: Final[Mapping[str, str]] = {

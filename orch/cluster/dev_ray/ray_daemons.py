@@ -32,7 +32,7 @@ from orch.cluster.dev_ray.forked_workers import ForkServer
 from orch.common.platform import LINUX
 from orch.common.rpc.ray_internals import Private, find, require, with_worker_stub
 from orch.model.errors import SystemFailure
-from orch.sdk.launch.task.kernel import DirectoryWatcher
+from orch.task.processes.kernel import DirectoryWatcher
 
 log: Final = logging.getLogger("orch.cluster")
 

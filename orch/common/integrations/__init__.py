@@ -7,7 +7,7 @@ Throughout orch, async code makes HTTP requests with aiohttp. Blocking code uses
 `urllib.request`, or through urllib3 for Vault, Consul and artifacts. `requests` appears only as the base of the Docker
 SDK. Four modules write an HTTP/1.0 request themselves:
 
-- `sdk/launch/task/node_api.py`, because importing `http.client` would delay every Python run
+- `task/node_api.py`, because importing `http.client` would delay every Python run
 - `node/supervisor/follow.py`, because one thread waits for the response, the container's exit and the control socket
 - `drivers/containers/download.py`, because a stalled pull polls for cancellation, and `http.client` cannot resume a
   read after a timeout

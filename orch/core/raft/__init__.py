@@ -36,5 +36,5 @@ committed: until then the peers may not have learned of the removal, and may nee
 lost its disk must rejoin under a new ID, because under the old ID it could vote twice.
 
 orch has its own Raft because no library for Python was both maintained and trustworthy. This implementation agrees with
-etcd's test scripts for the modes that it has, and runs in a simulator (`cluster/sim/`).
+etcd's test scripts for the modes that it has, and runs in a simulator (`sim/`).
 """

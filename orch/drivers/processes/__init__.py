@@ -5,5 +5,5 @@
 have helper modules with the same prefix.
 
 No program runs in a cached Python environment. The driver mounts an overlay of the cache for the task
-(`python_overlay.py`). Without an overlay, the task leases a copy (`sdk/launch/task/private_environment.py`).
+(`python_overlay.py`). Without an overlay, the task leases a copy (`task/packages/private_environment.py`).
 """

@@ -35,7 +35,7 @@ from orch.node.processes.executor import SYSTEM_PATH
 
 log: Final = logging.getLogger("orch.drivers")
 CACHE_INSIDE: Final = "/python-cache"
-LAUNCHER: Final = Path(__file__).parents[2] / "sdk/launch/task"
+LAUNCHER: Final = Path(__file__).parents[2] / "task"
 LAUNCHER_INSIDE: Final = "/python-launcher"
 
 

@@ -12,7 +12,7 @@ from orch.model.command_base import Together
 from orch.model.document import Document
 from orch.model.encoding.codec import parts_of
 from orch.model.errors import BadRequest
-from orch.model.levels import EARLIER_ADDITIONS, FINALIZE, Release
+from orch.model.levels import FINALIZE, Release
 from orch.model.record import set_fields
 
 
@@ -24,10 +24,9 @@ def check_level(value: object, release: Release, level: int) -> None:
     if level >= release.newest:
         return
     for name in names_used(value):
-        needed = release.newest if name in release.added else EARLIER_ADDITIONS.get(name, 0)
-        if needed > level:
+        if name in release.added:
             raise BadRequest(
-                f"{name} needs feature level {needed}, but the cluster is at level {level}: "
+                f"{name} needs feature level {release.newest}, but the cluster is at level {level}: "
                 f"upgrade all hosts to orch {release.version}, then run `{FINALIZE}`"
             )
 

@@ -48,11 +48,11 @@ The value is "manifest" for a run, and the ID of the release for a service.
 """
 RELEASES_FROM_LEVEL: Final = 5
 PACKAGES_PREFIX: Final = f"{PRIVATE_PREFIX}packages-"
-"""With a release's ID, the blob that has the versions of its packages (`sdk/launch/task/release_packages.py`)."""
+"""With a release's ID, the blob that has the versions of its packages (`task/packages/release_packages.py`)."""
 SHELL_KEY: Final = "orch_shell"
 """Job metadata: the run only waits for an interactive session, so it is quiet by design."""
 PREPARING: Final = ".orch-preparing"
-"""A file in `local/` while a run installs its Python and packages (`sdk/launch/task/launch.py`)."""
+"""A file in `local/` while a run installs its Python and packages (`task/launch.py`)."""
 COMMIT_KEY: Final = "orch_commit"
 """Job metadata: the full hash of the git commit that a run uploaded, with `DIRTY_SUFFIX` if tracked files differ."""
 DIRTY_SUFFIX: Final = "-dirty"

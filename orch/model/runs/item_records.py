@@ -1,4 +1,4 @@
-"""Reads what an array's worker has stored of an item. `sdk/launch/task/item_record.py` writes the format.
+"""Reads what an array's worker has stored of an item. `task/items/item_record.py` writes the format.
 
 A task is not trusted, so a malformed record is a ValueError.
 """

@@ -7,7 +7,7 @@ worker's *mark*, a file, names the running item, so that a short item costs the 
 knows whose checkpoint to store at each poll, and whose files to store when the worker exits during an item.
 
 Requests and responses are framed as those of `results.py`, and are JSON. The worker is not trusted.
-`sdk/launch/task/item_space.py` is the worker's side, and `core/run_data/items.py` has the decisions.
+`task/items/item_space.py` is the worker's side, and `core/run_data/items.py` has the decisions.
 """
 
 from __future__ import annotations

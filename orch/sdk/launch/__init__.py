@@ -1,7 +1,7 @@
 """Launches runs: functions, scripts and commands that give their local result on a cluster, or name the difference.
 
-A run is a batch job. Its upload has the project and `task/`, the code that prepares the environment and starts the
-program on the node. Everything else here runs on the submitter's machine:
+A run is a batch job. Its upload has the project and `orch.task`, the code that prepares the environment and starts the
+program on the node. Everything here runs on the submitter's machine:
 
 - `settings/`   checks a run's settings, and builds its job
 - `pins/`       reads what a project declares about its Python and its packages

@@ -8,11 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.actors.config import Setting
 from orch.actors.hosts import dedicated, host_watcher
-from orch.actors.hosts.ray_settings import QUIET, SILENT
 from orch.actors.hosts.survey import Report
-from orch.actors.settings.stored import StoredSettings
 from orch.actors.supervisor import Host
 from orch.cli.main import main
 from orch.cluster.agent import node_starter
@@ -24,6 +21,9 @@ from orch.cluster.agent.status import Status
 from orch.cluster.orders import errors_of
 from orch.cluster.planning import _check_dedicated_options
 from orch.cluster.ray_checks import check_size
+from orch.config.files import Setting
+from orch.config.settings.ray_settings import QUIET, SILENT
+from orch.config.settings.stored import StoredSettings
 from orch.model.errors import DriverError, UserError
 from orch.model.nodes.node import AGENT_ATTRIBUTE
 from tests.support.host_settings import SERVER, settings_of

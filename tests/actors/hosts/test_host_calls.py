@@ -9,8 +9,8 @@ import pytest
 import ray
 
 from orch.actors.hosts import host_calls, survey
-from orch.actors.ledger import groups
 from orch.actors.supervisor import Host
+from orch.common.ledger import groups
 from orch.model.errors import DriverError
 from orch.model.nodes.device_limits import NVIDIA, DeviceLimit
 from orch.model.nodes.node import DeviceGroup, DeviceInstance
@@ -68,7 +68,7 @@ def test_the_survey_of(monkeypatch, resources, fingerprint, limits, cores, expec
     monkeypatch.setattr(groups, "HostGroups", lambda: SimpleNamespace(node_id="own"))
     monkeypatch.setattr(groups, "node_record", {"own": {"Resources": resources}}.__getitem__)
     monkeypatch.setattr("orch.devices.nvidia.NvidiaDevice", lambda: SimpleNamespace(fingerprint=fingerprint))
-    monkeypatch.setattr("orch.actors.wiring.device_limits.limits_of_this_host", lambda: limits)
+    monkeypatch.setattr("orch.actors.hosts.device_limits.limits_of_this_host", lambda: limits)
     monkeypatch.setattr("orch.devices.fingerprint.allowed_cores", lambda _: {0, 1})
     monkeypatch.setattr(survey, "sys", SimpleNamespace(platform="linux"))
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: cores, raising=False)

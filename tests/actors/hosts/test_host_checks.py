@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from orch.actors.hosts.host_checks import check_host
-from orch.actors.settings.records import ClusterSettings
+from orch.config.settings.records import ClusterSettings
 from orch.model.errors import UserError
 from orch.model.volumes.volume import ClientHostVolume
 from tests.support.cases import cases

@@ -6,11 +6,11 @@ import pytest
 
 from orch.actors import entry, server, supervisor
 from orch.actors.hosts.ray_launcher import node_settings, server_settings
-from orch.actors.settings.records import ClusterSettings, ServerSettings
 from orch.actors.supervisor import Host
 from orch.actors.wiring import node as wiring
 from orch.common.rpc.transport import LocalPeers
 from orch.common.storage.data_dir import Identity
+from orch.config.settings.records import ClusterSettings, ServerSettings
 from orch.model.encoding.codec import pack
 from orch.model.errors import OrchError
 from orch.model.nodes.device_limits import NVIDIA, DeviceLimit

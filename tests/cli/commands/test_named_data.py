@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from orch.sdk.named_data import NamedData
+from orch.sdk.data.named_data import NamedData
 from tests.cli.commands.members import fields, rows
 from tests.support.projects import write
 from tests.support.secured import shell_task

@@ -109,12 +109,12 @@ def test_files_that_are_only_on_the_node_count_as_new_files(member, monkeypatch)
     stored = SimpleNamespace(new_files={}, left_files=["large"], edits={}, changes_note="", lost_changes_note="")
     stored.sizes = lambda **_: {}
     monkeypatch.setattr(downloads, "describe", lambda *_, **__: stored)
-    monkeypatch.setattr("orch.sdk.item_outputs.describe", lambda *_, **__: stored)
+    monkeypatch.setattr("orch.sdk.array.item_outputs.describe", lambda *_, **__: stored)
     for flags in ("-new -list", "-list"):
         assert member(f"outputs {flags}").out.split() == ["on", "the", "node", "large"]
     member("outputs -list -item-directories", code=1)
     nothing = SimpleNamespace(names=[], has_changes=False, stored=stored)
-    monkeypatch.setattr("orch.sdk.item_outputs.download", lambda *_, **__: nothing)
+    monkeypatch.setattr("orch.sdk.array.item_outputs.download", lambda *_, **__: nothing)
     taken = SimpleNamespace(names=["large"], stored=stored)
     monkeypatch.setattr("orch.sdk.launch.downloads.new_files.download_new_files", lambda *_, **__: taken)
     assert member(f"job outputs -o out {member.cluster.jobs()[0].id}").err == "Downloaded out/large\n"

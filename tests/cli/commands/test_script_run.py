@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from orch.cli.commands import script_run, shell
 from orch.cli.commands.shell import SHELL_KEY
 from orch.model.allocs import exit_rules
-from orch.sdk.handle import JobHandle
+from orch.sdk.jobs.handle import JobHandle
 from tests.cli.commands.members import SMALL, fields, rows
 from tests.support.cases import cases
 from tests.support.cli import use_terminal

@@ -91,7 +91,7 @@ def test_a_wrong_line_serves_nothing(member):
 
 
 def test_an_interrupt_leaves_the_rollout_running(member, monkeypatch):
-    monkeypatch.setattr("orch.sdk.serving.follow_release", lambda *_: signal.raise_signal(signal.SIGINT))
+    monkeypatch.setattr("orch.sdk.endpoint.serving.follow_release", lambda *_: signal.raise_signal(signal.SIGINT))
     assert "The rollout continues" in member(f"{SERVE} -node-pool empty -- true", code=130).err
     assert (len(member.cluster.jobs()), member.stopped()) == (1, set())
 
@@ -129,8 +129,10 @@ def submitted(monkeypatch, tokens=(), **status):
         job=SimpleNamespace(id="chat"), url="http://chat", status=found.copy, tokens=lambda: tokens
     )
     programs = []
-    monkeypatch.setattr("orch.sdk.serving.submit_release", lambda _, *line: programs.append(line) or (endpoint, ""))
-    monkeypatch.setattr("orch.sdk.serving.follow_release", lambda *_: None)
+    monkeypatch.setattr(
+        "orch.sdk.endpoint.serving.submit_release", lambda _, *line: programs.append(line) or (endpoint, "")
+    )
+    monkeypatch.setattr("orch.sdk.endpoint.serving.follow_release", lambda *_: None)
     return programs
 
 

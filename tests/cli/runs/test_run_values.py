@@ -15,8 +15,8 @@ from orch.sdk.launch.pins.packages import packages_of
 from orch.sdk.launch.settings.run_checks import timeout_seconds
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.run_root import rooted
-from orch.sdk.launch.task.commands import find_program
-from orch.sdk.launch.task.packages import pip_flags
+from orch.task.packages.installation import pip_flags
+from orch.task.processes.commands import find_program
 from tests.support.projects import write
 
 ENV = """# comment\nexport A=1 # note\nB = 'x # y'\n\nC="two\nlines\\t\\""\nURL=a#b=c\nEMPTY=\nOWN\n"""

@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from orch.actors.config import Config, load
+from orch.config.files import Config, load
 from tests.support.agent_flags import KEYS, given
 
 VAULT: Final = 'vault { enabled = true address = "http://127.0.0.1:1" }'

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from orch.actors.config import Config, ConfigError, load
-from orch.actors.config.loader import flags_file
 from orch.cli import agent_flags
 from orch.cluster.agent.shutdown_drain import drain_plan
+from orch.config.files import Config, ConfigError, load
+from orch.config.files.loader import flags_file
 from tests.support.agent_flags import given
 
 

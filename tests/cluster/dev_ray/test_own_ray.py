@@ -9,7 +9,7 @@ import pytest
 
 from orch.cluster.dev_ray.own_ray import RAY_ENVIRONMENT, private_home
 from orch.cluster.dev_ray.ray_daemons import LogForwarder
-from orch.sdk.launch.task.kernel import DirectoryWatcher
+from orch.task.processes.kernel import DirectoryWatcher
 from tests.support.wait import wait_until
 
 HEAD_START = """

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from orch.actors.settings.node_options import check_options
 from orch.common.integrations.consul import ConsulAgent, open_agents
+from orch.config.settings.node_options import check_options
 from orch.model.errors import SystemFailure, UserError
 from orch.model.options.integrations import Place, place_of
 from tests.support.ports import free_port

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from orch.actors.settings.node_options import check_options
 from orch.common.integrations.vault import VaultServer, open_vaults
+from orch.config.settings.node_options import check_options
 from orch.model.errors import OrchError, UserError
 from tests.support.ports import free_port
 from tests.support.vault import vault_program

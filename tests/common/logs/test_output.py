@@ -7,8 +7,6 @@ import time
 
 import pytest
 
-from orch.actors.config import load
-from orch.actors.config.layers import to_settings
 from orch.actors.wiring.log_setup import open_host_log
 from orch.cluster.agent.log_relay import LogRelay
 from orch.common.limits import deadlines
@@ -16,6 +14,8 @@ from orch.common.logs import output as outputs
 from orch.common.logs import recent_log
 from orch.common.logs.output import close_log, log_output, open_log
 from orch.common.logs.settings import settings_path
+from orch.config.files import load
+from orch.config.files.layers import to_settings
 from orch.model.errors import UserError
 from tests.support.hung_mount import hung_mount
 from tests.support.wait import TIMEOUT, wait_until

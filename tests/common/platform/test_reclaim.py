@@ -7,8 +7,6 @@ from random import Random
 
 import pytest
 
-from orch.cluster.sim.cluster.world import close_tasks
-from orch.cluster.sim.loop import VirtualLoop
 from orch.common.platform.memory_tuning import (
     LARGE_BUFFER,
     LARGEST_KEPT,
@@ -21,6 +19,8 @@ from orch.common.platform.memory_tuning import (
     shrink_server,
     unkept_buffers,
 )
+from orch.sim.cluster.world import close_tasks
+from orch.sim.loop import VirtualLoop
 from tests.support.cluster import until
 
 

@@ -9,13 +9,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.cluster.sim.cluster.world import close_tasks
-from orch.cluster.sim.loop import VirtualLoop
 from orch.common.protocols import to_any
 from orch.common.rpc import transport
 from orch.common.rpc.server_pool import Servers
 from orch.model.errors import NoLeader
 from orch.node.rpc.spool_keeper import SpoolKeeper
+from orch.sim.cluster.world import close_tasks
+from orch.sim.loop import VirtualLoop
 
 
 class Leaderless:

@@ -9,8 +9,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.cluster.sim.cluster.world import close_tasks
-from orch.cluster.sim.loop import VirtualLoop
 from orch.common.protocols.messages import ReportCaches
 from orch.common.protocols.watch_messages import long_wait_ms
 from orch.common.rpc import server_pool, wakeups
@@ -21,6 +19,8 @@ from orch.model.run_data.names import CacheOrders, NodeCache
 from orch.model.values import SECOND
 from orch.node.rpc import cache_reports, polling
 from orch.server.leader.node_rpc import NodeRPC
+from orch.sim.cluster.world import close_tasks
+from orch.sim.loop import VirtualLoop
 from tests.support.call_counts import count_calls
 from tests.support.relayed_fleet import ask, disturbed_nodes, followers, relayed, run, seconds_to_deliver
 from tests.support.virtual_cluster import job

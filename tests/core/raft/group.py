@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from random import Random
 
-from orch.cluster.sim.disk import Disk
 from orch.core.raft.config import RaftConfig, first_state
 from orch.core.raft.core import RaftCore
 from orch.core.raft.messages import Accepted, Entry, EntryKind, Message, MessageKind, ReadState, Snapshot, SnapshotMeta
+from orch.sim.disk import Disk
 
 
 class Group:

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from orch.actors.config import Setting
-from orch.actors.config.joins import RETRY_JOIN, with_region_joins
+from orch.config.files import Setting
+from orch.config.files.joins import RETRY_JOIN, with_region_joins
 from orch.core.regions import membership, replication
 from orch.core.regions.joining import Offer, agree
 from orch.core.state.snapshots.archive import digest, dump, load

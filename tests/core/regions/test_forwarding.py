@@ -207,7 +207,7 @@ def test_a_cluster_that_does_not_federate_does_not_import_grpc(tmp_path: Path) -
 import asyncio, sys
 from orch.common.rpc.transport import LocalPeers
 from orch.actors.server import open_server
-from orch.actors.settings.records import ServerSettings
+from orch.config.settings.records import ServerSettings
 from orch.server.api.http.server import serve
 async def main():
     server = open_server(ServerSettings(id=1, voters=(1,), data_dir=sys.argv[1]), LocalPeers().seen_from("server-1"))

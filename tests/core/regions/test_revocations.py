@@ -7,12 +7,9 @@ from random import Random
 
 import pytest
 
-from orch.actors.config import Setting
 from orch.cli.main import main
 from orch.cluster.changes import Changes, apply
-from orch.cluster.sim.checkers import Violation
-from orch.cluster.sim.regions.mutants import REGIONS_MUTANTS
-from orch.cluster.sim.regions.tokens import Tokens
+from orch.config.files import Setting
 from orch.core.operations import Context
 from orch.core.operations.acl import DeleteToken
 from orch.core.regions.restoring import restore_effects
@@ -25,6 +22,9 @@ from orch.model.serving.endpoints import EndpointToken
 from orch.model.values import DAY
 from orch.sdk.client.sync_client import Client
 from orch.sdk.cluster import Cluster
+from orch.sim.checkers import Violation
+from orch.sim.regions.mutants import REGIONS_MUTANTS
+from orch.sim.regions.tokens import Tokens
 from tests.core.regions.stores import cluster, token, write
 from tests.core.regions.support import eventually, ok
 from tests.support.cluster import until

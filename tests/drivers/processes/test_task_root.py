@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from orch.actors.wiring.private_paths import named_by, of_this_host
+from orch.actors.hosts.private_paths import named_by, of_this_host
 from orch.common.interfaces import Mount
 from orch.drivers.processes.isolated import IsolatedDriver, IsolationPolicy
 from orch.drivers.processes.task_root import SHOWN

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from orch.actors.config import load
-from orch.actors.config.layers import to_settings
-from orch.actors.settings.node_options import NODE_OPTIONS, check_options
 from orch.common.integrations.consul import open_agents
+from orch.config.files import load
+from orch.config.files.layers import to_settings
+from orch.config.settings.node_options import NODE_OPTIONS, check_options
 from orch.drivers.containers.policy import ContainerPolicy
 from orch.model.errors import UserError
 from orch.model.options import drivers, integrations, node, server

@@ -2,9 +2,9 @@
 
 import pytest
 
-from orch.actors.config.layers import OPTION, Setting, under
-from orch.actors.settings.node_options import check_options
 from orch.cluster.changes import Changes, apply
+from orch.config.files.layers import OPTION, Setting, under
+from orch.config.settings.node_options import check_options
 
 
 @pytest.mark.parametrize(

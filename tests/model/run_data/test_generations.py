@@ -5,7 +5,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orch.model.errors import NotFound
-from orch.model.levels import EARLIER_ADDITIONS
 from orch.model.record import set_fields
 from orch.model.run_data import generations as module
 from orch.model.run_data.generations import (
@@ -20,6 +19,7 @@ from orch.model.run_data.generations import (
 )
 from orch.model.run_data.stored import DataRecord, Part
 from orch.model.values import HOUR, MINUTE
+from scripts.level_schema import read_pin
 from tests.support.cases import cases
 
 KINDS = {
@@ -183,7 +183,8 @@ def test_a_part_at_level_4_has_no_new_field_and_marks_a_gangs_failure_as_torn():
     part = Part(ranks=2, restarts=1, repeats="x", uncaptured="y", has_answered_stop=True, **KINDS["again"])
     fields = set_fields(at_level(part, 4))
     assert (fields, at_level(part, 5)) == ({"ranks": 2}, part)
-    added = {name for name, level in EARLIER_ADDITIONS.items() if level == 5 and name.startswith("Part.")}
+    added = read_pin(5)["stored"].keys() - read_pin(4)["stored"].keys()
+    added = {name for name in added if name.startswith("Part.")}
     assert {f"Part.{name}" for name in set_fields(part).keys() - fields} == added
 
 

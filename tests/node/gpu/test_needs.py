@@ -10,8 +10,8 @@ import pytest
 import yaml
 from msgspec.structs import replace
 
-from orch.actors.settings.node_options import invalid_options
 from orch.common.limits.deadlines import PathHangs
+from orch.config.settings.node_options import invalid_options
 from orch.core.lifecycle.fake_nodes import fake_node
 from orch.model.errors import DriverError
 from orch.model.jobs.job import Task

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from orch.actors.config import load
-from orch.actors.config.layers import to_settings
-from orch.actors.settings.node_options import check_options
+from orch.config.files import load
+from orch.config.files.layers import to_settings
+from orch.config.settings.node_options import check_options
 from orch.model.errors import UserError
 from orch.node.host.host_checks import HostCheck, checks_of, missing_programs
 from orch.node.node_health import CheckProgram, Result

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from orch.model.errors import Unavailable
 from orch.sdk.client.logs import LINE_END, lines_of, live_lines
-from orch.sdk.logs import _LINE_OR_BAR
+from orch.sdk.jobs.logs import _LINE_OR_BAR
 from tests.support.cases import cases
 
 

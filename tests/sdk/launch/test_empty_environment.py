@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from orch.sdk.launch.task import empty_environment, entry
+from orch.task import entry
+from orch.task.packages import empty_environment
 from tests.support.packages import make_wheel
 
 SHOW = '"""Usage"""\nimport os, sys\nprint(os.getenv("a.b"), __debug__, __doc__, sys.argv[1:], __file__, sys.prefix)\n'

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from orch.sdk.launch.task import kernel
-from orch.sdk.launch.task.file_reset import FileReset
-from orch.sdk.launch.task.leftovers import StrayFiles
+from orch.task.items.file_reset import FileReset
+from orch.task.items.leftovers import StrayFiles
+from orch.task.processes import kernel
 from tests.support.marks import needs_root
 
 NAMES = ("a", "b/a", "b/b/a", "b/b/c", "c/m.py")

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from orch.sdk.launch.task.environment import make_home
-from orch.sdk.launch.task.local_workers import count_workers
+from orch.task.environment import make_home
+from orch.task.processes.local_workers import count_workers
 
 
 @pytest.mark.parametrize(

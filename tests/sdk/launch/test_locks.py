@@ -15,7 +15,7 @@ from orch.model.errors import BadRequest
 from orch.sdk.launch.pins import conda, poetry
 from orch.sdk.launch.pins.packages import UNREAD_LOCKS, packages_of
 from orch.sdk.launch.pins.run_environment import RunEnvironment
-from orch.sdk.launch.task.packages import _uv
+from orch.task.packages.installation import _uv
 from tests.support.packages import launch, make_wheel, serving
 from tests.support.programs import program
 from tests.support.projects import git, package, write
@@ -262,7 +262,7 @@ def test_uv_settings_beside_a_poetry_lock_are_named(root, url):
 
 @pytest.mark.parametrize("has_program", [True, False])
 def test_the_package_uv_need_not_have_its_program_on_the_path(tmp_path, monkeypatch, has_program):
-    monkeypatch.setattr("orch.sdk.launch.task.environment.uv", lambda: None)
+    monkeypatch.setattr("orch.task.environment.uv", lambda: None)
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     monkeypatch.setenv("PIP_FIND_LINKS", str(make_wheel(tmp_path / "wheels", "uv", "99.0").parent))
     if not has_program:

@@ -11,8 +11,8 @@ import pytest
 import orch
 from orch.drivers.processes.python_overlay import CacheOverlay
 from orch.node.fs.mounts import mount_points
-from orch.sdk.launch.task.package_reset import PackageReset, remove
-from orch.sdk.launch.task.private_environment import OVERLAY, UPPER, private_environment
+from orch.task.packages.package_reset import PackageReset, remove
+from orch.task.packages.private_environment import OVERLAY, UPPER, private_environment
 from tests.support.marks import needs_isolation, needs_root
 from tests.support.packages import launch, make_wheel
 from tests.support.projects import cli

@@ -13,7 +13,7 @@ from orch.model.error_codes import CODE_HEADER, TEMPORARY, ErrorCode
 from orch.model.errors import BadRequest, NoLeader, NotFound, OrchError, SystemFailure
 from orch.sdk.client.base import error_of
 from orch.sdk.client.sync_client import Client
-from orch.sdk.launch.task import node_api
+from orch.task import node_api
 from tests.support.cluster import local_cluster, until
 from tests.support.ports import free_port
 

@@ -5,9 +5,9 @@ import random
 import pytest
 
 from orch.model.runs.calls import Outcome
-from orch.sdk.launch.task import heads
 from orch.server.api.runs.failures import MAX_SHOWN, TOO_LARGE, FailureGroups
 from orch.server.api.runs.text import MAX_LINE_LENGTH, last_raised, lines_of
+from orch.task.calls import heads
 
 
 def traceback(exception, line=3):

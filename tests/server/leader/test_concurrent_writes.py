@@ -8,7 +8,7 @@ from orch.core.operations.base import operation_type
 from orch.core.operations.named_data import NoteData, TagData
 from orch.model.errors import BadRequest
 from orch.sdk.client.sync_client import Client
-from orch.sdk.named_data import NamedData
+from orch.sdk.data.named_data import NamedData
 from tests.support.cases import cases
 from tests.support.cluster import local_cluster
 

@@ -10,13 +10,13 @@ from random import Random
 import pytest
 from msgspec import structs
 
-from orch.cluster.sim.cluster.memory import shared_memory
-from orch.cluster.sim.cluster.options import draw_cluster_options
-from orch.cluster.sim.cluster.world import Cluster
 from orch.common.protocols import to_server
 from orch.core.watchers.heartbeats import Heartbeats
 from orch.model.values import SECOND
 from orch.server.options import heartbeat_policy
+from orch.sim.cluster.memory import shared_memory
+from orch.sim.cluster.options import draw_cluster_options
+from orch.sim.cluster.world import Cluster
 
 
 def expiries(size, is_cut, *, seconds, options=None, has_left=lambda _: False):

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from orch.cluster.sim.hunt import hunt
-from orch.cluster.sim.planted import Mutant, always
-from orch.cluster.sim.worlds import CLUSTER
 from orch.core.watchers import successors
+from orch.sim.hunt import hunt
+from orch.sim.planted import Mutant, always
+from orch.sim.worlds import CLUSTER
 from tests.support.cluster import local_cluster, until
 from tests.support.small_jobs import sleeper
 

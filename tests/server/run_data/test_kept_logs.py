@@ -17,11 +17,11 @@ from orch.model.run_data.names import INPUT_KEY
 from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, Exchange, LogEntry, Outcome, PrintedOutput, Submission
 from orch.model.runs.listing import ListedJob
 from orch.model.values import HOUR, MINUTE
-from orch.sdk.launch.task import heads
 from orch.server.api.runs import listing
 from orch.server.api.runs.summary import Run
 from orch.server.run_data import idle_workers
 from orch.server.run_data.calls import CallLogs
+from orch.task.calls import heads
 from tests.server.run_data.parts import raising
 from tests.support.cli import run as run
 from tests.support.cli import use_terminal

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from orch.cluster.sim.checkers import Violation
-from orch.cluster.sim.guarantees import stable_version
 from orch.model.allocs.alloc import COMPLETE, FAILED, Allocation
 from orch.model.values import SECOND
+from orch.sim.checkers import Violation
+from orch.sim.guarantees import stable_version
 from tests.support.checker.scopes import JOB, MAX_COUNT, MAX_NODES, RELEASES, Scope
 from tests.support.checker.world import World, health_of, release_in
 

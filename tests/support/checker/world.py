@@ -5,9 +5,6 @@ from __future__ import annotations
 import pickle
 from collections.abc import Sequence
 
-from orch.cluster.sim.checkers import Violation
-from orch.cluster.sim.guarantees import Guarantees, allows_no_second_copy, content
-from orch.cluster.sim.lone_leader import LoneLeader
 from orch.core.scheduling.views.view import ClusterView
 from orch.core.state.store import StateStore
 from orch.core.watchers import clients, nodes
@@ -21,6 +18,9 @@ from orch.model.scheduling.bundle import EvalBundle, ViewDelta
 from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import MILLISECOND
+from orch.sim.checkers import Violation
+from orch.sim.guarantees import Guarantees, allows_no_second_copy, content
+from orch.sim.lone_leader import LoneLeader
 from tests.support.checker.scopes import JOB, TICK, Scope
 from tests.support.small_world import START
 

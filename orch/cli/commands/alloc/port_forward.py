@@ -16,7 +16,7 @@ from orch.model.errors import OrchError, SystemFailure
 from orch.sdk.client import api
 
 if TYPE_CHECKING:
-    from orch.sdk.handle import JobHandle
+    from orch.sdk.jobs.handle import JobHandle
 
 RETRY_SECONDS: Final = 1.0
 
@@ -31,7 +31,7 @@ def port_forward(call: Call) -> None:
     Example:
       $ orch alloc port-forward -job train 6006:tensorboard
     """
-    from orch.sdk.forwarding import forward
+    from orch.sdk.jobs.forwarding import forward
 
     alloc, words = chosen_alloc(call)
     if not words:
@@ -79,7 +79,7 @@ def forward_run(call: Call, job: JobHandle, labels: Sequence[str], *, into: Exit
     """Forward a run's ports from when it runs until `into` is closed. A failure is a warning, and the run continues."""
     if not labels:
         return  # before the import of aiohttp, which is slow
-    from orch.sdk.forwarding import forward_job
+    from orch.sdk.jobs.forwarding import forward_job
 
     over = threading.Event()
 

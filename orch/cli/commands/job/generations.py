@@ -17,7 +17,7 @@ def generations(call: Call) -> None:
     A new attempt, and `orch run -resume`, start from the default generation. `-generation` chooses another
     generation for `orch run -resume` and for `orch job outputs`.
     """
-    from orch.sdk.stored_files import list_generations
+    from orch.sdk.jobs.stored_files import list_generations
 
     job_id, call.client.namespace = find_job(call, call.args[0])
     listed = list_generations(call.client, (call.client.namespace, job_id))

@@ -11,12 +11,12 @@ from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
 
 if TYPE_CHECKING:
-    from orch.sdk.handle import JobHandle
-    from orch.sdk.item_results import Item
+    from orch.sdk.array.item_results import Item
+    from orch.sdk.jobs.handle import JobHandle
 
 
 def _handle(call: Call) -> JobHandle:
-    from orch.sdk.handle import JobHandle
+    from orch.sdk.jobs.handle import JobHandle
 
     job_id, call.client.namespace = find_job(call, call.args[0])
     return JobHandle(call.client, job_id)

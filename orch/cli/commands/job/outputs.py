@@ -175,7 +175,7 @@ def _take_edits(call: Call, job_id: str, *, names_rest: bool = True) -> None:
 
 
 def _list(call: Call, job_id: str, *, checkpoint: bool) -> bool:
-    from orch.sdk.item_outputs import describe
+    from orch.sdk.array.item_outputs import describe
     from orch.sdk.launch.downloads.outputs import age_note
     from orch.sdk.launch.transfers import shown
 
@@ -205,7 +205,7 @@ def download(
     generation: str = "",
 ) -> Download:
     """Write a job's outputs or checkpoint, and name the files on stderr."""
-    from orch.sdk import item_outputs
+    from orch.sdk.array import item_outputs
 
     job = (call.client.namespace, job_id)
     done = item_outputs.download(

@@ -15,5 +15,5 @@ response to an offer, and repeats that response to every late or duplicate copy.
 - `driver.py`       which conversations are due, and garbage collection
 
 A conversation is a generator that yields calls and receives reports. `server/regions/multiregion.py` runs conversations
-over the network, and `cluster/sim/regions/` on virtual time (`orch sim -world regions`).
+over the network, and `sim/regions/` on virtual time (`orch sim -world regions`).
 """

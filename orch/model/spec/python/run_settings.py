@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple, TypedDict
 if TYPE_CHECKING:
     from orch.model.spec.python.builders import Device
     from orch.sdk.connection import Connection as Cluster  # users pass a `Cluster`, whose module imports this module
-    from orch.sdk.handle import JobHandle
+    from orch.sdk.jobs.handle import JobHandle
 
 Duration = str | timedelta
 Paths = Sequence[str | Path]

@@ -26,8 +26,8 @@ from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.downloads.checkout import Checkout, decoded
 from orch.sdk.launch.retries import patiently
-from orch.sdk.launch.task import mlflow_stores
 from orch.sdk.launch.transfers import OUTAGE_SECONDS, listed, open_store, shown
+from orch.task import mlflow_stores
 
 log: Final = logging.getLogger("orch.sdk")
 

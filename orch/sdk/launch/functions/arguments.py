@@ -2,7 +2,7 @@
 
 A call's large shared objects are one pickle, and a second pickle with the same memo has the call itself. References
 between a call's arguments therefore survive. Large buffers deeper in the arguments are deduplicated by content. Each
-call unpickles its own copy; `sdk/launch/task/program.py` describes the files.
+call unpickles its own copy; `task/calls/program.py` describes the files.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, final
 
 from orch.core.run_data.chunks import digest_of
-from orch.sdk.launch.task.picklers import LimitedBuffer, Pickler
-from orch.sdk.launch.task.program import OFFSET, SPAN
+from orch.task.calls.picklers import LimitedBuffer, Pickler
+from orch.task.calls.program import OFFSET, SPAN
 
 SHARED_BYTES: Final = 2048
 """A smaller object is pickled for each call."""

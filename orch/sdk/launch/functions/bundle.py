@@ -28,16 +28,16 @@ from orch.model.errors import BadRequest
 from orch.sdk.launch.functions import modules
 from orch.sdk.launch.functions.arguments import Arguments, Call
 from orch.sdk.launch.functions.module_state import ModuleState, TaskEnvironment
-from orch.sdk.launch.task import picklers, pickling, program
-from orch.sdk.launch.task.calls import STANDIN
-from orch.sdk.launch.task.entry import PACKAGE
-from orch.sdk.launch.task.standin import by_name, is_named
 from orch.sdk.launch.uploads import libraries, upload
+from orch.task.calls import picklers, pickling, program
+from orch.task.calls.standin import by_name, is_named
+from orch.task.calls.start import STANDIN
+from orch.task.entry import PACKAGE
 
 log: Final = logging.getLogger("orch.sdk")
 
 GENERATORS: Final = (("numpy.random", "Generator"), ("numpy.random", "RandomState"), ("torch", "Generator"))
-STANDIN_SOURCE: Final = f"import sys, {PACKAGE}.standin\nsys.modules[__name__] = {PACKAGE}.standin\n"
+STANDIN_SOURCE: Final = f"import sys, {PACKAGE}.calls.standin\nsys.modules[__name__] = {PACKAGE}.calls.standin\n"
 
 
 class Bundle(NamedTuple):

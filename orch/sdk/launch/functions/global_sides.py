@@ -9,8 +9,8 @@ from typing import TypeAlias
 
 from orch.model.errors import BadRequest
 from orch.sdk.launch.functions.modules import is_installed
-from orch.sdk.launch.task.values import ABSENT, look_up
-from orch.sdk.launch.task.variables import CALLER, NODE
+from orch.task.calls.values import ABSENT, look_up
+from orch.task.calls.variables import CALLER, NODE
 
 Sides: TypeAlias = str | Mapping[str, str] | None
 """One side for all variables, or a side for each dotted name. With None, orch chooses."""

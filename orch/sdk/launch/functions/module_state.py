@@ -2,7 +2,7 @@
 
 A task imports the user's modules again, so each global has two values: the caller's and the node's. This module reads
 the source, and proposes a *side*: whose value to use. The word lists here stand for the rows of the table in
-docs/reference/functions.md. Such a list can be wrong, so `sdk/launch/task/variables.py` compares the two values on the
+docs/reference/functions.md. Such a list can be wrong, so `task/calls/variables.py` compares the two values on the
 node, and names each variable that differs.
 
 Example: a function uses these globals of `config.py`.
@@ -35,16 +35,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from orch.model.errors import BadRequest
 from orch.sdk.launch.functions.global_sides import Sides, chosen_side
 from orch.sdk.launch.functions.module_graph import FUNCTIONS, Key, Reads, dotted, graph_of, in_scope, is_store
-from orch.sdk.launch.task.import_reads import describes_process
-from orch.sdk.launch.task.picklers import CACHED
-from orch.sdk.launch.task.pickling import log_once
-from orch.sdk.launch.task.sharing import shared_places
-from orch.sdk.launch.task.standin import is_named
-from orch.sdk.launch.task.values import ABSENT, is_same, look_up
-from orch.sdk.launch.task.variables import CALLER, NODE, Variable, advice, location_of
+from orch.task.calls.import_reads import describes_process
+from orch.task.calls.picklers import CACHED
+from orch.task.calls.pickling import log_once
+from orch.task.calls.sharing import shared_places
+from orch.task.calls.standin import is_named
+from orch.task.calls.values import ABSENT, is_same, look_up
+from orch.task.calls.variables import CALLER, NODE, Variable, advice, location_of
 
 if TYPE_CHECKING:
-    from orch.sdk.launch.task.import_reads import Source
+    from orch.task.calls.import_reads import Source
 
 INPUTS: Final = re.compile(
     r"argv|parse_(\w+_)?args|stdin|input|open|read(_\w+)?|load(txt)?|genfromtxt|fromfile|listdir|iterdir|[ir]?glob"

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 
 from orch.model.errors import BadRequest
 from orch.sdk.launch.pins.documents import items, normalized, texts
-from orch.sdk.launch.task.requirements import lines_relative_to, text_of
-from orch.sdk.launch.task.versions import is_specifier
+from orch.task.packages.requirements import lines_relative_to, text_of
+from orch.task.packages.versions import is_specifier
 
 FILES: Final = ("environment.yml", "environment.yaml")
 SUFFIXES: Final = (".yml", ".yaml")

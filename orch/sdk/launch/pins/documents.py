@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from orch.model.errors import BadRequest
-from orch.sdk.launch.task.requirements import text_of
+from orch.task.packages.requirements import text_of
 
 Table: TypeAlias = Mapping[str, Any]
 _INLINE_START: Final = "# /// script"

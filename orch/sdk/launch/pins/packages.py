@@ -19,10 +19,10 @@ from orch.sdk.launch.pins.python import PythonPin
 from orch.sdk.launch.pins.workspace import workspace_of
 from orch.sdk.launch.settings.run_inputs import inside
 from orch.sdk.launch.settings.run_root import DIRECTORY_KEY
-from orch.sdk.launch.task.pins import SURROUNDINGS, Pins
-from orch.sdk.launch.task.requirements import Sources
 from orch.sdk.launch.transfers import listed
 from orch.sdk.launch.uploads.project_files import files_of
+from orch.task.packages.pins import SURROUNDINGS, Pins
+from orch.task.packages.requirements import Sources
 
 LOCK_SECONDS: Final = 60
 _USE_IMAGE: Final = "install it into an image, and use -image"

@@ -18,8 +18,8 @@ from typing import Any, Final
 from orch.model.errors import BadRequest
 from orch.sdk.launch import user_cache
 from orch.sdk.launch.pins.documents import Table, items, load, table
-from orch.sdk.launch.task.pins import PoetryProject
-from orch.sdk.launch.task.versions import is_specifier
+from orch.task.packages.pins import PoetryProject
+from orch.task.packages.versions import is_specifier
 
 LOCK: Final = "poetry.lock"
 UNREAD_KEYS: Final = ("requires-plugins", "build-constraints")

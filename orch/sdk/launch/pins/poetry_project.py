@@ -25,7 +25,7 @@ from poetry.core.version.markers import BaseMarker, EmptyMarker, parse_marker
 
 from orch.sdk.launch.pins.documents import Table, items, normalized, table, text, texts
 from orch.sdk.launch.pins.poetry_versions import specifier_of
-from orch.sdk.launch.task.pins import PoetryPackage, PoetryProject, PoetrySource
+from orch.task.packages.pins import PoetryPackage, PoetryProject, PoetrySource
 
 PYPI: Final = "pypi"
 

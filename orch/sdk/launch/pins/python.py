@@ -13,10 +13,10 @@ from orch.model.errors import BadRequest, OrchError
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.pins import poetry
 from orch.sdk.launch.pins.documents import load, text
-from orch.sdk.launch.task import interpreters
-from orch.sdk.launch.task.pins import PythonRequest
-from orch.sdk.launch.task.requirements import lines_of
-from orch.sdk.launch.task.versions import allows, is_specifier, numbers, shown
+from orch.task.packages import interpreters
+from orch.task.packages.pins import PythonRequest
+from orch.task.packages.requirements import lines_of
+from orch.task.packages.versions import allows, is_specifier, numbers, shown
 
 VERSION_FILE: Final = ".python-version"
 SAMPLED_NODES: Final = 50

@@ -13,10 +13,10 @@ from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.pins import conda, poetry, python
 from orch.sdk.launch.pins.packages import PYLOCKS, UNREAD_LOCKS, packages_of
 from orch.sdk.launch.pins.python import PythonPin
-from orch.sdk.launch.task.interpreters import downloads_allowed
-from orch.sdk.launch.task.pins import PythonRequest
-from orch.sdk.launch.task.plan import Plan
-from orch.sdk.launch.task.versions import allows, is_specifier, shown
+from orch.task.packages.interpreters import downloads_allowed
+from orch.task.packages.pins import PythonRequest
+from orch.task.packages.versions import allows, is_specifier, shown
+from orch.task.plan import Plan
 
 log: Final = logging.getLogger("orch.sdk")
 _MANAGERS: Final = ("uv", "uvx", "poetry", "conda", "mamba", "micromamba", "pixi", "pdm", "pipenv")

@@ -21,8 +21,8 @@ from orch.sdk.launch.settings.array_items import check_max_parallel
 from orch.sdk.launch.settings.run_checks import check_settings, item_stop, timeout_seconds
 from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_inputs import inside, output_name
-from orch.sdk.launch.task import item_plan
-from orch.sdk.launch.task.plan import Plan
+from orch.task.items import item_plan
+from orch.task.plan import Plan
 
 log: Final = logging.getLogger("orch.sdk")
 

@@ -8,7 +8,7 @@ from secrets import token_hex
 from typing import Final
 
 from orch.model.runs.summary import shortened_command
-from orch.sdk.launch.task.plan import Plan
+from orch.task.plan import Plan
 
 MAX_NAME_LENGTH: Final = 64
 

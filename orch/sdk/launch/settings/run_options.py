@@ -22,15 +22,15 @@ from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_devices import device_settings
 from orch.sdk.launch.settings.run_inputs import SECRET_BLOCK, Volume, inside, output_name
 from orch.sdk.launch.settings.run_names import command_line, new_job_id
-from orch.sdk.launch.task.entry import PACKAGE
-from orch.sdk.launch.task.environment import HAS_PACKAGES, has_packages
-from orch.sdk.launch.task.plan import Plan
-from orch.sdk.launch.task.stopping import KILL_SIGNAL
 from orch.sdk.launch.uploads import git_state, upload
 from orch.sdk.launch.uploads.git_directory import git_directory
 from orch.sdk.launch.uploads.libraries import SAVING, saving_module
 from orch.sdk.launch.uploads.named_copies import warn_of_named_copies
 from orch.sdk.launch.uploads.project_files import Tree, survey
+from orch.task.entry import PACKAGE
+from orch.task.environment import HAS_PACKAGES, has_packages
+from orch.task.plan import Plan
+from orch.task.processes.stopping import KILL_SIGNAL
 
 log: Final = logging.getLogger("orch.sdk")
 

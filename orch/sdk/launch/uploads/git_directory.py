@@ -25,11 +25,11 @@ import msgspec
 
 from orch.core.run_data.chunks import digest_of
 from orch.sdk.launch import user_cache
-from orch.sdk.launch.task.repository import DIRECTORY
 from orch.sdk.launch.transfers import listed
 from orch.sdk.launch.uploads.git_history import history_of
 from orch.sdk.launch.uploads.git_state import GitState, git_names, git_text, state_of
 from orch.sdk.launch.uploads.project_files import Tree, stamp_of
+from orch.task.repository import DIRECTORY
 
 log: Final = logging.getLogger("orch.sdk")
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from types import CodeType
 from typing import Final
 
-from orch.sdk.launch.task import entry
+from orch.task import entry
 
 CHECKED: Final = 0b11
 """The flags of bytecode that Python compares with its source."""
@@ -38,7 +38,7 @@ def library(directory: Path, package: str) -> Mapping[str, bytes]:
 
 @functools.cache
 def task_package() -> Mapping[str, bytes]:
-    """`orch.sdk.launch.task` as files of an input. Its modules share an archive, because each file delays the start.
+    """`orch.task` as files of an input. Its modules share an archive, because each file delays the start.
 
     Another version of Python skips the bytecode in the archive, and compiles the source.
     """
@@ -46,11 +46,11 @@ def task_package() -> Mapping[str, bytes]:
     package = f"lib/{entry.PACKAGE}"
     buffer = io.BytesIO()
     with zipfile.ZipFile(buffer, "w") as archive:
-        for path in sorted(script.parent.glob("[!_]*.py")):
+        for path in sorted([*script.parent.glob("[!_]*.py"), *script.parent.glob("*/*.py")]):
+            name = path.relative_to(script.parent).as_posix()
             source = path.read_bytes()
-            bytecode = _bytecode(path, source, f"{package}/{path.name}", UNCHECKED)
-            archive.writestr(zipfile.ZipInfo(path.name), source)
-            archive.writestr(zipfile.ZipInfo(f"{path.stem}.pyc"), bytecode)
+            archive.writestr(zipfile.ZipInfo(name), source)
+            archive.writestr(zipfile.ZipInfo(f"{name}c"), _bytecode(path, source, f"{package}/{name}", UNCHECKED))
     return {
         f"{package}/__init__.py": _INIT_SOURCE.encode(),
         f"{package}/{script.name}": script.read_bytes(),

@@ -24,11 +24,11 @@ from orch.model.errors import BadRequest, ChunksMissing, DiskFull
 from orch.model.run_data.stored import DataRecord, JobKey, split_digests, upload_name
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.retries import RETRY_SECONDS
-from orch.sdk.launch.task import entry as task_entry
-from orch.sdk.launch.task import repository
 from orch.sdk.launch.transfers import BINARY, OUTAGE_SECONDS, Meter, listed, open_store, parents, shown
 from orch.sdk.launch.uploads import libraries, upload_index
 from orch.sdk.launch.uploads.project_files import Stamp, Tree, stamp_of
+from orch.task import entry as task_entry
+from orch.task import repository
 
 TRIES: Final = 3
 MODE_BITS: Final = 0o755 if WINDOWS else 0o777

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from orch.common.protocols import to_node, to_server
 from orch.common.protocols.messages import LeaderOperation
+from orch.common.rpc.head_query import NO_RESPONSE
 from orch.model.errors import NoLeader, NotFound, OrchError, Timeout
 from orch.model.nodes.node import READY
 from orch.model.work import WorkClass
@@ -100,4 +101,4 @@ async def ray(server: Server, query: Query) -> Any:
     try:
         return {"Report": full(await asyncio.wait_for(asyncio.to_thread(ray_report.REPORT.get), RESPONSE_SECONDS))}
     except (OrchError, TimeoutError) as error:
-        return {"Problem": str(error) or ray_report.NO_RESPONSE}
+        return {"Problem": str(error) or NO_RESPONSE}

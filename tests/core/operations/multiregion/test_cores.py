@@ -8,9 +8,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from orch.cluster.sim.regions import jobs
-from orch.cluster.sim.regions.region import Region
-from orch.cluster.sim.regions.run import START
 from orch.core.operations.multiregion import documents, driver, offers, parts
 from orch.core.operations.multiregion.messages import Call
 from orch.core.state.snapshot import Snapshot
@@ -19,6 +16,9 @@ from orch.model.encoding.codec import pack
 from orch.model.regions import multiregion as states
 from orch.model.regions.multiregion import Message, Report
 from orch.model.values import DAY, SECOND
+from orch.sim.regions import jobs
+from orch.sim.regions.region import Region
+from orch.sim.regions.run import START
 
 
 class One:

@@ -18,7 +18,7 @@ from orch.model.run_data.names import INPUT_KEY
 from orch.sdk.client.run_data import open_remote
 from orch.sdk.client.sync_client import Client
 from orch.sdk.cluster import Cluster
-from orch.sdk.handle import JobHandle, register
+from orch.sdk.jobs.handle import JobHandle, register
 from orch.sdk.launch.regions import in_region, whereabouts
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.resuming import find_start

@@ -14,7 +14,7 @@ import pytest
 
 from orch.model.errors import BadRequest, Forbidden, OrchError
 from orch.sdk.client.sync_client import Client
-from orch.sdk.handle import register
+from orch.sdk.jobs.handle import register
 from tests.core.operations.multiregion.federation import Federation, Ran, found
 from tests.support.wait import TIMEOUT, wait_until
 

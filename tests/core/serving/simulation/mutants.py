@@ -1,10 +1,10 @@
 """Faults that release 0.5.0 had, and mistakes that yielding invites. The simulation must find each."""
 
-from orch.cluster.sim.planted import Mutant, always
 from orch.core.serving import control, reasons, trials
 from orch.core.serving.autoscale import _Demand
 from orch.core.serving.control import Control
 from orch.core.serving.dispatch import Dispatcher
+from orch.sim.planted import Mutant, always
 from tests.core.serving.simulation.parts import Program
 from tests.core.serving.simulation.world import World
 

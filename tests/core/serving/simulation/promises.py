@@ -5,9 +5,9 @@ from collections.abc import Callable
 from itertools import takewhile
 from random import Random
 
-from orch.cluster.sim.checkers import Violation
 from orch.core.serving import reasons
 from orch.model.allocs.alloc import FAILED
+from orch.sim.checkers import Violation
 from tests.core.serving.simulation.world import START_TIMEOUT, Spec, World
 
 SECONDS = 600

@@ -6,7 +6,6 @@ from random import Random
 
 from msgspec.structs import replace
 
-from orch.cluster.sim.lone_leader import LoneLeader
 from orch.core.operations import Context
 from orch.core.serving import yielding
 from orch.core.serving.control import Control
@@ -24,6 +23,7 @@ from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import READY, NodeNetwork, NodeNetworkAddress
 from orch.model.serving.endpoint_load import LoadReport
 from orch.model.values import SECOND
+from orch.sim.lone_leader import LoneLeader
 from tests.core.serving.simulation.parts import Call, Program
 from tests.support.virtual_cluster import START, job, machine
 

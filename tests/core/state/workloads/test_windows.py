@@ -10,7 +10,6 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from orch.cluster.sim import lone_leader
 from orch.core.broker.loads import NodeLoads
 from orch.core.broker.queues import LeaderQueues
 from orch.core.broker.verify import verify_plan
@@ -31,6 +30,7 @@ from orch.model.volumes.volume import (
     HostVolume,
     VolumeCapability,
 )
+from orch.sim import lone_leader
 from tests.support.broker_cluster import Cluster, make_alloc, make_eval, make_job, make_node
 from tests.support.checker.actions import actions
 from tests.support.checker.scopes import JOB, WAITS, Scope

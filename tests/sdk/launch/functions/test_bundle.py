@@ -9,8 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orch.sdk.launch.functions import bundle
-from orch.sdk.launch.task import heads, node_api
 from orch.sdk.launch.uploads.project_files import Tree, files_of
+from orch.task import node_api
+from orch.task.calls import heads
 from tests.support.projects import write_upload
 
 

@@ -11,8 +11,8 @@ from types import MappingProxyType, SimpleNamespace
 import pytest
 
 import orch
-from orch.sdk import kept_workers
 from orch.sdk.client import api
+from orch.sdk.kept_worker import kept_workers
 from orch.sdk.launch.functions import fingerprint
 from tests.support.cases import cases
 from tests.support.projects import write

@@ -22,7 +22,7 @@ for name, content in {**made.entries, **libraries.task_package()}.items():
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(content if isinstance(content, bytes) else content.read_bytes())
 """
-CALL = "import json; from orch_task.program import Program; print(json.dumps(Program().function()))"
+CALL = "import json; from orch_task.calls.program import Program; print(json.dumps(Program().function()))"
 SETTING = "def setting(name): return os.environ.get('APP_' + name.upper(), 'unset')\n"
 PREFIXED = "{k: v for k, v in os.environ.items() if k.startswith(%r)}"
 POOL = "from concurrent.futures import ThreadPoolExecutor as Pool\n"

@@ -8,7 +8,7 @@ import pytest
 from orch.model.errors import BadRequest
 from orch.sdk.launch.functions.bundle import pickle_calls, pickle_kept_call
 from orch.sdk.launch.functions.module_state import TaskEnvironment
-from orch.sdk.launch.task import pickling
+from orch.task.calls import pickling
 from tests.support.cases import cases
 
 DATA = "lib/orch_calls"

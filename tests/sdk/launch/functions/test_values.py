@@ -7,8 +7,8 @@ from collections import OrderedDict, deque
 from pathlib import PurePosixPath
 from types import SimpleNamespace
 
-from orch.sdk.launch.task.import_reads import describes_process
-from orch.sdk.launch.task.values import ABSENT, is_same, merged, scalars
+from orch.task.calls.import_reads import describes_process
+from orch.task.calls.values import ABSENT, is_same, merged, scalars
 from tests.support.cases import cases
 
 

@@ -12,9 +12,9 @@ from orch.sdk.launch.pins import conda, python
 from orch.sdk.launch.pins.packages import packages_of
 from orch.sdk.launch.pins.python import Offer, PythonPin
 from orch.sdk.launch.pins.run_environment import RunEnvironment
-from orch.sdk.launch.task import installer
-from orch.sdk.launch.task.installer import concurrency
-from orch.sdk.launch.task.versions import allows
+from orch.task.packages import installer
+from orch.task.packages.installer import concurrency
+from orch.task.packages.versions import allows
 from tests.support.projects import write
 
 CONDA = """

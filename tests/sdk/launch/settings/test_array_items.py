@@ -17,7 +17,7 @@ from orch.model.runs.calls import MAX_BATCH, MAX_ITEMS, Exchange, Outcome
 from orch.model.runs.item_records import decode_head, listed_files
 from orch.sdk.launch.settings import arrays
 from orch.sdk.launch.settings.array_items import MAX_LINE_BYTES, parse_lines, parse_range
-from orch.sdk.launch.task import item_listing, item_record
+from orch.task.items import item_listing, item_record
 
 
 def indexes(text):

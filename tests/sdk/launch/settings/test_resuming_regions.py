@@ -8,7 +8,7 @@ import pytest
 import orch
 from orch.model.errors import NotFound
 from orch.model.run_data.generations import generation_id
-from orch.sdk.handle import JobHandle
+from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.launch.regions import in_region, whereabouts
 from orch.sdk.launch.settings.resuming import find_start
 from tests.sdk.spaces import Space

@@ -23,9 +23,9 @@ from orch.sdk.launch.settings.run_inputs import output_name
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.run_root import DIRECTORY_KEY, rooted, top_for_download
 from orch.sdk.launch.settings.serve_options import ServeOptions
-from orch.sdk.launch.task.environment import HAS_PACKAGES
-from orch.sdk.launch.task.stopping import KILL_SIGNAL
 from orch.sdk.launch.uploads.libraries import SAVING, saving_module
+from orch.task.environment import HAS_PACKAGES
+from orch.task.processes.stopping import KILL_SIGNAL
 from tests.sdk.scripted_client import ScriptedClient
 from tests.support.cases import cases
 from tests.support.projects import Chunks, git, write

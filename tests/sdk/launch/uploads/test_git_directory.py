@@ -6,11 +6,11 @@ import subprocess
 
 import pytest
 
-from orch.sdk.launch.task.repository import attach
 from orch.sdk.launch.uploads import git_history
 from orch.sdk.launch.uploads.git_directory import git_directory, public_url
 from orch.sdk.launch.uploads.git_state import state_of
 from orch.sdk.launch.uploads.project_files import survey
+from orch.task.repository import attach
 from tests.support.projects import git, write, write_upload
 
 QUERIES = (

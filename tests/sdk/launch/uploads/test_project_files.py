@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orch.sdk.launch.task.requirements import Sources
 from orch.sdk.launch.uploads.project_files import survey
+from orch.task.packages.requirements import Sources
 from tests.support.cases import cases
 from tests.support.projects import write, write_upload
 

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from orch.actors.hosts.host_checks import _check_server
-from orch.actors.settings.records import ClusterSettings
+from orch.config.settings.records import ClusterSettings
 from orch.model.errors import UserError
 from orch.server.api.connections.tls import Certificates, Files, check_files, files_of, open_context
 from tests.support.certificates import CLIENT, SERVER, make, server_options

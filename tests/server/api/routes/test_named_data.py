@@ -5,7 +5,7 @@ import pytest
 from orch.cli.teams.plan import RULES
 from orch.model.errors import BadRequest, Forbidden, NotFound
 from orch.sdk.client.sync_client import Client
-from orch.sdk.named_data import NamedData
+from orch.sdk.data.named_data import NamedData
 from tests.support.cases import cases
 from tests.support.history import batch, world_of
 

@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import pytest
 import pytest_asyncio
 
-from orch.actors.ledger.holders import RayHolder
 from orch.model.nodes.node import RayUsage
+from orch.node.ledger.holders import RayHolder
 from orch.node.metering import usage_history
 from tests.support.chromium import Browser, Page, chromium
 from tests.support.cluster import until

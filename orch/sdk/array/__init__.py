@@ -1,0 +1,1 @@
+"""The items of an array: their outcomes, their logs and their output files."""

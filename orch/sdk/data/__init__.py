@@ -1,0 +1,1 @@
+"""Named data sets and models: `orch.data` and `Cluster.data`."""

@@ -1,0 +1,244 @@
+"""Named data sets and models: `orch.data` and `Cluster.data`."""
+
+from __future__ import annotations
+
+import builtins
+import logging
+import os
+import posixpath
+import secrets
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, final
+
+import msgspec
+
+from orch.common.run_data.transfer import Source, read_files, read_generation
+from orch.core.run_data import manifest as manifests
+from orch.core.run_data.data_trees import contest_warning, tree_entries
+from orch.core.run_data.leftovers import named_afterwards, origins
+from orch.core.run_data.manifest import Entry, Kind
+from orch.model.errors import BadRequest, Forbidden, NotFound, OrchError, UserError
+from orch.model.run_data.data_info import DataInfo, DataVersionInfo
+from orch.model.run_data.data_refs import DataRef, OutputRef, check_name, parse_source
+from orch.model.run_data.named_data import UPLOAD_PREFIX
+from orch.sdk.client import api
+from orch.sdk.client.sync_client import Client
+from orch.sdk.launch.downloads.checkout import decoded
+from orch.sdk.launch.downloads.mirror import update_directory
+from orch.sdk.launch.downloads.versions import SharedVersion, own_manifests, packed_files
+from orch.sdk.launch.retries import patiently
+from orch.sdk.launch.settings.nearest_names import suggesting_names
+from orch.sdk.launch.transfers import OUTAGE_SECONDS, listed, open_store, parents
+from orch.sdk.launch.uploads.data_upload import DataUpload
+
+log: Final = logging.getLogger("orch.sdk")
+
+
+@final
+class NamedData:
+    """The named data of a namespace. A reference is `NAME`, `NAME@VERSION` or `NAME@TAG`.
+
+    `NAMESPACE/NAME` is data that another team shares. `Cluster.data` is the same for one cluster.
+    Methods raise NotFound for an unknown reference, or another OrchError.
+    """
+
+    def __init__(self, connect: Callable[[], Client]) -> None:
+        self._connect = connect
+
+    def put(
+        self, name: str, path: str | Path, *, base: str = "", anonymous: bool = False, disk: int | str | None = None
+    ) -> DataVersionInfo:
+        """Upload a directory or a file as the name's next version. Only what the namespace lacks is sent.
+
+        The path `job:JOB:OUTPUT` means an output of a run that has succeeded. With a `base`, the new version also has
+        that version's other files. Neither those files nor a run's output pass through this machine.
+
+        A run imports `s3://BUCKET/PREFIX` or `gs://BUCKET/PREFIX`, with the credentials in this process's environment,
+        or with none if `anonymous`. `disk` is the space that this run requests.
+        """
+        check_name(name)
+        if isinstance(path, str) and path.startswith(("s3://", "gs://")) and not os.path.lexists(path):
+            version = self._import(name, path, base=base, anonymous=anonymous, disk=disk)
+        elif anonymous or disk is not None:
+            raise BadRequest("anonymous and disk apply only to an import from s3:// or gs://")
+        else:
+            version = self._upload(name, path, base)
+        for warning in version.warnings:
+            log.warning("Warning: %s", warning)
+        if base and DataRef.parse(base)._replace(namespace="") == DataRef(name):  # the user means the newest version
+            self._warn_if_overtaken(name, version)
+        return version
+
+    def _warn_if_overtaken(self, name: str, version: DataVersionInfo) -> None:
+        """Of two additions at once, the later would otherwise drop the files of the earlier without a word."""
+        base = DataRef.parse(version.inputs[0])
+        between = [other.ref for other in self.show(name).versions if base.number < other.number < version.number]
+        if between:
+            loss = f"{version.ref} builds on {base}, and lacks the changes of {listed(between)}"
+            log.warning("Warning: %s. To have both, put the files again with -base %s", loss, between[0])
+
+    def _upload(self, name: str, path: str | Path, base: str) -> DataVersionInfo:
+        output = (
+            parse_source(path)
+            if isinstance(path, str) and path.startswith("job:") and not os.path.lexists(path)
+            else None
+        )
+        files = DataUpload(None if output else Path(path))
+        client, upload = self._connect(), secrets.token_hex(16)
+        origin = {}
+        if isinstance(output, OutputRef):
+            origin["Job"] = output.job_id
+            files.add_output(*_output_files(client, name, output))
+        if base:
+            origin["Base"] = self._pinned_base(base)
+            with self._open(origin["Base"]) as (_, ranks):
+                files.add_stored(map(_as_new, tree_entries(ranks)))
+        job = client.namespace or "default", UPLOAD_PREFIX + upload
+        with suppress(Forbidden):  # a cluster below the feature level says so before the upload
+            patiently(lambda: api.get_data(job=job[1]).send(client))
+        files.store(client, job, partial(packed_files, client, name))
+        try:
+            return msgspec.convert(api.put_data_name(name, {"Upload": upload, **origin}).send(client), DataVersionInfo)
+        except UserError:
+            with suppress(OrchError):  # the servers let such an upload expire
+                api.delete_blobs(namespace=job[0], job=job[1]).send(client)
+            raise
+
+    def _pinned_base(self, base: str) -> str:
+        ref = self.show(base).versions[0].ref
+        if DataRef.parse(ref).namespace:
+            raise BadRequest(f"{base} is another team's data: download it, and put it with your files")
+        return ref
+
+    def _import(self, name: str, url: str, *, base: str, anonymous: bool, disk: int | str | None) -> DataVersionInfo:
+        """Without a base the run publishes the version itself, so the import outlasts this process."""
+        from orch.sdk.data import bucket_import  # slow, and only an import needs runs
+
+        base = self._pinned_base(base) if base else ""
+        publish_as = "" if base else name
+        run = bucket_import.submit_import(self._connect(), url, publish_as=publish_as, anonymous=anonymous, disk=disk)
+        log.warning("Run %s imports %s", run.id, url)
+        output = str(OutputRef(run.id, bucket_import.OUTPUT))
+        if base:
+            bucket_import.cancel_without_bases(run)
+            log.warning("If you stop waiting, finish with `orch data put -base %s %s %s`", base, name, output)
+        bucket_import.follow_import(run)
+        if base:
+            return self._upload(name, output, base)
+        return self.list(job=run.id)[0].versions[0]
+
+    def list(self, *, job: str = "") -> builtins.list[DataInfo]:
+        """All names, each with its newest version. With a job's ID, what that job has published."""
+        client = self._connect()
+        return msgspec.convert(patiently(lambda: api.get_data(job=job or None).send(client)), builtins.list[DataInfo])
+
+    def show(self, ref: str) -> DataInfo:
+        """A name with all of its versions, newest first, or with only the version that `ref` names."""
+        return msgspec.convert(patiently(lambda: self._send(api.get_data_name, ref)), DataInfo)
+
+    def files(self, ref: str) -> dict[str, int]:
+        """The size of each file of a version, by path."""
+        with self._open(ref) as (_, ranks):
+            return {decoded(one.path): one.size for one in tree_entries(ranks) if one.kind is not Kind.DIRECTORY}
+
+    def inherited_files(self, ref: str) -> dict[str, str]:
+        """The files that a version's successful attempt did not write, each with `upload` or `earlier attempt`."""
+        with self._open(ref) as (_, ranks):
+            return {decoded(path): origin for path, origin in origins(manifests.merge(ranks)).items()}
+
+    def get(self, ref: str, directory: str | Path) -> builtins.list[Path]:
+        """Download a version into a directory, and return its files.
+
+        The files of an earlier download of the name are replaced or removed. A local file with other content moves to
+        `.orch-kept` beside the directory.
+        """
+        return [Path(directory) / name for name in self._download(ref, directory)]
+
+    def _download(self, ref: str, directory: str | Path) -> builtins.list[str]:
+        """Returns the files' names. The entries are freed before `get` makes a path of each name."""
+        parsed = DataRef.parse(ref)
+        name = f"{parsed.namespace or self._connect().namespace or 'default'}/{parsed.name}"
+        with self._open(ref) as (source, ranks):
+            by_name = {decoded(entry.path): entry for entry in tree_entries(ranks)}
+            names = update_directory(Path(directory), name, source, by_name, log.warning)
+        if others := sorted(_other_files(Path(directory), by_name)):
+            log.warning("Warning: %s also has files that are not in %s: %s", directory, ref, listed(others))
+        return names
+
+    def tag(self, ref: str, tag: str, *, delete: bool = False) -> None:
+        """Point a tag at a version, or with `delete` remove the tag. Jobs that were submitted keep their versions."""
+        request = api.delete_data_tag if delete else api.put_data_tag
+        self._send(partial(request, tag=tag), ref)
+
+    def note(self, ref: str, text: str | None = None, *, meta: Mapping[str, object] | None = None) -> None:
+        """Set a version's note, and keys of its metadata. An empty text or value removes the note or the key."""
+        body = {"Note": text, "Meta": {key: str(value) for key, value in (meta or {}).items()}}
+        self._send(lambda path: api.put_data_note(path, body), ref)
+
+    def share(self, name: str, namespace: str, *, revoke: bool = False) -> None:
+        """Let another team's namespace read all versions of a name, or with `revoke` end that."""
+        request = api.delete_data_share if revoke else api.put_data_share
+        self._send(partial(request, reader=namespace), name)
+
+    def delete(self, ref: str, *, all: bool = False) -> None:
+        """Delete one version, or `all` versions of a name. Raises: Conflict, with the jobs that use a version.
+
+        Logs the tags that are removed, the services that can no longer revert, and what still holds the bytes.
+        """
+        notes = []
+        with suppress(OrchError):  # the deletion reports an unknown name, and needs no permission to read
+            notes = api.get_data_deletion(str(DataRef.parse(ref))).send(self._connect())
+        self._send(partial(api.delete_data_name, all=all), ref)
+        for note in notes:
+            log.warning("%s", note)
+
+    def _send(self, request: Callable[[str], Any], text: str) -> Any:
+        ref, client = DataRef.parse(text), self._connect()
+        with suggesting_names(client, ref):
+            return request(str(ref)).send(client)
+
+    @contextmanager
+    def _open(self, text: str) -> Iterator[tuple[Source, builtins.list[manifests.Manifest]]]:
+        client, ref = self._connect(), self.show(text).versions[0].ref
+        if DataRef.parse(ref).namespace:
+            shared = SharedVersion(client, ref)
+            yield shared, [shared.manifest]
+            return
+        with open_store(client, (client.namespace or "default", UPLOAD_PREFIX), OUTAGE_SECONDS) as remote:
+            ranks = read_files(remote, own_manifests(client, ref))
+            if warning := contest_warning(ref, ranks):
+                log.warning("%s", warning)
+            yield remote, ranks
+
+
+def _output_files(client: Client, name: str, output: OutputRef) -> tuple[manifests.Manifest, str]:
+    """The output's files in the job's newest generation, and the version's warning. Raises: OrchError.
+
+    The servers check that the job has succeeded.
+    """
+    if output.is_pinned:
+        raise BadRequest(f"name the job's last output, without @{output.commit_index}")
+    with open_store(client, (client.namespace or "default", output.job_id), OUTAGE_SECONDS) as remote:
+        if not (generations := remote.describe().generations):
+            raise NotFound(f'job "{output.job_id}" has stored no outputs: see `orch job outputs -list {output.job_id}`')
+        files, warning = named_afterwards(name, read_generation(remote, generations[0]), output.output)
+    if not any(entry.size for entry in files.stored_entries):
+        raise BadRequest(f"{output} has no data")
+    return files, warning
+
+
+def _as_new(entry: Entry) -> Entry:
+    """Without what an entry says about the attempts of its run."""
+    return msgspec.structs.replace(entry, uploaded_digest=b"", is_restored=False, creator=0)
+
+
+def _other_files(directory: Path, names: Collection[str]) -> Iterator[str]:
+    """What lies beside a version's files. A loader may prefer such a file, as from an earlier download."""
+    above = {parent for name in names for parent in parents(name)}
+    for parent in ("", *above):
+        with suppress(OSError):
+            found = (posixpath.join(parent, path.name) for path in (directory / parent).iterdir())
+            yield from (name for name in found if name not in names and name not in above)

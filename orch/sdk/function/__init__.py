@@ -1,0 +1,1 @@
+"""`@orch.function`: starts calls and maps, shows their progress, and reads their results."""

@@ -1,0 +1,147 @@
+"""Starts the run of an `@orch.function`."""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final
+
+from orch.model.errors import BadRequest
+from orch.model.runs.calls import KEEP_WARM_KEY, MAX_CALLS
+from orch.model.spec.python.run_settings import FunctionSettings, rejected_by
+from orch.sdk import cluster, runs
+from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.launch.functions import bundle, global_sides
+from orch.sdk.launch.functions.arguments import Call
+from orch.sdk.launch.functions.module_state import TaskEnvironment
+from orch.sdk.launch.settings.array_items import check_max_parallel
+from orch.sdk.launch.settings.run_checks import item_stop, timeout_seconds
+from orch.sdk.launch.settings.run_inputs import Volume, secret_values
+from orch.sdk.launch.settings.run_options import RunOptions
+from orch.task.calls.standin import IN_CALL, nested_run_error
+from orch.task.plan import Plan
+
+MAX_KEEP_SECONDS: Final = 24 * 3600
+"""A worker that a forgotten notebook has left must not stay for weeks on a quiet cluster."""
+
+
+def options_of(settings: FunctionSettings) -> RunOptions:
+    """Raises: TypeError for a wrong setting."""
+    setup = settings.get("setup")
+    reuse = settings.get("reuse")
+    if setup is not None and not callable(setup):
+        raise TypeError(f"setup is a function or a class, such as setup=load, not {setup!r:.60}")
+    if not isinstance(reuse, bool | None):
+        raise TypeError(f"reuse is True or False, not {reuse!r:.60}")
+    if setup is not None and reuse is False:
+        raise TypeError("setup keeps a worker's process between calls, so it cannot be combined with reuse=False")
+    timeout_seconds(settings.get("timeout"))
+    global_sides.check_form(settings.get("globals"))
+    if settings.get("keep_warm") is not None:
+        _check_keep_warm(settings)
+    return RunOptions(settings, declared=FunctionSettings)
+
+
+def _keep_seconds(settings: FunctionSettings) -> float:
+    """Raises: TypeError."""
+    given = settings.get("keep_warm")
+    if isinstance(given, bool):
+        raise TypeError(f'keep_warm is a duration such as "60s", or None, not {given}')
+    seconds = timeout_seconds(given, "keep_warm") or 0
+    if seconds > MAX_KEEP_SECONDS:
+        raise TypeError(f"keep_warm is at most 24h, not {given!r}; `orch serve` keeps a program for longer")
+    return seconds
+
+
+def _check_keep_warm(settings: FunctionSettings) -> None:
+    _keep_seconds(settings)
+    if settings.get("reuse") is False:
+        raise TypeError("keep_warm keeps a worker's process between calls, so it cannot be combined with reuse=False")
+    for name in rejected_by("kept worker"):
+        if settings.get(name):
+            raise TypeError(
+                f"{name} cannot be combined with keep_warm, whose calls share one worker and return only values: "
+                "omit one of the two settings"
+            )
+
+
+def start_call(function: Callable[..., Any], settings: FunctionSettings, call: Call) -> JobHandle:
+    if settings.get("keep_warm") is not None:
+        return _submit_to_kept_worker(function, settings, call)
+    return _start("submit()", function, settings, [call], 1)
+
+
+def start_map(
+    function: Callable[..., Any], settings: FunctionSettings, iterables: Iterable[Iterable[Any]], max_parallel: int
+) -> JobHandle:
+    check_max_parallel(max_parallel)
+    if settings.get("nodes") is not None or settings.get("ray"):
+        raise BadRequest("a function with nodes or ray makes one call for each run: use submit() for each item")
+    calls: list[Call] = []
+    for args in zip(*iterables, strict=True):
+        if len(calls) == MAX_CALLS:
+            raise BadRequest(f"map takes at most {MAX_CALLS} items; let each call handle a batch")
+        calls.append((args, {}))
+    return _start("map()", function, settings, calls, min(max_parallel, len(calls)))
+
+
+def _prepare(method: str, settings: FunctionSettings) -> tuple[RunOptions, TaskEnvironment]:
+    """The checked settings, and what the function's modules will find in the task."""
+    if IN_CALL in os.environ and settings.get("cluster") is None and not cluster.is_named():
+        raise BadRequest(nested_run_error(method))
+    run = options_of(settings)
+    global_sides.check_names(settings.get("globals"))
+    environment = TaskEnvironment(
+        names=run.task.get("env") or (),
+        secrets=secret_values(settings.get("secrets", ())),
+        volumes=[Volume.parse(text).destination for text in settings.get("volumes", ())],
+        sides=settings.get("globals"),
+    )
+    return run, environment
+
+
+def _plan(settings: FunctionSettings, paths: Sequence[str], calls: int, workers: int) -> Plan:
+    keeps_process = settings.get("setup") is not None or settings.get("keep_warm") is not None
+    plan: Plan = {
+        "calls": calls,
+        "workers": workers,
+        "paths": paths,
+        "timeout": timeout_seconds(settings.get("timeout")),
+        "reuse": bool(settings.get("reuse")) or keeps_process,
+    }
+    if calls != 1:
+        plan["stop"] = item_stop(settings)
+    return plan
+
+
+def _start(
+    method: str, function: Callable[..., Any], settings: FunctionSettings, calls: Sequence[Call], workers: int
+) -> JobHandle:
+    run, environment = _prepare(method, settings)
+    uploaded = run.root if run.uploads_directory else None
+    setup = settings.get("setup")
+    entries, paths = bundle.pickle_calls(function, calls, setup=setup, working_dir=uploaded, environment=environment)
+    plan = _plan(settings, paths, len(calls), workers)
+    return runs.start(run, getattr(function, "__name__", "function"), plan, entries)
+
+
+def _submit_to_kept_worker(function: Callable[..., Any], settings: FunctionSettings, call: Call) -> JobHandle:
+    from orch.sdk.kept_worker import kept_workers  # most programs do without
+    from orch.sdk.launch.functions.fingerprint import fingerprint
+
+    run, environment = _prepare("submit()", settings)
+    uploaded = run.root if run.uploads_directory else None
+    setup = settings.get("setup")
+    code, arguments = bundle.pickle_kept_call(
+        function, call, setup=setup, working_dir=uploaded, environment=environment
+    )
+    client = (settings.get("cluster") or cluster.current()).client
+
+    def start() -> JobHandle:
+        milliseconds = math.ceil(_keep_seconds(settings) * 1000)
+        run.job["meta"] = {**run.job.get("meta", {}), KEEP_WARM_KEY: str(milliseconds)}
+        plan: Plan = {**_plan(settings, code.paths, calls=0, workers=1), "keep_warm": True}
+        return runs.start(run, getattr(function, "__name__", "function"), plan, code.entries)
+
+    return kept_workers.submit(client, arguments, lambda: fingerprint(run, code, client), start)

@@ -1,0 +1,159 @@
+"""The blobs and the call log of a Python run, as its caller reads them."""
+
+from __future__ import annotations
+
+import functools
+import io
+import logging
+import re
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import msgspec
+
+from orch.model.errors import DataLost, NotFound, OrchError
+from orch.model.runs.calls import CALLS_KEY as CALLS_KEY
+from orch.model.runs.calls import Outcome, OutcomePage
+from orch.sdk.array.item_results import Contents, Item
+from orch.sdk.client.sync_client import Client
+from orch.sdk.launch.retries import RETRY_SECONDS, patiently
+from orch.task.calls import heads
+from orch.task.calls.pickling import loads
+
+log: Final = logging.getLogger("orch.sdk")
+
+OWN_BLOB: Final = re.compile(r"(result|error)-([0-9]+)")
+"""In format version 2, each outcome is a blob."""
+
+
+class RemoteError(OrchError):
+    """A call raised an exception, crashed or did not finish.
+
+    `traceback` is the text from the task, `call` its position in a map.
+    """
+
+    def __init__(self, message: str, traceback: str = "", call: int = 0) -> None:
+        super().__init__(message)
+        self.traceback = traceback
+        self.call = call
+
+
+@dataclass
+class OutcomeReader:
+    """Follows the outcomes of one run. Its methods raise SystemFailure, and can then be called again."""
+
+    client: Client
+    namespace: str
+    job_id: str
+    deadline: float
+    """Of the caller's wait, by `time.monotonic`."""
+    page: OutcomePage = OutcomePage()  # noqa: RUF009
+    _shared_blob: dict[str, bytes] = field(default_factory=dict, repr=False)
+    """The last blob with the values of several calls, whose outcomes arrive together."""
+
+    def _get(self, path: str, **params: Any) -> Any:
+        try:
+            return self.client.get(path, namespace=self.namespace, job=self.job_id, **params).data
+        except NotFound as error:
+            raise NotFound(
+                f"{error}: the results of job {self.job_id!r} end with its garbage collection or purge, so submit it "
+                "again. For a collected job, progress() still has the counts, and the web UI has the failed calls"
+            ) from error
+
+    def counts(self) -> OutcomePage:
+        """A page without outcomes, also of a garbage-collected run."""
+        return msgspec.convert(self._get("/v1/calls", counts_only=True, collected=True), OutcomePage)
+
+    def read(self, seconds: float) -> tuple[Outcome, ...]:
+        """The next outcomes, waiting for some; an outcome may come again."""
+        wait = {"wait": f"{int(seconds * 1000)}ms"} if seconds >= 0.001 else {}
+        page = msgspec.convert(self._get("/v1/calls", cursor=self.page.cursor, **wait), OutcomePage)
+        if page.trouble and page.trouble != self.page.trouble:
+            log.warning("job %r cannot store its results: %s", self.job_id, page.trouble)
+        outcomes = page.outcomes if page.is_logged else self.own_blobs()
+        self.page = page
+        return outcomes
+
+    def read_call(self, call: int, seconds: float) -> OutcomePage:
+        """The state of one call of a kept worker, waiting for the call's outcome."""
+        wait = {"wait": f"{int(seconds * 1000)}ms"} if seconds >= 0.001 else {}
+        return msgspec.convert(self._get("/v1/calls", call=call, **wait), OutcomePage)
+
+    def finished(self) -> Iterator[Item]:
+        """The items of an array that have finished, in that order. This method retries through an outage."""
+        seen = set()
+        has_more = True
+        while has_more:
+            for outcome in patiently(lambda: self.read(0)):
+                if outcome.call not in seen:
+                    seen.add(outcome.call)
+                    yield self.contents.item(outcome)
+            has_more = self.page.has_more
+
+    def items(self) -> list[Item]:
+        """As `finished`, but by index."""
+        return sorted(self.finished(), key=lambda item: item.index)
+
+    @functools.cached_property
+    def contents(self) -> Contents:
+        return Contents(self.client, (self.namespace, self.job_id), patiently)
+
+    def own_blobs(self) -> tuple[Outcome, ...]:
+        """The outcomes of a run without a call log, with the results first. They have no `head`."""
+        found = (match for name in sorted(self._get("/v1/blobs"), reverse=True) if (match := OWN_BLOB.fullmatch(name)))
+        return tuple(Outcome(call=int(one[2]), is_error=one[1] == "error") for one in found)
+
+    def _blob(self, reference: str) -> bytes:
+        name, *span = reference.split(".")
+        if not span:
+            return self._whole_blob(name)
+        if name not in self._shared_blob:
+            self._shared_blob = {name: self._whole_blob(name)}
+        start, end = map(int, span)
+        return self._shared_blob[name][start:end]
+
+    def _whole_blob(self, name: str) -> bytes:
+        from orch.common.run_data.transfer import read_content
+        from orch.sdk.client.run_data import blob_content  # a program that only runs jobs need not import the store
+        from orch.sdk.launch.transfers import Meter, open_store
+
+        job = (self.namespace, self.job_id)
+        content = blob_content(self.client, job, name)
+        buffer = io.BytesIO()
+        outage_seconds = min(RETRY_SECONDS, self.deadline - time.monotonic())
+        with open_store(self.client, job, outage_seconds) as remote, Meter("Downloading", content.size) as meter:
+            for part in read_content(remote, content):
+                meter.advance(buffer.write(part))
+        return buffer.getvalue()
+
+    def _data(self, outcome: Outcome) -> bytes:
+        name = f"{'error' if outcome.is_error else 'result'}-{outcome.call}"
+        try:
+            return heads.join(outcome.head or self._blob(name), self._blob)
+        except ValueError as error:
+            raise OrchError(f"{name} of job {self.job_id!r} is damaged: {error}") from None
+        except DataLost as error:
+            raise DataLost(f"{name} of job {self.job_id!r} was stored, but is lost: {error}") from None
+
+    def value(self, outcome: Outcome) -> Any:
+        """The return value of a call, or the item of an array."""
+        if outcome.item_index is not None:
+            return self.contents.item(outcome)
+        data = self._data(outcome)
+        try:
+            return loads(data)
+        except Exception as error:  # any class may raise anything while it is unpickled
+            raise OrchError(
+                f"the result of call {outcome.call} of job {self.job_id!r} cannot be unpickled here: {error!r}"
+            ) from error
+
+    def error(self, outcome: Outcome) -> RemoteError:
+        """The failure of a call or of an item."""
+        if outcome.item_index is not None:
+            item = self.contents.item(outcome)
+            message = f"item {item.index} of job {self.job_id!r} failed:\n{item.error}"
+            return RemoteError(message, item.error, outcome.call)
+        text = self._data(outcome).decode(errors="replace")
+        return RemoteError(f"call {outcome.call} of job {self.job_id!r} failed:\n{text.rstrip()}", text, outcome.call)

@@ -1,0 +1,248 @@
+"""Following and steering the calls of a function run; `JobHandle` offers these as methods."""
+
+from __future__ import annotations
+
+import functools
+import math
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple, Protocol, TypeVar
+
+from orch.model import responses
+from orch.model.errors import BadRequest, SystemFailure, Timeout
+from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, ROUND_KEY, Outcome
+from orch.sdk.array.item_results import Item
+from orch.sdk.client.sync_client import Client
+from orch.sdk.function.results import OutcomeReader, RemoteError
+from orch.sdk.jobs.job_text import evidence
+from orch.sdk.jobs.progress import Progress, failure_of
+from orch.sdk.launch.retries import patiently
+from orch.sdk.launch.settings.array_items import check_max_parallel
+
+T = TypeVar("T")
+
+POLL_SECONDS: Final = 1.0
+"""How long to wait for outcomes before the job is read again."""
+BAR_WIDTH: Final = 30
+BAR_SECONDS: Final = 0.1
+
+
+class Watched(Protocol):
+    """What a sweep needs of its `JobHandle`."""
+
+    client: Client
+    id: str
+
+    def _get(self) -> responses.Job: ...
+    def _arrive(self, goal: str, timeout: float) -> float: ...
+    def _progress(self) -> tuple[Progress, int]: ...
+    def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[Progress]: ...
+
+
+class CallCounts(NamedTuple):
+    """How far a function run is. `running` counts the calls that workers have claimed."""
+
+    total: int
+    succeeded: int
+    failed: int
+    running: int
+    waiting: int
+
+
+def gang_outcome(outcomes: Sequence[Outcome], state: Progress) -> Outcome | None:
+    """The outcome of a gang that has ended: the last attempt's first error, else its result."""
+    last = [one for one in outcomes if one.attempt == outcomes[-1].attempt]
+    has_failed = any(map(failure_of, state.newest))
+    if last and not has_failed and not last[-1].is_error and state.newest:  # also after a round that failed
+        return last[-1]
+    return next((one for one in last if one.is_error), last[-1] if last and not has_failed else None)
+
+
+class Sweep:
+    """One wait for the calls of a run. It continues through an outage, and raises Timeout at its deadline."""
+
+    def __init__(self, handle: Watched, timeout: float | None) -> None:
+        self._handle, self._timeout = handle, math.inf if timeout is None else timeout
+        self._begun = handle._arrive("complete", self._timeout)
+        self.job = self._patiently(handle._get)
+        calls = str((self.job["Meta"] or {}).get(CALLS_KEY, ""))
+        if not calls.isdecimal():
+            raise BadRequest(
+                f"job {handle.id!r} does not run an @orch.function, so it has no result; use wait() and logs()"
+            )
+        self.total = int(calls)
+        self._reader = OutcomeReader(handle.client, self.job["Namespace"], handle.id, self._begun + self._timeout)
+        if KEEP_WARM_KEY in (self.job["Meta"] or {}):  # the calls that the job has now
+            self.total = self._patiently(self._reader.counts).total
+        self._first = 0
+        """The job's number for the call at position 0."""
+        self._seen: set[int] = set()
+        self._provisional: list[Outcome] = []
+
+    def _patiently(self, request: Callable[[], T]) -> T:
+        try:
+            return patiently(request, self._begun + self._timeout)
+        except SystemFailure as error:
+            raise Timeout(f"job {self._handle.id!r} could not be read within {self._timeout:g} s: {error}") from error
+
+    def _new(self, seconds: float) -> Iterator[Outcome]:
+        """The outcomes that arrive within the time."""
+        until, wait = time.monotonic() + seconds, seconds if self._reader.page.is_logged else 0.0
+        while len(self._seen) < self.total:
+            for outcome in self._patiently(functools.partial(self._reader.read, wait)):
+                if outcome.attempt:
+                    self._provisional.append(outcome)
+                elif outcome.call not in self._seen and outcome.call < self.total:
+                    self._seen.add(outcome.call)
+                    yield outcome
+            if (wait := until - time.monotonic()) <= 0 and not self._reader.page.has_more:
+                return
+
+    def _end_of(self, state: Progress) -> str:
+        """Why no more calls will finish; empty while some may."""
+        if not state.is_over or not (reason := state.dead_end("complete")):
+            return ""
+        # The responses are not one snapshot: a replacement may fall between them, so a second look confirms.
+        if not self._patiently(self._handle._progress)[0].is_over:
+            return ""
+        if not state.job["Stop"] and not any(group["Count"] for group in state.job["TaskGroups"]):
+            return "it was scaled to 0 workers"
+        return reason
+
+    def _outcomes(self) -> Iterator[Outcome | RemoteError]:
+        """Each call's outcome as it arrives; at the end of the job, an error for each call without one."""
+        for state in self._handle._watch("complete", self._timeout, self._begun, blocks=False):
+            reason = self._end_of(state)
+            yield from self._new(0 if reason else min(self._begun + self._timeout - time.monotonic(), POLL_SECONDS))
+            if len(self._seen) == self.total:
+                return
+            if reason and (outcome := gang_outcome(self._provisional, state)) is not None:
+                yield outcome
+                return
+            if reason:
+                reason += evidence(self._handle.client, state, reason)
+                for call in range(self._first, self._first + self.total):
+                    if call not in self._seen:
+                        yield RemoteError(f"call {call} of job {self._handle.id!r} did not finish: {reason}", "", call)
+                return
+
+    def completed(self, *, return_errors: bool) -> Iterator[tuple[int, Any]]:
+        """Each call's position and value, as the calls finish."""
+        for outcome in self._outcomes():
+            yield outcome.call - self._first, self._value(outcome, return_errors=return_errors)
+
+    def _value(self, outcome: Outcome | RemoteError, *, return_errors: bool) -> Any:
+        if isinstance(outcome, Outcome) and not outcome.is_error:
+            return self._patiently(functools.partial(self._reader.value, outcome))
+        if isinstance(outcome, Outcome):
+            outcome = self._patiently(functools.partial(self._reader.error, outcome))
+        if not return_errors:
+            raise outcome
+        return outcome
+
+    def items(self) -> Iterator[Item | RemoteError]:
+        """Each item of an array as it finishes; at the end of the job, an error for each item that has not."""
+        for outcome in self._outcomes():
+            yield self._reader.contents.item(outcome) if isinstance(outcome, Outcome) else outcome
+
+    def values(self, *, return_errors: bool, show_bar: Callable[[str], None] | None = None) -> list[Any]:
+        """The values in order. `show_bar` gets each state of a progress bar."""
+        values: list[Any] = [None] * self.total
+        if show_bar and self.total:
+            show_bar(self._bar(0))
+        shown = time.monotonic()
+        for done, (call, value) in enumerate(self.completed(return_errors=return_errors), 1):
+            values[call] = value
+            if show_bar and (done == self.total or time.monotonic() - shown > BAR_SECONDS):
+                show_bar(self._bar(done))
+                shown = time.monotonic()
+        return values
+
+    def in_order(self) -> Iterator[Any]:
+        """Each value once the calls before it have finished. A call's error is raised at the call's position."""
+        early: dict[int, Outcome | RemoteError] = {}
+        position = self._first
+        for outcome in self._outcomes():
+            early[outcome.call] = outcome
+            while position in early:
+                yield self._value(early.pop(position), return_errors=False)
+                position += 1
+
+    def _bar(self, done: int) -> str:
+        return f"{self._handle.id} [{'#' * (BAR_WIDTH * done // self.total):<{BAR_WIDTH}}] {done}/{self.total}"
+
+    def counts(self) -> CallCounts:
+        """The present counts."""
+        page = self._patiently(self._reader.counts)
+        succeeded, failed, running = page.succeeded, page.failed, page.claimed
+        if not page.is_logged or self._is_gang:
+            state = self._patiently(self._handle._progress)[0]
+            outcomes = list(self._new(0))
+            if state.is_over and (outcome := gang_outcome(self._provisional, state)) is not None:
+                outcomes.append(outcome)
+            failed = sum(one.is_error for one in outcomes)
+            succeeded = len(outcomes) - failed
+            running = int(self._is_gang and not outcomes and self.job["Status"] == "running")
+        return CallCounts(self.total, succeeded, failed, running, self.total - succeeded - failed - running)
+
+    @property
+    def _is_gang(self) -> bool:
+        return bool((self.job.get("Orch") or {}).get("Gang"))
+
+    def _check_has_log(self, action: str) -> None:
+        if not self._patiently(self._reader.counts).is_logged and self._patiently(self._reader.own_blobs):
+            raise BadRequest(f"job {self._handle.id!r} was submitted by an earlier release, and cannot {action}")
+
+    def workers_for(self, max_parallel: int) -> int:
+        """The count of the job's group. Raises: BadRequest."""
+        check_max_parallel(max_parallel)
+        if self._is_gang:
+            raise BadRequest(f"job {self._handle.id!r} is one call on several nodes, so it has no max_parallel")
+        self._check_has_log("change its number of workers")
+        return min(max_parallel, self.total)
+
+    def next_round(self, memory_mb: int | None) -> dict[str, object] | None:
+        """Once the job has ended: its version that makes the calls without a result; None if there are none."""
+        missing = sum(not isinstance(one, Outcome) or one.is_error for one in self._outcomes())
+        if not missing:
+            return None
+        self._check_has_log("retry its calls")
+        job = next(one.job for one in self._handle._watch("complete", self._timeout, self._begun) if one.is_over)
+        meta = dict(job["Meta"] or {})
+        meta[ROUND_KEY] = str(int(meta.get(ROUND_KEY, 0)) + 1)
+        groups = [
+            {
+                **group,
+                "Count": group["Count"] if self._is_gang else min(group["Count"] or 1, missing),
+                "Tasks": [task if memory_mb is None else _with_memory(task, memory_mb) for task in group["Tasks"]],
+            }
+            for group in job["TaskGroups"]
+        ]
+        return {**job, "Stop": False, "Meta": meta, "TaskGroups": groups}
+
+
+def _with_memory(task: Mapping[str, Any], memory_mb: int) -> dict[str, object]:
+    resources = {**task["Resources"], "MemoryMB": memory_mb}
+    if 0 < (resources.get("MemoryMaxMB") or 0) < memory_mb:
+        resources["MemoryMaxMB"] = memory_mb
+    return {**task, "Resources": resources}
+
+
+def memory_in_mib(memory: int | str | None) -> int | None:
+    """Raises: TypeError."""
+    from orch.model.spec.python.builders import to_mib
+
+    size = to_mib("memory", memory)
+    if size is not None and (type(size) is not int or size < 1):
+        raise TypeError(f'memory is a number of MiB or a size such as "8GiB", not {memory!r:.60}')
+    return size
+
+
+def work_of(job: responses.Job) -> object:
+    """What a version runs. Scaling and retrying failed calls make a new version of the same work."""
+    meta = job["Meta"] or {}
+    groups = [{**group, "Count": 0, "Scaling": None} for group in job["TaskGroups"]]
+    if CALLS_KEY in meta:
+        for group, given in zip(groups, job["TaskGroups"], strict=True):
+            group["Tasks"] = [{**task, "Resources": None} for task in given["Tasks"]]
+    return {**meta, ROUND_KEY: ""}, groups

@@ -1,0 +1,513 @@
+"""A job on a cluster: wait for it, read its output, stop it."""
+
+from __future__ import annotations
+
+import logging
+import math
+import secrets
+import time
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, aclosing, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Self, TypedDict, TypeVar
+
+from orch.model import responses
+from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Timeout, Unavailable
+from orch.model.run_data.names import INPUT_KEY
+from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY
+from orch.model.runs.summary import ZIP_RUNNER
+from orch.sdk.array.item_results import Item
+from orch.sdk.client import api
+from orch.sdk.client.logs import IN_ARCHIVE, previous_attempts
+from orch.sdk.client.regions import has_regions
+from orch.sdk.client.request import Request
+from orch.sdk.client.sync_client import Client
+from orch.sdk.function import results
+from orch.sdk.function.call_output import CallOutput, Positions, is_watched
+from orch.sdk.function.call_results import CallResults, R
+from orch.sdk.function.sweeps import CallCounts, Sweep, memory_in_mib, work_of
+from orch.sdk.jobs import habits, job_text
+from orch.sdk.jobs.interrupts import Interruptible
+from orch.sdk.jobs.logs import Source, follow_logs, read_chunks, read_lines
+from orch.sdk.jobs.progress import GOALS, Progress
+from orch.sdk.jobs.release_failures import is_reverted, sleeping_failure
+from orch.sdk.jobs.submission import submit_job
+from orch.sdk.launch import regions, retries, threads
+
+if TYPE_CHECKING:
+    from orch.model.run_data.generations import StoredGeneration
+
+log: Final = logging.getLogger("orch.sdk")
+
+T = TypeVar("T")
+
+POLL_SECONDS: Final = 1.0
+"""Longest wait for a change of the allocations; evaluations and deployments are read again after it."""
+QUIET_SECONDS: Final = 5.0
+"""How long a job may wait for capacity before `wait` logs the reason."""
+RUN_KEY: Final = "orch_run"
+
+
+def register(client: Client, job: Mapping[str, Any], reported: Sequence[str] = ()) -> tuple[JobHandle, bool]:
+    """Submit a job; also returns whether it made a new version. A retry carries the same idempotency token.
+
+    A job without a namespace gets the client's. A client without a region follows the job to the job's region.
+    `reported` are the warnings that the user has already seen.
+    """
+    namespace = job.get("Namespace") or ("default" if client.namespace in ("", "*") else client.namespace)
+    if not client.region and job.get("Region") not in (None, "", "global") and not has_regions(job):
+        client = regions.in_region(client, job["Region"])
+
+    response = submit_job(client, job, namespace, reported)
+    index, eval_id = response["JobModifyIndex"], response.get("EvalID") or ""
+    home = client if has_regions(job) else None
+    handle = JobHandle(client, job["ID"], namespace, eval_id, submitted_index=index, home=home)
+    return handle, not eval_id or index >= response["EvalCreateIndex"]
+
+
+def _has_upload(job: responses.Job) -> bool:
+    """Whether the job is a run, whose code is stored on the servers."""
+    templates = (one for group in job["TaskGroups"] for task in group["Tasks"] for one in task.get("Templates") or ())
+    return INPUT_KEY in (job["Meta"] or {}) or any(one["DestPath"] == ZIP_RUNNER for one in templates)
+
+
+class _Seen(TypedDict, total=False):
+    """What a handle has found out, and need not read again."""
+
+    region: str
+    submitted: responses.Job | None
+    shown: Positions
+
+
+@dataclass(repr=False)
+class JobHandle(CallResults[R]):
+    """A job on a cluster. For a function's run, `R` in `JobHandle[R]` is the function's return type."""
+
+    client: Client
+    id: str
+    namespace: str = ""
+    eval_id: str = ""
+    """The evaluation of the submission, if this program submitted the job."""
+    _seen: _Seen = field(default_factory=lambda: _Seen(), compare=False)
+    submitted_index: int = field(default=0, kw_only=True, compare=False)
+    """The job's modify index after this program submitted it; 0 for a job that was looked up."""
+    home: Client | None = field(default=None, kw_only=True, compare=False)
+    """For a job that may span regions: the client of the region that received it. `client` follows the job."""
+    position: int | None = field(default=None, kw_only=True)
+    """For a call of a function with `keep_warm`: the call's number in the job, from 0."""
+
+    def __post_init__(self) -> None:
+        self.namespace = self.namespace or self.client.namespace
+
+    # --- state ---------------------------------------------------------------------------------------------------
+
+    def describe(self) -> dict[str, Any]:
+        """The job as the cluster stores it."""
+        return dict(self._get())
+
+    def status(self) -> str:
+        """The job's status: `pending`, `running` or `dead`."""
+        if (where := self._locate()) is not None and not where.region:
+            return "dead" if where.failure else "pending"
+        return self._get()["Status"]
+
+    def outcome(self) -> dict[str, Any]:
+        """How the job ended: `Status` (`unfinished`, `complete`, `failed`, `stopped`), `Reason`, `Message`."""
+        return dict(self._outcome())
+
+    def health(self) -> dict[str, Any]:
+        """`Status` (`healthy`, `degraded`, `pending`, `dead`), and the `Problems` of a degraded job.
+
+        An array or a map of several calls also has `Items`, with the counts `Succeeded` and `Failed`.
+        """
+        self._locate()
+        health = dict(api.get_health_job(self.id, namespace=self.namespace or None).send(self.client))
+        return {name: value for name, value in health.items() if name != "Items" or value is not None}
+
+    def _outcome(self) -> responses.Outcome:
+        self._locate()
+        return api.get_outcome_job(self.id, namespace=self.namespace or None).send(self.client)
+
+    def allocations(self) -> list[dict[str, Any]]:
+        """The job's allocations, newest first."""
+        return [dict(one) for one in self._allocations()]
+
+    def _allocations(self) -> list[responses.AllocationListStub]:
+        if (where := self._locate()) is not None and not where.region:
+            return []
+        return sorted(self._read(api.get_job_allocations), key=lambda one: one["CreateIndex"], reverse=True)
+
+    def _get(self) -> responses.Job:
+        return self._read(api.get_job)
+
+    def _read(self, request: Callable[..., Request[T]]) -> T:
+        """Read a route of the job, from the job's final record if the job was garbage-collected."""
+        self._locate()
+        return request(self.id, namespace=self.namespace or None, history=True).send(self.client)
+
+    def _locate(self) -> regions.Whereabouts | None:
+        """Point `client` at the region of a job that spans regions. None once there is nothing to wait for."""
+        if self.home is None or "region" in self._seen:
+            return None
+        where = regions.whereabouts(self.home, self.id, self.namespace)
+        if where is not None and where.region:
+            self.client = regions.in_region(self.home, where.region)
+            if where.is_overflow and not where.failure:
+                self.eval_id, self.submitted_index = where.eval_id, where.job_modify_index
+        if where is None or not (where.waiting or where.failure):
+            self._seen["region"] = self.client.region
+            return None
+        return where
+
+    def _arrive(self, goal: str, timeout: float) -> float:
+        """Wait until an overflow job has a region, or a multi-region rollout has succeeded. Returns the start time."""
+        begun, reason = time.monotonic(), "its region did not respond"
+        while True:
+            threads.checker()()
+            with suppress(SystemFailure):
+                if (where := self._locate()) is None:
+                    return begun
+                if where.failure:
+                    raise OrchError(f"job {self.id!r} will not be {goal}: {where.failure}")
+                reason = where.waiting
+            if time.monotonic() - begun >= timeout:
+                raise Timeout(f"job {self.id!r} was not {goal} after {timeout:g} s: {reason}")
+            time.sleep(POLL_SECONDS / 4)
+
+    # --- lifecycle -----------------------------------------------------------------------------------------------
+
+    def wait(self, until: str = "running", timeout: float = 300) -> Self:
+        """Wait until all allocations are `running`, the deployment is `healthy`, or all are `complete` with success.
+
+        A job without a deployment is healthy when it runs. Waiting continues through a leader change.
+        Raises: OrchError as soon as this submission cannot get there, with the reason and the end of stderr; Timeout.
+        """
+        if until not in GOALS:
+            raise BadRequest(f"a job can be waited for until it is {', '.join(GOALS)}, not {until!r}")
+        with Interruptible(self, f"wait({until!r})"):
+            self._wait(until, timeout)
+        return self
+
+    def _wait(self, until: str, timeout: float) -> None:
+        suspected = ""
+        for progress in self._watch(until, timeout, self._arrive(until, timeout)):
+            if progress.has_reached(until):
+                if until == "healthy":
+                    self._check_not_failed_asleep(progress)
+                break
+            # The responses are not one snapshot: a replacement may fall between them, so a second look confirms.
+            if (reason := progress.dead_end(until)) and reason == suspected:
+                raise OrchError(
+                    f"job {self.id!r} will not be {until}: {reason}{job_text.evidence(self.client, progress, reason)}"
+                )
+            suspected = reason
+
+    def _check_not_failed_asleep(self, progress: Progress) -> None:
+        failed = retries.patiently(lambda: sleeping_failure(progress.job, progress.deployment, self._versions))
+        if failed is not None:
+            raise OrchError(
+                f"job {self.id!r} will not be healthy: its deployment finished: {failed['StatusDescription']}"
+            )
+
+    def _versions(self) -> list[responses.Job]:
+        return self._read(api.get_job_versions)["Versions"]
+
+    def _sweep(self, timeout: float | None) -> Sweep:
+        return Sweep(self, timeout)
+
+    def _output(self, progress: bool | None) -> CallOutput:
+        positions = self._seen.setdefault("shown", {})
+        return CallOutput(self, positions, is_on=is_watched() if progress is None else progress)
+
+    def progress(self) -> CallCounts:
+        """The number of a function's calls: `total`, `succeeded`, `failed`, `running` and `waiting`."""
+        return Sweep(self, retries.RETRY_SECONDS).counts()
+
+    def items(self) -> list[Item]:
+        """The items of an array that have finished so far, by index, each with `exit_code`, `error` and `log()`."""
+        return self._item_reader().items()
+
+    def _item_reader(self) -> results.OutcomeReader:
+        job = retries.patiently(self._get)
+        if ARRAY_KEY not in (job["Meta"] or {}):
+            raise BadRequest(f"job {self.id!r} is no array, so it has no items")
+        return results.OutcomeReader(self.client, job["Namespace"], self.id, math.inf)
+
+    def set_max_parallel(self, max_parallel: int) -> None:
+        """Change the number of a map's workers. Another worker repeats the call of a worker that is stopped."""
+        count = Sweep(self, retries.RETRY_SECONDS).workers_for(max_parallel)
+        scaling = {"Target": {"Group": "main"}, "Count": count}
+        api.put_job_scale(self.id, scaling, namespace=self.namespace or None).send(self.client)
+
+    def cancel_items(self, items: int | str | Iterable[int]) -> list[int]:
+        """Stop and fail items of an array or calls of a map, such as `"3,10-20"`. Returns the cancelled indexes."""
+        from orch.sdk.array.item_cancel import cancel
+
+        self._check_has_code()
+        return cancel(self.client, retries.patiently(self._get), items)
+
+    def retry_failed(self, timeout: float | None = None, *, memory: int | str | None = None) -> Self:
+        """Wait until the run has ended, and start its calls without a result again. Returns this handle.
+
+        `memory` replaces the memory of each worker.
+        """
+        with Interruptible(self, "retry_failed()"):
+            job = Sweep(self, timeout).next_round(memory_in_mib(memory))
+        if job is not None:
+            self._check_has_code()
+            self.eval_id = register(self.client, job)[0].eval_id
+        return self
+
+    def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[Progress]:
+        """The job's progress at each change, or at once without `blocks`. Raises: Timeout, with the job's state."""
+        index, rollout_index, has_warned, is_confirming = 0, 0, False, False
+
+        def read() -> tuple[Progress, int]:
+            seconds = min(begun + timeout - time.monotonic(), POLL_SECONDS)
+            progress, next_index = self._progress(index, seconds, rollout_index)
+            self._check_not_replaced(progress.job, goal)
+            return progress, next_index
+
+        while True:
+            threads.checker()()
+            left = timeout - (time.monotonic() - begun)
+            try:
+                progress, index = retries.patiently(read, begun + timeout)
+            except SystemFailure as error:
+                raise Timeout(f"job {self.id!r} was not seen {goal} after {timeout:g} s: {error}") from error
+            yield progress
+            if left <= 0:
+                raise Timeout(
+                    f"job {self.id!r} was not {goal} after {timeout:g} s: {job_text.state_text(self, progress)}"
+                )
+            if not has_warned and time.monotonic() - begun > QUIET_SECONDS and progress.is_waiting:
+                log.warning("job %r is waiting: %s", self.id, job_text.state_text(self, progress))
+                has_warned = True
+            is_confirming = bool(progress.dead_end(goal)) and not is_confirming
+            index = 0 if is_confirming or not blocks else index
+            rollout_index = progress.rollout_index if index and goal == "healthy" else 0
+
+    def _progress(self, index: int = 0, seconds: float = 0, rollout_index: int = 0) -> tuple[Progress, int]:
+        """Read the job, once its allocations have changed since `index` or the time has passed.
+
+        With a `rollout_index`, waits for a change of the deployment instead, whose success changes no allocation.
+        """
+        namespace, wait = self.namespace or None, f"{max(int(seconds * 1000), 1)}ms"
+        if rollout_index:
+            api.get_job_deployment(self.id, namespace=namespace).exchange(self.client, index=rollout_index, wait=wait)
+            index = 0
+        request = api.get_job_allocations(self.id, namespace=namespace)
+        allocs, meta = request.exchange(self.client, index=index, wait=wait)
+        job = self._get()
+        deployment = self._read(api.get_job_deployment) if job["Type"] in ("service", "system") else None
+        outcome = self._outcome() if job["Status"] == "dead" else None
+        return Progress(job, self._read(api.get_job_evaluations), allocs, deployment, outcome), meta.index
+
+    def _submitted(self, job: responses.Job) -> responses.Job | None:
+        """The version that this program submitted; None if the cluster has it no more."""
+        is_present = job["JobModifyIndex"] <= self.submitted_index
+        if is_present or "submitted" not in self._seen:  # the servers may pin the version's inputs later
+            versions = [job] if is_present else self._versions()
+            older = [one for one in versions if one["JobModifyIndex"] <= self.submitted_index]
+            self._seen["submitted"] = max(older, key=lambda one: one["Version"], default=None)
+        return self._seen["submitted"]
+
+    def _is_in_force(self, submitted: responses.Job, job: responses.Job, goal: str) -> bool:
+        """Whether the job's present version still stands for the submitted version."""
+        if submitted["CreateIndex"] != job["CreateIndex"] or work_of(submitted) != work_of(job):
+            return False
+        if goal != "healthy" or submitted["Version"] == job["Version"]:
+            return True
+        # A revert leaves the work as it is if only a count or a setting, such as an endpoint's check, has failed.
+        return not is_reverted(submitted, job, self._read(api.get_job_deployments))
+
+    def _check_not_replaced(self, job: responses.Job, goal: str) -> None:
+        if not self.submitted_index:
+            return
+        submitted = self._submitted(job)
+        if submitted is not None and self._is_in_force(submitted, job, goal):
+            return
+        reason = ""
+        if submitted is not None:
+            ended = [one for one in self._read(api.get_job_deployments) if one["JobVersion"] == submitted["Version"]]
+            own = Progress(submitted, (), self._allocations())
+            reason = "".join(f" ({one['StatusDescription']})" for one in ended[:1]) + job_text.evidence(
+                self.client, own, ""
+            )
+        raise OrchError(
+            f"job {self.id!r} will not be {goal} as submitted: version {job['Version']} replaced it{reason}"
+        )
+
+    def rerun(self) -> JobHandle:
+        """Run the job again as a new version. Submitting an unchanged batch job that has finished runs nothing."""
+        job = self._get()
+        if CALLS_KEY in (job["Meta"] or {}):
+            raise BadRequest(f"the results of job {self.id!r} are final: call retry_failed(), or submit again")
+        if _has_upload(job):
+            self._check_has_code()
+        meta = {**(job["Meta"] or {}), RUN_KEY: secrets.token_hex(8)}
+        return register(self.home or self.client, {**job, "Stop": False, "Meta": meta})[0]
+
+    def _check_has_code(self) -> None:
+        if not retries.patiently(self._is_stored):
+            raise BadRequest(f"job {self.id!r} was garbage-collected together with its upload: submit it again")
+
+    def _is_stored(self) -> bool:
+        """Whether the servers have the job itself, and not only its final record."""
+        with suppress(NotFound):
+            return bool(api.get_job(self.id, namespace=self.namespace or None).send(self.client))
+        return False
+
+    def stop(self, *, purge: bool = False) -> None:
+        """Stop the job, in all of its regions; `purge` also removes its record."""
+        request = api.delete_job(self.id, namespace=self.namespace or None, purge=purge, global_=True)
+        request.send(self.home or self.client)
+
+    def forward(
+        self, label: str | int, local_port: int | None = None, *, timeout: float = 300
+    ) -> AbstractContextManager[str]:
+        """For `with`: wait until the job runs, and yield a `HOST:PORT` on loopback that leads to the labelled port."""
+        from orch.sdk.jobs.forwarding import forward_job
+
+        return forward_job(self, str(label), local_port, timeout, lambda text: log.warning("port %s: %s", label, text))
+
+    def download(
+        self,
+        directory: str | Path = ".",
+        *,
+        wait: bool = True,
+        timeout: float | None = None,
+        checkpoint: bool = False,
+        edits: bool = False,
+        generation: str = "",
+    ) -> list[Path]:
+        """Write the job's outputs, or else its `checkpoint`, below a directory. Returns the files.
+
+        With `edits`, writes the other uploaded files that the run changed, such as notebooks.
+        `generation` chooses an ID of `generations()` instead of the newest files.
+        A local file is moved to `.orch-kept` if the run deleted the file, or replaces a version that the run never saw.
+        Waits until the job has ended, with or without success; without `wait`, takes what was stored last.
+        Raises: NotFound if the job has stored no such files; Timeout.
+        """
+        from orch.sdk.jobs.stored_files import download
+
+        if edits and checkpoint:
+            raise TypeError("pass either edits or checkpoint")
+        seconds = math.inf if timeout is None else timeout
+        with Interruptible(self, "download()"):
+            begun = self._arrive("complete", seconds)
+            if wait:
+                states = self._watch("complete", seconds, begun)
+                next(one for one in states if one.is_over and one.job["Status"] == "dead")
+        job = (self.namespace, self.id)
+        return download(self.client, job, Path(directory), checkpoint=checkpoint, edits=edits, generation=generation)
+
+    def generations(self) -> list[StoredGeneration]:
+        """The stored generations of the checkpoint and outputs, newest first for each task."""
+        from orch.sdk.jobs.stored_files import list_generations
+
+        return list_generations(self.client, (self.namespace, self.id))
+
+    def logs(self, task: str = "", *, follow: bool = False, stderr: bool = False) -> Iterator[str]:
+        """The lines that the tasks print, without those of versions before this submission.
+
+        `task` selects a task or a group. `follow` waits for tasks to start, and continues until the job has ended.
+        Raises: Unavailable, after the last line, if the start of a log is in an archive that cannot be read now.
+        """
+        kind, incomplete = "stderr" if stderr else "stdout", set[Source]()
+
+        def read(source: Source) -> Iterator[str]:
+            return read_lines(self.client, source, kind, into=incomplete, follow=follow)
+
+        if follow:
+            with Interruptible(self, "logs(follow=True)"):
+                yield from follow_logs(lambda: self._sources(task), read)
+        else:
+            for source in self._sources(task)[0]:
+                yield from read(source)
+        if incomplete:
+            raise Unavailable(f"the logs of job {self.id!r} are incomplete: {IN_ARCHIVE}")
+
+    def output(self, task: str = "", *, stderr: bool = False) -> Iterator[bytes]:
+        """As `logs(follow=True)`, but the raw bytes as they arrive."""
+        kind = "stderr" if stderr else "stdout"
+        return follow_logs(lambda: self._sources(task), lambda one: read_chunks(self.client, one, kind, follow=True))
+
+    def _sources(self, task: str) -> tuple[dict[Source, str], bool]:
+        """The started tasks, oldest first, each with its previous attempt's allocation, and whether more may start."""
+        if (where := self._locate()) is not None and not where.region:
+            return {}, not where.failure
+        progress, _ = self._progress()
+        names = {one["Name"] for group in progress.job["TaskGroups"] for one in (group, *group["Tasks"])}
+        submitted = self._submitted(progress.job) if self.submitted_index else None
+        is_over = progress.is_over and progress.job["Status"] == "dead"
+        allocs = self._allocations() if is_over else progress.allocs  # read last, so that none is missed
+        if (options := progress.job.get("Orch")) and options.get("Endpoint") is not None:
+            allocs = [*self._read(partial(api.get_job_allocations, ended_replicas=True)), *allocs]
+        previous = previous_attempts(allocs)
+        sources = {
+            (alloc["ID"], name): previous.get((alloc["ID"], name), "")
+            for alloc in sorted(allocs, key=lambda one: one["CreateIndex"])
+            if submitted is None or alloc["JobVersion"] >= submitted["Version"]
+            for name, state in (alloc["TaskStates"] or {}).items()
+            if task in ("", name, alloc["TaskGroup"]) and state["StartedAt"]
+        }
+        if task and not sources and task not in names:
+            raise NotFound(f"job {self.id!r} has no task or group {task!r}; it has {', '.join(sorted(names))}")
+        is_template = (
+            bool(progress.job["Periodic"] or progress.job["ParameterizedJob"]) and not progress.job["ParentID"]
+        )
+        return sources, not is_over and not is_template
+
+    # --- async versions ------------------------------------------------------------------------------------------
+
+    async def status_async(self) -> str:
+        """The async version of `status`."""
+        return await threads.run(self.status)
+
+    async def wait_async(self, until: str = "running", timeout: float = 300) -> Self:
+        """The async version of `wait`."""
+        return await threads.run(lambda: self.wait(until, timeout))
+
+    async def retry_failed_async(self, timeout: float | None = None, *, memory: int | str | None = None) -> Self:
+        """As `retry_failed`."""
+        return await threads.run(lambda: self.retry_failed(timeout, memory=memory))
+
+    async def download_async(
+        self,
+        directory: str | Path = ".",
+        *,
+        wait: bool = True,
+        timeout: float | None = None,
+        checkpoint: bool = False,
+        edits: bool = False,
+        generation: str = "",
+    ) -> list[Path]:
+        """As `download`."""
+        download = partial(self.download, directory, wait=wait, timeout=timeout, generation=generation)
+        return await threads.run(lambda: download(checkpoint=checkpoint, edits=edits))
+
+    async def stop_async(self, *, purge: bool = False) -> None:
+        """The async version of `stop`."""
+        await threads.run(lambda: self.stop(purge=purge))
+
+    async def logs_async(self, task: str = "", *, follow: bool = False, stderr: bool = False) -> AsyncIterator[str]:
+        """The async version of `logs`."""
+        async with aclosing(threads.iterate(lambda: self.logs(task, follow=follow, stderr=stderr))) as lines:
+            async for line in lines:
+                yield line
+
+    # --- display -------------------------------------------------------------------------------------------------
+
+    if not TYPE_CHECKING:  # a type checker must go on reporting unknown attributes
+
+        def __getattr__(self, name: str) -> NoReturn:
+            raise habits.missing(f"{type(self).__name__!r} object", name, habits.OF_JOBS)
+
+    def __repr__(self) -> str:
+        return job_text.as_text(self)
+
+    def _repr_html_(self) -> str:
+        return job_text.as_html(self)

@@ -1,0 +1,1 @@
+"""The standard streams of a script or command whose submitter stays attached."""

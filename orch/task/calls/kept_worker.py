@@ -1,0 +1,200 @@
+"""The worker of a function with `keep_warm`, which waits for further calls instead of exiting.
+
+The rules of `worker.py` hold, with three additions. A call's arguments come with its claim. What a call prints goes
+with its outcome, because the task's log mixes all calls. And an exchange without a call to claim waits on the leader,
+which responds at the next call, or tells the worker to exit (`core/watchers/kept_calls.py`).
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+import select
+import socket
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+assert sys.platform != "win32"
+
+from .. import node_api  # noqa: E402
+from . import heads  # noqa: E402
+from .claims import Claims  # noqa: E402
+from .outcomes import Outcomes  # noqa: E402
+from .process import CallProcess  # noqa: E402
+from .program import DATA, OFFSET  # noqa: E402
+from .worker import EXIT_SECONDS, Worker  # noqa: E402
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+    from ..plan import Plan
+
+OUTPUT_BYTES = 32 << 10
+"""An outcome has this much of the end of each stream: a few screens. The task's log has all of the output."""
+PIPE_BYTES = 1 << 20
+"""The largest capacity that a process without privileges can give a pipe, so that one read empties the pipe."""
+WAIT_SECONDS = 10.0
+"""How long the leader may hold an exchange, which is the most that the leader allows."""
+RESPONSE_SECONDS = 60.0
+"""The worker repeats an exchange after this time. A server gives up on the leader after 45 s."""
+CHECK_SECONDS = 0.5
+"""How often a running call's output goes to the leader. A person waits for this call, and there is only one."""
+
+
+class Stream:
+    """The stdout or the stderr of the calls' process, which the worker copies to the task's log."""
+
+    def __init__(self, descriptor: int) -> None:
+        self.descriptor = descriptor
+        self.reader, self.writer = os.pipe()
+        os.set_blocking(self.reader, False)
+        self.tail = b""
+        self.size = 0
+
+    def copy(self) -> None:
+        """Take what has arrived, without waiting."""
+        try:
+            data = os.read(self.reader, PIPE_BYTES)
+        except BlockingIOError:
+            return
+        self.tail = (self.tail + data)[-OUTPUT_BYTES:]
+        self.size += len(data)
+        with suppress(OSError):  # a log that cannot be written must not fail the call
+            while data:
+                data = data[os.write(self.descriptor, data) :]
+
+
+class KeptProcess(CallProcess):
+    """The calls' process, with the arguments of one call at a time, and with the output of that call."""
+
+    def __init__(self, tick: Callable[[], bool], stop: tuple[str, float]) -> None:
+        super().__init__(tick, preloads=False, stop=stop)
+        self._streams = {"Stdout": Stream(1), "Stderr": Stream(2)}
+        self._arguments = os.open(f"{DATA}/arguments", os.O_WRONLY)
+        self._offsets = os.open(f"{DATA}/offsets", os.O_WRONLY)
+
+    def prepare(self, arguments: bytes) -> None:
+        """Make these pickled arguments those of the upload's call 0, which is the call that the process makes."""
+        written = 0
+        while written < len(arguments):
+            written += os.pwrite(self._arguments, memoryview(arguments)[written:], written)
+        os.pwrite(self._offsets, OFFSET.pack(0) + OFFSET.pack(len(arguments)), 0)
+
+    def call(self, number: int, timeout: float | None) -> tuple[bytes, bytes | bytearray]:
+        result = super().call(0, timeout)
+        self._copy_output()  # the process has flushed its streams before it sent the result
+        return result
+
+    def output(self) -> dict[str, object] | None:
+        """The `PrintedOutput` since `clear_output`; None if nothing was printed."""
+        output: dict[str, object] = {}
+        for name, stream in self._streams.items():
+            if stream.size:
+                output[name] = base64.b64encode(stream.tail).decode()
+                output[f"{name}Size"] = stream.size
+        return output or None
+
+    def clear_output(self) -> None:
+        for stream in self._streams.values():
+            stream.tail = b""
+            stream.size = 0
+
+    def wait_idle(self, connection: socket.socket, seconds: float) -> bool:
+        """Wait until the connection is readable. False if the task is stopped first. Raises: TimeoutError."""
+        deadline = time.monotonic() + seconds
+        while not self.stops:
+            seconds_left = deadline - time.monotonic()
+            if seconds_left <= 0:
+                raise TimeoutError("the servers did not respond")
+            readable = self._select([connection, self._wakeup], seconds_left)
+            if self._wakeup in readable:
+                self._wait([self._wakeup], None)
+                if not self._pid:  # a process that dies between calls must not cost the next call an attempt
+                    self.close(0)
+            if connection in readable:
+                return True
+        return False
+
+    def _enter_child(self) -> None:
+        for stream in self._streams.values():
+            os.dup2(stream.writer, stream.descriptor)
+
+    def _select(self, sources: list[socket.socket], seconds: float) -> list[socket.socket]:
+        watched: list[Any] = [*sources, *(stream.reader for stream in self._streams.values())]
+        readable = select.select(watched, [], [], seconds)[0]
+        ready = [source for source in sources if source in readable]
+        if len(ready) < len(readable):
+            self._copy_output()
+        return ready
+
+    def _copy_output(self) -> None:
+        for stream in self._streams.values():
+            stream.copy()
+
+
+class KeptClaims(Claims[Outcomes]):
+    """Claims one call at a time, over one connection, because a new connection takes longer than a small call."""
+
+    def __init__(self, process: KeptProcess) -> None:
+        super().__init__(Outcomes, skips_checkpoints=True)
+        self._process = process
+        self._connection = node_api.Connection()
+
+    def calls(self, stops: Sequence[int], interrupted: Sequence[int] = ()) -> Iterator[int]:
+        """Yield each call once its arguments are in place, until the leader dismisses the worker, or until a stop."""
+        while not stops:
+            grant = self._await_grant()
+            if grant is None:
+                return
+            if not grant.get("Calls"):
+                if grant.get("ShouldWait"):
+                    continue
+                return
+            number = grant["Calls"][0]
+            self._process.clear_output()
+            try:
+                self._process.prepare(heads.join(base64.b64decode(grant["Arguments"]), node_api.get))
+            except (node_api.Rejected, ValueError) as error:
+                self.outcomes.add(number, f"the arguments cannot be read: {error}\n".encode(), is_error=True)
+                continue
+            self._running = [number]
+            self.is_cancelled = False
+            self._checked_at = time.monotonic()
+            yield number
+            self._running = []
+
+    def tick(self, *, is_stopping: bool) -> None:
+        """Send the running call's output, and learn whether the call is cancelled."""
+        if self._running and not is_stopping and time.monotonic() - self._checked_at > CHECK_SECONDS:
+            self._check_cancelled()
+
+    def _more_fields(self) -> dict[str, object]:
+        return {"Output": self._process.output(), "Wait": WAIT_SECONDS}
+
+    def _await_grant(self) -> dict[str, Any] | None:
+        """Report the last call, and wait for the leader's response. None if the task is stopped meanwhile."""
+        response = self._connection.request(
+            "PUT",
+            "/v1/calls",
+            self._exchange_body(want=1),
+            wait=lambda connection: self._process.wait_idle(connection, RESPONSE_SECONDS),
+        )
+        if response is None:
+            return None
+        self.outcomes = Outcomes()
+        grant: dict[str, Any] = json.loads(response)
+        return grant
+
+
+class KeptWorker(Worker):
+    """Makes the calls that the caller adds to the job, in one process."""
+
+    def __init__(self, plan: Plan) -> None:
+        process = KeptProcess(self._tick, plan["stop"])
+        super().__init__(plan, None, process, KeptClaims(process))
+        self._exit_seconds = EXIT_SECONDS  # a waiting job may need the worker's resources

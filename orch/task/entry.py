@@ -1,0 +1,41 @@
+"""Starts this package in a new interpreter.
+
+`entry.py run` starts the run whose input the node has written, `entry.py calls` makes that run's calls, and
+`entry.py PLAN` starts a plan.
+"""
+
+from __future__ import annotations
+
+import importlib
+import importlib.util
+import json
+import os
+import sys
+
+PACKAGE = "orch_task"
+"""The name of this package in a task."""
+ARCHIVE = ".zip"
+"""Appended to the directory of this package in an upload, it names the archive of the other modules."""
+PLAN = "plan.json"
+
+
+def main() -> int:
+    here = os.path.dirname(__file__)
+    local = os.environ["NOMAD_TASK_DIR"]
+    sys.path[0] = f"{local}/lib"
+    spec = importlib.util.spec_from_file_location(PACKAGE, f"{here}/__init__.py")  # the directory may have any name
+    assert spec is not None
+    package = importlib.util.module_from_spec(spec)
+    sys.modules[PACKAGE] = package
+    if sys.argv[1] not in ("run", "calls"):
+        return int(importlib.import_module(f"{PACKAGE}.launch").start(json.loads(sys.argv[1]), local))
+    package.__path__ = [here + ARCHIVE, here]
+    with open(f"{local}/{PLAN}", "rb") as file:
+        plan = json.load(file)
+    if sys.argv[1] == "calls":
+        return int(importlib.import_module(f"{PACKAGE}.calls.start").run_calls(plan, local))
+    return int(importlib.import_module(f"{PACKAGE}.launch").start_upload(plan, local))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,217 @@
+"""Stores the logs and the outputs of finished items, and holds their outcomes until the worker's next report.
+
+An outcome is reported only after all that it names is stored. If the store rejects an item's log or outputs, the item
+fails, whatever its exit code: a success would promise results that nobody can download.
+
+Each blob costs a write on a quorum of servers, so the size of an item's *content*, its two logs, decides its place:
+
+| Content | Place |
+|---|---|
+| 100 bytes, or anything up to `INLINE_BYTES` | in the outcome itself |
+| 50 KiB | in one blob with the other such contents of the report |
+| 20 MiB, or anything from `BLOB_BYTES` | in a blob of its own, at once, and without passing through memory |
+
+Outputs move to a *spool* directory, which the node stores as one manifest for each report. Below feature level 5, or on
+a node of release 0.4.0, the outputs are a part of the content instead (`item_listing.py`). `item_record.py` has the
+format of an outcome.
+"""
+
+from __future__ import annotations
+
+import binascii
+import os
+import shutil
+import stat
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from ..node_api import Rejected, store, store_blocks
+from .item_record import IN_MANIFEST, INLINE, Head
+
+INLINE_BYTES = 2 << 10
+"""Whoever lists the items downloads every outcome, so an outcome holds only a few lines of log."""
+INLINE_LISTING_BYTES = 16 << 10
+"""A listing cannot share a blob, so a longer listing than log is worth keeping in the outcome."""
+REPORT_BYTES = 2 << 20
+"""A report is one HTTP request, which the worker sends before it outgrows this size by more than one outcome."""
+BLOB_BYTES = 8 << 20
+"""One chunk of the store. It also bounds the contents that wait in the worker's memory, which the items share."""
+BLOCK_BYTES = 1 << 20
+"""How much of a large file is in memory at a time."""
+STORED_KINDS = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
+"""Sockets, pipes and devices have no content that a download could restore."""
+
+
+class Part(NamedTuple):
+    """The first `size` bytes of a file."""
+
+    path: str
+    size: int
+
+
+def _read_blocks(parts: Sequence[Part]) -> Iterator[bytes]:
+    """Yield the bytes of the parts. Raises: Rejected, because the sender would take an OSError for an outage."""
+    for path, size in parts:
+        try:
+            with open(path, "rb") as file:
+                for start in range(0, size, BLOCK_BYTES):
+                    wanted = min(BLOCK_BYTES, size - start)
+                    block = file.read(wanted)
+                    if len(block) < wanted:
+                        raise Rejected(f"{path} became shorter while it was read")
+                    yield block
+        except OSError as error:
+            raise Rejected(f"cannot read {path}: {error.strerror}") from None
+
+
+def _inline_place(data: bytes) -> str:
+    return INLINE + binascii.b2a_base64(data, newline=False).decode()
+
+
+def _with_listing(head: Head, outputs: Mapping[str, os.stat_result]) -> Head:
+    """The head with a listing of the outputs, in the format of feature level 4. Raises: OSError, Rejected."""
+    from .item_listing import listing_of  # slow, and most arrays do without
+
+    listing = listing_of(outputs)
+    place = _inline_place(listing) if len(listing) <= INLINE_LISTING_BYTES else f"{store([listing])}.0"
+    return head._replace(listing_bytes=len(listing), listing_place=place)
+
+
+def _move(outputs: Mapping[str, os.stat_result], target: str) -> None:
+    """Move the outputs below `target`. A directory must come before its content. Raises: OSError."""
+    for name, status in outputs.items():
+        is_directory = stat.S_ISDIR(status.st_mode)
+        directory = name if is_directory else os.path.dirname(name)
+        if not os.path.isdir(f"{target}/{directory}"):
+            os.makedirs(f"{target}/{directory}")
+        if stat.S_ISREG(status.st_mode):
+            os.close(os.open(name, os.O_RDONLY))  # an unreadable file must fail only its own item
+        if not is_directory:  # a directory stays, because it may hold uploaded files too
+            os.rename(name, f"{target}/{name}")
+
+
+class ItemOutcomes:
+    """The outcomes of one report, with the logs and outputs that are not stored yet.
+
+    Outputs wait in the directory `spool`, until `store_spool` stores them and returns the name of their manifest.
+    """
+
+    def __init__(self, spool: str, store_spool: Callable[[], str]) -> None:
+        self.count = 0
+        self._spool = spool
+        self._store_spool = store_spool
+        self._heads: dict[int, Head] = {}
+        """By the item's position, which is its call's number."""
+        self._report_bytes = 0
+        self._spooled_calls: set[int] = set()
+        self._waiting_contents: dict[int, bytes] = {}
+        self._unstored_bytes = 0
+        """Of the waiting contents and the spool."""
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the worker should report before it starts another item."""
+        return self._report_bytes > REPORT_BYTES or self._unstored_bytes >= BLOB_BYTES
+
+    def add(
+        self, call: int, head: Head, logs: Sequence[Part], outputs: Mapping[str, os.stat_result], *, in_manifest: bool
+    ) -> None:
+        """Take the outcome of a finished item. Afterwards the next item may overwrite the logs and the outputs."""
+        self.count += 1
+        self._heads[call] = head
+        try:
+            content = list(logs)
+            if outputs:
+                content += self._add_outputs(call, outputs, in_manifest=in_manifest)
+            if content:
+                self._add_content(call, content)
+        except (Rejected, OSError) as error:
+            self._fail(call, error)
+        head = self._heads[call]
+        variable_bytes = len(head.place) + len(head.listing_place) + len(head.error.encode(errors="replace"))
+        self._report_bytes += 2 * variable_bytes  # generous for Base64, which adds a third
+
+    def report(self) -> list[dict[str, object]]:
+        """Store what still waits, and return the outcomes for an exchange. A repeated report stores nothing twice."""
+        self._store_outputs()
+        self._store_contents()
+        outcomes: list[dict[str, object]] = []
+        for call, head in self._heads.items():
+            encoded = binascii.b2a_base64(head.encode(), newline=False).decode()
+            outcomes.append({"Call": call, "IsError": bool(head.error), "Head": encoded})
+        return outcomes
+
+    def _add_outputs(self, call: int, written: Mapping[str, os.stat_result], *, in_manifest: bool) -> list[Part]:
+        """Spool or list the item's outputs. Returns the files that belong to the item's content."""
+        names = [name for name in sorted(written) if stat.S_IFMT(written[name].st_mode) in STORED_KINDS]
+        outputs = {name: written[name] for name in names}
+        files = [Part(name, status.st_size) for name, status in outputs.items() if stat.S_ISREG(status.st_mode)]
+        if not (in_manifest and outputs):
+            self._heads[call] = _with_listing(self._heads[call], outputs)
+            return files
+        size = sum(file.size for file in files)
+        if size >= BLOB_BYTES:  # large outputs have their own manifest, whose rejection fails no other item
+            self._store_outputs()
+        _move(outputs, f"{self._spool}/{self._heads[call].item}")
+        self._spooled_calls.add(call)
+        self._unstored_bytes += size
+        return []
+
+    def _add_content(self, call: int, parts: Sequence[Part]) -> None:
+        size = sum(part.size for part in parts)
+        if size >= BLOB_BYTES:
+            blob = store_blocks(size, lambda: _read_blocks(parts))
+            self._set_place(call, f"{blob}.0")
+            return
+        content = b"".join(_read_blocks(parts))
+        if size <= INLINE_BYTES:
+            self._set_place(call, _inline_place(content))
+        else:
+            self._waiting_contents[call] = content
+            self._unstored_bytes += size
+
+    def _set_place(self, call: int, place: str) -> None:
+        self._heads[call] = self._heads[call]._replace(place=place)
+
+    def _store_outputs(self) -> None:
+        """Store the spool as one manifest. A rejection fails every item that has outputs there."""
+        calls = self._spooled_calls
+        if not calls:
+            return
+        self._spooled_calls = set()
+        try:
+            manifest = self._store_spool()
+        except Rejected as rejection:
+            for call in calls:
+                self._fail(call, rejection)
+        else:
+            place = f"{IN_MANIFEST}{manifest}.0"
+            for call in calls:  # `item_record.py` explains the size of 1
+                self._heads[call] = self._heads[call]._replace(listing_bytes=1, listing_place=place)
+        shutil.rmtree(self._spool, ignore_errors=True)
+
+    def _store_contents(self) -> None:
+        """Store the waiting contents as one blob. A rejection fails every item that has its content there."""
+        contents = self._waiting_contents
+        if not contents:
+            return
+        self._waiting_contents = {}
+        try:
+            blob = store(list(contents.values()))
+        except Rejected as rejection:
+            for call in contents:
+                self._fail(call, rejection)
+            return
+        offset = 0
+        for call, content in contents.items():
+            self._set_place(call, f"{blob}.{offset}")
+            offset += len(content)
+
+    def _fail(self, call: int, cause: BaseException) -> None:
+        """Make the outcome a failure that names nothing stored, and keeps the item's exit code and its own error."""
+        head = self._heads[call]
+        error = f"{head.error}\nthe item's log and outputs cannot be stored: {cause}"
+        self._heads[call] = Head(head.item, head.exit_code, error=error.lstrip())
+        self._waiting_contents.pop(call, None)
+        self._spooled_calls.discard(call)
+        shutil.rmtree(f"{self._spool}/{head.item}", ignore_errors=True)

@@ -1,0 +1,273 @@
+"""Lets each item of a worker start as if the item were alone, with the uploaded files and its own checkpoint.
+
+An item here is also a call of a map without `reuse`. A new container for each item would take far longer than a short
+item. So the items share the worker's directories, and the worker undoes what each item has changed:
+
+| After | Undone |
+|---|---|
+| a failed attempt that is retried | processes, shared memory, and the outputs outside the checkpoint |
+| an item | processes, shared memory, packages, and all files of the working directory, `home` and `tmp` |
+| an item, with `reuse` | processes, System V shared memory, the outputs and the checkpoint |
+
+Example: item 3 writes `out/a`, `ckpt/step` and `notes`, and fails. Its retry finds `ckpt/step` and `notes`, and fails
+too. The node stores `ckpt/step` for `orch job retry`, and `out/a` goes with the outcome. Item 4 finds none of them.
+
+The file `running` names the running item. If the worker is killed, that *mark* tells the node whose checkpoint to
+store, and tells the restarted worker which item to blame. `node/task_hooks/items.py` is the node's side.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+assert sys.platform != "win32"
+
+from ..node_api import Rejected, ask_node, node_serves_items  # noqa: E402
+from ..processes import kernel  # noqa: E402
+from . import item_rules, leftovers  # noqa: E402
+from .file_changes import BYTECODE, Changes, is_within  # noqa: E402
+from .file_reset import FileReset  # noqa: E402
+
+STATE = "items"
+"""The worker's own directory, below `local`."""
+SHARED_MEMORY = "/dev/shm"
+FETCHED_FILES = 2000
+"""The paths in one request to the node. So many paths of the greatest length, 4 KiB, fit the node's limit of 8 MiB."""
+IDLE, RUNNING, KILLED = b"-", b"R", b"K"
+MARK = b"%s %10d %20d %10d\n"
+"""The first line of the file `running`: a state, the item's position and index, and how often its worker was killed.
+
+The second line has the item's paths, in JSON. The first line has a fixed width, so that one write replaces that line.
+When the worker has exited, the node replaces the state `RUNNING`.
+"""
+
+
+class ItemSpace:
+    """The directories, processes and shared memory that the items of one worker use in turns.
+
+    For each item, call `begin`, then `prepare_retry` between its attempts, and then `finish`. `modules` are directories
+    below `local`. `outputs` and `checkpoint` are paths from the working directory.
+    """
+
+    def __init__(
+        self,
+        local: str,
+        *,
+        modules: Sequence[str] = (),
+        outputs: Sequence[str] = (),
+        checkpoint: str = "",
+        reuse: bool = False,
+    ) -> None:
+        local = os.path.realpath(local)
+        self.state = f"{local}/{STATE}"
+        self.has_node = node_serves_items()
+        """False on a node of release 0.4.0, where a checkpoint lasts only for the retries on this worker."""
+        self.interrupted: list[int] = []
+        """The position of the item during which this task was killed, if there is such an item."""
+        self._kills = 0
+        """How often the worker was killed during that item."""
+        self._reuses = reuse
+        self._local = local
+        self._code = f"{local}/code"
+        self._outputs = [f"{self._code}/{name}" for name in outputs]
+        self._checkpoint = f"{self._code}/{checkpoint}" if checkpoint else f"{self.state}/checkpoint"
+        self._is_checkpoint_named = bool(checkpoint)
+        self._is_checkpoint_restored = False
+        self._position = 0
+        self._index = 0
+
+        os.environ["ORCH_CHECKPOINT_DIR"] = self._checkpoint
+        os.makedirs(self.state, exist_ok=True)
+        with suppress(FileExistsError):
+            os.makedirs(self._checkpoint)
+        self._mark = os.open(f"{self.state}/running", os.O_RDWR | os.O_CREAT, 0o666)
+        self._take_over_mark()
+
+        kernel.adopt_orphans()
+        description = ask_node("describe") if self.has_node else {}
+        self._segments = leftovers.Segments(description.get("ipc_namespace", ""))
+        self._packages = leftovers.ChangedPackages(local)
+        self._strays = leftovers.StrayFiles(f"{self.state}/strays")
+        owns_shared_memory = description.get("owns_shared_memory") and os.path.isdir(SHARED_MEMORY)
+        self._memory = [SHARED_MEMORY] if owns_shared_memory else []
+        stamps = description.get("uploaded", {})
+        uploaded = {local + path.removeprefix("local"): stamp for path, stamp in stamps.items()}
+        roots = [*self._own_directories(modules), *self._memory]
+        caches = [f"{local}/home/.cache"]  # a model that one item has downloaded serves the next item too
+        self._files = FileReset(roots, caches, f"{self.state}/baseline", uploaded, self._fetch_uploads)
+        self._reset_changes()  # those of the item during which the worker was killed
+
+    def for_node(self, path: str) -> str:
+        """The path as the node names it, from the task's directory."""
+        return "local" + path.removeprefix(self._local)
+
+    def reason_not_to_start(self, position: int, retries: int) -> str:
+        """Why the item must fail without another attempt; empty if the item may start."""
+        if position not in self.interrupted or not item_rules.has_used_all_attempts(self._kills, retries):
+            return ""
+        return f"its worker was killed {self._kills} times, perhaps at the memory limit, which includes {SHARED_MEMORY}"
+
+    def begin(self, position: int, index: int, *, has_checkpoint: bool) -> None:
+        """Restore the item's checkpoint, and mark the item as running. Raises: Rejected if the restore fails."""
+        self._position = position
+        self._index = index
+        self._is_checkpoint_restored = False
+        if has_checkpoint and self.has_node:
+            try:
+                self._ask_about_checkpoint("restore_checkpoint")
+            except Rejected:
+                self._reset_changes()  # the next item must not find a part of this checkpoint
+                raise
+            self._is_checkpoint_restored = True
+        kills = self._kills if position in self.interrupted else 0
+        os.pwrite(self._mark, MARK % (RUNNING, position, index, kills), 0)
+
+    def prepare_retry(self, *, was_killed: bool) -> None:
+        """Prepare the next attempt of a failed item. Like a restarted run, that attempt finds the item's files."""
+
+        def is_reset(path: str) -> bool:
+            return is_within(path, [*self._outputs, *self._memory]) and not is_within(path, [self._checkpoint])
+
+        changes = self._end_attempt()
+        if changes:
+            self._files.undo_part(changes, is_reset)
+            self._enter_working_directory()
+        has_saved = changes is not None and self._touches_checkpoint(changes)
+        if self.has_node and (self._is_checkpoint_restored or has_saved):
+            ending = item_rules.checkpoint_ending(has_failed=True, was_killed=was_killed)
+            try:  # the node decides whether the attempt starts from an earlier save
+                self._ask_about_checkpoint("retry_checkpoint", ending=ending)
+            except Rejected as rejection:
+                self._warn_of_checkpoint(rejection)
+
+    def finish(
+        self, take_outputs: Callable[[dict[str, os.stat_result]], None], *, has_failed: bool, was_killed: bool
+    ) -> None:
+        """Store the item's checkpoint, hand over its outputs, and undo its changes.
+
+        `take_outputs` gets what the item wrote below the outputs, by name, and may move the files away.
+        """
+        changes = self._end_attempt()
+        if changes:
+            self._store_checkpoint(changes, has_failed=has_failed, was_killed=was_killed)
+        os.pwrite(self._mark, IDLE, 0)  # before the reset, whose files the node must not take for a save
+        if not self._reuses:
+            self._packages.undo()
+        if changes is None:
+            take_outputs({})
+            return
+        outputs = {}
+        for path, status in changes.written.items():
+            if is_within(path, self._outputs):
+                outputs[path.removeprefix(f"{self._code}/")] = status
+        if outputs:
+            self._enter_working_directory()
+        take_outputs(outputs)
+        self._reset(changes)
+
+    def close(self) -> None:
+        """Put back the files that no output names, so that the node tells the user of those files.
+
+        The checkpoint and the outputs of an item that has not finished stay in place, for the node to store.
+        """
+        self._strays.put_back()
+
+    def _own_directories(self, modules: Sequence[str]) -> list[str]:
+        """The directories to reset. They belong to this task alone, so none is a link or lies on a volume."""
+        local = self._local
+        candidates = {self._code, self._checkpoint, f"{local}/home"}
+        candidates.update(f"{local}/{name}" for name in modules)
+        if os.path.basename(local) == "local":
+            task_directory = os.path.dirname(local)  # `/` for a task with its own root file system
+            temporary = os.path.join(task_directory, "tmp")
+            with suppress(OSError):
+                os.mkdir(temporary)  # an image may have none
+            candidates.add(temporary)
+        volumes = [point for point in kernel.mount_points() if point != "/" and not is_within(local, [point])]
+        directories = {path for path in candidates if os.path.isdir(path) and os.path.realpath(path) == path}
+        outermost = [path for path in directories if not is_within(path, directories - {path})]
+        return sorted(path for path in outermost if not is_within(path, volumes))
+
+    def _take_over_mark(self) -> None:
+        """Learn whether this task's last start was killed during an item, and mark the worker as idle."""
+        with suppress(ValueError):  # the first start finds an empty file
+            first_line = os.read(self._mark, 100).partition(b"\n")[0]
+            state, position, _, kills = first_line.split()
+            if state in (RUNNING, KILLED):
+                self.interrupted = [int(position)]
+                self._kills = int(kills) + 1
+        paths = {"checkpoint": self.for_node(self._checkpoint), "outputs": list(map(self.for_node, self._outputs))}
+        os.pwrite(self._mark, MARK % (IDLE, 0, 0, 0) + json.dumps(paths).encode(), 0)
+
+    def _fetch_uploads(self, paths: Sequence[str]) -> None:
+        """Have the node write these uploaded files again."""
+        for start in range(0, len(paths), FETCHED_FILES):
+            batch = paths[start : start + FETCHED_FILES]
+            ask_node("restore_upload", paths=list(map(self.for_node, batch)))
+
+    def _end_attempt(self) -> Changes | None:
+        """End what the attempt has left running, and then list the changed files. None if nothing has changed."""
+        leftovers.end_descendants()
+        self._segments.remove_all()
+        return self._files.changes()
+
+    def _touches_checkpoint(self, changes: Changes) -> bool:
+        return any(is_within(path, [self._checkpoint]) for path in (*changes.written, *changes.lost))
+
+    def _store_checkpoint(self, changes: Changes, *, has_failed: bool, was_killed: bool) -> None:
+        is_changed = self._touches_checkpoint(changes)
+        is_required = item_rules.must_store_checkpoint(
+            is_restored=self._is_checkpoint_restored,
+            is_changed=is_changed,
+            has_failed=has_failed,
+            is_named=self._is_checkpoint_named,
+        )
+        # The node may have stored a save while the item ran, even a save that the item has deleted since. Only the
+        # node knows, and replaces such a generation with the final state.
+        may_have_generation = self.has_node and (is_changed or self._checkpoint in changes.opened)
+        if not (is_required or may_have_generation):
+            return
+        if not self.has_node:
+            self._warn_of_checkpoint("this node runs an earlier release of orch")
+            return
+        ending = item_rules.checkpoint_ending(has_failed=has_failed, was_killed=was_killed)
+        try:
+            self._ask_about_checkpoint("store_checkpoint", ending=ending, is_optional=not is_required)
+        except Rejected as rejection:
+            self._warn_of_checkpoint(rejection)
+
+    def _ask_about_checkpoint(self, action: str, **details: object) -> None:
+        paths = [self.for_node(self._checkpoint)]
+        ask_node(action, position=self._position, index=self._index, paths=paths, **details)
+
+    def _warn_of_checkpoint(self, cause: object) -> None:
+        """A checkpoint only saves time, so its loss does not fail the item."""
+        print(f"warning: the checkpoint of item {self._index} is not stored: {cause}", file=sys.stderr)
+
+    def _reset_changes(self) -> None:
+        changes = self._files.changes()
+        if changes:
+            self._reset(changes)
+
+    def _reset(self, changes: Changes) -> None:
+        declared = [self._checkpoint, *self._outputs]
+        if self._reuses:
+            self._files.undo_part(changes, lambda path: is_within(path, declared))
+        else:
+            for path, status in changes.written.items():
+                is_stray = is_within(path, [self._code]) and not is_within(path, declared)
+                if is_stray and stat.S_ISREG(status.st_mode) and f"/{BYTECODE}/" not in path:
+                    self._strays.hide(path)
+            self._files.undo(changes)
+        self._enter_working_directory()
+
+    def _enter_working_directory(self) -> None:
+        """An item or a reset may have replaced the directory. A partial reset does not undo its removal."""
+        with suppress(FileExistsError):
+            os.mkdir(self._code)
+        os.chdir(self._code)

@@ -1,0 +1,136 @@
+"""Prepares the environment of a run, and starts its script, command or calls."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from . import environment, repository
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from .plan import Plan
+
+PREPARING = ".orch-preparing"
+
+
+def start_upload(plan: Plan, local: str) -> int:
+    """As `start`, in the uploaded working directory."""
+    os.chdir(f"{local}/code")
+    repository.attach(local, has_items="array" in plan or plan.get("calls", 1) > 1)
+    if os.path.exists(environment.MLFLOW_DATABASE) or os.path.exists(environment.MLFLOW_FILE_STORE):
+        from .mlflow_stores import check_upload
+
+        check_upload()
+    return start(plan, local, is_run=True)
+
+
+def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
+    """Prepare the environment, and start what the plan names."""
+    environment.make_home(local, is_private=bool(plan.get("ray")))
+    for path in plan.get("writable", ()):
+        if not os.access(path, os.W_OK):
+            print(
+                f"warning: user {os.environ.get('USER', '')} cannot write to the volume at {path}. Create the volume "
+                'with parameters { mode = "0777" }, ask an operator for a run_as block in the namespace, or add :ro if '
+                "the run only reads it",
+                file=sys.stderr,
+            )
+    python = _prepared_interpreter(plan, local, is_run=is_run)
+    if "saving" in plan:
+        from .saving import offer_as_orch
+
+        offer_as_orch(python, f"{local}/{plan['saving']}")
+    is_gang = bool(plan.get("nodes") or plan.get("ray"))
+    if "command" in plan and not is_gang:
+        from .processes.local_workers import count_workers
+
+        environment.limit_threads(count_workers(plan["command"]))
+    else:
+        environment.limit_threads(max(environment.gpus(), 1) if is_gang and not plan.get("ray") else 1)
+    if "directory" in plan:
+        os.chdir(f"{local}/code/{plan['directory']}")
+    if "command" in plan:
+        from .processes.commands import find_program, interpreter_for
+
+        program = find_program(plan["command"][0])
+        command = [*interpreter_for(program), program, *plan["command"][1:]]
+    elif "directory" in plan:
+        command = [python, "--", os.path.relpath(f"{local}/code/{plan['script'][1]}"), *plan["script"][2:]]
+    elif "script" in plan:
+        command = [python, *plan["script"]]
+    elif is_gang or python != sys.executable:
+        command = [python, f"{local}/lib/{__package__}/entry.py", "calls"]
+    else:
+        from .calls.start import run_calls
+
+        return run_calls(plan, local)
+    if "array" in plan:
+        from pathlib import Path
+
+        from .items.item_worker import ItemWorker  # type: ignore[attr-defined, unused-ignore]
+
+        code: int = ItemWorker(plan, command, Path(local)).run()
+        return code
+    if plan.get("ray"):
+        from .processes.private_ray import run_with_ray
+
+        return run_with_ray(python, command)
+    if is_gang:
+        from .processes.member import run_member
+
+        return run_member(python, command, is_launcher="command" in plan)
+    from .processes.init import leave_process_one
+
+    leave_process_one()
+    try:
+        os.execv(command[0], command)
+    except OSError as error:
+        from .processes.children import cannot_start
+
+        return cannot_start(command, error)
+
+
+def _prepared_interpreter(plan: Plan, local: str, *, is_run: bool) -> str:
+    """As `_interpreter`. An installation may print nothing for long, so a file tells the node that it is no stall."""
+    if not environment.has_packages(plan) and "python" not in plan.get("pins", {}):
+        return _interpreter(plan, local, is_run=is_run)
+    marker = f"{local}/{PREPARING}"
+    os.close(os.open(marker, os.O_WRONLY | os.O_CREAT, 0o600))
+    try:
+        return _interpreter(plan, local, is_run=is_run)
+    finally:
+        os.unlink(marker)
+
+
+def _interpreter(plan: Plan, local: str, *, is_run: bool) -> str:
+    """The interpreter that has the run's packages."""
+    python, pins = sys.executable, plan.get("pins", {})
+    if "python" in pins:
+        from .packages.interpreters import choose
+
+        python = choose(pins["python"], local)
+    if python == sys.executable or plan.get("project"):  # or the node's launchers would start another version
+        environment.prefer(sys.executable)
+    if environment.has_packages(plan) or python != sys.executable:
+        from pathlib import Path
+
+        from .packages.installation import prepare
+
+        python = str(prepare(plan, python, Path(local)) / "bin/python")
+        environment.prefer(python)
+    elif is_run and os.environ.get("ORCH_PYTHON_CACHE"):  # an image's Python is the run's own
+        from .packages.empty_environment import enter
+
+        try:
+            enter(local, has_items=environment.resets_between_items(plan))
+        except OSError as error:
+            sys.exit(f"could not prepare the run's environment: {error}")
+        python = sys.executable
+        environment.prefer(python)
+    if not os.path.exists(f"{os.path.dirname(python)}/python"):  # a system has only `python3`
+        os.makedirs(f"{local}/bin", exist_ok=True)
+        if not os.path.islink(f"{local}/bin/python"):
+            os.symlink(python, f"{local}/bin/python")
+        os.environ["PATH"] += f"{os.pathsep}{local}/bin"
+    return python

@@ -1,0 +1,88 @@
+"""Runs uv or pip within the limits of a run, and shows the progress."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+import time
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from .. import environment
+from . import certificates
+
+UV_CACHE = "uv-2"
+"""Not `uv`: the runs of release 0.4.0 can edit the files there through their environments' hard links."""
+MIB_PER_INSTALLER = 256
+"""Each installer is matched by an interpreter that compiles bytecode."""
+PROGRESS_SECONDS = 10.0
+
+
+class InstallFailed(Exception):
+    """The installer has printed the reason."""
+
+
+def warn(text: str) -> None:
+    print(f"warning: {text}", file=sys.stderr, flush=True)
+
+
+def concurrency() -> dict[str, str]:
+    """uv's defaults follow the CPUs of the host, whose interpreters may not fit in the run's memory."""
+    affordable = int(os.environ.get("NOMAD_MEMORY_LIMIT") or 0) // MIB_PER_INSTALLER
+    installs = max(min(affordable, os.cpu_count() or 1), 1)
+    return {"UV_CONCURRENT_INSTALLS": str(installs), "UV_CONCURRENT_BUILDS": str(min(installs, environment.cpus()))}
+
+
+def install(what: str, command: Sequence[str], target: Path, logins: Mapping[str, str] | None = None) -> None:
+    print(f"installing {what}", file=sys.stderr, flush=True)
+    cache = environment.cache(target.parents[1])
+    defaults = {**certificates.uv_variables(), "UV_CACHE_DIR": str(cache / UV_CACHE), "UV_PYTHON_DOWNLOADS": "never"}
+    variables = {**defaults, **concurrency(), **(logins or {}), **os.environ, "UV_PROJECT_ENVIRONMENT": str(target)}
+    if target.parent != cache or "UV_CACHE_DIR" in os.environ or variables.get("UV_LINK_MODE") == "symlink":
+        variables["UV_LINK_MODE"] = "copy"  # a file that a run can edit has no link into a cached environment
+    variables.pop("VIRTUAL_ENV", None)  # uv warns if this names another environment
+    if _run(command, variables, target):
+        raise InstallFailed(f"could not install {what}: see the installer's output above")
+
+
+def compile_bytecode(target: Path) -> None:
+    """Compile an environment's modules, which every run would otherwise compile again.
+
+    Directories named `tests` are left out: they are most of the code of packages such as pandas, and programs rarely
+    import them. A file that does not compile is no error, since the import reports that file if a program needs it.
+    """
+    library = str(target / "lib")
+    workers = os.environ.get("UV_CONCURRENT_INSTALLS") or concurrency()["UV_CONCURRENT_INSTALLS"]
+    command = [str(target / "bin/python"), "-S", "-W", "ignore", "-m", "compileall", "-qq", "-j", workers]
+    # No module of the upload, which is the working directory, may hide a module of the standard library.
+    variables = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+    _run([*command, "-x", f"^{re.escape(library)}/.*/tests/", library], variables, target, directory=target)
+
+
+def _run(command: Sequence[str], variables: Mapping[str, str], target: Path, directory: Path | None = None) -> int:
+    """Run a step of an installation, and report its progress. Returns the exit code."""
+    import subprocess
+
+    begun = time.monotonic()
+    with subprocess.Popen(command, stdout=sys.stderr, env=variables, cwd=directory) as installer:
+        while installer.returncode is None:
+            try:
+                installer.wait(PROGRESS_SECONDS)
+            except subprocess.TimeoutExpired:
+                progress = f"still installing after {time.monotonic() - begun:.0f} s{_compiled(target)}"
+                print(progress, file=sys.stderr, flush=True)
+    return installer.returncode
+
+
+def _compiled(target: Path) -> str:
+    """The progress of compiling bytecode; empty before its start."""
+    suffixes: Counter[str] = Counter()
+    for _, directories, names in os.walk(target / "lib"):
+        suffixes.update(name.rpartition(".")[2] for name in names)
+        if "tests" in directories:
+            directories.remove("tests")
+    if not suffixes["pyc"]:
+        return ""
+    return f": compiled {min(suffixes['pyc'], suffixes['py'])} of {suffixes['py']} Python files"

@@ -1,0 +1,104 @@
+"""Gives all replicas of an endpoint's release the package versions that its first replica has resolved.
+
+A *resolution* is the text of a constraints file or of a `uv.lock`. A blob is written once, so the first offer wins.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from . import layers
+from .environment_cache import COMPLETE, cached, path_of
+from .installer import InstallFailed, warn
+from .layers import Base
+
+BLOB_PREFIX = "private-packages-"
+"""`PACKAGES_PREFIX` of `model/run_data/names.py`, which a task cannot import."""
+COPY = ".orch-resolution"
+"""In `local`, so that a restart in place needs no server."""
+
+
+def release() -> str:
+    """The ID of this task's release; empty in a run."""
+    value = os.environ.get("NOMAD_META_orch_input", "")  # noqa: SIM112
+    return value if re.fullmatch(r"[0-9a-f]{16}", value) else ""
+
+
+def agreed_environment(
+    base: Base,
+    key: Sequence[object],
+    cache: Path,
+    build: Callable[[Path, str], None],
+    resolution_of: Callable[[Path], str],
+    local: Path,
+) -> Path:
+    """As `cached`. `build` gets the release's resolution, or "" to resolve the packages itself."""
+    agreed = _load(local)
+    usual = path_of(base, key, cache)
+    if not agreed or (usual / COMPLETE).exists():
+        own = resolution_of(cached(base, key, cache, lambda target: build(target, "")))
+        agreed = agreed or _offer(own, local)
+        if own == agreed:
+            return usual
+    try:
+        return cached(base, [*key, agreed], cache, lambda target: build(target, agreed))
+    except InstallFailed as failure:
+        raise InstallFailed(
+            f"{failure}. A replica needs the versions of its release's first replica; `orch serve` makes a new release"
+        ) from None
+
+
+def _load(local: Path) -> str:
+    """Empty if no replica has offered a resolution yet."""
+    from .. import node_api
+
+    copy = local / COPY
+    if not copy.exists():
+        if not (content := node_api.find(BLOB_PREFIX + release())):
+            return ""
+        with copy.with_suffix(".new").open("wb") as file:
+            file.write(content)
+            file.flush()
+            os.fsync(file.fileno())
+        copy.with_suffix(".new").replace(copy)
+    return copy.read_text("utf-8")
+
+
+def _offer(resolution: str, local: Path) -> str:
+    """Returns the resolution that has won."""
+    from .. import node_api
+
+    try:
+        node_api.put(BLOB_PREFIX + release(), resolution.encode())
+    except node_api.Rejected:
+        if not _load(local):
+            raise
+    return _load(local)
+
+
+def constraints_of(environment: Path, parents: Sequence[str] = ()) -> str:
+    """The resolution of an environment, with the preinstalled packages that may have met a requirement."""
+    site = layers.site_packages(environment)
+    lines = ["# The versions of the release's first replica"]
+    for name, path in sorted(layers.distributions([site, *parents]).items()):
+        origin = path / "direct_url.json"
+        if path.parent != site or not origin.exists():
+            lines.append(f"{name}=={layers.version_of(path)}")
+        elif checkout := json.loads(origin.read_bytes()).get("vcs_info"):
+            commit = checkout["commit_id"]
+            if checkout.get("requested_revision") != commit:
+                warn(f"later replicas may get another commit of {name}: end its URL with @{commit}")
+    return "\n".join(lines)
+
+
+def constraint_arguments(resolution: str, target: Path) -> list[str]:
+    """For pip or uv."""
+    if not resolution:
+        return []
+    path = target / "release-constraints.txt"
+    path.write_text(resolution, "utf-8")
+    return ["-c", path.as_uri()]  # uv splits this option's value at spaces

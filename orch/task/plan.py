@@ -1,0 +1,40 @@
+"""`plan.json` of a run's input: what the submitting program asks the task to do."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TypedDict
+
+from .items.item_plan import ArrayPlan
+from .packages.pins import Pins
+
+
+class Plan(TypedDict, total=False):
+    """A plan has `script` (arguments of the interpreter), `command`, or else `calls` of a function."""
+
+    script: list[str]
+    command: list[str]
+    directory: str
+    """The subdirectory of the upload in which the script or the command starts."""
+    array: ArrayPlan
+    """The script or the command runs once for each item."""
+    saving: str
+    """The directory with a module `orch` that can only declare a save."""
+    calls: int
+    workers: int
+    paths: Sequence[str]
+    timeout: float | None
+    stop: tuple[str, float]
+    """The signal for an item that has timed out or is cancelled, and the seconds until the item is killed."""
+    reuse: bool
+    keep_warm: bool
+    """The run starts with 0 `calls`, and its worker waits for the calls that the caller adds."""
+    retries: int
+    python: str
+    pip: Sequence[str]
+    requirements: Sequence[str]
+    project: str
+    pins: Pins
+    writable: list[str]
+    nodes: int
+    ray: bool

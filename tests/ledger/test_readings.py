@@ -1,0 +1,218 @@
+"""The hosts' ledgers share the servers' listings of Ray. Real keepers run in virtual time; Ray's calls are replaced."""
+
+import asyncio
+import threading
+from collections import Counter
+from concurrent.futures import Future
+from functools import partial
+from itertools import pairwise
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+
+from orch.actors.server import read_ray
+from orch.actors.wiring.ledger import asking
+from orch.common.ledger import groups
+from orch.common.rpc import ray_internals
+from orch.common.rpc.server_pool import Servers
+from orch.core.ledger.layout import CPU
+from orch.core.ledger.reservations import REMOVALS_PER_DOUBLING, RESERVATION_TIMEOUT, Claim
+from orch.model.errors import NotFound
+from orch.node.ledger import feed, keeper
+from orch.server.ray_readings import Readings
+from orch.sim.cluster.world import close_tasks
+from orch.sim.loop import VirtualLoop
+from tests.ledger.ray_model import NODE, TOTALS
+from tests.support.cluster import local_cluster, until
+
+
+class Groups:
+    """One host's groups, which Ray grants while the host has a free CPU."""
+
+    worker_type = ""
+    totals = TOTALS
+    connect = visible = actors = foreign_groups = dict
+
+    def __init__(self, node_id, free):
+        self.node_id, self.free, self.slots = node_id, free, set()
+
+    def exists(self, slot):
+        return False
+
+    def create(self, slot, amount):
+        self.slots.add(slot)
+
+    def remove(self, slot):
+        self.slots.discard(slot)
+
+    def state(self, slot):
+        return "CREATED" if self.free[CPU] else "PENDING"
+
+
+class Fleet:
+    def __init__(self, monkeypatch, size, keepers=None, **options):
+        self.loop, self.counts, self.listed_at = VirtualLoop(Random(1)), Counter(), []
+        self.free = {str(number): dict(TOTALS) for number in range(size)}
+        self.demand, self.error, self.parked_at = set(), None, []
+        self.readings = Readings(lambda: pytest.fail("a fault"))
+        monkeypatch.setattr(keeper, "time", SimpleNamespace(monotonic=self.loop.time))
+        monkeypatch.setattr(ray_internals, "available_by_node", self.list_nodes)
+        monkeypatch.setattr(groups, "demanded", lambda: self.counts.update(["demand"]) or set(self.demand))
+        self.hosts = [Groups(name, self.free[name]) for name in list(self.free)[:keepers]]
+        callbacks = {"on_change": list, "on_idle": lambda: self.parked_at.append(self.loop.time())}
+        self.keepers = [keeper.Keeper(host, lambda: NODE, ask=self.ask, **callbacks, **options) for host in self.hosts]
+        self.loop.create_task(self.run())
+
+    def list_nodes(self):
+        self.listed_at.append(self.loop.time())
+        return {name: dict(free) for name, free in self.free.items()}
+
+    def ask(self, request):
+        self.counts["requests"] += 1
+        response = Future()
+        if self.error is None:
+            self.loop.create_task(self.readings.watch(request)).add_done_callback(partial(self.respond, response))
+        elif self.error != "hangs":
+            response.set_exception(self.error)
+        return response
+
+    def respond(self, response, task):
+        if not response.cancelled() and not task.cancelled():
+            response.set_result(task.result())
+
+    async def run(self):
+        while True:
+            for agent in self.keepers:
+                agent._sync(is_last=False)
+                agent._decide()
+            await asyncio.sleep(keeper.TICK)
+
+    def wait(self, seconds):
+        self.loop.run_until(self.loop.time() + seconds)
+
+    def allocate(self):
+        agent = self.keepers[0]
+        runner = SimpleNamespace(alloc=SimpleNamespace(id="a"), tasks=())
+        agent._runners["a"], agent._starts["a"] = runner, lambda: self.counts.update(["started"])
+        agent._core.request("a", Claim(cpu_mhz=2000), self.loop.time())
+
+
+@pytest.fixture
+def make_fleet(monkeypatch):
+    fleets = []
+    yield lambda *sizes, **options: fleets.append(Fleet(monkeypatch, *sizes, **options)) or fleets[-1]
+    for fleet in fleets:
+        close_tasks(fleet.loop)
+
+
+@pytest.mark.parametrize("size", [2, 40])
+def test_the_listings_do_not_grow_with_the_fleet(make_fleet, size):
+    fleet = make_fleet(size)
+    fleet.wait(59)
+    assert len(fleet.listed_at) == 30
+    assert fleet.counts == {"requests": 3 * size}
+
+
+@pytest.mark.parametrize(("size", "is_waiting", "period"), [(3, False, 2), (3, True, 1), (2000, True, 4)])
+def test_a_server_lists_a_larger_cluster_less_often(make_fleet, size, is_waiting, period):
+    fleet = make_fleet(size, 1)
+    fleet.free["0"][CPU] = 0
+    if is_waiting:
+        fleet.keepers[0]._core.request("a", Claim(cpu_mhz=2000, is_movable=False), 0)
+        fleet.keepers[0]._runners["a"] = SimpleNamespace(alloc=SimpleNamespace(id="a"), tasks=())
+    fleet.wait(30)
+    assert {round(later - earlier) for earlier, later in pairwise(fleet.listed_at)} == {period}
+
+
+def test_only_the_host_whose_resources_change_gets_a_response(make_fleet):
+    fleet = make_fleet(10)
+    fleet.wait(3)
+    before = fleet.counts["requests"]
+    fleet.free["0"][CPU] = 0
+    fleet.wait(14)
+    assert [agent.ray_usage is not None for agent in fleet.keepers] == [True] + 9 * [False]
+    assert fleet.counts["requests"] - before <= 7
+    fleet.wait(23)
+    fleet.free["0"][CPU] = TOTALS[CPU]
+    fleet.wait(2.5)
+    assert fleet.keepers[0].ray_usage is None
+
+
+@pytest.mark.parametrize("error", [None, NotFound("an older server"), "hangs"])
+def test_an_allocation_that_loses_to_ray_is_declined_with_or_without_servers(make_fleet, error):
+    fleet = make_fleet(3, 1)
+    fleet.wait(5)
+    fleet.error, fleet.free["0"][CPU] = error, 0
+    fleet.allocate()
+    fleet.wait(RESERVATION_TIMEOUT + (2 if error is None else 4))
+    assert fleet.keepers[0].ray_usage.declined_allocs == ("a",) and not fleet.counts["started"]
+
+
+@pytest.mark.parametrize(("size", "period"), [(3, 2), (500, 20)])
+def test_without_servers_a_host_lists_a_larger_cluster_less_often(make_fleet, size, period):
+    fleet = make_fleet(size, 1)
+    fleet.error = NotFound("an older server")
+    fleet.wait(70)
+    assert {later - earlier for earlier, later in pairwise(fleet.listed_at)} == {period}
+    fleet.error = None
+    fleet.wait(feed.WAIT + 3)
+    fleet.listed_at.clear()
+    fleet.wait(40)
+    assert len(fleet.listed_at) == 20  # only the server's
+
+
+def test_demand_anywhere_frees_the_unused_groups(make_fleet):
+    fleet = make_fleet(3, 1)
+    fleet.keepers[0]._core._removals = 10 * REMOVALS_PER_DOUBLING
+    fleet.allocate()
+    fleet.wait(5)
+    assert fleet.counts["started"] and not fleet.counts["demand"]
+    fleet.keepers[0]._release("a")
+    fleet.wait(45)
+    assert fleet.hosts[0].slots
+    fleet.demand.add(CPU)
+    fleet.wait(3.5)
+    assert not fleet.hosts[0].slots
+
+
+def test_a_worker_parks_one_idle_timeout_after_its_last_use(make_fleet):
+    fleet = make_fleet(1, idle_timeout=45)
+    fleet.hosts[0].worker_type, fleet.free["0"][CPU] = "worker", 0
+    fleet.wait(70)
+    fleet.free["0"][CPU] = TOTALS[CPU]
+    fleet.wait(50)
+    (parked_at,) = fleet.parked_at
+    assert parked_at >= 70 + 45
+
+
+def test_a_host_reads_only_its_own_record_at_its_start(monkeypatch):
+    records = {name: {"NodeID": name, "Resources": TOTALS} for name in ("0a", "0b")}
+    monkeypatch.setattr(ray_internals, "head_client", object)
+    monkeypatch.setattr(ray_internals, "live_nodes", lambda client, node_id: [records[node_id.hex()]])
+    monkeypatch.setattr(groups, "alive_nodes", lambda: pytest.fail("a listing"))
+    assert groups.node_record("0b") is records["0b"]
+    monkeypatch.setattr(ray_internals, "live_nodes", lambda client: [])  # a Ray without node selectors
+    monkeypatch.setattr(groups, "alive_nodes", records.copy)
+    assert groups.node_record("0b") is records["0b"]
+
+
+async def test_a_keepers_thread_gets_its_readings_from_a_real_server(tmp_path, monkeypatch):
+    listers = set()
+
+    def list_nodes():
+        listers.add(threading.current_thread().name)
+        return {"0": {**TOTALS, "GPU": 0}}
+
+    monkeypatch.setattr(ray_internals, "available_by_node", list_nodes)
+    monkeypatch.setattr(feed, "GRACE", 600)
+    async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
+        read_ray(cluster.server)
+        ask = asking(Servers(cluster.server.names(), cluster.peers.seen_from("node-0")))
+        agent = keeper.Keeper(Groups("0", TOTALS), lambda: NODE, ask=ask, on_change=list, on_idle=list)
+        agent.start()
+        try:
+            await until(lambda: not agent._core.is_ray_idle)
+        finally:
+            await asyncio.to_thread(agent.close)
+    assert listers and "ledger" not in listers

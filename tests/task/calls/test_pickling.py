@@ -1,0 +1,25 @@
+"""The warnings that travel with a result, and the pickles of earlier releases."""
+
+import pickle
+import uuid
+
+import pytest
+
+from orch.task.calls import picklers, pickling
+
+
+@pytest.mark.parametrize("dumps", [pickling.dumps_plain, picklers.dumps_result])
+def test_the_reader_of_a_result_logs_the_tasks_warning(caplog, dumps):
+    assert dumps([1]).endswith(pickle.STOP)
+    warning = f"globals differ: {uuid.uuid4()}"  # each warning is logged only once in a process
+    pickling.WARNINGS.append(warning)
+    try:
+        data = dumps([1])
+    finally:
+        pickling.WARNINGS.clear()
+    assert (pickling.loads(data), caplog.messages) == ([1], [warning])
+
+
+@pytest.mark.parametrize("package", ["orch_task", "orch.runs.task", "orch.sdk.task"])
+def test_a_pickle_may_name_the_package_as_a_task_or_a_release_does(package):
+    assert pickling.loads(f"c{package}.pickling\nimported\n.".encode()) is pickling.imported
