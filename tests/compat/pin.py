@@ -1,14 +1,13 @@
 """Writes the fixtures of this checkout's format: data directories with Python runs, a history archive and a snapshot.
 
-Run as root in the checkout. For a release, add `--surface` to list what is public too.
+Run as root in the checkout:
 
-    python -m tests.compat.pin tests/compat/NAME [--surface]
+    python -m tests.compat.pin tests/compat/NAME
 """
 
 import asyncio
 import gzip
-import json
-import re
+import hashlib
 import shutil
 import sqlite3
 import sys
@@ -30,8 +29,8 @@ from orch.model.spec.load import load
 from orch.model.tenants.usage import DAY
 from orch.sdk.client.async_client import AsyncClient
 from orch.sdk.client.sync_client import Client
-from tests.compat import surface
 from tests.compat.pin_run_data import RunRecorder
+from tests.compat.pin_run_kinds import OWN_ORCH, put_images
 from tests.support.cluster import until
 from tests.support.many_chunks import queue_with_upload, shards
 from tests.support.pinned_jobs import JOBS
@@ -190,6 +189,7 @@ def name_data(address, token):
     cluster.data.tag("model", "best")
     record_origins(cluster, project)
     cluster.data.share("model", "team")
+    put_images(cluster, HOME / "images")
     return run.id
 
 
@@ -219,7 +219,10 @@ def rows_of(state):
 
 def archive(directory, path):
     """The directory without sockets and mounted volumes. Log segments are mostly zeros, which compress to nothing."""
-    with zstandard.open(path, "wb") as packed, tarfile.open(fileobj=packed, mode="w|") as tar:
+    # A long window finds the task program again in each allocation's directory.
+    parameters = zstandard.ZstdCompressionParameters.from_level(12, window_log=27, enable_ldm=True)
+    compressor = zstandard.ZstdCompressor(compression_params=parameters)
+    with zstandard.open(path, "wb", compressor) as packed, tarfile.open(fileobj=packed, mode="w|") as tar:
         tar.add(directory, ".", filter=lambda entry: None if "spare" in entry.name else entry)
 
 
@@ -229,13 +232,13 @@ async def record(out):
     plugin = HOME / "plugin"
     plugin.write_text(f"#!/bin/sh\ncd {Path.cwd()}\nexec {sys.executable} -m tests.support.csi_plugin {HOME}/storage\n")
     plugin.chmod(0o755)
-    options = {"cloud.metadata_url": "http://127.0.0.1:1", "driver.denylist": "docker,podman,java,qemu,exec"}
+    options = {"cloud.metadata_url": "off", "driver.denylist": "docker,podman,java,qemu,exec"}
     acl = {"acl_enabled": "1", "authoritative_region": "global"}
     async with local_regions(HOME) as world:
         cluster = await world.start("global", options={**acl, "archive.url": str(HOME / "archive")})
         start_duties(cluster.server, [duty for duty in DUTIES if duty is not serve_endpoints])  # starts no ingress
         cluster.start_scheduler("scheduler-1")
-        cluster.start_node("n1", options=options, network_interface="lo")
+        cluster.start_node("n1", options=options, network_interface="lo", host_volumes=(OWN_ORCH,))
         await until(lambda: [one.status for one in cluster.server.state().nodes()] == ["ready"])
         anonymous = AsyncClient(cluster.address)
         token = (await anonymous.put("/v1/acl/bootstrap")).data["SecretID"]
@@ -269,33 +272,15 @@ async def record(out):
         with sqlite3.connect(f"file:{cluster.folder}/n1/node.db?mode=ro", uri=True) as database:
             kinds = dict(database.execute("SELECT kind, count(*) FROM records GROUP BY kind"))
         expected = {"token": token, "tables": tables, "node_rows": kinds, "runs": runs, "run_data": recorder.expected()}
+        programs = cluster.folder.glob("n1/alloc/*/main/local/lib/orch_task.zip")
+        (expected["task_program"],) = {hashlib.sha256(path.read_bytes()).hexdigest() for path in programs}
         (out / "expected.json.gz").write_bytes(gzip.compress(msgspec.json.encode(expected), mtime=0))
         print("empty tables:", [name for name, rows in tables.items() if not rows], "node rows:", kinds)
         await asyncio.gather(client.close(), anonymous.close())
 
 
-def write_surface(out):
-    """What `docs/public.md` lists, and nothing else."""
-    python = {
-        name: None if name in surface.RETURNED else surface.parameters(surface.resolve(name))
-        for name in surface.public_names()
-    }
-    listed = {
-        "python": python,
-        "commands": surface.commands(),
-        "options": surface.options(),
-        "routes": surface.routes(),
-    }
-    (out / "surface.json").write_text(re.sub(r"\n   |\n  (?=[]}])", "", json.dumps(listed, indent=1)) + "\n")
-    classes = {name: members for name in python if (members := surface.members(name))}
-    lines = (f" {json.dumps(name)}: {json.dumps(one, separators=(',', ':'))}" for name, one in classes.items())
-    (out / "members.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
-
-
 if __name__ == "__main__":
     output = Path(sys.argv[1])
     output.mkdir(exist_ok=True)
-    if "--surface" in sys.argv:
-        write_surface(output)
     asyncio.run(record(output))
     shutil.rmtree(HOME, ignore_errors=True)

@@ -11,6 +11,7 @@ import time
 
 import orch
 from orch.model.command import HistoryUpdate
+from tests.compat.pin_run_kinds import KindRecorder
 from tests.support.cluster import until
 from tests.support.projects import write
 from tests.support.wait import wait_until
@@ -98,10 +99,12 @@ class RunRecorder:
             "env": {"STAGE": "${meta.stage}"},
             "constraint": [orch.Constraint("${meta.stage}", "regexp", "before|after")],
         }
+        self._kinds = KindRecorder(project.with_name("kinds"), self._settings)
         write(project, PROJECT)
 
     def expected(self):
-        return {"jobs": self.jobs, "python": list(sys.version_info[:2])}
+        jobs = self.jobs | self._kinds.jobs
+        return {"jobs": jobs, "endpoint_token": self._kinds.endpoint_token, "python": list(sys.version_info[:2])}
 
     async def add_history(self):
         """Garbage-collects every finished job, so this comes first. Only the archive keeps the job `archived`."""
@@ -163,6 +166,7 @@ class RunRecorder:
 
         remote = orch.function(**self._settings)
         self._finish("finished", 3)
+        self._kinds.finish_runs()
         large = remote(lambda: bytes(range(251)) * 40_000).submit()
         large.result(TIMEOUT)
         training = self._script("interrupted", "resume.py", checkpoint="checkpoints")
@@ -180,6 +184,7 @@ class RunRecorder:
         next(position for position, _ in sweep.as_completed() if position == 2)
         self._set_stage(None)
         self._script("queued", "produce.py", "queued", "3")
+        self._kinds.queue_runs()
         running = (training, sweep, array, long_items)
         stopped = [self._client.get(f"/v1/job/{run.id}/allocations").data[0]["ID"] for run in running]
         for alloc_id in stopped:

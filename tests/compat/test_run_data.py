@@ -3,80 +3,15 @@
 The fixture's node does not return, so all data comes from the server's directory or from the archive.
 """
 
-import asyncio
 import sys
-import threading
-from contextlib import contextmanager
-from types import SimpleNamespace
 
 import pytest
 
-import orch
-from orch.actors.server import DUTIES, serve_endpoints, start_duties
-from orch.server.api.http.server import serve
-from tests.support.cluster import LocalCluster, _listens, until
+from tests.compat.opening import FOREVER, TIMEOUT, WITH_RUN_DATA, opened, stdout_of, with_run
 from tests.support.marks import needs_isolation
-from tests.support.pinned_data import PINNED, read_expected, unpack
-from tests.support.ports import free_port
-from tests.support.projects import cli
+from tests.support.pinned_data import read_expected, unpack
 
 pytestmark = pytest.mark.slow
-
-TIMEOUT = 90
-FOREVER = "876000h"
-WITH_RUN_DATA = [path for path in PINNED if "run_data" in read_expected(path)]
-
-
-def with_run(kind):
-    """Runs a test for each fixture that has this kind of run."""
-    paths = [path for path in WITH_RUN_DATA if kind in read_expected(path)["run_data"]["jobs"]]
-    return pytest.mark.parametrize("pinned", paths, ids=lambda path: path.name)
-
-
-async def start_server(cluster, options):
-    port = free_port()
-    closed_port = free_port()
-    cluster.address = f"http://127.0.0.1:{port}"
-    server = cluster.start_server(1, options={"acl_enabled": "1", "job_gc_threshold": FOREVER, **options})
-    server.regions.links.route = lambda address: f"127.0.0.1:{closed_port}"  # the fixture's other region
-    server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
-    start_duties(server, [duty for duty in DUTIES if duty is not serve_endpoints])  # an ingress would outlive the test
-    await until(lambda: _listens(port) and server.replica.is_leader)
-
-
-async def start_node(cluster):
-    cluster.start_scheduler("scheduler-1")
-    options = {"driver.denylist": "docker,podman,java,qemu,exec,raw_exec", "cloud.metadata_url": "off"}
-    cluster.start_node("n2", meta={"stage": "after"}, network_interface="lo", options=options)
-
-
-@contextmanager
-def opened(fixtures, directory, options):
-    """Today's server on a fixture's directory, on a thread."""
-    expected = read_expected(fixtures)
-    unpack(fixtures / "server.tar.zst", directory / "server-1")
-    local = LocalCluster(directory)
-    loop = asyncio.new_event_loop()
-    thread = threading.Thread(target=loop.run_forever)
-    thread.start()
-
-    def run(work):
-        asyncio.run_coroutine_threadsafe(work, loop).result(TIMEOUT)
-
-    try:
-        run(start_server(local, options))
-        cluster = orch.Cluster(orch.Client(local.address, expected["token"]))
-        yield SimpleNamespace(
-            address=local.address,
-            cluster=cluster,
-            job=lambda kind: cluster.job(expected["run_data"]["jobs"][kind]),
-            add_node=lambda: run(start_node(local)),
-        )
-    finally:
-        run(local.close())
-        loop.call_soon_threadsafe(loop.stop)
-        thread.join()
-        loop.close()
 
 
 @pytest.fixture(scope="module", params=WITH_RUN_DATA, ids=lambda path: path.name)
@@ -99,12 +34,6 @@ def resumed(fixtures, tmp_path_factory):
     with opened(fixtures, directory, {"archive.url": str(archive), "archive.retention": FOREVER}) as upgraded:
         upgraded.add_node()
         yield upgraded
-
-
-def stdout_of(upgraded, directory, *words):
-    done = cli(upgraded, directory, *words, timeout=TIMEOUT)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
 
 
 def check_outputs(directory, kind):

@@ -1,0 +1,170 @@
+"""A fixture's queued run of each kind, and the public objects in its pickles. `test_run_kinds.py` reads them.
+
+The runs wait for the nodes that a test adds. Each of them reads a file of its upload, or has its code from there.
+"""
+
+import os
+import random
+import subprocess
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import orch
+from orch.model.volumes.volume import ClientHostVolume
+from tests.support.projects import write
+from tests.support.wait import wait_until
+
+TIMEOUT = 120
+SHELL_POOL = "interactive"
+"""`orch shell` takes no constraint, so a shell waits for a node of this pool."""
+OWN_ORCH = ClientHostVolume(name="orch", path=str(Path(orch.__file__).parent), read_only=True)
+"""A node that has orch from a wheel shows that orch to its tasks. A node in a checkout needs this volume for that."""
+LARGE_ARGUMENT = bytes(range(251)) * 400
+"""Too large for the call log, so a blob holds this argument."""
+PROJECT = {
+    "greeting.txt": "Grüße",
+    "greet.py": """
+        import os, pathlib
+
+        print(pathlib.Path("greeting.txt").read_text(), os.environ["STAGE"])
+    """,
+    "item.sh": """
+        mkdir -p out
+        echo $(cat greeting.txt) $ORCH_ARRAY_INDEX $STAGE > out/$ORCH_ARRAY_INDEX
+    """,
+    "app.py": """
+        import os, pathlib
+        from http.server import BaseHTTPRequestHandler, HTTPServer
+
+        class Greet(BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.send_response(200)
+                self.end_headers()
+                self.wfile.write(f"{pathlib.Path('greeting.txt').read_text()} {os.environ['STAGE']}".encode())
+
+        HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Greet).serve_forever()
+    """,
+    "pinned_work.py": """
+        import os
+        import orch
+
+        @orch.function
+        def double(number):
+            return 2 * number
+
+        @orch.function
+        def quadruple(number):
+            return double(double(number)), os.environ["STAGE"]
+
+        def load():
+            return []
+
+        @orch.function(setup=load, keep_warm="5s")
+        def measure(lengths, value):
+            print("measuring", type(value).__name__)
+            lengths.append(len(value))
+            return list(lengths), os.environ["STAGE"]
+    """,
+}
+
+
+def public_objects():
+    """An object of each public class that a function may plausibly take or return."""
+    client = orch.Client("https://orch.example:4646", "a-token", "team")
+    task = orch.Task("greet", orch.Driver("python", args=["-V"]), memory="64MiB")
+    return {
+        "tls": orch.TLS(ca="ca.pem"),
+        "client": client,
+        "cluster": orch.Cluster(client),
+        "builder": orch.Job("report", orch.Group("main", task), type="batch"),
+        "handle": orch.JobHandle(client, "report", "team"),
+        "endpoint": orch.EndpointHandle(orch.JobHandle(client, "chat", "team")),
+        "remote error": orch.RemoteError("division by zero", "the traceback", 3),
+        "error": orch.NotFound("no such job"),
+        "function": orch.save_complete,
+    }
+
+
+def images(version):
+    """The files of the named data `images`. Version 2 removes a file, moves another and adds a third."""
+    files = {f"train/{number}": random.Random(number).randbytes(1000) for number in range(10)}
+    if version == 2:
+        del files["train/0"]
+        files["val/1"] = files.pop("train/1")
+        files["new"] = b"new"
+    return files
+
+
+def put_images(cluster, directory):
+    for version in (1, 2):
+        for name, content in images(version).items():
+            path = directory / str(version) / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
+        cluster.data.put("images", directory / str(version))
+
+
+class KindRecorder:
+    """Starts the runs. `settings` place a run, and `jobs` has the runs' IDs by kind."""
+
+    def __init__(self, project, settings):
+        self.jobs = {}
+        self.endpoint_token = ""
+        self._project = project
+        self._settings = settings
+        environment = {**settings["env"], "PYTHONPATH": "/node"}
+        self._with_orch = {**settings, "env": environment, "volumes": [f"{OWN_ORCH.name}:/node/orch:ro"]}
+        self._client = settings["cluster"].client
+        write(project, PROJECT)
+        sys.path.insert(0, str(project))
+        self._work = import_module("pinned_work")
+
+    def finish_runs(self):
+        """Needs a node that fits the settings."""
+        objects = public_objects()
+        returned = orch.function(**self._with_orch)(lambda: objects).submit()
+        returned.result(TIMEOUT)
+        script = "mkdir -p logs/deep; cp greeting.txt logs/deep/copy.txt; seq 3 > score.txt"
+        creator = orch.run_command("sh", "-c", script, working_dir=self._project, **self._settings)
+        creator.wait("complete", timeout=TIMEOUT)
+        kept = self._call_kept_worker()
+        kept.wait("complete", timeout=TIMEOUT)
+        self.jobs |= {"public objects": returned.id, "new files": creator.id, "kept worker": kept.id}
+
+    def queue_runs(self):
+        """Needs a cluster in which no node fits the settings."""
+        objects = public_objects()
+        remote = orch.function(**self._settings)
+        uploading = {"working_dir": self._project, **self._settings}
+        endpoint = orch.serve(self._project / "app.py", name="greeter", network="host", wait=False, **uploading)
+        self.endpoint_token = endpoint.create_token("laptop")
+        runs = {
+            "script": orch.run_script(self._project / "greet.py", **uploading),
+            "shell": self._queue_shell(),
+            "function": self._work.quadruple.options(**self._with_orch).submit(3),
+            "public objects": orch.function(**self._with_orch)(lambda: objects).submit(),
+            "map": remote(lambda number: (12 // number, os.environ["STAGE"])).map([1, 0, 4], max_parallel=2),
+            "array": orch.run_command("sh", "item.sh", array=range(3), max_parallel=2, outputs=["out"], **uploading),
+            "kept worker": self._call_kept_worker(),
+            "endpoint": endpoint.job,
+        }
+        self.jobs |= {f"queued {kind}": run.id for kind, run in runs.items()}
+
+    def _call_kept_worker(self):
+        """Three calls of one worker. The second call fails."""
+        measure = self._work.measure.options(**self._settings)
+        (job_id,) = {measure.submit(value).id for value in ("four", None, LARGE_ARGUMENT)}
+        return self._settings["cluster"].job(job_id)
+
+    def _queue_shell(self):
+        """The command is killed while it waits, because it would stop its job at any other exit."""
+        self._client.put(f"/v1/node/pool/{SHELL_POOL}", {"Name": SHELL_POOL})
+        command = [Path(sys.executable).with_name("orch"), "shell", "-node-pool", SHELL_POOL, "-memory", "200MiB"]
+        environment = {**os.environ, "ORCH_ADDR": self._client.address, "ORCH_TOKEN": self._client.token}
+        with subprocess.Popen(command, cwd=self._project, env=environment, stdin=subprocess.DEVNULL) as shell:
+            try:
+                (job,) = wait_until(lambda: self._client.get("/v1/jobs", prefix="shell-").data, "the shell's job")
+            finally:
+                shell.kill()
+        return self._settings["cluster"].job(job["ID"])

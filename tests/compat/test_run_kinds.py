@@ -1,0 +1,176 @@
+"""What `pin_run_kinds.py` has stored is whole after an upgrade, and each kind of queued run gives its result."""
+
+import hashlib
+import sys
+
+import pytest
+
+import orch
+from orch.cli.commands.shell import ATTACH, EXITED, READY
+from orch.common.run_data.transfer import read_files
+from orch.core.run_data.data_trees import tree_entries
+from orch.core.run_data.manifest import chunks_of
+from orch.model.levels import FORMAT_VERSION
+from orch.model.run_data.named_data import UPLOAD_PREFIX
+from orch.sdk.launch.downloads.versions import own_manifests
+from orch.sdk.launch.transfers import open_store
+from tests.compat.opening import TIMEOUT, WITH_RUN_DATA, opened, stdout_of
+from tests.compat.pin_run_kinds import LARGE_ARGUMENT, OWN_ORCH, SHELL_POOL, images
+from tests.support import serving
+from tests.support.marks import needs_isolation
+from tests.support.pinned_data import read_expected
+from tests.support.projects import cli
+
+pytestmark = pytest.mark.slow
+
+WITH_KINDS = [path for path in WITH_RUN_DATA if "task_program" in read_expected(path)]
+
+
+@pytest.fixture(scope="module", params=WITH_KINDS, ids=lambda path: path.name)
+def fixtures(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def stored(fixtures, tmp_path_factory):
+    """A server without nodes."""
+    with opened(fixtures, tmp_path_factory.mktemp("stored"), {}) as upgraded:
+        yield upgraded
+
+
+def finalize(client):
+    (old_node,) = client.get("/v1/nodes").data
+    client.put(f"/v1/node/{old_node['ID']}/purge")
+    client.put("/v1/operator/upgrade/finalize")
+    assert client.get("/v1/operator/upgrade/status").data["Level"] == FORMAT_VERSION
+
+
+@pytest.fixture(scope="module", params=["before finalize", "after finalize"])
+def resumed(request, fixtures, tmp_path_factory):
+    """A server with new nodes for the queued runs."""
+    if read_expected(fixtures)["run_data"]["python"] != list(sys.version_info[:2]):
+        pytest.skip("the fixture's function was pickled by another minor version of Python")
+    directory = tmp_path_factory.mktemp("resumed")
+    with opened(fixtures, directory, {}) as upgraded:
+        if request.param == "after finalize":
+            finalize(upgraded.cluster.client)
+        upgraded.add_node(host_volumes=(OWN_ORCH,))
+        upgraded.add_node("n3", node_pool=SHELL_POOL)
+        yield upgraded
+
+
+@pytest.fixture
+def queued(fixtures, resumed):
+    """Gives the handle of a queued run. Afterwards checks that the run had the task program of its own upload."""
+    runs = []
+
+    def job(kind):
+        runs.append(resumed.job(f"queued {kind}"))
+        return runs[-1]
+
+    yield job
+    for run in runs:
+        programs = [
+            path
+            for alloc in run.allocations()
+            for path in resumed.directory.glob(f"n?/alloc/{alloc['ID']}/main/local/lib/orch_task.zip")
+        ]
+        digests = {hashlib.sha256(path.read_bytes()).hexdigest() for path in programs}
+        assert digests == {read_expected(fixtures)["task_program"]}
+
+
+def check_kept_calls(cluster, job_id, stage):
+    """The worker's state passes from the first call to the third."""
+    first, failed, last = (cluster.job(job_id, call=position) for position in range(3))
+    assert first.result(TIMEOUT) == ([4], stage)
+    with pytest.raises(orch.RemoteError, match="has no len"):
+        failed.result(TIMEOUT)
+    assert last.result(TIMEOUT) == ([4, len(LARGE_ARGUMENT)], stage)
+    logs = [list(call.logs()) for call in (first, failed, last)]
+    assert logs == [["measuring str"], ["measuring NoneType"], ["measuring bytes"]]
+    progress = cluster.job(job_id).progress()
+    assert (progress.total, progress.succeeded, progress.failed) == (3, 2, 1)
+
+
+def files_in(directory):
+    paths = [path for path in directory.rglob("*") if path.is_file()]
+    files = {path.relative_to(directory).as_posix(): path.read_bytes() for path in paths}
+    return {name: content for name, content in files.items() if not name.startswith(".orch")}
+
+
+def test_the_calls_of_a_kept_worker_are_read(stored):
+    check_kept_calls(stored.cluster, stored.job("kept worker").id, "before")
+
+
+def test_the_new_files_of_a_run_are_downloaded(stored, tmp_path):
+    stdout_of(stored, tmp_path, "job", "outputs", "-new", stored.job("new files").id)
+    assert files_in(tmp_path) == {"logs/deep/copy.txt": "Grüße".encode(), "score.txt": b"1\n2\n3\n"}
+
+
+def test_the_note_and_the_warning_of_a_version_are_read(stored):
+    (noted,) = stored.cluster.data.show("later").versions
+    assert (noted.note, noted.meta, noted.inputs[0]) == ("Größe", {"loss": "0.5"}, "corpus@1")
+    (warning,) = stored.cluster.data.show("mixed").versions[0].warnings
+    assert "uploaded" in warning
+
+
+def test_a_version_that_reuses_a_pack_outlasts_the_first_version(stored, tmp_path):
+    data, client = stored.cluster.data, stored.cluster.client
+    with open_store(client, ("default", UPLOAD_PREFIX), TIMEOUT) as store:
+        entries = [tree_entries(read_files(store, own_manifests(client, f"images@{number}"))) for number in (1, 2)]
+    assert set(chunks_of(entries[0])) < set(chunks_of(entries[1]))
+    data.get("images@1", tmp_path / "1")
+    data.delete("images@1")
+    data.get("images@2", tmp_path / "2")
+    assert [files_in(tmp_path / name) for name in "12"] == [images(1), images(2)]
+
+
+@needs_isolation
+def test_a_queued_script_runs(queued):
+    assert list(queued("script").wait("complete", TIMEOUT).logs()) == ["Grüße after"]
+
+
+@needs_isolation
+def test_a_queued_shell_takes_a_session(queued, resumed, tmp_path):
+    shell = queued("shell").wait("running", TIMEOUT)
+    assert READY in shell.logs(follow=True)
+    (alloc,) = shell.allocations()
+    attach = ["alloc", "exec", alloc["ID"], "sh", "-c", ATTACH, "sh", "dumb"]
+    session = cli(resumed, tmp_path, *attach, stdin="cat greeting.txt; exit 7\n", timeout=TIMEOUT)
+    assert (session.stdout, session.returncode) == ("Grüße", 7), session.stderr
+    assert list(shell.wait("complete", TIMEOUT).logs()) == [READY, f"{EXITED}7"]
+
+
+@needs_isolation
+def test_a_queued_function_runs_beside_the_orch_of_its_node(queued):
+    assert queued("function").result(TIMEOUT) == (12, "after")
+
+
+@needs_isolation
+def test_a_queued_map_makes_all_its_calls(queued):
+    first, failed, last = queued("map").results(TIMEOUT, return_errors=True)
+    assert (first, last) == ((12, "after"), (3, "after"))
+    assert isinstance(failed, orch.RemoteError) and "ZeroDivisionError" in str(failed)
+
+
+@needs_isolation
+def test_a_queued_array_runs_all_its_items(queued, tmp_path):
+    array = queued("array")
+    array.download(tmp_path, timeout=TIMEOUT)
+    assert [item.exit_code for item in array.items()] == [0, 0, 0]
+    assert files_in(tmp_path) == {f"out/{index}": f"Grüße {index} after\n".encode() for index in range(3)}
+
+
+@needs_isolation
+def test_a_queued_kept_worker_makes_its_calls_and_leaves(queued, resumed):
+    worker = queued("kept worker")
+    check_kept_calls(resumed.cluster, worker.id, "after")
+    worker.wait("complete", TIMEOUT)
+
+
+@needs_isolation
+def test_a_queued_release_of_an_endpoint_serves(fixtures, queued, resumed):
+    token = read_expected(fixtures)["run_data"]["endpoint_token"]
+    endpoint = orch.EndpointHandle(queued("endpoint"))
+    with resumed.ingresses(), serving.request(endpoint.url, token) as response:
+        assert (response.status, response.read().decode()) == (200, "Grüße after")
