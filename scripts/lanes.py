@@ -27,8 +27,7 @@ FIVE_HOSTS: Final = "cluster/test_rolling_upgrade.py::test_five_hosts_upgrade_ro
 LANES: Final = {
     "core": Lane(("",)),
     "scheduling": Lane(("core/scheduling/",)),
-    "runs": Lane(("sdk/", "compat/", "manual/", "server/ui/"), ("frameworks", "poetry")),
-    "releases": Lane(("compat/test_releases.py",)),
+    "runs": Lane(("sdk/", "task/", "manual/", "server/ui/"), ("frameworks", "poetry")),
     "programs": Lane(("cluster/test_team_programs.py",), ("frameworks", "poetry", "serve")),
     "frameworks": Lane(("cluster/test_frameworks.py",), ("frameworks",)),
     "examples": Lane(("cluster/test_sweep_examples.py", "devices/", "sdk/test_forwarding.py"), ("frameworks",)),

@@ -71,7 +71,7 @@ _SHARED_GROUPS = {
     "docker": (
         "tests/drivers/", "tests/sdk/test_forwarding.py", "tests/common/platform/", "tests/node/consul/test_mesh.py",
         "tests/node/csi/", "tests/node/networking/", "tests/node/test_", "tests/common/limits/",
-        "tests/compat/test_programs.py", "tests/serving/test_endpoints.py", "tests/serving/test_serve.py",
+        "tests/cli/test_programs.py", "tests/serving/test_endpoints.py", "tests/serving/test_serve.py",
     ),
     "multiregion": ("tests/core/operations/multiregion/",),
 }  # fmt: skip

@@ -60,11 +60,6 @@ class Document(BaseModel):
         decode: Callable[[Mapping[str, Any]], Self] = _decoder(cls)
         return decode(values)
 
-    def with_json(self, values: Mapping[str, Any]) -> Self:
-        """A copy with the fields that trusted JSON names. Null means unchanged."""
-        given = self.trusted(values)
-        return self.changed(**{name: getattr(given, name) for name in given.model_fields_set})
-
     def changed(self, **fields: Any) -> Self:
         """A copy with some fields replaced; the values are trusted to be of the right type."""
         given = self.__pydantic_fields_set__

@@ -1,8 +1,7 @@
 """Every function of orch is used by the product. A function that only tests call tests nothing that a user runs.
 
 The check is by name. A function counts as used if orch, the examples, the benchmarks or the scripts refer to its name
-outside functions that are themselves unused, if a decorator registers it, or if it is part of the
-released public surface (`tests/compat`).
+outside functions that are themselves unused, if a decorator registers it, or if it is part of the Python API.
 """
 
 from __future__ import annotations
@@ -23,6 +22,7 @@ PUBLIC: Final = ("orch/sdk/", "orch/plugin/")
 CALLED_BY_LIBRARIES: Final = frozenset(
     (
         "create_module",
+        "exec_module",
         "do_GET",
         "log_message",
         "format_help",
