@@ -114,7 +114,7 @@ def _entry(name: str) -> Callable[[bytes], Receiver]:
 def _start_marked() -> None:
     """Make clusters start this module's instrumented server and scheduler actors."""
     start = supervisor.ensure_actor
-    own = {f"orch.entry:{name}": f"benchmarks.path:{name}" for name in ("make_server", "make_scheduler")}
+    own = {f"{supervisor.ENTRY_MODULE}:{name}": f"benchmarks.path:{name}" for name in ("make_server", "make_scheduler")}
     supervisor.ensure_actor = lambda name, host, entry, config: start(name, host, own.get(entry, entry), config)
 
 

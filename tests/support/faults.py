@@ -17,8 +17,8 @@ REJECTED: Final = "fake-1"
 """Name of the node on which no plan is accepted."""
 
 ENTRIES: Final = {
-    "orch.entry:make_scheduler": "tests.support.faults:make_late_scheduler",
-    "orch.entry:make_server": "tests.support.faults:make_rejecting_server",
+    "orch.actors.entry:make_scheduler": "tests.support.faults:make_late_scheduler",
+    "orch.actors.entry:make_server": "tests.support.faults:make_rejecting_server",
 }
 """Maps an entry point to its faulty replacement."""
 

@@ -18,14 +18,14 @@ from tests.support.threaded_cluster import threaded_cluster
 from tests.support.wait import wait_until
 
 SHORT = {
-    "actors.history.keeper.ROUND_SECONDS": 0.05,
-    "actors.history.keeper.RUNNING_SECONDS": 0.3,
-    "actors.history.uploads.ROUND_SECONDS": 0.05,
-    "actors.host.spool_keeper.ROUND_SECONDS": 0.05,
-    "api.notifier.POLL_SECONDS": 0.02,
-    "api.notifier.HEALTH_SECONDS": 0.1,
-    "api.notifier.FIRST_BACKOFF": 0.02,
-    "integrations.webhooks.SEND_SECONDS": 2.0,
+    "orch.server.history.keeper.ROUND_SECONDS": 0.05,
+    "orch.server.history.keeper.RUNNING_SECONDS": 0.3,
+    "orch.server.history.uploads.ROUND_SECONDS": 0.05,
+    "orch.node.rpc.spool_keeper.ROUND_SECONDS": 0.05,
+    "orch.server.history.notifier.POLL_SECONDS": 0.02,
+    "orch.server.history.notifier.HEALTH_SECONDS": 0.1,
+    "orch.server.history.notifier.FIRST_BACKOFF": 0.02,
+    "orch.common.integrations.webhooks.SEND_SECONDS": 2.0,
 }
 
 
@@ -33,7 +33,7 @@ SHORT = {
 def short_rounds():
     with pytest.MonkeyPatch.context() as patch:
         for name, value in SHORT.items():
-            patch.setattr(f"orch.{name}", value)
+            patch.setattr(name, value)
         yield
 
 
