@@ -272,7 +272,7 @@ class Call:
         """Print the address of the matching page of the web UI, and open the page if -ui is set."""
         import shlex
 
-        page = f"{self.client.address}/ui/{path}"
+        page = f"{self.client.base_url}/ui/{path}"
         if (self.variable("CLI_SHOW_HINTS") or "true") in TRUE:
             needs_proxy = self.settings.context and self.client.tls.cert and self.is_terminal
             shown = f"`{self.program} ui {shlex.quote(f'/ui/{path}')}`" if needs_proxy else page

@@ -21,7 +21,9 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from orch.cli.loopback_proxy import copy_messages, is_key, listening, stream_response
+from orch.model.errors import OrchError
 from orch.model.serving.endpoints import AT_ROOT_HEADER
+from orch.sdk.client.async_client import reject_redirect
 
 LOGIN: Final = "/.orch-open"
 CONNECT_SECONDS: Final = 30.0
@@ -69,7 +71,7 @@ class EndpointProxy:
             return await (self._relay(request) if is_websocket else self._forward(request))
         except aiohttp.WSServerHandshakeError as error:
             return web.Response(status=error.status if error.status >= 400 else 502)
-        except (OSError, aiohttp.ClientError) as error:
+        except (OSError, aiohttp.ClientError, OrchError) as error:
             raise web.HTTPBadGateway(text=f"cannot reach {self._upstream.url}: {error}") from None
 
     def _is_own_page(self, request: web.BaseRequest) -> bool:
@@ -105,6 +107,7 @@ class EndpointProxy:
             headers=self._headers(request),
             data=request.content if request.body_exists else None,
             allow_redirects=False,
+            middlewares=(),  # a program's redirect is for the browser, which has no token
             server_hostname=self._upstream.server_name or self._upstream.url.host,
         ) as received:
             kept = (pair for pair in received.headers.items() if not pair[0].lower().startswith(_OF_ONE_HOP))
@@ -147,6 +150,7 @@ async def serve(upstream: Upstream) -> AsyncIterator[EndpointProxy]:
         cookie_jar=aiohttp.DummyCookieJar(),
         skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type", "User-Agent"),
         auto_decompress=False,
+        middlewares=(reject_redirect,),
     ) as session:
         proxy, host = EndpointProxy(upstream, session), _own_host()
         async with listening(proxy.handle, host) as port:

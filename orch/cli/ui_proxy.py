@@ -21,7 +21,8 @@ from aiohttp import web
 from yarl import URL
 
 from orch.cli.loopback_proxy import copy_messages, is_key, listening, stream_response
-from orch.sdk.client.async_client import connector_of
+from orch.model.errors import OrchError
+from orch.sdk.client.async_client import connector_of, reject_redirect
 from orch.sdk.client.base import Caller
 
 HOST: Final = "127.0.0.1"
@@ -85,12 +86,7 @@ class Proxy:
             return False
 
     def _url(self, target: str) -> URL:
-        url = self._client.url
-        if url.scheme == "unix":
-            return URL(f"http://localhost{target}", encoded=True)
-        return URL(
-            f"{URL.build(scheme=url.scheme, host=url.hostname or '', port=self._client.port)}{target}", encoded=True
-        )
+        return URL(self._client.base_url + target, encoded=True)
 
     async def _forward(self, request: web.BaseRequest, target: str, *, token: str) -> web.StreamResponse:
         """Stream both bodies. Without a body of its own, a request for a public file carries nothing of its sender."""
@@ -103,11 +99,12 @@ class Proxy:
                 self._url(target),
                 headers=headers | ({TOKEN_HEADER: token} if token else {}),
                 data=request.content if has_body else None,
-                allow_redirects=False,
                 server_hostname=self._client.tls.server_name or None,
             )
         except (OSError, aiohttp.ClientError) as error:
             raise web.HTTPBadGateway(text=str(self._client.broken(error))) from error
+        except OrchError as redirect:  # the browser would follow with the key
+            raise web.HTTPBadGateway(text=str(redirect)) from None
         async with upstream:
             # The session has decompressed the body, so that `masked` can read it.
             is_packed = "Content-Encoding" in upstream.headers
@@ -132,7 +129,7 @@ class Proxy:
             ) as server:
                 await server.send_json({"version": 1, "auth_token": self._client.token})
                 await asyncio.gather(copy_messages(browser, server), copy_messages(server, browser))
-        except (OSError, aiohttp.ClientError) as error:
+        except (OSError, aiohttp.ClientError, OrchError) as error:
             reason = str(error).encode("ascii", "replace")[:MAX_CLOSE_REASON]
             await browser.close(code=aiohttp.WSCloseCode.INTERNAL_ERROR, message=reason)
         return browser
@@ -165,6 +162,7 @@ async def serve(client: Caller) -> AsyncIterator[Proxy]:
         cookie_jar=aiohttp.DummyCookieJar(),
         headers={"Accept-Encoding": "gzip"},
         skip_auto_headers=("Content-Type",),
+        middlewares=(reject_redirect,),
     ) as session:
         proxy = Proxy(client, session)
         async with listening(proxy.handle, HOST) as proxy.port:

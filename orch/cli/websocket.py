@@ -11,6 +11,7 @@ from typing import Any, Final
 import websocket
 
 from orch.model.errors import OrchError, SystemFailure
+from orch.sdk.client.base import REDIRECTS
 from orch.sdk.client.interruptible import wait_readable
 from orch.sdk.client.sync_client import Client, error_of
 
@@ -31,7 +32,7 @@ class WebSocket:
             self._socket.connect(  # type: ignore[no-untyped-call]
                 f"ws://localhost{client.target(path, params)}",
                 socket=self._connection.sock,
-                host=client.url.netloc or "localhost",
+                host=client.origin.partition("://")[2],
                 header=dict(client.headers()),
                 suppress_origin=True,
                 redirect_limit=0,  # a redirect would take the token to another host
@@ -40,8 +41,17 @@ class WebSocket:
             raise error_of(error.status_code, error.resp_body or b"", error.resp_headers) from None
         except (OSError, ValueError, websocket.WebSocketException) as error:
             self._connection.close()
+            self._reject_redirect()
             raise client.broken(error) from error
+        self._reject_redirect()
         self._socket.settimeout(None)
+
+    def _reject_redirect(self) -> None:
+        """At its limit of redirects, websocket-client raises in some versions, and returns in others."""
+        response = self._socket.handshake_response
+        if response is not None and response.status in REDIRECTS:
+            self._connection.close()
+            raise error_of(response.status, b"", response.headers) from None
 
     def send(self, message: Mapping[str, object]) -> None:
         """Send one message. If the connection is lost, `messages` reports that."""

@@ -51,8 +51,8 @@ async def test_the_token_is_masked_wherever_the_body_is_split(size):
 
 async def server(request):
     if request.path == "/v1/packed":
-        headers = {"Content-Encoding": "gzip", "Set-Cookie": "a=b", "Access-Control-Allow-Origin": "*", "Location": "/"}
-        return web.Response(status=307, headers=headers, body=gzip.compress(b"the secret " * 100))
+        headers = {"Content-Encoding": "gzip", "Set-Cookie": "a=b", "Access-Control-Allow-Origin": "*"}
+        return web.Response(status=201, headers=headers, body=gzip.compress(b"the secret " * 100))
     seen = {"path": request.raw_path, "body": await request.text(), "headers": sorted(request.headers)}
     return web.json_response(seen)
 
@@ -82,13 +82,13 @@ async def test_the_server_gets_neither_the_token_nor_the_senders_input_for(path,
             assert response.status == 403
 
 
-async def test_a_compressed_redirect_is_masked_and_loses_its_cookie_and_its_cors_header():
+async def test_a_compressed_response_is_masked_and_loses_its_cookie_and_its_cors_header():
     async with (
         listening(server, "127.0.0.1") as port,
         page_of(f"127.0.0.1:{port}") as (page, key),
-        page.get("/v1/packed", headers={TOKEN_HEADER: key}, allow_redirects=False) as response,
+        page.get("/v1/packed", headers={TOKEN_HEADER: key}) as response,
     ):
-        assert (response.status, await response.text()) == (307, "the 000000 " * 100)
+        assert (response.status, await response.text()) == (201, "the 000000 " * 100)
         assert not {"Set-Cookie", "Access-Control-Allow-Origin"} & set(response.headers)
 
 

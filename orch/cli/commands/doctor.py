@@ -161,10 +161,10 @@ def _ports(call: Call) -> Iterator[Finding]:
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not WINDOWS)  # there it shares the port
             try:
-                probe.bind((url.hostname, url.port or 4646))
+                probe.bind((url.hostname, call.client.port))
             except OSError as error:
                 if error.errno == errno.EADDRINUSE and not _is_responding(call):
-                    yield Finding(BAD, f"port {url.port or 4646} is in use, and not by orch",
+                    yield Finding(BAD, f"port {call.client.port} is in use, and not by orch",
                                   "stop the program that uses it, or start orch with another -http-port")  # fmt: skip
     with suppress(OSError):  # fails on systems other than Linux
         first, last = map(int, Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split())
@@ -188,7 +188,7 @@ def _request_leader(call: Call) -> tuple[HTTPResponse, str]:
     """The response and its body, with a shorter timeout than the client's. Raises: OrchError."""
     try:
         with closing(call.client.connect(PROBE_SECONDS)) as connection:
-            connection.request("GET", "/v1/status/leader", headers=call.client.headers())
+            connection.request("GET", f"{call.client.prefix}/v1/status/leader", headers=call.client.headers())
             response = connection.getresponse()
             return response, response.read().decode("utf-8", "replace")
     except (OSError, HTTPException) as error:

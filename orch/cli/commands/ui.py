@@ -28,7 +28,7 @@ def ui(call: Call) -> None:
     if _uses_proxy(call):
         _through_proxy(call)
         return
-    address = call.client.address
+    address = call.client.base_url
     if (page := _target(call)) or call.args:
         address += f"/ui/{page}"
     if call.on("authenticate"):

@@ -24,7 +24,7 @@ import aiohttp
 from yarl import URL
 
 from orch.sdk.client.async_calls import AwaitedCalls
-from orch.sdk.client.base import Caller, Reply, as_body, error_of, read_reply
+from orch.sdk.client.base import REDIRECTS, Caller, Reply, as_body, error_of, read_reply
 
 MAX_LINE: Final = 64 << 10
 LARGE_BODY: Final = 1 << 20
@@ -111,6 +111,7 @@ class AsyncClient(Caller, AwaitedCalls):
                 data=io.BytesIO(data) if data and len(data) > LARGE_BODY else data,
                 headers=headers,
                 timeout=timeout,
+                allow_redirects=False,
                 server_hostname=self.tls.server_name or None,
             )
             if (pause := self.retry_pause(response.headers, retries, began, timeout.total)) is None:
@@ -121,9 +122,7 @@ class AsyncClient(Caller, AwaitedCalls):
             retries += 1
 
     def _url_of(self, path: str, params: Mapping[str, object]) -> URL:
-        """Unlike `Client`, this client reads its address as a URL: released programs rely on both readings."""
-        base = "http://localhost" if self.url.scheme == "unix" else self.address
-        return URL(base + self.target(path, params), encoded=True)
+        return URL(self.origin + self.target(path, params), encoded=True)
 
 
 def _cause(error: Exception) -> Exception:
@@ -142,5 +141,14 @@ def _cause(error: Exception) -> Exception:
 def connector_of(client: Caller) -> aiohttp.BaseConnector:
     """An unlimited connection pool for the client's address and TLS settings."""
     if client.url.scheme == "unix":
-        return aiohttp.UnixConnector(client.address.removeprefix("unix://"), limit=0)
+        return aiohttp.UnixConnector(client.socket_path, limit=0)
     return aiohttp.TCPConnector(limit=0, ssl=client.tls.context() if client.url.scheme == "https" else True)
+
+
+async def reject_redirect(request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """A middleware for sessions that carry a token: `ws_connect` has no `allow_redirects`. Raises: OrchError."""
+    response = await handler(request)
+    if response.status in REDIRECTS:
+        response.close()
+        raise error_of(response.status, b"", response.headers)
+    return response

@@ -34,12 +34,12 @@ from orch.model.errors import (
     Unauthorized,
     Unavailable,
 )
+from orch.model.values import host_port
 from orch.model.work import OVERLOAD_HEADER, WorkClass
 from orch.sdk.client.environment import variable
 from orch.sdk.client.overload import RetryBudget
 
 DEFAULT_ADDRESS: Final = "http://127.0.0.1:4646"
-NO_PORT: Final = " Add the port: without one, Client and the CLI use 4646, and AsyncClient uses 80 or 443."
 DEFAULT_PORT: Final = 4646
 WAIT_SECONDS: Final = 300
 """The longest wait of a blocking query."""
@@ -48,10 +48,13 @@ RESPONSE_SECONDS: Final = 30
 NEEDS_TLS: Final = 426
 """The status of a response to plain HTTP on a TLS port."""
 TOO_MANY_REQUESTS: Final = 429
+REDIRECTS: Final = (301, 302, 303, 307, 308)
+"""No client follows these statuses, since the token would go wherever they lead."""
 MISSING_HEADER: Final = "X-Orch-Missing-Permission"
 BUSY_SECONDS: Final = 1.0
 """The pause of a wait after status 429, as the servers' `Retry-After` asks."""
 
+_UNQUOTED: Final = "/%:?=&~-._*@"
 _ERRORS: Final[Mapping[int, type[OrchError]]] = {
     400: BadRequest,
     401: Unauthorized,
@@ -167,14 +170,23 @@ class Caller:
             raise invalid
         if self.url.scheme == "unix" and WINDOWS:
             raise BadRequest(f"{address!r} is a Unix socket, which Python lacks on Windows: use an HTTP address")
+        is_unix = self.url.scheme == "unix"
+        host = self.url.hostname or ""
+        self.socket_path = self.address.removeprefix("unix://") if is_unix else ""
+        self.origin = "http://localhost" if is_unix else f"{self.url.scheme}://{host_port(host, self.port)}"
+        """The scheme, the host and the port of each request's URL."""
+        self.prefix = "" if is_unix else urllib.parse.quote(self.url.path, safe=_UNQUOTED)
+        """The path of the address, under which a proxy serves the API."""
+        self.base_url = self.origin + self.prefix
+        """What comes before the API's paths, for a program that would not assume orch's default port."""
 
     def target(self, path: str, params: Mapping[str, object]) -> str:
-        """The request target: the quoted path and its query string."""
+        """The request target: the path of the address, then `path`, both quoted, and the query string."""
         given = {"namespace": self.namespace, "region": self.region, "history": self.history or "", **params}
         pairs = [(name, _text(one)) for name, value in given.items() for one in _each(value)]
         query = urllib.parse.urlencode([(name, value) for name, value in pairs if value or name in params])
         mark = "&" if "?" in path else "?"
-        return urllib.parse.quote(path, safe="/%:?=&~-._*@") + (mark + query if query else "")
+        return self.prefix + urllib.parse.quote(path, safe=_UNQUOTED) + (mark + query if query else "")
 
     def headers(self) -> dict[str, str]:
         """The headers of every request. Raises: BadRequest."""
@@ -225,8 +237,9 @@ class Caller:
     def _connection_failure(self, error: Exception, *, is_refused: bool) -> SystemFailure:
         if is_refused:
             text = f"no server responds at {self.address}: is the cluster up, and is the address right?"
-            lacks_port = self.url.port is None and self.url.scheme != "unix"
-            return SystemFailure(text + lacks_port * NO_PORT)
+            if self.url.port is None and not self.socket_path:
+                text += f" An address without a port means port {DEFAULT_PORT}."
+            return SystemFailure(text)
         if isinstance(error, socket.gaierror):
             return SystemFailure(f"cannot resolve the host of {self.address}: is the address right?")
         if isinstance(error, BadStatusLine) and not isinstance(error, ConnectionError):
@@ -275,6 +288,8 @@ def read_reply(status: int, headers: Headers, body: bytes) -> Reply:
 def error_of(status: int, body: bytes, headers: Headers | None = None) -> OrchError:
     """The error for a response. Its class follows the status, even where the code says more."""
     text = body.decode("utf-8", "replace").strip() or responses.get(status, f"status {status}")
+    if status in REDIRECTS:
+        text = _redirect_text(headers.get("location") if headers else None)
     code = code_of_response(status, headers.get(CODE_HEADER.lower()) if headers else None, text)
     if code is ErrorCode.NO_LEADER:
         return NoLeader(text)
@@ -284,6 +299,12 @@ def error_of(status: int, body: bytes, headers: Headers | None = None) -> OrchEr
     if isinstance(error, Forbidden) and headers is not None:
         error.missing = urllib.parse.unquote(headers.get(MISSING_HEADER.lower()) or "")
     return error
+
+
+def _redirect_text(location: str | None) -> str:
+    """The query is left out, because that of a sign-in page is long and may hold a secret."""
+    place = (location or "another address").partition("?")[0]
+    return f"the server redirects to {place}, and orch follows no redirect: use the address that serves the API itself"
 
 
 def _each(value: Any) -> Iterable[Any]:

@@ -95,7 +95,7 @@ class Client(Caller, Calls):
         host, port = self.url.hostname or "", self.port
         connection: http.client.HTTPConnection
         if self.url.scheme == "unix":
-            connection = _UnixConnection(self.address.removeprefix("unix://"), timeout)
+            connection = _UnixConnection(self.socket_path, timeout)
         elif self.url.scheme == "https":
             connection = _TLSConnection(host, port, timeout, self.tls)
         else:

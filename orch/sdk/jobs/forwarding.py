@@ -15,7 +15,6 @@ from orch.common.platform.event_loop import new_loop
 from orch.common.platform.reset import reset
 from orch.model import responses
 from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, OrchError, SystemFailure
-from orch.model.values import host_port
 from orch.sdk.client import api
 from orch.sdk.client.async_client import connector_of
 from orch.sdk.client.sync_client import Client, error_of
@@ -150,11 +149,8 @@ class _Relay:
 
     async def serve(self, listener: socket.socket, stop: asyncio.Event) -> None:
         client = self._client
-        if client.url.scheme == "unix":
-            base = "http://localhost"
-        else:
-            base = f"{client.url.scheme}://{host_port(client.url.hostname or '', client.port)}"
-        async with aiohttp.ClientSession(base, connector=connector_of(client), middlewares=(_only_upgrade,)) as session:
+        connector = connector_of(client)
+        async with aiohttp.ClientSession(client.origin, connector=connector, middlewares=(_only_upgrade,)) as session:
 
             def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
                 task = asyncio.create_task(self._connect(session, reader, writer))

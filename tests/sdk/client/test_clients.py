@@ -140,10 +140,8 @@ def test_an_unreachable_server_or_invalid_address_is_reported(connect: Connect) 
             connect(invalid)
 
 
-@pytest.mark.parametrize(("scheme", "usual_port"), [("http", 80), ("https", 443)])
-def test_an_address_without_a_port_means_the_same_as_in_release_0_2_0(
-    connect: Connect, scheme: str, usual_port: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_an_address_without_a_port_means_4646(connect: Connect, scheme: str, monkeypatch: pytest.MonkeyPatch) -> None:
     ports = []
     real_resolve = socket.getaddrinfo
 
@@ -156,35 +154,35 @@ def test_an_address_without_a_port_means_the_same_as_in_release_0_2_0(
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
     with pytest.raises(orch.SystemFailure, match="cannot resolve"):
         connect(f"{scheme}://orch.test").get("/v1/jobs")
-    assert ports == [4646 if connect is orch.Client else usual_port]
+    assert ports == [4646]
 
 
-def test_a_refused_connection_to_an_address_without_a_port_names_the_default_ports(
+def test_a_refused_connection_to_an_address_without_a_port_names_the_default_port(
     connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host, port = refusing_address().rpartition("/")[2].split(":")
     found = [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, int(port)))]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *arguments, **options: found)
-    with pytest.raises(orch.SystemFailure, match=r"no server responds at .* Add the port"):
+    with pytest.raises(orch.SystemFailure, match=r"no server responds at .* means port 4646"):
         connect("https://orch.test").get("/v1/jobs")
 
 
-@pytest.mark.parametrize(("path", "prefix"), [("/", ""), ("/v1/orch", "/v1/orch"), ("/orch/", "/orch")])
-def test_only_the_async_client_keeps_the_path_of_its_address(connect: Connect, path: str, prefix: str) -> None:
-    prefix = "" if connect is orch.Client else prefix
+@pytest.mark.parametrize(("path", "prefix"), [("/", ""), ("/a b/c%2Fd", "/a%20b/c%2Fd"), ("/orch/", "/orch")])
+def test_the_path_of_an_address_comes_before_each_request(connect: Connect, path: str, prefix: str) -> None:
     with scripted((response(),)) as (address, heads):
         connect(address + path, namespace="prod").get("/v1/x", topic=["Job:a b", "Node"], follow=True, none=None)
     assert heads[0].split()[1] == f"{prefix}/v1/x?namespace=prod&topic=Job%3Aa+b&topic=Node&follow=true"
 
 
-def test_only_the_async_client_follows_a_redirect(connect: Connect, address: str, name: str) -> None:
-    moved = response(307, "moved", f"Location: {address}/v1/jobs\r\n")
-    with scripted((moved,)) as (proxy, _):
-        if connect is orch.Client:
-            with pytest.raises(orch.OrchError, match=r"^moved$"):
-                connect(proxy).put("/v1/jobs", {"Job": job(name)})
-        else:
-            assert connect(proxy).put("/v1/jobs", {"Job": job(name)}).data["EvalID"]
+@pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
+@pytest.mark.parametrize("is_stream", [False, True])
+def test_a_redirect_is_an_error(connect: Connect, address: str, status: int, is_stream: bool) -> None:
+    moved = response(status, "<html>", f"Location: {address}/v1/jobs?session=private\r\n")
+    with scripted((moved,)) as (proxy, heads):
+        client = connect(f"{proxy}/orch", token="secret")
+        with pytest.raises(orch.OrchError, match=f"redirects to {address}/v1/jobs, and orch follows no") as raised:
+            list(client.read("/v1/jobs")) if is_stream else client.get("/v1/jobs")
+    assert (raised.value.status, heads[0].split()[1]) == (status, "/orch/v1/jobs")
 
 
 def test_watch_continues_after_status_429(connect: Connect, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -58,7 +58,7 @@ def _ask(
     call: Call, connection: HTTPConnection, method: str, target: str, body: bytes | None, headers: dict[str, str]
 ) -> None:
     if call.on("verbose"):
-        call.warn(f"> {method} {call.client.address}{target}")
+        call.warn(f"> {method} {call.client.origin}{target}")
         call.warn("".join(f"> {name}: {value}\n" for name, value in headers.items()).rstrip("\n"))
     connection.request(method, target, body, headers)
     response = connection.getresponse()
@@ -86,6 +86,7 @@ def _as_curl(call: Call, method: str, target: str, *, has_body: bool) -> str:
     parts += ["--verbose"] if call.on("verbose") else []
     parts += [f"-X {method}"] if method != "GET" else []
     parts += ["--data-binary @-"] if has_body else []
+    parts += [f'--unix-socket "{call.client.socket_path}"'] if call.client.socket_path else []
     tls = call.client.tls
     files = {"cacert": tls.ca, "capath": tls.ca_folder, "cert": tls.cert, "key": tls.key}
     parts += [f'--{name} "{path}"' for name, path in files.items() if path]
@@ -94,7 +95,7 @@ def _as_curl(call: Call, method: str, target: str, *, has_body: bool) -> str:
         parts.append(f"-H 'X-Nomad-Token: {call.text('token')}'")
     elif call.client.token:
         parts.append('-H "X-Nomad-Token: ${NOMAD_TOKEN}"')
-    return " \\\n  ".join([*parts, call.client.address + target])
+    return " \\\n  ".join([*parts, call.client.origin + target])
 
 
 @command(
