@@ -48,12 +48,13 @@ from tests.support.secured import job_of, shell_task
 pytestmark = pytest.mark.slow
 
 PAUSES: Final = (
-    "actors.telemetry.RESTART_SECONDS", "actors.multiregion.RESTART_SECONDS",
-    "rundata.server.store.ROUND_SECONDS",
-    "actors.history.keeper.ROUND_SECONDS", "actors.history.keeper.RUNNING_SECONDS",
-    "actors.history.uploads.ROUND_SECONDS", "api.notifier.POLL_SECONDS", "agent.ray_launcher.HOST_POLL_SECONDS",
-    "agent.ledger.autoscaler.PERIOD", "agent.ledger.keeper.TICK", "runtime.consul.upkeep.PERIOD",
-    "runtime.consul.upkeep.QUIET_PERIOD", "runtime.executor.RECONNECT_SECONDS",
+    "common.telemetry.RESTART_SECONDS", "server.regions.multiregion.RESTART_SECONDS",
+    "server.run_data.store.ROUND_SECONDS",
+    "server.history.keeper.ROUND_SECONDS", "server.history.keeper.RUNNING_SECONDS",
+    "server.history.uploads.ROUND_SECONDS", "server.history.notifier.POLL_SECONDS",
+    "actors.hosts.ray_launcher.HOST_POLL_SECONDS",
+    "actors.hosts.autoscaler.PERIOD", "node.ledger.keeper.TICK", "node.consul.upkeep.PERIOD",
+    "node.consul.upkeep.QUIET_PERIOD", "node.processes.executor.RECONNECT_SECONDS",
 )  # fmt: skip
 
 

@@ -28,10 +28,10 @@ from tests.support.secured import job_of, shell_task
 pytestmark = pytest.mark.slow
 
 PAUSES: Final = (
-    "actors.leadership.broker_link.PROBE_SECONDS", "actors.leadership.broker_link.HEARTBEAT_SECONDS",
-    "actors.leadership.scheduler_liveness.LIVENESS_SECONDS", "actors.node.LEAVE_SECONDS",
-    "actors.host.api_proxy.RETRY_SECONDS", "actors.host.cache_reports.REPORT_SECONDS", "runtime.usage_history.PERIOD",
-    "actors.host.spool_keeper.ROUND_SECONDS",
+    "server.leader.broker_link.PROBE_SECONDS", "server.leader.broker_link.HEARTBEAT_SECONDS",
+    "server.leader.scheduler_liveness.LIVENESS_SECONDS", "actors.node.LEAVE_SECONDS",
+    "node.rpc.api_proxy.RETRY_SECONDS", "node.rpc.cache_reports.REPORT_SECONDS", "node.metering.usage_history.PERIOD",
+    "node.rpc.spool_keeper.ROUND_SECONDS",
 )  # fmt: skip
 
 

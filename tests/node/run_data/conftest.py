@@ -7,13 +7,13 @@ from tests.support.history import world_of
 from tests.support.steered_run import Run
 
 SHORT = {
-    "runtime.run_data.storer.TIMING": Timing(
+    "node.run_data.tasks.storer.TIMING": Timing(
         poll=0.1, quick_poll=0.05, quiet=0.3, interval=0.3, overdue=2, declared_poll=0.05
     ),
-    "runtime.run_data.transfers.TOLERATED_SECONDS": 0,
-    "runtime.run_data.restore.RECYCLED_FROM_BYTES": 1 << 20,
-    "runtime.task_hooks.run_data.STOPPED_SECONDS": 0,
-    "api.notifier.HEALTH_SECONDS": 0.1,
+    "node.run_data.tasks.transfers.TOLERATED_SECONDS": 0,
+    "node.run_data.tasks.restore.RECYCLED_FROM_BYTES": 1 << 20,
+    "node.task_hooks.run_data.STOPPED_SECONDS": 0,
+    "server.history.notifier.HEALTH_SECONDS": 0.1,
 }
 
 
