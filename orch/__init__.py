@@ -14,8 +14,11 @@ first used, so `import orch` costs nothing.
 
 from __future__ import annotations
 
+import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
+
+from orch.formats.module_names import FormerNames
 
 if TYPE_CHECKING:
     from orch.model.errors import BadRequest as BadRequest
@@ -64,6 +67,8 @@ if TYPE_CHECKING:
     from orch.sdk.runs import run_command as run_command
     from orch.sdk.runs import run_script as run_script
     from orch.task.saving import save_complete as save_complete
+
+sys.meta_path.append(FormerNames)
 
 _BUILDERS: Final = (
     "Artifact",

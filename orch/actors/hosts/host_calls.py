@@ -1,7 +1,7 @@
 """Runs functions on the hosts of the Ray cluster, and names each host's directories.
 
 A function, its arguments and its result travel as pickles, which name their modules. During an upgrade the other host
-may run the previous release, so `orch.compat` gives those modules the paths of that release.
+may run the previous release; `formats/module_names.py` has that release's names for the modules.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from orch.actors.supervisor import Host
 from orch.common.rpc.host_resource import PIN
+from orch.formats.module_names import ON_PREVIOUS_HOSTS
 from orch.model.errors import OrchError, SystemFailure, Timeout, error_named
 
 CALL_SECONDS: Final = 120.0
@@ -145,7 +146,17 @@ def _remote_call() -> Any:
         The call is unpickled last, because a worker with modules of a replaced installation cannot import the others.
         """
         import importlib
+        import io
         import pickle
+
+        class Unpickler(pickle.Unpickler):
+            def find_class(self, module: str, name: str) -> Any:
+                try:
+                    return super().find_class(module, name)
+                except ModuleNotFoundError:
+                    if module not in ON_PREVIOUS_HOSTS:
+                        raise
+                    return super().find_class(ON_PREVIOUS_HOSTS[module], name)
 
         importlib.invalidate_caches()  # a worker outlives `pip install`
         try:
@@ -155,7 +166,7 @@ def _remote_call() -> Any:
                 raise
         else:
             installation.exit_if_replaced()
-        function, arguments = pickle.loads(call)
+        function, arguments = Unpickler(io.BytesIO(call)).load()
         try:
             return "", function(*arguments)
         except Exception as error:

@@ -133,12 +133,12 @@ def _entry() -> Callable[..., Any]:
         import sys
 
         try:
-            module = importlib.import_module("orch.agent.survey")  # the path that every release knows
+            module = importlib.import_module("orch.actors.hosts.survey")
         except ImportError as error:
-            if error.name == "orch.agent.survey":
+            if error.name in ("orch.actors", "orch.actors.hosts", "orch.actors.hosts.survey"):
                 return "version", "from an earlier release"
             return "missing", str(error), sys.executable
-        if hasattr(module, "runs_beside") and module.runs_beside(release):
+        if module.runs_beside(release):
             return "report", module.report(host, data_dir)
         return "version", module.supervisor.version()
 

@@ -15,8 +15,9 @@ import os
 from collections.abc import Callable, Coroutine, Iterable
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, Unpack, cast, overload
 
+from orch.formats.decorated import RecognizedFunction
 from orch.model.values import DEFAULT_PARALLEL
-from orch.task.calls.standin import IN_CALL, LocalFunction
+from orch.task.calls.standin import IN_CALL
 
 if TYPE_CHECKING:
     from orch.model.spec.python.run_settings import CallSettings, FunctionSettings
@@ -27,16 +28,7 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 
-class _Recognizable(LocalFunction):
-    """The task program in an upload of 0.4.0 knows a decorated function by the name and the module of a base class."""
-
-    __module__ = "orch.sdk.task.standin"
-
-
-_Recognizable.__name__ = LocalFunction.__name__
-
-
-class Function(_Recognizable, Generic[P, R]):
+class Function(RecognizedFunction, Generic[P, R]):
     """A function that can run on the cluster. Calling it directly runs it here."""
 
     def __init__(self, function: Callable[P, R], settings: FunctionSettings) -> None:

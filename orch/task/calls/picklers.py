@@ -16,7 +16,7 @@ from typing import Any
 
 import cloudpickle
 
-from .pickling import PACKAGES, WARNINGS, cached, global_generator, trailer, undecorated
+from .pickling import WARNINGS, cached, global_generator, trailer, undecorated
 from .standin import LocalFunction, by_name, is_named
 
 CACHED = type(functools.cache(abs))
@@ -49,8 +49,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
 
 def is_decorated(value: object) -> bool:
-    """A task that has orch has this package twice, so `isinstance` does not do."""
-    return any(one.__name__ == "LocalFunction" and one.__module__.startswith(PACKAGES) for one in type(value).__mro__)
+    """`isinstance` does not do: the node's orch has its own copy of this package, which may be of another release."""
+    bases = type(value).__mro__
+    return any(base.__name__ == "LocalFunction" and base.__module__.endswith(".standin") for base in bases)
 
 
 class LimitedBuffer(io.BytesIO):

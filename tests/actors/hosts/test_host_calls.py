@@ -31,13 +31,13 @@ def guarded(monkeypatch):
 
 
 def test_a_replaced_installation_is_noticed_before_the_call_is_unpickled(guarded, monkeypatch):
-    monkeypatch.setattr(importlib.import_module("orch.actors.installation"), "exit_if_replaced", sys.exit)
+    monkeypatch.setattr(importlib.import_module("orch.common.installation"), "exit_if_replaced", sys.exit)
     with pytest.raises(SystemExit):
         guarded(b"no pickle", False)
 
 
 def test_only_a_survey_runs_on_a_host_without_orch(guarded, monkeypatch):
-    for name in ("orch.actors.installation", "orch.agent.survey"):
+    for name in ("orch.common.installation", "orch.actors.hosts.survey"):
         monkeypatch.setitem(sys.modules, name, None)
     found = survey.survey([HOST])
     assert "host 1 has orch from an earlier release" in found.invalid[HOST]

@@ -1,4 +1,4 @@
-"""The warnings that travel with a result, and the pickles of earlier releases."""
+"""The warnings that travel with a result, and the names of the task package."""
 
 import pickle
 import uuid
@@ -20,6 +20,6 @@ def test_the_reader_of_a_result_logs_the_tasks_warning(caplog, dumps):
     assert (pickling.loads(data), caplog.messages) == ([1], [warning])
 
 
-@pytest.mark.parametrize("package", ["orch_task", "orch.runs.task", "orch.sdk.task"])
-def test_a_pickle_may_name_the_package_as_a_task_or_a_release_does(package):
-    assert pickling.loads(f"c{package}.pickling\nimported\n.".encode()) is pickling.imported
+@pytest.mark.parametrize("package", ["orch_task", "orch.task"])
+def test_a_pickle_may_name_the_package_as_a_task_or_a_caller_does(package):
+    assert pickling.loads(f"c{package}.calls.pickling\nimported\n.".encode()) is pickling.imported

@@ -24,6 +24,7 @@ from typing import Any, Final, NamedTuple
 
 import cloudpickle
 
+import orch
 from orch.model.errors import BadRequest
 from orch.sdk.launch.functions import modules
 from orch.sdk.launch.functions.arguments import Arguments, Call
@@ -47,6 +48,12 @@ class Bundle(NamedTuple):
     paths: list[str]
 
 
+def _public_names() -> dict[int, str]:
+    """The names of the SDK's public objects that this program has loaded, by the object's identity."""
+    loaded = {name: vars(orch)[name] for name in orch.__all__ if name in vars(orch)}
+    return {id(value): name for name, value in loaded.items() if not value.__module__.startswith(pickling.PACKAGES)}
+
+
 @dataclass
 class _Uses:
     """What the pickles of a run refer to."""
@@ -58,6 +65,8 @@ class _Uses:
     """The names of functions and classes, and the names in pickled code."""
     files: set[str] = field(default_factory=set)
     generators: set[str] = field(default_factory=set)
+    public_names: dict[int, str] = field(default_factory=_public_names)
+    """These objects travel as `orch.NAME`, because the node's release may have them in another module."""
 
 
 class _Namespace(NamedTuple):
@@ -107,6 +116,8 @@ class _Pickler(picklers.Pickler):
             return marshal.loads, (_marshalled(value),)
         if callable(value) and isinstance(qualname := getattr(value, "__qualname__", None), str):
             self._uses.names.add(qualname.partition(".")[0])
+        if id(value) in self._uses.public_names:
+            return getattr, (orch, self._uses.public_names[id(value)])
         is_defined = callable(value) and getattr(value, "__module__", None) == "__main__" and is_named(value)
         if is_defined:
             name = value.__qualname__.partition(".")[0]
