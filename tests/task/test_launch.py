@@ -58,7 +58,12 @@ def command_of(local, monkeypatch):
         return caught.value.args[0]
 
     monkeypatch.setattr("orch.task.processes.init.leave_process_one", lambda: None)
-    for name in ("items.ItemWorker", "member.run_member", "private_ray.run_with_ray", "calls.run_calls"):
+    for name in (
+        "items.item_worker.ItemWorker",
+        "processes.member.run_member",
+        "processes.private_ray.run_with_ray",
+        "calls.start.run_calls",
+    ):
         monkeypatch.setattr(f"orch.task.{name}", replace_process)
     monkeypatch.setattr(os, "execv", replace_process)
     return command_of
