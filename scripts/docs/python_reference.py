@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any, Final, get_overloads
 
 import orch
-from orch.model.spec.python import run_settings, serve_settings
+from orch.model.spec.python import field_settings, run_settings, serve_settings
 from orch.sdk.client.base import Caller
 from orch.sdk.function.functions import Function
 from orch.task.calls.standin import LocalFunction
@@ -71,7 +71,8 @@ def _setting_rows(group: type) -> Iterator[str]:
         match node:
             case ast.AnnAssign(ast.Name(name), ast.Subscript(slice=ast.Tuple([hint, _]))) if name in described:
                 about = described[name]
-                types = ast.unparse(hint).strip("'").removesuffix(" | None").replace(" | ", " or ")
+                types = ast.unparse(hint).strip("'").removesuffix(" | None")
+                types = types.replace("str | timedelta | Literal[0]", "Duration").replace(" | ", " or ")
                 flag = f"`-{about.flag.split()[0]}`" if about.flag else ""
                 yield f"| `{name}` | `{types}` | {flag} | {about.help} |\n"
 
@@ -80,15 +81,15 @@ def _settings() -> Iterator[str]:
     yield (
         "## Run settings\nThe keywords of `orch.function`, `Function.options`, `orch.run_script` and "
         '`orch.run_command`, with their flags of `orch run`.\nA `Duration` is a string such as `"1h30m"` or a '
-        "`timedelta`, `Paths` is a list of strings or `Path`s, and a `Block` is a dictionary.\n"
+        "`timedelta`, and `Paths` is a list of strings or `Path`s.\n"
     )
     sections = {
         "Code, data and environment": [run_settings.OwnSettings],
         "Only for scripts and commands": [run_settings.ArraySettings],
         "Only for functions": [run_settings.FunctionSettings, run_settings.CallSettings],
-        "Only for endpoints": [serve_settings.EndpointSettings],
-        "The job": [run_settings.JobSettings],
-        "Each worker or node": [run_settings.TaskSettings],
+        "Only for endpoints": [serve_settings.EndpointSettings, field_settings.EndpointFields],
+        "The job": [field_settings.JobFields],
+        "Each worker or node": [run_settings.TaskSettings, field_settings.TaskFields],
     }
     for title, groups in sections.items():
         rows = "".join(row for group in groups for row in _setting_rows(group))

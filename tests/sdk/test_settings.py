@@ -10,7 +10,6 @@ import orch
 from orch.cli.commands.shell import TIME_LIMIT
 from orch.cli.runs.run_flags import flags_of
 from orch.model.spec.python.run_settings import ArraySettings, FunctionSettings, RunSettings, TaskSettings, described
-from orch.model.spec.schema import SCHEMA
 from orch.sdk.launch.settings import arrays
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.serve_options import ServeOptions
@@ -27,12 +26,20 @@ def test_a_type_checker_knows_results_and_settings(tmp_path):
     assert checked.returncode == 0, checked.stdout + checked.stderr
 
 
-def test_every_setting_of_a_task_is_declared():
-    set_by_the_run = {"driver", "config", "identity", "meta"}
-    accepted = {*SCHEMA["Task"].by_hcl, *orch.Task.__init__.__kwdefaults__}
-    assert TaskSettings.__annotations__.keys() == accepted - set_by_the_run, (
-        "update orch/model/spec/python/run_settings.py"
-    )
+def test_a_run_takes_every_argument_of_a_task():
+    assert orch.Task.__init__.__kwdefaults__.keys() <= TaskSettings.__annotations__.keys()
+
+
+def test_each_field_of_an_orch_block_is_a_keyword_of_its_builder():
+    task = orch.Task("t", orch.raw_exec("true"), gpus=1, gpu_model="H100", orch={"ray_driver": True})
+    job = orch.Job("j", orch.Group("g", task, list_passing_only=True), notify="team", endpoint={"port": 80})
+    built = job.to_json()["Job"]
+    assert built["Orch"] == {"Notify": ["team"], "Endpoint": {"Port": 80}}
+    assert built["TaskGroups"][0]["Orch"] == {"ListPassingOnly": True}
+    assert built["TaskGroups"][0]["Tasks"][0]["Orch"] == {"GPUs": 1, "GPUModel": "H100", "RayDriver": True}
+    assert "Orch" not in orch.Task("t", orch.raw_exec("true"), gpus=0)
+    with pytest.raises(TypeError, match='Did you mean "stall_timeout"'):
+        orch.Job("j", stall_timout="1m")
 
 
 REJECTED_BY = {

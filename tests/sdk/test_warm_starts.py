@@ -9,9 +9,9 @@ import pytest
 
 import orch
 from orch.model.jobs.job_history import CUT
+from orch.sdk.jobs.log_position import HISTORY_MARK
 from orch.sdk.launch.functions import bundle
 from orch.sdk.launch.uploads import libraries
-from orch.sdk.script.attached_output import HISTORY_MARK
 from orch.task.calls.pickling import Unpickler
 from tests.support.projects import write
 from tests.support.wait import wait_until

@@ -64,7 +64,7 @@ def shell(call: Call) -> int:
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
     settings = settings_of(call)
     settings.setdefault("time_limit", _default_limit(call))
-    settings["meta"] = {**settings.get("meta", {}), SHELL_KEY: "true"}
+    settings["meta"] = {**(settings.get("meta") or {}), SHELL_KEY: "true"}
     try:
         options = RunOptions.in_current_directory(settings)
     except TypeError as error:

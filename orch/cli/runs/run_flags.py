@@ -10,15 +10,13 @@ from orch.cli.command import Call
 from orch.cli.failure import Failure
 from orch.cli.flags import Flag
 from orch.cli.lookup import locate_job
+from orch.model.jobs.setting import RunKind, Setting, Syntax
 from orch.model.lang.durations import parse_duration
 from orch.model.spec.python.day_durations import without_days
 from orch.model.spec.python.run_settings import (
-    About,
     ArraySettings,
     ProgramSettings,
-    RunKind,
     RunSettings,
-    Syntax,
     described,
 )
 
@@ -31,13 +29,14 @@ _MORE_FORMS: Final = {
 """What a flag accepts beyond its keyword in Python."""
 
 
-def _flag(about: About, kind: RunKind) -> Flag:
+def _flag(about: Setting, kind: RunKind) -> Flag:
     name, _, placeholder = about.flag.partition(" ")
     help = about.help_for.get(kind, about.help)
     if about.syntax not in _DEFAULTS:
         help += " Repeatable."
     help += _MORE_FORMS.get(name, "")
-    return Flag(name, help, _DEFAULTS.get(about.syntax, ()), placeholder)
+    flag = Flag(name, help, _DEFAULTS.get(about.syntax, ()), placeholder)
+    return flag if about.section is None else flag._replace(section=about.section)
 
 
 def flags_of(settings: type, kind: RunKind = "script") -> dict[str, tuple[Flag, Syntax]]:
@@ -50,9 +49,13 @@ def flags_of(settings: type, kind: RunKind = "script") -> dict[str, tuple[Flag, 
 
 
 _SETTINGS: Final = flags_of(ProgramSettings)
-RDMA: Final = Flag("rdma", "Give each node's task the InfiniBand adapters.")
+RDMA: Final = Flag("rdma", "Give each node's task the InfiniBand adapters.", section="Several nodes")
 ENV_FILE: Final = Flag(
-    "env-file", "File of name=value lines, such as .env, to pass as -env does. Repeatable.", (), "file"
+    "env-file",
+    "File of name=value lines, such as .env, to pass as -env does. Repeatable.",
+    (),
+    "file",
+    section="Packages and variables",
 )
 ARRAY_FLAGS: Final = tuple(_SETTINGS[name][0] for name in ArraySettings.__annotations__)
 PROGRAM_FLAGS: Final = (_SETTINGS["root"][0],)

@@ -3,22 +3,12 @@
 from __future__ import annotations
 
 import textwrap
-from typing import Final
+from typing import Final, get_args
 
 from orch.cli.flags import Flag
 from orch.cli.runs.run_line import AFTER_SCRIPT
+from orch.model.jobs.setting import Section
 
-_SECTIONS: Final = {
-    "Resources": "cpus gpus gpu-model memory disk tpus fpgas node-pool priority time-limit min-run-duration",
-    "Packages and variables": "pip requirements project extra group python image env env-file secret",
-    "Files and data": "output-path include exclude root input publish volume stdin",
-    "Checkpoints, failures and stops": (
-        "checkpoint resume generation retries fail-on-exit-code requeue-on-exit-code requeue-at-time-limit "
-        "stall-timeout yield-to-endpoints kill-signal kill-timeout"
-    ),
-    "Several nodes": "nodes ray rdma gang-within restore-own-files",
-    "Arrays": "array each max-parallel timeout item-directories reuse",
-}
 _OTHERS: Final = "Other options for a script or a command"
 _FROZEN: Final = " ".join(f"-{name}" for name in AFTER_SCRIPT)
 _BRIEF: Final = """\
@@ -55,6 +45,6 @@ def brief(program: str) -> str:
 
 def by_purpose(flags: tuple[Flag, ...]) -> list[Flag]:
     """The flags with their headings, in the order of the headings."""
-    sections = {name: title for title, names in _SECTIONS.items() for name in names.split()}
-    titled = [flag._replace(section=sections.get(flag.name, _OTHERS)) for flag in flags]
-    return sorted(titled, key=lambda flag: [*_SECTIONS, _OTHERS].index(flag.section))
+    headings = get_args(Section)
+    titled = [flag if flag.section in headings else flag._replace(section=_OTHERS) for flag in flags]
+    return sorted(titled, key=lambda flag: (*headings, _OTHERS).index(flag.section))

@@ -27,7 +27,7 @@ FLAGS: Final = (
     *RUN_FLAGS,
     *ARRAY_FLAGS,
     *PROGRAM_FLAGS,
-    Flag("stdin", "Read the standard input to its end, and upload it before the run starts."),
+    Flag("stdin", "Read the standard input to its end, and upload it before the run starts.", section="Files and data"),
     Flag("command", "The arguments are a command, even if the first looks like a job file."),
 )
 OUTPUT_PATH: Final = Flag(

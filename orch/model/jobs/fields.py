@@ -2,10 +2,10 @@
 
     kill_timeout: Duration = about("Time between the kill signal and SIGKILL.", default="5s")
 
-The field's form in job files and in JSON, its default, its diff, its argument of the builders, its rows in the JSON
-Schema and the job reference, and whether a change replaces tasks all follow from the declaration. An attribute that is
-not given holds the zero value of its type; `model.spec.canonicalize` applies the defaults before a job enters the
-cluster.
+The field's form in job files and in JSON, its default, its diff, its keyword in the builders, its setting and flag
+of runs, its rows in the JSON Schema and the job reference, and whether a change replaces tasks all follow from the
+declaration. An attribute that is not given holds the zero value of its type; `model.spec.canonicalize` applies the
+defaults before a job enters the cluster.
 
 After a change, run `python -m scripts.generate`, which also writes `spec/schema.json`.
 """
@@ -18,6 +18,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, get_arg
 from pydantic import Field
 
 from orch.model.document import Document, item_type
+from orch.model.jobs.setting import Setting
 from orch.model.values import NIL, NIL_MAP, FrozenMap, json_name
 
 Duration = Annotated[int, "duration"]
@@ -73,6 +74,8 @@ class About(NamedTuple):
     """Whether an empty list or map becomes null, so that a diff treats the two as equal."""
     zero: object = None
     """The attribute's value if it is not given, where that is not the zero value of its type."""
+    setting: Setting | None = None
+    """Makes the field a setting of runs, under its name in a job file."""
 
 
 about: Callable[..., Any] = About

@@ -22,6 +22,7 @@ from orch.model.jobs.policies import (
 )
 from orch.model.jobs.resources import NetworkResource
 from orch.model.jobs.service import Service
+from orch.model.jobs.setting import Setting
 from orch.model.jobs.task import ConsulConfig
 from orch.model.jobs.task import Task as Task
 from orch.model.volumes.volume import VolumeRequest
@@ -168,7 +169,11 @@ class Job(JobBlock):
 
     stop: bool = about(hcl="", default=False)
     region: str = about("Region that runs the job.", default="global")
-    namespace: str = about("Namespace of the job; job IDs are unique within a namespace.", default="default")
+    namespace: str = about(
+        "Namespace of the job; job IDs are unique within a namespace.",
+        default="default",
+        setting=Setting("Namespace of the run's job. Default: the connection's."),
+    )
     id: str = about("Identifier used by commands and the API. Default: the block's label.", default="")
     parent_id: str = about(hcl="", default="")
     name: str = about("Display name. Default: the ID.", is_nullable=True)
@@ -178,11 +183,17 @@ class Job(JobBlock):
         choices=(SERVICE, BATCH, SYSTEM, SYSBATCH),
     )
     priority: int = about(
-        "1 to 100; higher priorities are scheduled first and may preempt lower ones.", is_nullable=True
+        "1 to 100; higher priorities are scheduled first and may preempt lower ones.",
+        is_nullable=True,
+        setting=Setting(flag="priority n", section="Resources"),
     )
     all_at_once: bool = about("Commit a plan only if all of its allocations fit.", default=False)
-    datacenters: Items[str] = about("Datacenters that may run the job; `*` is a wildcard.")
-    node_pool: str = about("Node pool that may run the job.", default="")
+    datacenters: Items[str] = about(
+        "Datacenters that may run the job; `*` is a wildcard.", setting=Setting("Datacenters to run in. Default: all.")
+    )
+    node_pool: str = about(
+        "Node pool that may run the job.", default="", setting=Setting(flag="node-pool name", section="Resources")
+    )
     constraints: Items[Constraint] = about("Conditions that a node must meet.", hcl="constraint")
     affinities: Items[Affinity] = about("Preferences for or against nodes.", hcl="affinity")
     spreads: Items[Spread] = about("Node attributes to spread allocations across.", hcl="spread")
@@ -196,7 +207,9 @@ class Job(JobBlock):
     dispatched: bool = about(hcl="")
     dispatch_idempotency_token: str = about(hcl="", is_nullable=True)
     payload: Base64 | None = about(hcl="")
-    meta: StrMap[str] = about("Metadata, passed to tasks as NOMAD_META_ variables.", form="either")
+    meta: StrMap[str] = about(
+        "Metadata, passed to tasks as NOMAD_META_ variables.", form="either", setting=Setting(flag="meta key=value")
+    )
     consul_namespace: str = about(hcl="", default="")
     vault_namespace: str = about(hcl="", default="")
     nomad_token_id: str = about(hcl="", default="", is_bookkeeping=True)

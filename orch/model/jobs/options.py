@@ -2,6 +2,7 @@
 
 from orch.model.document import Items
 from orch.model.jobs.fields import Duration, JobBlock, about
+from orch.model.jobs.setting import ONE_NODE, Setting
 from orch.model.util.sizes import parse_mib
 
 
@@ -31,10 +32,18 @@ class TaskOptions(OrchBlock):
     NAME = "OrchTask"
 
     gpus: float = about(
-        "Whole GPUs, or a share of one GPU if below 1.", json="GPUs", replaces_tasks=True, is_always_shown=True
+        "Whole GPUs, or a share of one GPU if below 1.",
+        json="GPUs",
+        replaces_tasks=True,
+        is_always_shown=True,
+        setting=Setting("GPUs: whole GPUs, or a share of one such as 0.5.", "gpus n", section="Resources"),
     )
     gpu_memory: str = about(
-        "A share of one GPU by memory, such as `12GiB`.", json="GPUMemory", replaces_tasks=True, is_always_shown=True
+        "A share of one GPU by memory, such as `12GiB`.",
+        json="GPUMemory",
+        replaces_tasks=True,
+        is_always_shown=True,
+        setting=Setting(),
     )
     gpu_model: str = about(
         "Words of the GPUs' vendor or model, such as `H100` or `amd`.", json="GPUModel", replaces_tasks=True
@@ -53,7 +62,9 @@ class TaskOptions(OrchBlock):
         "A directory below `local/` that the task's next allocation finds, on any node.", replaces_tasks=True
     )
     idle_gpu: IdleGPU | None = about(
-        "Warns about the task, and then fails it, while all of its GPUs are idle.", json="IdleGPU"
+        "Warns about the task, and then fails it, while all of its GPUs are idle.",
+        json="IdleGPU",
+        setting=Setting('Fail the run if its GPUs stay idle: `{"below": 5, "after": "1h"}`.'),
     )
     inputs: Items[str] = about(
         "Named data to read, such as `corpus@3:local/data`. The servers pin each entry to one version.",
@@ -98,25 +109,49 @@ class Endpoint(JobBlock):
     port: int = about(
         "Port that the program listens on, and finds in `PORT`. Unset: 8000, or any free port in the host's network.",
         replaces_tasks=True,
+        setting=Setting("Port that the program listens on. Default: the port in $PORT.", "port port"),
     )
     check: str = about(
         "Path that responds with a status below 400 once the program is ready. Unset: any response suffices.",
         replaces_tasks=True,
+        setting=Setting(
+            "Path that responds with a status below 400 once the program is ready, such as /health.", "check path"
+        ),
     )
     min_replicas: int = about("Fewest replicas. With 0, an idle endpoint sleeps.", default=1)
     max_replicas: int = about("Most replicas.", default=1)
-    concurrency: int = about("Open requests for each replica, above which the endpoint grows.", default=32)
-    idle_timeout: Duration = about("How long a replica stays after the load last needed it.", default="5m")
+    concurrency: int = about(
+        "Open requests for each replica, above which the endpoint grows.",
+        default=32,
+        setting=Setting(flag="concurrency n"),
+    )
+    idle_timeout: Duration = about(
+        "How long a replica stays after the load last needed it.",
+        default="5m",
+        setting=Setting(flag="idle-timeout duration"),
+    )
     start_timeout: Duration = about(
-        "How long a replica may take to become ready, and a request may wait for a replica.", default="30m"
+        "How long a replica may take to become ready, and a request may wait for a replica.",
+        default="30m",
+        setting=Setting(flag="start-timeout duration"),
     )
-    max_queue: int = about("Requests that may wait for a replica, at each ingress.", default=1000)
-    max_request_size: str = about("Largest body of a request.", default="1GiB")
+    max_queue: int = about(
+        "Requests that may wait for a replica, at each ingress.", default=1000, setting=Setting(flag="max-queue n")
+    )
+    max_request_size: str = about(
+        "Largest body of a request.", default="1GiB", setting=Setting(flag="max-request-size size")
+    )
     allowed_origins: Items[str] = about(
-        "Origins of pages that may call the endpoint, such as `https://app.example.com`, or `*` for all."
+        "Origins of pages that may call the endpoint, such as `https://app.example.com`, or `*` for all.",
+        setting=Setting("Origin of a page that may call the endpoint, or * for all.", "allow-origin origin"),
     )
-    sticky: bool = about("Sends all requests of one token and address to the same replica.")
-    localhost: bool = about("Gives the program `Host: localhost:PORT`, for programs that reject other names.")
+    sticky: bool = about(
+        "Sends all requests of one token and address to the same replica.", setting=Setting(flag="sticky")
+    )
+    localhost: bool = about(
+        "Gives the program `Host: localhost:PORT`, for programs that reject other names.",
+        setting=Setting(flag="localhost"),
+    )
 
     def nearest_count(self, count: int) -> int:
         return min(max(count, self.min_replicas), self.max_replicas)
@@ -131,37 +166,99 @@ class JobOptions(OrchBlock):
         "Places, restarts and preempts all allocations of the job together.", replaces_tasks=True, is_always_shown=True
     )
     gang_within: str = about(
-        "Node attribute, such as `${meta.rack}`, that has one value on all nodes of the gang.", is_always_shown=True
+        "Node attribute, such as `${meta.rack}`, that has one value on all nodes of the gang.",
+        is_always_shown=True,
+        setting=Setting(
+            "Node attribute that all nodes of a gang must share, such as meta.rack.",
+            "gang-within attribute",
+            section="Several nodes",
+            not_for=("endpoint", "array", "kept worker"),
+            array_advice=ONE_NODE,
+        ),
     )
     after: Items[str] = about(
-        "IDs of batch jobs in the same namespace that must succeed before this job starts.", is_always_shown=True
+        "IDs of batch jobs in the same namespace that must succeed before this job starts.",
+        is_always_shown=True,
+        setting=Setting("Job that must succeed first.", "after job", also_takes="HasId"),
     )
     max_parallel: int = about(
         "Limit on running allocations of a batch job, or on running children of a parameterized job.",
         is_always_shown=True,
     )
-    regions: Items[str] = about("Regions that may run the job, in order of preference.", is_always_shown=True)
+    regions: Items[str] = about(
+        "Regions that may run the job, in order of preference.",
+        is_always_shown=True,
+        setting=Setting(not_for=("endpoint", "kept worker")),
+    )
     nodes: int = about("Makes the job's one group a gang, with one member on each of this many nodes.")
     min_run_duration: Duration = about(
-        "Time from its placement during which an allocation is not preempted. The namespace caps it."
+        "Time from its placement during which an allocation is not preempted. The namespace caps it.",
+        setting=Setting(
+            "Time for which the run is not preempted, such as 20m.",
+            "min-run-duration duration",
+            section="Resources",
+            not_for=("endpoint",),
+        ),
     )
     stall_timeout: Duration = about(
-        "Time without output or checkpoint writes on any rank, after which the attempt counts as failed."
+        "Time without output or checkpoint writes on any rank, after which the attempt counts as failed.",
+        setting=Setting(
+            "Save the stacks and use a retry when all ranks have been quiet for this long, such as 10m.",
+            "stall-timeout duration",
+            section="Checkpoints, failures and stops",
+            not_for=("shell", "endpoint", "kept worker"),
+        ),
     )
-    fail_on_exit_codes: Items[int] = about("Exit codes after which a task is neither restarted nor rescheduled.")
+    # A shell takes no rule for exit codes, because the shell's exit code is not that of its task.
+    fail_on_exit_codes: Items[int] = about(
+        "Exit codes after which a task is neither restarted nor rescheduled.",
+        setting=Setting(
+            "Exit code that fails the run without a retry.",
+            "fail-on-exit-code code",
+            section="Checkpoints, failures and stops",
+            not_for=("shell", "endpoint"),
+        ),
+    )
     requeue_on_exit_codes: Items[int] = about(
-        "Exit codes after which the allocation or gang is queued again without using an attempt."
+        "Exit codes after which the allocation or gang is queued again without using an attempt.",
+        setting=Setting(
+            "Exit code that queues the run again without using a retry.",
+            "requeue-on-exit-code code",
+            section="Checkpoints, failures and stops",
+            not_for=("shell", "endpoint", "array"),
+            array_advice="use retries to run a failed item again",
+        ),
     )
     requeue_at_time_limit: bool = about(
-        "Queues an allocation or gang again when `max_run_duration` has stopped it, without using an attempt."
+        "Queues an allocation or gang again when `max_run_duration` has stopped it, without using an attempt.",
+        setting=Setting(
+            "Queue the run again at its time limit, without using a retry.",
+            "requeue-at-time-limit",
+            section="Checkpoints, failures and stops",
+            not_for=("shell", "endpoint", "array"),
+            array_advice="use timeout with retries to continue a long item from its checkpoint",
+        ),
     )
     restore_own_files: bool = about(
-        "Gives each rank of a gang only the checkpoint and output files that this rank has written."
+        "Gives each rank of a gang only the checkpoint and output files that this rank has written.",
+        setting=Setting(
+            flag="restore-own-files",
+            section="Several nodes",
+            not_for=("shell", "endpoint", "array", "kept worker"),
+            array_advice=ONE_NODE,
+        ),
     )
     notify: Items[str] = about(
-        "Webhooks of the namespace to notify: `team` for every event, or `team:failed,preempted`."
+        "Webhooks of the namespace to notify: `team` for every event, or `team:failed,preempted`.",
+        setting=Setting("Webhook to notify, such as team or team:failed.", "notify name"),
     )
     yield_to_endpoints: bool = about(
-        "Lets any endpoint preempt the job for its capacity or quota. The job is queued again without using an attempt."
+        "Lets any endpoint preempt the job for its capacity or quota. The job is queued again and uses no attempt.",
+        setting=Setting(
+            "Let an endpoint that lacks room preempt the run, which resumes later.",
+            "yield-to-endpoints",
+            section="Checkpoints, failures and stops",
+            not_for=("shell", "endpoint"),
+        ),
     )
     endpoint: Endpoint | None = about("Serves the job at a URL of the ingress, and scales the job by its requests.")

@@ -8,6 +8,7 @@ from orch.model.jobs.options import TaskOptions
 from orch.model.jobs.policies import RestartPolicy, ScalingPolicy
 from orch.model.jobs.resources import Resources
 from orch.model.jobs.service import Identity, LogConfig, Service
+from orch.model.jobs.setting import Setting
 from orch.model.volumes.volume import VolumeMount
 
 
@@ -185,7 +186,12 @@ class Task(LazyBlock):
     )
     user: str = about("User that the task runs as.", replaces_tasks=True)
     config: FreeMap = about("The driver's settings.", replaces_tasks=True)
-    env: StrMap[str] = about("Environment variables.", form="either", replaces_tasks=True)
+    env: StrMap[str] = about(
+        "Environment variables.",
+        form="either",
+        replaces_tasks=True,
+        setting=Setting("Environment variable for the run.", "env name=value", section="Packages and variables"),
+    )
     services: Items[Service] = about("Services to register for discovery.", hcl="service")
     vault: VaultConfig | None = about("Gives the task a Vault token.", replaces_tasks=True)
     consul: ConsulConfig | None = about("Consul cluster and partition of the task.")
@@ -199,7 +205,11 @@ class Task(LazyBlock):
     dispatch_payload: DispatchPayload | None = about("Where the payload of a dispatched job is written.")
     lifecycle: Lifecycle | None = about("Runs the task before, beside or after the main tasks.", replaces_tasks=True)
     meta: StrMap[str] = about("Metadata, passed to the task as NOMAD_META_ variables.", form="either")
-    kill_timeout: Duration = about("Time between the kill signal and SIGKILL.", default="5s")
+    kill_timeout: Duration = about(
+        "Time between the kill signal and SIGKILL.",
+        default="5s",
+        setting=Setting(flag="kill-timeout duration", section="Checkpoints, failures and stops"),
+    )
     log_config: LogConfig | None = about("Log rotation.", hcl="logs", default={})
     artifacts: Items[Artifact] = about("Files to download before the task starts.", hcl="artifact", replaces_tasks=True)
     leader: bool = about("Stop the other tasks when this task exits.")
@@ -208,7 +218,10 @@ class Task(LazyBlock):
     scaling_policies: Items[ScalingPolicy] = about(
         "Policies labelled `cpu` or `mem`, which are stored for an external autoscaler.", hcl="scaling"
     )
-    kill_signal: str = about("Signal that asks the task to stop. Default: SIGINT, or a container's own stop signal.")
+    kill_signal: str = about(
+        "Signal that asks the task to stop. Default: SIGINT, or a container's own stop signal.",
+        setting=Setting(flag="kill-signal signal", section="Checkpoints, failures and stops"),
+    )
     kind: str = about(unsupported="It marks the proxies of Consul Connect.")
     csi_plugin_config: CSIPluginConfig | None = about(
         "Makes the task a CSI plugin.", hcl="csi_plugin", omits_null=True, replaces_tasks=True

@@ -11,7 +11,8 @@ from scripts import builder_keywords, job_schema
 
 def test_the_schema_file_is_current() -> None:
     assert job_schema.PATH.read_text("utf-8") == job_schema.render(), "run `python -m scripts.generate`"
-    assert builder_keywords.PATH.read_text("utf-8") == builder_keywords.render(), "run `python -m scripts.generate`"
+    for path, text in builder_keywords.render().items():
+        assert path.read_text("utf-8") == text, "run `python -m scripts.generate`"
 
 
 def test_an_attribute_that_is_not_given_holds_the_zero_value_of_its_type() -> None:

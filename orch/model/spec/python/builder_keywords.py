@@ -4,6 +4,8 @@ from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any, Literal, TypedDict
 
+from orch.model.jobs.setting import HasId
+
 
 class JobKeywords(TypedDict, total=False):
     region: str | None
@@ -25,6 +27,21 @@ class JobKeywords(TypedDict, total=False):
     meta: Mapping[str, Any] | None
     ui: Mapping[str, Any] | None
     orch: Mapping[str, Any] | None
+    gang: bool | None
+    gang_within: str | None
+    after: str | HasId | Sequence[str | HasId] | None
+    max_parallel: int | None
+    regions: Sequence[str] | None
+    nodes: int | None
+    min_run_duration: str | timedelta | Literal[0] | None
+    stall_timeout: str | timedelta | Literal[0] | None
+    fail_on_exit_codes: Sequence[int] | None
+    requeue_on_exit_codes: Sequence[int] | None
+    requeue_at_time_limit: bool | None
+    restore_own_files: bool | None
+    notify: Sequence[str] | None
+    yield_to_endpoints: bool | None
+    endpoint: Mapping[str, Any] | None
 
 
 class GroupKeywords(TypedDict, total=False):
@@ -50,6 +67,7 @@ class GroupKeywords(TypedDict, total=False):
     consul: Mapping[str, Any] | None
     prevent_reschedule_on_lost: bool | None
     orch: Mapping[str, Any] | None
+    list_passing_only: bool | None
 
 
 class TaskKeywords(TypedDict, total=False):
@@ -59,6 +77,7 @@ class TaskKeywords(TypedDict, total=False):
     config: Mapping[str, Any] | None
     constraint: Mapping[str, Any] | Sequence[Mapping[str, Any]] | None
     affinity: Mapping[str, Any] | Sequence[Mapping[str, Any]] | None
+    env: Mapping[str, Any] | None
     service: Mapping[str, Any] | Sequence[Mapping[str, Any]] | None
     resources: Mapping[str, Any] | None
     restart: Mapping[str, Any] | None
@@ -82,3 +101,14 @@ class TaskKeywords(TypedDict, total=False):
     action: Mapping[str, Any] | Sequence[Mapping[str, Any]] | None
     schedule: Mapping[str, Any] | None
     orch: Mapping[str, Any] | None
+    gpus: float | None
+    gpu_memory: str | None
+    gpu_model: str | None
+    host_share: Sequence[str] | None
+    ray_driver: bool | None
+    outputs: Sequence[str] | None
+    checkpoint: str | None
+    idle_gpu: Mapping[str, Any] | None
+    inputs: Sequence[str] | None
+    publish: Sequence[str] | None
+    fresh: Sequence[str] | None

@@ -26,7 +26,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, Unpack, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Unpack, final
 
 from orch.model.spec.faults import Faults
 from orch.model.spec.python.builder_keywords import GroupKeywords, JobKeywords, TaskKeywords
@@ -46,12 +46,6 @@ class Block(dict[str, Any]):
 
     kind: ClassVar[str] = ""
     """The block's type name in the schema; empty if the block is accepted in place of any type."""
-
-
-class HasId(Protocol):
-    """A submitted job."""
-
-    id: str
 
 
 def names_of(given: Any) -> Any:
@@ -81,7 +75,7 @@ class Job:
     cron: run at these times only, such as `"0 3 * * *"` or `"@daily"`; time_zone is `UTC` unless given.
     after: jobs that must succeed first, as IDs or as the handles that `submit` returns.
 
-    The other named keywords are the fields of the job's `orch` block, which the job file reference describes.
+    Each field of the job's `orch` block is a keyword too, such as `nodes=4`; the job file reference describes them.
     """
 
     def __init__(
@@ -92,43 +86,18 @@ class Job:
         datacenters: Sequence[str] = ("*",),
         cron: str | Sequence[str] | None = None,
         time_zone: str | None = None,
-        gang: bool | None = None,
-        gang_within: str | None = None,
-        after: Sequence[str | HasId] | None = None,
-        max_parallel: int | None = None,
-        regions: Sequence[str] | None = None,
-        nodes: int | None = None,
-        min_run_duration: str | timedelta | None = None,
-        fail_on_exit_codes: Sequence[int] | None = None,
-        requeue_on_exit_codes: Sequence[int] | None = None,
-        notify: Sequence[str] | None = None,
-        requeue_at_time_limit: bool | None = None,
-        stall_timeout: str | timedelta | None = None,
-        restore_own_files: bool | None = None,
-        yield_to_endpoints: bool | None = None,
         **more: Unpack[JobKeywords],
     ) -> None:
-        options = {"gang": gang, "gang_within": gang_within, "max_parallel": max_parallel, "nodes": nodes}
-        codes = {"fail_on_exit_codes": fail_on_exit_codes, "requeue_on_exit_codes": requeue_on_exit_codes}
-        given = {
-            **options,
-            **codes,
-            "requeue_at_time_limit": requeue_at_time_limit,
-            "min_run_duration": min_run_duration,
-            "stall_timeout": stall_timeout,
-            "restore_own_files": restore_own_files,
-            "yield_to_endpoints": yield_to_endpoints,
-            "after": _dependencies(after),
-            "regions": names_of(regions),
-            "notify": names_of(notify),
-        }
-        if any(value is not None for value in given.values()):
-            more["orch"] = {**given, **(more.get("orch") or {})}
+        values: dict[str, Any] = {**more}
+        values["after"] = _dependencies(values.get("after"))
+        values["regions"] = names_of(values.get("regions"))
+        values["notify"] = names_of(values.get("notify"))
         if cron is not None:
             crons = [cron] if isinstance(cron, str) else list(cron)
-            more["periodic"] = {"crons": crons, "time_zone": time_zone, **(more.get("periodic") or {})}
+            values["periodic"] = {"crons": crons, "time_zone": time_zone, **(values.get("periodic") or {})}
         group = [Group(one["Name"], one) if isinstance(one, Task) else one for one in groups]
-        self._block = _block("Job", {"id": name, "type": type, "datacenters": datacenters, "group": group, **more})
+        values = {"id": name, "type": type, "datacenters": datacenters, "group": group, **values}
+        self._block = _block("Job", _with_orch_block("Job", values))
 
     def to_json(self) -> dict[str, Any]:
         """The job as the HTTP API accepts it: `{"Job": ...}`."""
@@ -171,7 +140,8 @@ class Group(Block):
     ) -> None:
         if ports or network_mode:
             more["network"] = {"mode": network_mode, "port": ports}
-        super().__init__(_block("TaskGroup", {"count": count, "task": tasks, "service": services, **more}, name))
+        values = {"count": count, "task": tasks, "service": services, **more}
+        super().__init__(_block("TaskGroup", _with_orch_block("TaskGroup", values), name))
 
 
 class Task(Block):
@@ -193,13 +163,9 @@ class Task(Block):
         cpu: int | None = None,
         cores: int | None = None,
         cpus: float | None = None,
-        gpus: float | None = None,
-        gpu_memory: str | None = None,
         memory: int | str | None = None,
         memory_max: int | str | None = None,
         devices: Sequence[Device] = (),
-        env: Mapping[str, str | float] | None = None,
-        idle_gpu: Mapping[str, str | int | timedelta] | None = None,
         **more: Unpack[TaskKeywords],
     ) -> None:
         if not isinstance(run, Driver):
@@ -208,13 +174,14 @@ class Task(Block):
             if cpu is not None or cores is not None:
                 raise TypeError("give a task only one of cpus, cpu (MHz) and cores")
             cpu, cores = _cpu_or_cores(cpus)
-        if gpus or gpu_memory or idle_gpu is not None:
-            more["orch"] = {"gpus": gpus, "gpu_memory": gpu_memory, "idle_gpu": idle_gpu, **(more.get("orch") or {})}
         sizes = {"memory": to_mib("memory", memory), "memory_max": to_mib("memory_max", memory_max)}
         asked = {"cpu": cpu, "cores": cores, **sizes, "device": devices or None}
         if any(value is not None for value in asked.values()):
             more["resources"] = {**asked, **(more.get("resources") or {})}
-        super().__init__(_block("Task", {**run, "env": env, **more}, name))
+        values = {**run, **more}
+        values["gpus"] = values.get("gpus") or None  # a program's `gpus=0` must give the job of a program without GPUs
+        values["gpu_memory"] = values.get("gpu_memory") or None
+        super().__init__(_block("Task", _with_orch_block("Task", values), name))
 
 
 def _cpu_or_cores(cpus: float) -> tuple[int | None, int | None]:
@@ -355,6 +322,23 @@ def _program(command: str | None, args: Sequence[str]) -> dict[str, str | list[s
 
 # --- schema-driven construction ---------------------------------------------------------------------------------
 
+
+def orch_keywords(kind: str) -> Mapping[str, Field]:
+    """The fields of a block's `orch` block, which its builder takes as keywords."""
+    field = SCHEMA[kind].by_hcl.get("orch")
+    return {} if field is None else SCHEMA[field.item].by_hcl
+
+
+def _with_orch_block(kind: str, values: Mapping[str, Any]) -> dict[str, Any]:
+    """The values, with the keywords that are fields of the `orch` block moved into that block."""
+    keywords = orch_keywords(kind)
+    others = {name: value for name, value in values.items() if name not in keywords}
+    options = {name: value for name, value in values.items() if name in keywords and value is not None}
+    if options:
+        others["orch"] = options | dict(others.get("orch") or {})
+    return others
+
+
 _WORDS: Final = {
     "TaskGroup": "a group",
     "ServiceCheck": "a check",
@@ -365,7 +349,7 @@ _WORDS: Final = {
     "OrchIdleGPU": "idle_gpu",
 }
 _ARGUMENTS: Final = {
-    kind: tuple(builder.__init__.__kwdefaults__ or ())
+    kind: (*(builder.__init__.__kwdefaults__ or ()), *orch_keywords(kind))
     for kind, builder in (("Job", Job), ("TaskGroup", Group), ("Task", Task), ("Service", Service))
 }
 """The constructors' optional arguments, which are suggested besides the job file's attribute and block names."""

@@ -13,7 +13,8 @@ from orch.model.run_data.names import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY, v
 from orch.model.runs.calls import CALLS_KEY
 from orch.model.spec.python import builders
 from orch.model.spec.python.day_durations import in_hours
-from orch.model.spec.python.run_settings import JobSettings, RunSettings, TaskSettings
+from orch.model.spec.python.field_settings import JobFields
+from orch.model.spec.python.run_settings import RunSettings, TaskSettings
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.pins.run_environment import RunEnvironment
 from orch.sdk.launch.settings import run_inputs
@@ -69,7 +70,7 @@ class RunOptions:
         self.settings = settings = cast(RunSettings, in_hours(settings, declared))
         others = declared.__annotations__.keys() - TaskSettings.__annotations__.keys()
         self.job: dict[str, Any] = {
-            name: value for name, value in settings.items() if name in JobSettings.__annotations__
+            name: value for name, value in settings.items() if name in JobFields.__annotations__
         }
         self.task: dict[str, Any] = {name: value for name, value in settings.items() if name not in others}
         self._volumes = [Volume.parse(text) for text in settings.get("volumes", ())]
