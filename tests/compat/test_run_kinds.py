@@ -79,6 +79,23 @@ def queued(fixtures, resumed):
         assert digests == {read_expected(fixtures)["task_program"]}
 
 
+def check_public_objects(objects):
+    assert objects["tls"] == orch.TLS(ca="ca.pem")
+    for client in (objects["client"], objects["cluster"].client, objects["handle"].client):
+        assert type(client) is orch.Client
+        assert (client.address, client.token, client.namespace) == ("https://orch.example:4646", "a-token", "team")
+    assert type(objects["cluster"]) is orch.Cluster
+    task = orch.Task("greet", orch.Driver("python", args=["-V"]), memory="64MiB")
+    assert objects["builder"].to_hcl() == orch.Job("report", orch.Group("main", task), type="batch").to_hcl()
+    handle, endpoint, error = objects["handle"], objects["endpoint"], objects["remote error"]
+    assert (type(handle), handle.id, handle.namespace) == (orch.JobHandle, "report", "team")
+    assert (type(endpoint), endpoint.job.id) == (orch.EndpointHandle, "chat")
+    assert (type(error), str(error)) == (orch.RemoteError, "division by zero")
+    assert (error.traceback, error.call) == ("the traceback", 3)
+    assert (type(objects["error"]), str(objects["error"])) == (orch.NotFound, "no such job")
+    assert objects["function"] is orch.save_complete
+
+
 def check_kept_calls(cluster, job_id, stage):
     """The worker's state passes from the first call to the third."""
     first, failed, last = (cluster.job(job_id, call=position) for position in range(3))
@@ -96,6 +113,10 @@ def files_in(directory):
     paths = [path for path in directory.rglob("*") if path.is_file()]
     files = {path.relative_to(directory).as_posix(): path.read_bytes() for path in paths}
     return {name: content for name, content in files.items() if not name.startswith(".orch")}
+
+
+def test_a_result_with_public_objects_loads(stored):
+    check_public_objects(stored.job("public objects").result(TIMEOUT))
 
 
 def test_the_calls_of_a_kept_worker_are_read(stored):
@@ -144,6 +165,11 @@ def test_a_queued_shell_takes_a_session(queued, resumed, tmp_path):
 @needs_isolation
 def test_a_queued_function_runs_beside_the_orch_of_its_node(queued):
     assert queued("function").result(TIMEOUT) == (12, "after")
+
+
+@needs_isolation
+def test_a_queued_function_gets_and_returns_public_objects(queued):
+    check_public_objects(queued("public objects").result(TIMEOUT))
 
 
 @needs_isolation
