@@ -26,14 +26,18 @@ Every call shows what it changes, and `tests/tidy/test_mutation.py` enforces tha
   and cannot read it. The function that creates a ledger only passes it on, and finally calls `freeze`.
 - So `=` names a new value, `into=` writes, and any other argument is only read. `grep -rn "into=" orch/reconcile` lists
   every call that writes outside its own local variables. The deployment is a value too, which steps return.
+- The input is data, without functions. `freeze` decides nothing, and the scheduler only copies the result into its plan.
 - A group's `Admission` is built once in a pass, by `admission_of`, so no answer depends on where a step asks.
 
 What the scheduler adds
 -----------------------
-The reconcilers cannot know what fits, so some decisions are conditional. A placement needs a node. A `Replacement`
-stops its allocation only if the successor finds a node, and a `Standby` only gets the turns that others leave unused.
-In a system job the scheduler also decides which replacements are made in place, how many the admission lets through,
-and whether a node loses its slot to the new version's constraints.
+The reconcilers cannot know what fits. Before the pass, the scheduler checks the nodes of the outdated allocations
+that `candidates.py` names, and passes the answers as `NeededUpdates`. A system job's nodes are checked after its stops,
+and `system_updates.py` takes those answers.
+
+Other decisions are conditional. A placement needs a node. A `Replacement` stops its allocation only if the successor
+finds a node, and a `Standby` only gets the turns that others leave unused. In a system job the scheduler also finds how
+many replacements the admission lets through, and whether a node loses its slot to the new version's constraints.
 
 The scheduler stops no running allocation of the job that the ledger leaves alone. It reports what has become of the
 decisions, and `counts.py` derives the counts that users see.
@@ -43,13 +47,16 @@ The steps for one task group (`cluster.reconcile_group`)
 1. Classify each allocation by an ordered table of rules (`alloc_status.py`, `classify.py`). Failed allocations are
    rescheduled now or later (`reschedule.py`, `followups.py`). When a node reconnects, either the original allocation or
    its replacement is stopped (`reconnect.py`). Finished batch work passes to a new version (`finished.py`).
+   A stopped allocation is lost once its node will never report the exit (`stopped.py`).
 2. Scale down: stop bad copies, then the highest name index (`surplus.py`, `names.py`). A bad copy below the count is
    repaired in its slot, and a good copy beyond the count stays until that repair runs (`indexes.py`).
 3. Admit: find the outdated allocations (`updates.py`), and start canaries if the job asks for them (`placements.py`).
    The group's history and that decision make the admission.
 4. Fill the empty slots (`repair.py`). Update outdated allocations in place, or by replacement if their tasks must
    restart or their index is beyond the count (`placements.py`). Migrate the allocations that must leave their node.
-5. Account to the deployment: what it must wait for, and whether the group is done (`progress.py`).
+   Drop the placements that exceed the count.
+5. Account to the deployment: what it must wait for, and whether the group is done (`progress.py`). After the
+   last group, the updates in place join the deployment (`in_place.py`).
 
 System jobs use `node.py`, `node_rules.py` and `system_rollout.py`, and gangs use `gang.py`. A batch job's
 `max_parallel` spans its groups, so `limit.py` applies it last, with a new ledger for each group. Read `view.py` (the
@@ -81,6 +88,7 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   Compute | cluster.reconcile_cluster | view explain | -
   computeGroup | cluster.reconcile_group | view rollout explain | -
   cancelUnneededServiceDeployments | rollout.open_rollout | job deployment | -
+  updateNonTerminalAllocsToLost | stopped.lose_stopped | allocs view | mark_lost
   filterServerTerminalAllocs | alloc_status.drop_stopped | allocs view | -
   handleStop | cluster.stop_all | allocs view | stop count_stopped
   filterOldTerminalAllocs | alloc_status.ignore_old_results | allocs view | update_in_place ignore stop
@@ -97,7 +105,7 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   createRescheduleLaterEvals | alloc_status.reschedule_later | classified allocs view | follow_up count_reschedules annotate
   initializeDeploymentState | rollout.progress_of | group rollout | -
   computeStop | surplus.stop_surplus | classified canaries view history stored | stop
-  computeUpdates | placements.find_updates | kept classified view group | -
+  computeUpdates | placements.find_updates | kept classified view job | -
   computeUpdates | placements.update_slots | updates kept repairs admission | update_in_place ignore
   requiresCanaries | placements.needs_canaries | history progress canaries destructive | -
   computeCanaries | placements.place_canaries | group canaries destructive kept rollout | place_canaries
@@ -106,6 +114,7 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   placeAllocs | repair.fill_slots | missing kept classified admission | place stop
   computeDestructiveUpdates | placements.replace_outdated | updates group turns empty | replace stand_by
   computeMigrations | repair.migrate | migrating view admission | migrate
+  computeGroup | repair.drop_excess | admission | limit_placements
   createDeployment | rollout.joined | view progress present rollout is_updating | -
   isDeploymentComplete | rollout.is_group_complete | group rollout | -
   setDeploymentStatusAndUpdates | rollout.close_rollout | rollout job is_complete | -

@@ -8,7 +8,7 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from orch.model.allocs.alloc import Allocation
+from orch.model.allocs.alloc import LOST, Allocation
 from orch.model.jobs.job import TaskGroup
 from orch.model.record import Record
 from orch.model.scheduling.deployment import Deployment, DeploymentStatusUpdate
@@ -52,6 +52,10 @@ class Replacement(Record, gc=False):
     because: str
     is_canary: bool = False
 
+    def as_stop(self) -> Stop:
+        """The half of the update that ends the old allocation."""
+        return Stop(alloc=self.stop, because=self.because)
+
 
 class Standby(Record):
     """Destructive updates that are made only if earlier placements of the group find no node.
@@ -89,7 +93,8 @@ class GroupResult(Record):
     """The changes that one task group needs.
 
     `already_stopped` and the reschedule numbers count allocations that need no change of their own. `dropped` has the
-    placements beyond the group's count, which are not made.
+    placements beyond the group's count, which are not made. `lost` ends the wait for allocations that an earlier pass
+    has stopped, and is not counted.
     """
 
     places: tuple[Placement, ...]
@@ -107,6 +112,7 @@ class GroupResult(Record):
     dropped: tuple[Placement, ...]
     decisions: Mapping[str, tuple[str, ...]]
     standby: Standby = NO_STANDBY
+    lost: tuple[Stop, ...] = ()
 
     @property
     def desired_updates(self) -> DesiredUpdates:
@@ -145,6 +151,7 @@ class ReconcileResult(Record):
     places: tuple[Placement, ...] = ()
     destructive_updates: tuple[Replacement, ...] = ()
     in_place_updates: AllocSet = NOTHING
+    lost: tuple[Stop, ...] = ()
     stops: tuple[Stop, ...] = ()
     attribute_updates: AllocSet = NOTHING
     disconnect_updates: AllocSet = NOTHING
@@ -179,6 +186,7 @@ def merged(groups: Mapping[str, GroupResult]) -> ReconcileResult:
         places=tuple(chain.from_iterable([result.places for result in results])),
         destructive_updates=tuple(chain.from_iterable([result.destructive_updates for result in results])),
         in_place_updates=in_place,
+        lost=tuple(chain.from_iterable([result.lost for result in results])),
         stops=tuple(chain.from_iterable([result.stops for result in results])),
         attribute_updates=attributes,
         disconnect_updates=disconnecting,
@@ -197,8 +205,10 @@ class Changes:
 
     def __init__(self, *, explain: bool = False) -> None:
         self._places: list[Placement] = []
+        self._dropped: list[Placement] = []
         self._replacements: list[Replacement] = []
         self._stops: list[Stop] = []
+        self._lost: list[Stop] = []
         self._standby = NO_STANDBY
         self._followups: list[Evaluation] = []
         self._updates: dict[str, AllocSet] = {}
@@ -233,6 +243,11 @@ class Changes:
         """
         self._stop(allocs, because, "", client_status)
 
+    def mark_lost(self, allocs: Sequence[Allocation], *, because: str) -> None:
+        """Stop waiting for the exit of allocations that are already stopped."""
+        self._lost += [Stop(alloc=alloc, because=because, client_status=LOST, counted_as="") for alloc in allocs]
+        self._explain(allocs, f"marked lost: {because}")
+
     def place(self, placements: Sequence[Placement]) -> None:
         """Record placements for missing allocations."""
         self._places.extend(placements)
@@ -245,6 +260,12 @@ class Changes:
         """Stop the allocations, and place their replacements elsewhere."""
         self._stop(allocs, because, "migrate")
         self._places += [replace(one, counted_as="") for one in replacements]
+
+    def limit_placements(self, limit: int) -> None:
+        """Make the first `limit` placements, and drop the others."""
+        self._dropped += self._places[limit:]
+        del self._places[limit:]
+        self._explain((place.previous for place in self._places if place.previous is not None), "placed again")
 
     def replace(self, replacements: Sequence[Replacement]) -> None:
         """Stop the allocations, and place the new version in their stead."""
@@ -293,6 +314,7 @@ class Changes:
         No turn is left unused where placements wait, so the updates on standby are left alone.
         """
         self._stops.extend(stops)
+        self._lost.extend(earlier.lost)
         self._ignores.extend(earlier.ignores)
         self._ignores.extend(update.stop for update in earlier.standby.updates)
         self.update_in_place(earlier.in_place_updates)
@@ -303,12 +325,10 @@ class Changes:
         self.count_stopped(earlier.already_stopped)
         self.count_reschedules(now=earlier.reschedule_now, later=earlier.reschedule_later)
 
-    def freeze(self, *, place_at_most: int | None = None) -> GroupResult:
-        """The result. Placements never exceed `place_at_most`, and earlier placements take precedence."""
-        places = self._places[:place_at_most]
-        self._explain([place.previous for place in places if place.previous is not None], "placed again")
+    def freeze(self) -> GroupResult:
+        """Exactly what the steps have written."""
         return GroupResult(
-            places=tuple(places),
+            places=tuple(self._places),
             destructive_updates=tuple(self._replacements),
             in_place_updates=self._updates.get("in_place_update", NOTHING),
             stops=tuple(self._stops),
@@ -321,7 +341,8 @@ class Changes:
             reschedule_now=self._reschedule_now,
             reschedule_later=self._reschedule_later,
             standby=self._standby,
-            dropped=tuple(self._places[len(places) :]),
+            lost=tuple(self._lost),
+            dropped=tuple(self._dropped),
             decisions={alloc_id: tuple(said) for alloc_id, said in (self._decisions or {}).items()},
         )
 

@@ -17,17 +17,25 @@ from orch.model.record import Record
 from orch.model.scheduling.deployment import INITIALIZING, DeploymentStatusUpdate
 from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission, admission_of
-from orch.reconcile.alloc_status import cancel_unneeded_canaries, classify_allocs, drop_stopped, ignore_old_results
+from orch.reconcile.alloc_status import (
+    ClassifiedAllocs,
+    cancel_unneeded_canaries,
+    classify_allocs,
+    drop_stopped,
+    ignore_old_results,
+)
 from orch.reconcile.allocs import NOTHING, AllocSet, by_group
 from orch.reconcile.changes import Changes, GroupResult, Reason, ReconcileResult, merged
 from orch.reconcile.classify import classify, rule_for
 from orch.reconcile.group import GroupView
 from orch.reconcile.history import GroupHistory, history_of
+from orch.reconcile.in_place import join_deployment
 from orch.reconcile.names import NameIndex
 from orch.reconcile.placements import find_updates, start_canaries, update_slots, with_strays_moved
 from orch.reconcile.progress import advance_rollout, backlog_of, is_done, is_emptied_midway, stored_progress
-from orch.reconcile.repair import migrate, placement_limit, repair_slots
+from orch.reconcile.repair import drop_excess, migrate, repair_slots
 from orch.reconcile.rollout import Rollout, close_rollout, open_rollout
+from orch.reconcile.stopped import lose_stopped
 from orch.reconcile.surplus import stop_surplus
 from orch.reconcile.view import ClusterReconcileInput
 
@@ -57,6 +65,9 @@ def reconcile_cluster(view: ClusterReconcileInput, *, explain: bool = False) -> 
         is_complete = all(outcome.is_complete for outcome in outcomes.values())
         rollout, closing = close_rollout(rollout, view.job, is_complete=is_complete)
         updates = (*updates, *closing)
+    # Any group may create the deployment, so only now is it known which deployment the updates in place join.
+    newest = rollout.current or view.deployment
+    outcomes = {name: _in_deployment(outcome, newest.id if newest else "") for name, outcome in outcomes.items()}
     explained = groups if explain else ()
     reasons = chain.from_iterable(_reasons(group, outcomes[group.name].result) for group in explained)
     return _joined(outcomes, rollout, updates, tuple(reasons))
@@ -74,10 +85,11 @@ def groups_of(view: ClusterReconcileInput, rollout: Rollout) -> tuple[GroupView,
             job=view.job,
             allocs=members.get(name, NOTHING),
             now=view.now,
-            ids=view.ids,
-            decide_updates=view.decide_updates,
+            seed=view.seed,
+            updates=view.updates,
             eval_id=view.eval.id,
             eval_priority=view.eval.priority,
+            wait_until=view.wait_until,
             is_batch=view.is_batch,
             deployment=rollout.current,
             versions=view.versions,
@@ -93,6 +105,7 @@ def groups_of(view: ClusterReconcileInput, rollout: Rollout) -> tuple[GroupView,
 def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False) -> GroupOutcome:
     """Decide what one task group needs (R-210). The package's docstring describes the numbered steps."""
     changes = Changes(explain=explain)
+    lose_stopped(view.allocs, view, into=changes)
     job, group, allocs = view.job, view.group, drop_stopped(view.allocs, view)
     if job is None or group is None or group.count == 0:
         stop_all(allocs, view, into=changes)
@@ -101,15 +114,13 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     stored = stored_progress(history, rollout)
 
     # 1. Classify.
-    allocs = ignore_old_results(allocs, view, into=changes)
-    allocs, canaries = cancel_unneeded_canaries(allocs, view, rollout, into=changes)
-    classified = classify_allocs(allocs, view, into=changes)
+    allocs, canaries, classified = classify_group(allocs, view, rollout, into=changes)
 
     # 2. Scale down.
     kept = stop_surplus(classified, canaries, view, history, stored, into=changes)
 
     # 3. Admit.
-    outdated = find_updates(kept, classified, view, group)
+    outdated = find_updates(kept, classified, view, job)
     kept, progress = start_canaries(kept, canaries, outdated, history, stored, rollout, into=changes)
     admission = admission_of(history, is_canarying=progress.is_canarying)
 
@@ -118,13 +129,23 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     updates = with_strays_moved(outdated, kept, repairs, classified.awaited, view, admission)
     update_slots(updates, kept, repairs, admission, into=changes)
     migrate(kept.migrating, view, admission, into=changes)
-    result = changes.freeze(place_at_most=placement_limit(admission))
+    drop_excess(admission, into=changes)
+    result = changes.freeze()
 
     # 5. Account to the deployment.
     backlog = backlog_of(updates, repairs, kept, admission)
     rollout = advance_rollout(rollout, progress, backlog, allocs, view, admission)
     complete = is_done(rollout, backlog, result, kept, classified, admission)
     return GroupOutcome(result=result, rollout=rollout, is_complete=complete, names=repairs.names, admission=admission)
+
+
+def classify_group(
+    allocs: AllocSet, view: GroupView, rollout: Rollout, *, into: Changes
+) -> tuple[AllocSet, AllocSet, ClassifiedAllocs]:
+    """Returns the allocations that still matter, the canaries among them, and their classes."""
+    allocs = ignore_old_results(allocs, view, into=into)
+    allocs, canaries = cancel_unneeded_canaries(allocs, view, rollout, into=into)
+    return allocs, canaries, classify_allocs(allocs, view, into=into)
 
 
 def group_history(job: Job, group: TaskGroup, view: GroupView, rollout: Rollout) -> GroupHistory:
@@ -146,6 +167,18 @@ def stop_all(allocs: AllocSet, view: GroupView, *, into: Changes) -> None:
         into.stop(members, because=descriptions.NOT_NEEDED)
     into.stop(buckets.lost, because=descriptions.NODE_DOWN, client_status=LOST)
     into.count_stopped(len(allocs) - len(buckets.lost) - sum(map(len, present)))
+
+
+def _in_deployment(outcome: GroupOutcome, deployment_id: str) -> GroupOutcome:
+    """The outcome with its updates in place in the newest deployment.
+
+    That holds even for a terminal deployment, so that the allocations which it has judged keep their health.
+    """
+    if not outcome.result.in_place_updates:
+        return outcome
+    changes = Changes()
+    join_deployment(outcome.result.in_place_updates, deployment_id, into=changes)
+    return replace(outcome, result=replace(outcome.result, in_place_updates=changes.freeze().in_place_updates))
 
 
 def _joined(

@@ -11,6 +11,7 @@ from orch.model.values import SECOND
 from orch.reconcile import descriptions
 from orch.reconcile.group import GroupView
 from orch.reconcile.reschedule import Due
+from orch.reconcile.view import new_id
 
 BATCH_WINDOW: Final = 5 * SECOND
 """Allocations due within this time of the earliest allocation share its follow-up evaluation."""
@@ -54,7 +55,7 @@ def _plan(
 def _evaluation(view: GroupView, purpose: str, at: int, trigger: str, description: str) -> Evaluation:
     assert view.job is not None, "a job that is gone needs no follow-up"
     return Evaluation(
-        id=view.ids(purpose),
+        id=new_id(view.seed, purpose),
         namespace=view.job.namespace,
         priority=view.eval_priority,
         type=view.job.type,

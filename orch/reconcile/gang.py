@@ -39,8 +39,10 @@ from orch.reconcile import descriptions
 from orch.reconcile.allocs import NOTHING, AllocSet, by_group
 from orch.reconcile.changes import Changes, GroupResult, Placement, ReconcileResult, merged
 from orch.reconcile.facts import is_asked_to_move
+from orch.reconcile.in_place import join_deployment, updated_in_place
 from orch.reconcile.reschedule import CLOCK_SLACK, tracker_of_replacement
-from orch.reconcile.view import ClusterReconcileInput, version_of
+from orch.reconcile.stopped import lose_stopped, stopped_and_lost
+from orch.reconcile.view import ClusterReconcileInput, new_id, version_of
 
 NO_RESTARTS: Final = RestartPolicy.model_construct()
 NODE_FAULTS: Final = frozenset(
@@ -70,13 +72,13 @@ class GangResult(Record):
 
 def reconcile_gang(view: ClusterReconcileInput, job: Job) -> GangResult:
     """Decide what a gang that is not stopped needs."""
-    members = latest_attempt(alloc for alloc in view.allocs if alloc.job_create_index == job.create_index)
+    members = _members(view, job)
     is_current = all(alloc.job_version == job.version for alloc in members)
-    broken = next((reason for alloc in members if (reason := _break(alloc, view))), "")
+    broken = _first_break(members, view)
     if members and not broken:
         updated = NOTHING if is_current else _in_place(members, view, job)
         if updated is not None:
-            return GangResult(changes=merged(_continued(job, members, updated)))
+            return GangResult(changes=merged(_continued(view, job, members, updated)))
     present = AllocSet([alloc for alloc in view.allocs if not alloc.is_client_terminal])
     lost = present.where(lambda alloc: _is_lost(alloc, view))
     has_lost = has_lost_member(members) or bool(AllocSet(members) & lost.ids)
@@ -101,20 +103,36 @@ def reconcile_gang(view: ClusterReconcileInput, job: Job) -> GangResult:
     return GangResult(changes=merged(results), next=following)
 
 
-def _continued(job: Job, members: Sequence[Allocation], updated: AllocSet) -> Mapping[str, GroupResult]:
+def continuing_members(view: ClusterReconcileInput, job: Job) -> AllocSet:
+    """The members of an attempt that continues at the job's version, provided that all can be updated in place."""
+    members = _members(view, job)
+    if not members or _first_break(members, view) or not _may_update(members, view, job):
+        return NOTHING
+    return AllocSet(members)
+
+
+def _members(view: ClusterReconcileInput, job: Job) -> Sequence[Allocation]:
+    return latest_attempt(alloc for alloc in view.allocs if alloc.job_create_index == job.create_index)
+
+
+def _continued(
+    view: ClusterReconcileInput, job: Job, members: Sequence[Allocation], updated: AllocSet
+) -> Mapping[str, GroupResult]:
     """The changes of each group of an attempt that continues. `updated` has all members or none."""
+    left_over = by_group(stopped_and_lost(view.allocs, view))
     results = {}
-    for group in job.task_groups:
+    for name in dict.fromkeys([*(group.name for group in job.task_groups), *sorted(left_over)]):
         changes = Changes()
-        keep_members(group.name, members, updated, into=changes)
-        results[group.name] = changes.freeze()
+        lose_stopped(left_over.get(name, NOTHING), view, into=changes)
+        keep_members(name, members, updated, into=changes)
+        results[name] = changes.freeze()
     return results
 
 
 def keep_members(group: str, members: Sequence[Allocation], updated: AllocSet, *, into: Changes) -> None:
     """Leave one group's members running, with their updates in place if there are any."""
     if updated:
-        into.update_in_place(updated.where(lambda alloc: alloc.task_group == group))
+        join_deployment(updated.where(lambda alloc: alloc.task_group == group), "", into=into)  # a gang has none
     else:
         into.ignore([alloc for alloc in members if alloc.task_group == group], because="its gang is running")
 
@@ -127,6 +145,10 @@ def stop_members(running: AllocSet, lost: AllocSet, because: str, *, into: Chang
 
 def _is_lost(alloc: Allocation, view: ClusterReconcileInput) -> bool:
     return alloc.node_id in view.tainted and is_unreachable(view.tainted[alloc.node_id])
+
+
+def _first_break(members: Sequence[Allocation], view: ClusterReconcileInput) -> str:
+    return next((reason for alloc in members if (reason := _break(alloc, view))), "")
 
 
 def _break(member: Allocation, view: ClusterReconcileInput) -> str:
@@ -143,14 +165,15 @@ def _break(member: Allocation, view: ClusterReconcileInput) -> str:
 
 def _in_place(members: Sequence[Allocation], view: ClusterReconcileInput, job: Job) -> AllocSet | None:
     """The members updated to the job's version; None if the gang must restart for the new version."""
-    old = version_of(members[0], None, view.versions)
-    if old is None or _shape(old) != _shape(job) or any(alloc.is_terminal for alloc in members):
+    if not _may_update(members, view, job):
         return None
-    groups = by_group(members)
-    updated = NOTHING
-    for group in job.task_groups:
-        updated = updated.joined(view.decide_updates(group, groups.get(group.name, NOTHING)).in_place)
+    updated = updated_in_place(members, view.updates, job, view.eval.id)
     return updated if len(updated) == len(members) else None
+
+
+def _may_update(members: Sequence[Allocation], view: ClusterReconcileInput, job: Job) -> bool:
+    old = version_of(members[0], None, view.versions)
+    return old is not None and _shape(old) == _shape(job) and not any(alloc.is_terminal for alloc in members)
 
 
 def _shape(job: Job) -> tuple[object, ...]:
@@ -239,7 +262,7 @@ def place_members(job: Job, group_name: str, earlier: Sequence[Allocation], *, i
 def restart_later(view: ClusterReconcileInput, job: Job, due: int, *, into: Changes) -> None:
     """Evaluate the job again when its next attempt is due."""
     followup = Evaluation(
-        id=view.ids("gang/restart"),
+        id=new_id(view.seed, "gang/restart"),
         namespace=job.namespace,
         priority=view.eval.priority,
         type=job.type,

@@ -12,7 +12,7 @@ from orch.model.record import Record
 from orch.model.scheduling.bundle import SlotWindow
 from orch.model.scheduling.deployment import Deployment
 from orch.reconcile.allocs import AllocSet
-from orch.reconcile.view import DecideUpdates, Ids, VersionKey, version_of
+from orch.reconcile.view import NO_UPDATES_NEEDED, NeededUpdates, VersionKey, version_of
 
 
 class GroupView(Record):
@@ -27,10 +27,11 @@ class GroupView(Record):
     job: Job | None
     allocs: AllocSet
     now: int
-    ids: Ids
-    decide_updates: DecideUpdates
+    seed: str
+    updates: NeededUpdates = NO_UPDATES_NEEDED
     eval_id: str = ""
     eval_priority: int = 0
+    wait_until: int = 0
     is_batch: bool = False
     deployment: Deployment | None = None
     versions: Mapping[VersionKey, Job] = {}

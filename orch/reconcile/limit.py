@@ -15,17 +15,16 @@ def limited(
     result: ReconcileResult,
     allocs: Iterable[Allocation],
     limit: int,
-    lost: frozenset[str],
     unfit: frozenset[str] = frozenset(),
     unfit_updates: frozenset[str] = frozenset(),
 ) -> tuple[ReconcileResult, Mapping[str, int]]:
     """The result with only as many placements as there are free slots, and how many of each group must wait.
 
-    A stopped allocation keeps its slot until its node reports the exit, or until the allocation is `lost`. Every exit
+    A stopped allocation keeps its slot until its node reports the exit, or until the allocation is lost. Every exit
     creates an evaluation, which fills the slot. The `unfit` names find no node, and come last. `unfit_updates` are the
     IDs of the outdated allocations whose successors find no node.
     """
-    gone = lost | {stop.alloc.id for stop in result.stops if stop.client_status == LOST}
+    gone = {stop.alloc.id for stop in (*result.lost, *result.stops) if stop.client_status == LOST}
     taken = sum((is_on_node(alloc) or not alloc.is_terminal) and alloc.id not in gone for alloc in allocs)
     free = max(limit - taken, 0)
     places = sorted(result.places, key=lambda place: (place.name in unfit, not place.is_reschedule))

@@ -32,6 +32,7 @@ from orch.reconcile.node_rules import (
     rule_for,
 )
 from orch.reconcile.reconnect import with_status_noted
+from orch.reconcile.stopped import lose_stopped, stopped_and_lost
 from orch.reconcile.system_rollout import (
     join_rollout,
     open_system_rollout,
@@ -73,10 +74,12 @@ def reconcile_nodes(view: NodeReconcileInput, *, explain: bool = False) -> Recon
     rollout = without_false_start(rollout, view, judged[IGNORE] | (system.live & view.excluded))
     judged = {**judged, UPDATE: outdated, IGNORE: judged[IGNORE].joined(gaps.done)}
     split = {outcome: by_group(allocs) for outcome, allocs in judged.items()}
+    left_over = by_group(stopped_and_lost(system.ended, view))
     results: dict[str, GroupResult] = {}
-    names = [place.group.name for place in gaps.places] + sorted(set[str]().union(*split.values()))
+    names = [place.group.name for place in gaps.places] + sorted(set[str]().union(left_over, *split.values()))
     for name in dict.fromkeys(names):
         changes = Changes()
+        lose_stopped(left_over.get(name, NOTHING), view, into=changes)
         fill_gaps(gaps, name, admissions, into=changes)
         for outcome, members in split.items():
             record_outcome(outcome, members.get(name, NOTHING), system, is_canary=name in tried, into=changes)
@@ -114,7 +117,7 @@ def without_needless_trial(place: Placement, admission: Admission) -> Placement:
 def record_outcome(outcome: str, allocs: AllocSet, system: SystemAllocs, *, is_canary: bool, into: Changes) -> None:
     """Write the change for allocations of one group that have this outcome.
 
-    The scheduler later makes those replacements in place that need no restart (R-323).
+    `system_updates.py` later makes those replacements in place that need no restart (R-323).
     """
     now = system.view.now
     if outcome == STOP:

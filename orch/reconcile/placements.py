@@ -8,12 +8,16 @@ allocation is replaced, and the others are on standby in case either placement f
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Final
+
 from msgspec.structs import replace
 
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.slots import is_pinned
-from orch.model.jobs.job import TaskGroup
+from orch.model.jobs.job import Job, TaskGroup
 from orch.model.nodes.node import is_unreachable
+from orch.model.record import Record
 from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission
 from orch.reconcile.alloc_status import ClassifiedAllocs
@@ -22,21 +26,44 @@ from orch.reconcile.changes import Changes, Placement, Replacement, Standby
 from orch.reconcile.facts import health_of, in_order, indexes_of, is_substituted
 from orch.reconcile.group import GroupView
 from orch.reconcile.history import GroupHistory
+from orch.reconcile.in_place import updated_in_place
 from orch.reconcile.indexes import new_names, strays_to_move
 from orch.reconcile.repair import Repairs, slot_occupants, without_substituted
 from orch.reconcile.rollout import Progress, Rollout, is_rolling, progress_of
 from orch.reconcile.surplus import Kept
-from orch.reconcile.view import NO_UPDATES, UpdateDecisions
+
+
+class UpdateDecisions(Record):
+    """How the allocations that a group keeps are updated to the current job version."""
+
+    in_place: AllocSet = NOTHING
+    """The *updated* allocations."""
+    destructive: AllocSet = NOTHING
+    """The allocations that must be replaced, unmodified."""
+    pinned_in_place: AllocSet = NOTHING
+    pinned_destructive: AllocSet = NOTHING
+    """The updates that the deployment waits for, because their allocations are pinned to unreachable nodes (R-144)."""
+    unchanged: AllocSet = NOTHING
+    """The allocations that get neither kind of update now."""
+    new_names: Mapping[str, str] = {}
+    """By allocation ID, the destructive updates that move to another slot; filled by `with_strays_moved`."""
+
+
+NO_UPDATES: Final = UpdateDecisions()
+
 
 # --- what each allocation needs ----------------------------------------------------------------------------
 
 
-def find_updates(kept: Kept, classified: ClassifiedAllocs, view: GroupView, group: TaskGroup) -> UpdateDecisions:
+def find_updates(kept: Kept, classified: ClassifiedAllocs, view: GroupView, job: Job) -> UpdateDecisions:
     """Split the allocations that stay into in-place updates, destructive updates, and the rest (R-243)."""
     if not kept.untainted:
         return NO_UPDATES
     allocs = kept.untainted.updated(classified.silent)  # an update in place must not undo the status unknown
-    updates = view.decide_updates(group, allocs)
+    updates = UpdateDecisions(
+        in_place=updated_in_place(allocs, view.updates, job, view.eval_id),
+        destructive=allocs & view.updates.destructive,
+    )
     if view.tainted:
         updates = without_unreachable(updates, view)
     destructive = updates.destructive - kept.covers  # a cover is about to stop, and must serve until then

@@ -15,11 +15,10 @@ from orch.reconcile.changes import GroupResult
 from orch.reconcile.facts import health_of
 from orch.reconcile.group import GroupView
 from orch.reconcile.history import GroupHistory
-from orch.reconcile.placements import joining_in_place
+from orch.reconcile.placements import UpdateDecisions, joining_in_place
 from orch.reconcile.repair import Repairs
 from orch.reconcile.rollout import Progress, Rollout, is_group_complete, joined, progress_of
 from orch.reconcile.surplus import Kept
-from orch.reconcile.view import UpdateDecisions
 
 
 class Backlog(Record):

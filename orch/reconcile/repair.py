@@ -150,6 +150,11 @@ def repair_of(bad_copy: Allocation, admission: Admission) -> Placement:
     return Placement(name=bad_copy.name, group=admission.group, previous=bad_copy, is_downgrade=not is_admitted)
 
 
+def drop_excess(admission: Admission, *, into: Changes) -> None:
+    """Drop the placements beyond the group's limit. Canaries and repairs were recorded first, and take precedence."""
+    into.limit_placements(placement_limit(admission))
+
+
 def placement_limit(admission: Admission) -> int:
     """The most allocations that one pass may place: one for each slot, and the canaries."""
     group = admission.group

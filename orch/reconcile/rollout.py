@@ -15,6 +15,7 @@ from orch.model.scheduling.deployment import Deployment, DeploymentStatusUpdate,
 from orch.reconcile import descriptions
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.group import GroupView
+from orch.reconcile.view import new_id
 
 _HOLDING: Final = frozenset({status.PAUSED, status.PENDING, status.INITIALIZING, status.FAILED})
 
@@ -149,7 +150,7 @@ def joined(view: GroupView, progress: Progress, present: AllocSet, rollout: Roll
         return rollout
     if rollout.current is None:
         rollout = Rollout(
-            current=new_deployment(job, view.ids("deployment"), view.eval_priority, view.now),
+            current=new_deployment(job, new_id(view.seed, "deployment"), view.eval_priority, view.now),
             old=rollout.old,
             is_new=True,
             is_revert=rollout.is_revert,

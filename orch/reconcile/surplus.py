@@ -133,16 +133,25 @@ def count_in_force(classified: ClassifiedAllocs, view: GroupView, history: Group
     group = history.group
     if history.is_unplaced:
         return history.earlier_count
-    if group.update is None or not group.update.canary or stored.state.promoted:
+    if not _may_need_canaries(history, stored):
         return group.count
     counts = _higher_counts_of_outdated(classified.untainted, view, history)
     if counts and history.is_scaled:  # scaling has overruled the counts of those versions
         counts = [max(group.count, history.earlier_count)]
-    if history.earlier_count > group.count and (
-        stored.is_canarying or view.decide_updates(group, classified.untainted).destructive
-    ):
+    if history.earlier_count > group.count and (stored.is_canarying or classified.untainted & view.updates.destructive):
         counts = [*counts, history.earlier_count]  # repair fills that many slots while there are canaries
     return max(counts, default=group.count)
+
+
+def count_depends_on_updates(history: GroupHistory, stored: Progress) -> bool:
+    """Whether `count_in_force` must know if any allocation needs a destructive update, even one beyond the count."""
+    is_lowered = history.earlier_count > history.group.count and not history.is_unplaced
+    return is_lowered and _may_need_canaries(history, stored) and not stored.is_canarying
+
+
+def _may_need_canaries(history: GroupHistory, stored: Progress) -> bool:
+    update = history.group.update
+    return update is not None and update.canary > 0 and not stored.state.promoted
 
 
 def _higher_counts_of_outdated(allocs: AllocSet, view: GroupView, history: GroupHistory) -> list[int]:

@@ -18,7 +18,7 @@ from orch.reconcile.changes import Placement
 from orch.reconcile.history import history_of
 from orch.reconcile.node_rules import SystemAllocs
 from orch.reconcile.rollout import cancelled, first_state, is_held, is_rolling, new_deployment, with_group
-from orch.reconcile.view import NodeReconcileInput
+from orch.reconcile.view import NodeReconcileInput, new_id
 
 
 class SystemRollout(Record):
@@ -125,7 +125,7 @@ def _joined(group: TaskGroup, view: NodeReconcileInput, rollout: SystemRollout) 
     current, updates = rollout.current, rollout.updates
     state = first_state(group)
     if current is None:
-        current = new_deployment(view.job, view.ids("deployment"), view.job.priority, view.now)
+        current = new_deployment(view.job, new_id(view.seed, "deployment"), view.job.priority, view.now)
         started = DeploymentStatusUpdate(
             deployment_id=current.id, status=status.RUNNING, status_description=descriptions.DEPLOYMENT_RUNNING
         )

@@ -7,46 +7,31 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final, TypeAlias
 
 from orch.model.allocs.alloc import Allocation
-from orch.model.jobs.job import Job, TaskGroup
+from orch.model.jobs.job import Job
 from orch.model.jobs.releases import JobRelease
+from orch.model.jobs.resources import AllocatedResources
 from orch.model.nodes.node import DISCONNECTED, DOWN, Node
 from orch.model.record import Record
 from orch.model.scheduling.bundle import SlotWindow
 from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.evaluation import Evaluation
-from orch.reconcile.allocs import NOTHING, AllocSet
 
 VersionKey: TypeAlias = tuple[int, int]
 """A job's (version, create_index): versions restart at 0 when a purged job is registered again."""
 
-Ids: TypeAlias = Callable[[str], str]
-"""Returns the ID of a new record for a named purpose. The same purpose always gives the same ID."""
+
+class NeededUpdates(Record):
+    """How allocations get to the current job version, by ID; an allocation in neither field needs no update.
+
+    The scheduler finds this before the pass, because an update in place must still fit on the allocation's node.
+    """
+
+    in_place: Mapping[str, AllocatedResources | None] = {}
+    """The resources that each allocation has after its update."""
+    destructive: frozenset[str] = frozenset()
 
 
-class UpdateDecisions(Record):
-    """How running allocations are updated to a new job version; allocations in neither set are unchanged."""
-
-    in_place: AllocSet = NOTHING
-    """The *updated* allocations, ready for the plan."""
-    destructive: AllocSet = NOTHING
-    """The allocations that must be replaced, unmodified."""
-    pinned_in_place: AllocSet = NOTHING
-    pinned_destructive: AllocSet = NOTHING
-    """The updates that the deployment waits for, because their allocations are pinned to unreachable nodes (R-144)."""
-    unchanged: AllocSet = NOTHING
-    """The allocations that get neither kind of update now; filled by `placements.find_updates`."""
-    new_names: Mapping[str, str] = {}
-    """By allocation ID, the destructive updates that move to another slot; filled by `placements.with_strays_moved`."""
-
-
-NO_UPDATES: Final = UpdateDecisions()
-
-DecideUpdates: TypeAlias = Callable[[TaskGroup, AllocSet], UpdateDecisions]
-"""Classifies the updates of one group's allocations, and changes nothing.
-
-`updates.tasks_updated` finds the destructive updates, and the scheduler checks which of the others still fit on their
-nodes.
-"""
+NO_UPDATES_NEEDED: Final = NeededUpdates()
 
 
 class ClusterReconcileInput(Record):
@@ -63,8 +48,10 @@ class ClusterReconcileInput(Record):
     job_id: str
     namespace: str
     now: int
-    ids: Ids
-    decide_updates: DecideUpdates
+    seed: str
+    """The IDs of new records are derived from it (`new_id`)."""
+    updates: NeededUpdates = NO_UPDATES_NEEDED
+    """Covers at least the allocations that `candidates.update_candidates` names."""
     is_batch: bool = False
     deployment: Deployment | None = None
     allocs: tuple[Allocation, ...] = ()
@@ -77,6 +64,11 @@ class ClusterReconcileInput(Record):
     unplaced: frozenset[str] = frozenset()
     """The groups whose new release has found no node, although the release's lower count had freed capacity."""
 
+    @property
+    def wait_until(self) -> int:
+        """The time for which the evaluation was delayed; 0 without a delay."""
+        return self.eval.wait_until
+
 
 class NodeReconcileInput(Record):
     """The input of `reconcile_nodes`: one system or sysbatch job.
@@ -87,7 +79,9 @@ class NodeReconcileInput(Record):
 
     job: Job
     now: int
-    ids: Ids
+    seed: str
+    wait_until: int = 0
+    """The time for which the evaluation was delayed; 0 without a delay."""
     ready: tuple[Node, ...] = ()
     not_ready: frozenset[str] = frozenset()
     tainted: Mapping[str, Node | None] = {}
@@ -127,11 +121,7 @@ def versions_by_key(jobs: Iterable[Job]) -> dict[VersionKey, Job]:
     return {(job.version, job.create_index): job for job in jobs}
 
 
-def ids_from(seed: str) -> Ids:
-    """A generator of UUID-formatted IDs. `seed` must differ for every attempt at an evaluation."""
-
-    def new_id(purpose: str) -> str:
-        digest = hashlib.blake2b(purpose.encode(), key=seed.encode()[:64], digest_size=16).hexdigest()
-        return "-".join((digest[:8], digest[8:12], digest[12:16], digest[16:20], digest[20:]))
-
-    return new_id
+def new_id(seed: str, purpose: str) -> str:
+    """The UUID of a new record for a named purpose. `seed` must differ for every attempt at an evaluation."""
+    digest = hashlib.blake2b(purpose.encode(), key=seed.encode()[:64], digest_size=16).hexdigest()
+    return "-".join((digest[:8], digest[8:12], digest[12:16], digest[16:20], digest[20:]))

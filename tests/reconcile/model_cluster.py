@@ -26,22 +26,20 @@ from orch.model.allocs.alloc import (
     DesiredTransition,
     TaskState,
 )
-from orch.model.jobs.job import Job, TaskGroup
+from orch.model.jobs.job import Job
 from orch.model.nodes.node import DISCONNECTED, DOWN, READY, DrainStrategy, Node
 from orch.model.scheduling import deployment as deployments
 from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import MINUTE, SECOND
 from orch.reconcile import reconcile_cluster
-from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import Placement, ReconcileResult
 from orch.reconcile.facts import index_of
 from orch.reconcile.reschedule import tracker_of_replacement
 from orch.reconcile.view import (
     ClusterReconcileInput,
-    UpdateDecisions,
+    NeededUpdates,
     VersionKey,
-    ids_from,
     is_outdated,
     tainted_nodes,
 )
@@ -107,8 +105,8 @@ class ModelCluster:
             job_id=self.job.id,
             namespace=self.job.namespace,
             now=self.now,
-            ids=ids_from(f"pass-{self.passes}"),
-            decide_updates=self._decide,
+            seed=f"pass-{self.passes}",
+            updates=self._needed_updates(),
             is_batch=self.job.type == "batch",
             deployment=self.deployment,
             allocs=tuple(self.allocs.values()),
@@ -119,8 +117,9 @@ class ModelCluster:
         self._apply(result)
         return result
 
-    def _decide(self, group: TaskGroup, allocs: AllocSet) -> UpdateDecisions:
-        return UpdateDecisions(destructive=allocs.where(lambda alloc: is_outdated(alloc, self.job, self.versions)))
+    def _needed_updates(self) -> NeededUpdates:
+        outdated = (alloc.id for alloc in self.allocs.values() if is_outdated(alloc, self.job, self.versions))
+        return NeededUpdates(destructive=frozenset(outdated))
 
     def _apply(self, result: ReconcileResult) -> None:
         self.deployment = result.deployment or self.deployment

@@ -5,8 +5,8 @@ from msgspec.structs import replace
 from orch.model.jobs.releases import releases_of
 from orch.reconcile import reconcile_cluster
 from orch.reconcile.continuation import continued
-from orch.reconcile.view import UpdateDecisions, versions_by_key
-from tests.reconcile.service_views import make_view
+from orch.reconcile.view import versions_by_key
+from tests.reconcile.service_views import make_view, needing
 from tests.support.given_state import group, version
 
 ENDPOINT = {"Orch": {"Endpoint": {"MinReplicas": 0, "MaxReplicas": 9}}}
@@ -24,8 +24,9 @@ def reconciled(jobs, allocs, deployment=None, *, in_place=False, **fields):
     releases = releases_of(jobs[-1], jobs)
     view = make_view(allocs, version=jobs[-1].version, deployment=continued(deployment, releases, allocs), **fields)
     if in_place:
-        outdated = view.decide_updates
-        view = replace(view, decide_updates=lambda *given: UpdateDecisions(in_place=outdated(*given).destructive))
+        view = replace(
+            view, updates=needing(in_place=[alloc for alloc in allocs if alloc.id in view.updates.destructive])
+        )
     return reconcile_cluster(replace(view, job=jobs[-1], versions=versions_by_key(jobs), releases=releases))
 
 

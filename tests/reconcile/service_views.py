@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -15,7 +16,7 @@ from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import MINUTE, SECOND
 from orch.reconcile import reconcile_cluster
 from orch.reconcile.changes import ReconcileResult
-from orch.reconcile.view import ClusterReconcileInput, UpdateDecisions, ids_from, versions_by_key
+from orch.reconcile.view import ClusterReconcileInput, NeededUpdates, versions_by_key
 
 NOW: Final = 1_767_225_600 * SECOND
 AT_ONCE: Final = ReschedulePolicy(unlimited=True, delay_function="constant")
@@ -32,13 +33,19 @@ def make_view(allocs: list[Allocation], *, version: int = 0, **more: Any) -> Clu
         job_id="web",
         namespace="default",
         now=NOW,
-        ids=ids_from("seed"),
-        decide_updates=lambda group, allocs: UpdateDecisions(
-            destructive=allocs.where(lambda alloc: alloc.job_version != version)
-        ),
+        seed="seed",
+        updates=needing(destructive=[alloc for alloc in allocs if alloc.job_version != version]),
         allocs=tuple(allocs),
         versions=versions_by_key(jobs),
         **more,
+    )
+
+
+def needing(*, in_place: Iterable[Allocation] = (), destructive: Iterable[Allocation] = ()) -> NeededUpdates:
+    """The scheduler's answer that these allocations need these updates."""
+    return NeededUpdates(
+        in_place={alloc.id: alloc.allocated_resources for alloc in in_place},
+        destructive=frozenset(alloc.id for alloc in destructive),
     )
 
 

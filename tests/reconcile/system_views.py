@@ -8,7 +8,7 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import SYSTEM, Job, TaskGroup
 from orch.model.nodes.node import READY, Node
 from orch.model.values import SECOND
-from orch.reconcile.view import NodeReconcileInput, ids_from, versions_by_key
+from orch.reconcile.view import NodeReconcileInput, versions_by_key
 
 NOW: Final = 1_767_225_600 * SECOND
 
@@ -22,7 +22,7 @@ def make_view(allocs: list[Allocation], *, kind: str = SYSTEM, version: int = 0,
     ]
     fields = {"ready": tuple(Node(id=f"n{number}", status=READY) for number in (1, 2, 3))} | more
     return NodeReconcileInput(
-        job=jobs[-1], now=NOW, ids=ids_from("seed"), allocs=tuple(allocs), versions=versions_by_key(jobs), **fields
+        job=jobs[-1], now=NOW, seed="seed", allocs=tuple(allocs), versions=versions_by_key(jobs), **fields
     )
 
 

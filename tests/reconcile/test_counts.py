@@ -46,13 +46,14 @@ def test_a_limit_keeps_the_changes_that_need_no_slot() -> None:
     for record in (changes.update_in_place, changes.annotate, changes.mark_unknown, changes.mark_returned):
         record(AllocSet([running(record.__name__)]))
     changes.follow_up([Evaluation(id="later")])
+    changes.mark_lost([running("stopped")], because=descriptions.NODE_DOWN)
     changes.count_stopped(1)
     changes.count_reschedules(now=2, later=3)
     group = changes.freeze()
     unset = {name for name in group.__struct_fields__ if not getattr(group, name)}
     placing = {"places", "destructive_updates", "dropped"}
     assert unset == {*placing, "decisions"}, "set the new field in this test"
-    result, _ = limited(merged({"work": group}), [], 1, frozenset())
+    result, _ = limited(merged({"work": group}), [], 1)
     assert result.groups == {"work": group}
 
 

@@ -20,7 +20,7 @@ from orch.reconcile.followups import BATCH_WINDOW, plan_timeouts
 from orch.reconcile.names import NameIndex
 from orch.reconcile.reschedule import Due, Rescheduling, split_reschedulable
 from orch.reconcile.rollout import Rollout
-from orch.reconcile.view import ids_from
+from orch.reconcile.view import new_id
 from tests.reconcile.service_views import AT_ONCE, AWAY, NOW, make_alloc, make_view
 
 
@@ -128,7 +128,7 @@ def test_a_set_has_each_allocation_once_in_its_newest_form():
 
 def test_the_ids_of_an_attempt_are_the_same_on_every_scheduler():
     digest = hashlib.blake2b(b"purpose", key=b"s" * 64, digest_size=16).digest()
-    assert ids_from("s" * 99)("purpose") == str(uuid.UUID(bytes=digest))
+    assert new_id("s" * 99, "purpose") == str(uuid.UUID(bytes=digest))
 
 
 @pytest.mark.parametrize(

@@ -11,11 +11,9 @@ from orch.model.jobs.policies import RestartPolicy
 from orch.model.nodes.node import Node
 from orch.model.values import HOUR, MINUTE
 from orch.reconcile import descriptions
-from orch.reconcile.allocs import NOTHING
 from orch.reconcile.gang import NODE_FAULTS, reconcile_gang
 from orch.reconcile.reschedule import CLOCK_SLACK
-from orch.reconcile.view import UpdateDecisions
-from tests.reconcile.service_views import AT_ONCE, NOW, make_alloc, make_view, stopped_in, with_job_fields
+from tests.reconcile.service_views import AT_ONCE, NOW, make_alloc, make_view, needing, stopped_in, with_job_fields
 
 FAILED_AT = NOW - MINUTE
 TWICE = RestartPolicy(attempts=2, interval=HOUR, delay=7, mode="fail")
@@ -108,9 +106,7 @@ def updated(status="running", unfit="", **job):
     ]
     members[0] = replace(members[0], client_status=status)
     view = with_job_fields(make_view(members, version=1), task_groups=groups(a=1, b=1, c=1))
-    view = replace(
-        view, decide_updates=lambda group, allocs: UpdateDecisions(in_place=NOTHING if group.name == unfit else allocs)
-    )
+    view = replace(view, updates=needing(in_place=[alloc for alloc in members if alloc.task_group != unfit]))
     return reconcile_gang(view, view.job.changed(**job)).changes
 
 

@@ -8,12 +8,12 @@ from orch.model.jobs.releases import JobRelease
 from orch.model.nodes.node import Node
 from orch.reconcile import reconcile_cluster
 from orch.reconcile.descriptions import NOT_NEEDED
-from orch.reconcile.view import UpdateDecisions
 from tests.reconcile.release_views import ENDPOINT, decisions, job, reconciled
 from tests.reconcile.service_views import (
     make_alloc,
     make_deployment,
     make_view,
+    needing,
     new_alloc,
     placed_in,
     roll_out,
@@ -98,7 +98,7 @@ def in_place(**more):
     view = make_view(
         [make_alloc(1), make_alloc(2)], version=1, count=2, update=UpdateStrategy(max_parallel=2, canary=1)
     )
-    return replace(view, decide_updates=lambda group, allocs: UpdateDecisions(in_place=allocs), **more)
+    return replace(view, updates=needing(in_place=view.allocs), **more)
 
 
 def test_a_release_in_place_restarts_only_the_allocation_beyond_the_count_and_needs_no_canary():

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from orch.model.jobs.job import TaskGroup
-from orch.reconcile.changes import Changes, Placement, Replacement, merged
+from orch.reconcile.changes import Changes, Placement, Replacement, Stop, merged
 from orch.reconcile.limit import limited
 from orch.reconcile.repair import replacements_only
 from tests.reconcile.service_views import make_alloc
@@ -32,7 +32,8 @@ def test_retries_go_first_and_a_failed_allocation_stays_until_its_retry(limit, s
     allocs = [make_alloc(at, status) for at, status in enumerate(["failed", "running"] * 2 + ["running"])]
     allocs.append(replace(make_alloc(5), desired_status="stop"))
     wanted = merged({"a": changes_of("a", *allocs[:2]), "b": changes_of("b", *allocs[2:4])})
-    result, deferred = limited(wanted, allocs, limit, lost=frozenset({"a4"}), unfit=frozenset({"retry a"}))
+    wanted = replace(wanted, lost=(Stop(alloc=allocs[4], because="lost", client_status="lost"),))
+    result, deferred = limited(wanted, allocs, limit, unfit=frozenset({"retry a"}))
     assert [[place.name for place in group.places] for group in result.groups.values()] == starting
     assert (list(deferred.values()), "".join(stop.alloc.id[1] for stop in result.stops)) == (waiting, stopped)
 
@@ -42,7 +43,7 @@ def test_a_stop_frees_the_slot_at_once_only_if_the_allocation_is_lost(client_sta
     alloc, changes = make_alloc(0), Changes()
     changes.stop([alloc], because="stopped", client_status=client_status)
     changes.place([Placement(name="new", group=TaskGroup(name="a"))])
-    result, deferred = limited(merged({"a": changes.freeze()}), [alloc], 1, lost=frozenset())
+    result, deferred = limited(merged({"a": changes.freeze()}), [alloc], 1)
     assert ([place.name for place in result.places], deferred) == (starting, {"a": waiting})
 
 

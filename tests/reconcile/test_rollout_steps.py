@@ -15,16 +15,17 @@ from orch.reconcile.allocs import AllocSet
 from orch.reconcile.cluster import groups_of
 from orch.reconcile.descriptions import NOT_NEEDED
 from orch.reconcile.history import history_of
-from orch.reconcile.placements import joining_in_place, update_order, without_unreachable
+from orch.reconcile.placements import UpdateDecisions, joining_in_place, update_order, without_unreachable
 from orch.reconcile.repair import placement_limit, replacement_of, slot_occupants
 from orch.reconcile.rollout import Rollout, open_rollout, progress_of
-from orch.reconcile.view import UpdateDecisions, versions_by_key
+from orch.reconcile.view import versions_by_key
 from tests.reconcile.service_views import (
     AT_ONCE,
     make_alloc,
     make_deployment,
     make_job,
     make_view,
+    needing,
     new_alloc,
     roll_out,
     statuses_in,
@@ -128,11 +129,8 @@ def test_a_deployment_awaits_updates_added_slots_and_migrations():
     moving = make_alloc(5, desired_transition=DesiredTransition(migrate=True))
     allocs = [*map(make_alloc, range(3)), make_alloc(3, job_version=1), make_alloc(4, job_version=1), moving]
     view = make_view(allocs, version=1, count=7, update=GROUP.update)
-
-    def decide(_, running):
-        return UpdateDecisions(in_place=running & frozenset({"a0"}), destructive=running & frozenset({"a1", "a2"}))
-
-    assert reconcile_cluster(replace(view, decide_updates=decide)).deployment.task_groups["api"].desired_total == 5
+    updates = needing(in_place=allocs[:1], destructive=allocs[1:3])
+    assert reconcile_cluster(replace(view, updates=updates)).deployment.task_groups["api"].desired_total == 5
 
 
 def with_earlier_count(earlier, allocs, canary=1, **more):
@@ -145,10 +143,7 @@ def with_earlier_count(earlier, allocs, canary=1, **more):
 @pytest.mark.parametrize(("earlier", "outdated", "total"), [(1, 1, 3), (5, 2, 2), (5, 5, 3)])
 def test_the_slots_that_wait_for_a_promotion_count_for_the_deployment(earlier, outdated, total):
     allocs = [make_alloc(at) for at in range(earlier)]
-    view = replace(
-        with_earlier_count(earlier, allocs),
-        decide_updates=lambda _, some: UpdateDecisions(destructive=AllocSet(some[:outdated])),
-    )
+    view = replace(with_earlier_count(earlier, allocs), updates=needing(destructive=allocs[:outdated]))
     result = reconcile_cluster(view)
     assert (result.deployment.task_groups["api"].desired_total, len(result.places), result.stops) == (total, 1, ())
 

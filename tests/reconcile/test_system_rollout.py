@@ -7,7 +7,7 @@ from orch.model.jobs.policies import UpdateStrategy
 from orch.model.nodes.node import Node
 from orch.model.scheduling.deployment import Deployment
 from orch.reconcile.node import reconcile_nodes
-from orch.reconcile.view import NodeReconcileInput, ids_from
+from orch.reconcile.view import NodeReconcileInput
 from tests.reconcile.service_views import make_job
 
 
@@ -17,7 +17,7 @@ def test_the_deadline_starts_at_once_in_a_deployment_that_is_stored_already(crea
     view = NodeReconcileInput(
         job=make_job(0, group).changed(type="system"),
         now=101,
-        ids=ids_from("seed"),
+        seed="seed",
         ready=(Node(id="n0"),),
         deployment=Deployment(id="d", job_create_index=10, status="running", create_index=create_index),
     )

@@ -52,13 +52,13 @@ def _verbs(function: object) -> set[str]:
 def test_every_step_that_writes_is_in_the_table_or_part_of_a_listed_step() -> None:
     named = {here for _, here, _, _ in _rows()}
     writing = set()
-    for module in ("cluster", "alloc_status", "surplus", "placements", "repair", "node"):
+    for module in ("cluster", "alloc_status", "surplus", "placements", "repair", "stopped", "node"):
         tree = ast.parse(inspect.getsource(importlib.import_module(f"orch.reconcile.{module}")))
         for node in tree.body:
             if isinstance(node, ast.FunctionDef) and any(arg.arg == "into" for arg in node.args.kwonlyargs):
                 writing.add(f"{module}.{node.name}")
     own = {"alloc_status.classify_allocs", "alloc_status.await_client_stops"}
-    own |= {"placements.start_canaries", "repair.repair_slots"}
+    own |= {"placements.start_canaries", "repair.repair_slots", "cluster.classify_group"}
     assert writing - named == own, "steps that Nomad has no name for"
 
 

@@ -6,9 +6,17 @@ from orch.model.allocs.alloc import AllocDeploymentStatus, AllocState, DesiredTr
 from orch.model.nodes.node import Node
 from orch.model.values import HOUR
 from orch.reconcile import reconcile_cluster
-from orch.reconcile.view import UpdateDecisions
 from tests.reconcile.release_views import ENDPOINT, decisions, job, reconciled
-from tests.reconcile.service_views import AWAY, NOW, make_alloc, make_deployment, make_view, new_alloc, statuses_in
+from tests.reconcile.service_views import (
+    AWAY,
+    NOW,
+    make_alloc,
+    make_deployment,
+    make_view,
+    needing,
+    new_alloc,
+    statuses_in,
+)
 from tests.support.cases import cases
 
 OLD = [make_alloc(slot) for slot in range(4)]
@@ -68,11 +76,8 @@ def test_pass_with(jobs, allocs, deployment, expected):
 def test_updates_beside_an_allocation_that_joins_in_place_and_is(health, deployment_id, count):
     joining = new_alloc(0, health, job_version=0, deployment_id=deployment_id)
     view = make_view([joining, *OLD[1:3]], version=1, update=job(1, 3).task_groups[0].update)
-
-    def decide(group, allocs):
-        return UpdateDecisions(in_place=allocs & {"a0"}, destructive=allocs - [joining])
-
-    assert len(reconcile_cluster(replace(view, decide_updates=decide)).destructive_updates) == count
+    updates = needing(in_place=[joining], destructive=OLD[1:3])
+    assert len(reconcile_cluster(replace(view, updates=updates)).destructive_updates) == count
 
 
 @cases("status, count", running=("running", 2), paused=("paused", 0), failed=("failed", 0))

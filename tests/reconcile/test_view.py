@@ -9,7 +9,7 @@ import pytest
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import Job
 from orch.model.nodes.node import DISCONNECTED, DOWN, INITIALIZING, READY, DrainStrategy, Node
-from orch.reconcile.view import ids_from, is_outdated, tainted_nodes, version_of, versions_by_key
+from orch.reconcile.view import is_outdated, new_id, tainted_nodes, version_of, versions_by_key
 
 NODES = {
     "ready": Node(id="ready", status=READY),
@@ -29,11 +29,10 @@ def test_missing_down_disconnected_and_draining_nodes_are_tainted() -> None:
 
 
 def test_ids_are_uuids_that_depend_on_seed_and_purpose_alone() -> None:
-    first, second = ids_from("attempt 1"), ids_from("attempt 2")
-    made = [first("deployment"), first("api/timeout/0"), second("deployment")]
+    made = [new_id("attempt 1", "deployment"), new_id("attempt 1", "api/timeout/0"), new_id("attempt 2", "deployment")]
     assert len(set(made)) == 3
-    assert [str(uuid.UUID(new_id)) for new_id in made] == made
-    assert first("deployment") == made[0]
+    assert [str(uuid.UUID(text)) for text in made] == made
+    assert new_id("attempt 1", "deployment") == made[0]
 
 
 @pytest.mark.parametrize(("version", "create_index", "outdated"), [(0, 5, True), (1, 5, False), (1, 4, True)])

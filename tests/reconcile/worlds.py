@@ -30,13 +30,10 @@ from orch.model.nodes.node import DISCONNECTED, DOWN, READY, DrainStrategy, Node
 from orch.model.scheduling.deployment import Deployment, GroupDeployment
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import HOUR, MINUTE, SECOND
-from orch.reconcile.allocs import AllocSet
 from orch.reconcile.view import (
     ClusterReconcileInput,
-    DecideUpdates,
+    NeededUpdates,
     NodeReconcileInput,
-    UpdateDecisions,
-    ids_from,
     versions_by_key,
 )
 
@@ -63,8 +60,8 @@ def cluster_view(draw: Random) -> ClusterReconcileInput:
         job_id="shop",
         namespace="default",
         now=NOW,
-        ids=ids_from("seed"),
-        decide_updates=_decider(draw, job),
+        seed="seed",
+        updates=_needed_updates(draw, job, allocs),
         is_batch=is_batch,
         deployment=deployment,
         allocs=tuple(allocs),
@@ -84,7 +81,7 @@ def nodes_view(draw: Random) -> NodeReconcileInput:
     return NodeReconcileInput(
         job=versions[-1].changed(stop=draw.random() < 0.08),
         now=NOW,
-        ids=ids_from("seed"),
+        seed="seed",
         ready=tuple(Node(id=f"n{number}", status=READY) for number in range(6) if draw.random() < 0.6),
         not_ready=frozenset(f"n{number}" for number in (6, 7)),
         tainted=tainted,
@@ -257,14 +254,10 @@ def _linked(draw: Random, allocs: list[Allocation]) -> list[Allocation]:
     return list(linked.values())
 
 
-def _decider(draw: Random, job: Job) -> DecideUpdates:
+def _needed_updates(draw: Random, job: Job, allocs: list[Allocation]) -> NeededUpdates:
     """Older versions are updated in place, replaced or ignored; the outcome is the same in every group."""
     outcome = draw.choice(["nothing", "in place", "destructive", "destructive"])
-
-    def decide(group: TaskGroup, allocs: AllocSet) -> UpdateDecisions:
-        outdated = allocs.where(lambda alloc: alloc.job_version != job.version)
-        if outcome == "in place":
-            return UpdateDecisions(in_place=outdated.where(lambda alloc: not alloc.is_terminal))
-        return UpdateDecisions(destructive=outdated) if outcome == "destructive" else UpdateDecisions()
-
-    return decide
+    outdated = [alloc for alloc in allocs if alloc.job_version != job.version]
+    if outcome == "in place":
+        return NeededUpdates(in_place={alloc.id: None for alloc in outdated if not alloc.is_terminal})
+    return NeededUpdates(destructive=frozenset(alloc.id for alloc in outdated if outcome == "destructive"))

@@ -1,12 +1,13 @@
 """Finds hidden writes: mutations that are not visible at the call site (`orch/reconcile` shows the idiom).
 
-There are five checks, each of which catches what the others miss:
+There are six checks, each of which catches what the others miss:
 
-- `mutable_fields` walks a type and names every field that could be mutated in place.
+- `mutable_fields` walks a type and names every field that could be mutated in place, or that holds a function.
 - `hidden_outputs` analyses source: a ledger is passed as the keyword `into` and is never read, whatever name it is
-  bound to; no other argument or outer value is mutated; and no state outlives the call, in a module or in a class.
+  bound to; its `freeze` decides nothing; no other argument or outer value is mutated; and no state outlives the call.
 - `written_parameters` is the part of that analysis that holds in every pure core: only `self` and `into` are written.
 - `dropped_results` analyses source: every caller of a function that returns a value uses that value.
+- `allocation_edits` analyses a scheduler's source: it copies the ledger's decisions, and makes none of its own.
 - `unchanged` compares fingerprints of real values before and after a call.
 """
 
@@ -17,7 +18,7 @@ import dataclasses
 import re
 import types
 import typing
-from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager
 from enum import Enum
@@ -27,6 +28,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from pydantic import BaseModel
 
+from orch.model.allocs.alloc import Allocation
 from orch.model.values import FrozenMap
 
 # --- types -------------------------------------------------------------------------------------------------
@@ -39,8 +41,8 @@ _READ_ONLY: Final = (Mapping, Sequence, AbstractSet)
 def mutable_fields(kind: Any) -> tuple[str, ...]:
     """Paths of everything in a type that could be mutated in place: lists, dicts, sets and classes that are not frozen.
 
-    Read-only interfaces (`Mapping`, `Sequence`) pass, because type checkers reject writes through them. Functions and
-    `Any` also pass, because they cannot be inspected: `hidden_outputs` and `unchanged` cover those.
+    Read-only interfaces (`Mapping`, `Sequence`) pass, because type checkers reject writes through them. A function
+    fails, because it can close over anything. `Any` cannot be inspected: `hidden_outputs` and `unchanged` cover it.
     """
     return tuple(_mutable(kind, getattr(kind, "__name__", str(kind)), set()))
 
@@ -52,14 +54,14 @@ def _mutable(kind: Any, path: str, seen: set[Any]) -> Iterator[str]:
     elif origin in (typing.Union, types.UnionType):
         for argument in arguments:
             yield from _mutable(argument, path, seen)
-    elif kind is Any or kind is Ellipsis or origin in (typing.Literal, Callable) or isinstance(kind, typing.TypeVar):
+    elif kind is Any or kind is Ellipsis or origin is typing.Literal or isinstance(kind, typing.TypeVar):
         return
     elif (origin or kind) in _READ_ONLY or (isinstance(origin or kind, type) and issubclass(origin or kind, _FROZEN)):
         for argument in arguments:
             yield from _mutable(argument, f"{path}[]", seen)
     elif isinstance(kind, type) and issubclass(kind, _VALUES):
         return
-    elif not _is_frozen(kind):
+    elif not _is_frozen(kind) or "__call__" in dir(kind):
         yield f"{path}: {kind if origin else getattr(kind, '__name__', kind)}"
     elif kind not in seen:
         seen.add(kind)
@@ -146,6 +148,7 @@ _CONTAINERS: Final = frozenset({"list", "dict", "set", "defaultdict", "Counter",
 _CONSTANT_MAKERS: Final = frozenset({"frozenset", "tuple", "FrozenMap", "TypeVar", "attrgetter"})
 """The calls, apart from those of records, whose results may outlive a call."""
 _STATEFUL: Final = frozenset({"SimpleNamespace", "WeakValueDictionary", "Random"})
+_COPYING_CALLS: Final = frozenset({"GroupResult", "tuple", "get", "items"})
 _FRESH: Final = (ast.List, ast.Dict, ast.Set, ast.ListComp, ast.DictComp, ast.SetComp, ast.GeneratorExp)
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
@@ -162,7 +165,7 @@ def hidden_outputs(source: str) -> tuple[Finding, ...]:
     """Writes that the signature does not declare, ledgers that are read or not passed as `into`, and lasting state."""
     in_functions = (finding for function, owner in _functions(source) for finding in _check(function, owner))
     tree = ast.parse(source)
-    return tuple(sorted((*in_functions, *_lasting_state(tree), *_disguised_ledgers(tree))))
+    return tuple(sorted((*in_functions, *_lasting_state(tree), *_disguised_ledgers(tree), *_deciding_freezes(tree))))
 
 
 def written_parameters(source: str) -> tuple[str, ...]:
@@ -196,6 +199,42 @@ def dropped_results(source: str, silent: AbstractSet[str] = frozenset()) -> tupl
             if name not in silent and not writes_own and _root(callee) not in ("self", "into"):
                 found.append(Finding(node.lineno, f"the result of `{ast.unparse(callee)}` is dropped"))
     return tuple(sorted(found))
+
+
+_DECISIONS: Final = frozenset({"Stop", "Replacement"}) | LEDGERS
+_PLACEMENT_FIELDS: Final = frozenset(
+    {"id", "name", "node_id", "node_name", "allocated_resources", "metrics", "preempted_allocations"}
+)
+"""The fields of an allocation that follow from the choice of its node."""
+_STATE_FIELDS: Final = frozenset(Allocation.__struct_fields__) - _PLACEMENT_FIELDS
+_DRAFT_WRITES: Final = frozenset({"stop", "put", "put_finished", "put_unless_changed", "note_on_stop"})
+
+
+def allocation_edits(source: str) -> tuple[str, ...]:
+    """`function(what)` for each place where a scheduler may decide about an allocation, instead of copying a decision.
+
+    That is a `replace` of a field of an allocation's state, a decision or a ledger that the scheduler constructs, and
+    a write to the plan's draft that passes anything but one finished record. Types are unknown here, so a `replace`
+    of another record with such a field is named too.
+    """
+    found = set()
+    for function, _ in _functions(source):
+        calls = (node for node in _own_nodes(function) if isinstance(node, ast.Call))
+        found |= {f"{getattr(function, 'name', 'lambda')}({what})" for call in calls for what in _edits(call)}
+    return tuple(sorted(found))
+
+
+def _edits(call: ast.Call) -> Iterator[str]:
+    name = getattr(call.func, "attr", ast.unparse(call.func))
+    if name in _DECISIONS:
+        yield name
+    elif name == "replace":
+        fields = (keyword.arg or "**" for keyword in call.keywords)
+        yield from (field for field in fields if field in _STATE_FIELDS or field == "**")
+    elif name in _DRAFT_WRITES and isinstance(call.func, ast.Attribute):
+        is_copy = len(call.args) == 1 and re.fullmatch(r"[\w.]+(\.as_stop\(\))?", ast.unparse(call.args[0]))
+        if call.keywords or not is_copy:
+            yield name
 
 
 def _functions(source: str) -> Iterator[tuple[Function, str]]:
@@ -354,6 +393,29 @@ def _disguised_ledgers(tree: ast.Module) -> Iterator[Finding]:
         is_field = isinstance(node, ast.AnnAssign) and node in fields and _names_ledger(node.annotation)
         if is_renamed or is_qualified or is_assigned or is_field:
             yield Finding(node.lineno, f"`{ast.unparse(node)}` hides a ledger")
+
+
+def _deciding_freezes(tree: ast.Module) -> Iterator[Finding]:
+    """A ledger's `freeze` takes no arguments, and is one `return` that copies: it selects, sorts and writes nothing."""
+    ledgers = (node for node in ast.walk(tree) if isinstance(node, ast.ClassDef) and node.name in LEDGERS)
+    for freeze in (node for ledger in ledgers for node in ledger.body if getattr(node, "name", "") == "freeze"):
+        statements = freeze.body[1:] if ast.get_docstring(freeze) else freeze.body
+        if _parameters(freeze) != {"self"} or [type(node) for node in statements] != [ast.Return]:
+            yield Finding(freeze.lineno, "`freeze` must take no arguments, and only return what was written")
+        for node in _own_nodes(freeze):
+            if _decides(node):
+                yield Finding(freeze.lineno, f"`freeze` decides in `{ast.unparse(node).strip()}`")
+    for node in ast.walk(tree):
+        is_freeze = isinstance(node, ast.Call) and getattr(node.func, "attr", "") == "freeze"
+        if is_freeze and (node.args or node.keywords):
+            yield Finding(node.lineno, f"`{ast.unparse(node)}` leaves a decision to `freeze`")
+
+
+def _decides(node: ast.AST) -> bool:
+    if isinstance(node, ast.Call):
+        return getattr(node.func, "attr", ast.unparse(node.func)) not in _COPYING_CALLS
+    is_filter = isinstance(node, ast.comprehension) and bool(node.ifs)
+    return is_filter or isinstance(node, ast.Subscript | ast.IfExp | ast.Compare | ast.BinOp)
 
 
 def _private_reads(function: Function) -> Iterator[Finding]:

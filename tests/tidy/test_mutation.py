@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
@@ -12,14 +12,23 @@ from typing import Any, Final
 import pytest
 
 from orch.model.allocs.alloc import Allocation, TaskState
+from orch.model.jobs.job import TaskGroup
 from orch.model.scheduling.evaluation import DesiredUpdates
 from orch.reconcile import changes, counts, group, view
-from tests.support.mutation import dropped_results, hidden_outputs, mutable_fields, returning_nothing, unchanged
+from orch.reconcile.allocs import AllocSet
+from tests.support.mutation import (
+    allocation_edits,
+    dropped_results,
+    hidden_outputs,
+    mutable_fields,
+    returning_nothing,
+    unchanged,
+)
 
 DIRECTORY: Final = Path(view.__file__).parent
 SOURCES: Final = {path.name: path.read_text(encoding="utf-8") for path in sorted(DIRECTORY.glob("*.py"))}
 SCHEDULERS: Final = {
-    str(path.relative_to(DIRECTORY.parent)): path.read_text(encoding="utf-8")
+    path.relative_to(DIRECTORY.parent).as_posix(): path.read_text(encoding="utf-8")
     for path in (DIRECTORY.parent / "core/scheduling").rglob("*.py")
 }
 SILENT: Final = frozenset(chain.from_iterable(map(returning_nothing, SOURCES.values())))
@@ -67,6 +76,38 @@ def test_no_scheduler_computes_counts() -> None:
     fields = "|".join(set(DesiredUpdates.__struct_fields__) - {"stop", "canary", "place"})  # other records have those
     setting = re.compile(rf"\b({fields})=|DesiredUpdates\([^)]|desired_updates")
     assert [name for name, source in SCHEDULERS.items() if setting.search(source)] == []
+
+
+KNOWN_EDITS: Final = {
+    # The draft turns a `Stop` of the ledger into the record that the plan stores.
+    "draft.py": (
+        "note_on_stop(desired_status) stop(alloc_states) stop(client_status) stop(desired_description) "
+        "stop(desired_status) stop(followup_eval_id)"
+    ),
+    # New allocations, which no ledger has.
+    "new_allocs.py": "build(deployment_status) build(previous_allocation) build(requeues) build(reschedule_tracker)",
+    "gang.py": "as_gang(gang) as_gang(requeues) as_gang(reschedule_tracker)",
+    "eval_cache.py": (
+        "_attempt_for(deployment_id) _attempt_for(eval_id) _attempt_for(job_id) follow(deployment_id) follow(eval_id) "
+        "follow(job_create_index) follow(job_id)"
+    ),
+    # Whether a reschedule of the ledger has found a node (R-218, R-219).
+    "placing.py": "_give_up(put) _put(note_on_stop)",
+    # The victims of a preemption belong to other jobs.
+    "preemption/select.py": "_with_borrowers(desired_transition)",
+    "preemption/yielding.py": "choose(desired_transition)",
+    # Evaluations and nodes.
+    "evaluate.py": (
+        "_complete(modify_time) _end(deployment_id) _end(modify_time) _follow(create_time) _follow(modify_time)"
+    ),
+    "explanation/changes.py": "lambda(**)",
+}
+"""The exceptions. Add none: record the decision in the reconciler's ledger, and copy it into the plan."""
+
+
+def test_no_scheduler_edits_allocations_around_the_ledger() -> None:
+    found = {name.removeprefix("core/scheduling/"): allocation_edits(source) for name, source in SCHEDULERS.items()}
+    assert {name: " ".join(edits) for name, edits in found.items() if edits} == KNOWN_EDITS
 
 
 # --- planted writes that are easy to miss in review --------------------------------------------------------
@@ -343,6 +384,37 @@ HIDDEN: Final = {
         def is_full(log):
             return len(vars(log)["_stops"]) > 50
     """,
+    "freeze is told how many placements to keep": """
+        def reconcile(admission):
+            changes = Changes()
+            return changes.freeze(place_at_most=placement_limit(admission))
+    """,
+    "freeze takes a limit": """
+        class Changes:
+            def freeze(self, *, place_at_most=None):
+                return GroupResult(places=tuple(self._places), limit=place_at_most)
+    """,
+    "freeze drops placements by a stored limit": """
+        class Changes:
+            def freeze(self):
+                return GroupResult(places=tuple(self._places[: self._limit]))
+    """,
+    "freeze filters": """
+        class Changes:
+            def freeze(self):
+                return GroupResult(stops=tuple(stop for stop in self._stops if stop.because))
+    """,
+    "freeze leaves the choice to a helper": """
+        class Changes:
+            def freeze(self):
+                return GroupResult(places=self._within_limit())
+    """,
+    "freeze writes": """
+        class Changes:
+            def freeze(self):
+                self._dropped = self._places
+                return GroupResult(dropped=tuple(self._dropped))
+    """,
     "a module has a sorted list": """
         ORDER = sorted(STATUSES)
     """,
@@ -395,6 +467,40 @@ def test_a_hidden_write_is_detected_in_the_source(plant: str) -> None:
 @pytest.mark.parametrize("plant", DROPPED)
 def test_a_dropped_result_is_detected_in_the_source(plant: str) -> None:
     assert dropped_results(_code(DROPPED[plant]))
+
+
+EDITS: Final = {
+    "lose_stopped(stop)": """
+        def lose_stopped(bundle, view, *, into: PlanDraft) -> None:
+            for alloc in stopped_and_lost(bundle, view, into.now):
+                into.stop(alloc, because=descriptions.NODE_DOWN, client_status=LOST)
+    """,
+    "lose_stopped(Stop)": """
+        def lose_stopped(alloc, *, into: PlanDraft) -> None:
+            decision = Stop(alloc=alloc, because=descriptions.NODE_DOWN, client_status=LOST)
+            into.stop(decision)
+    """,
+    "write_changes(deployment_status)": """
+        def write_changes(result, *, into: PlanDraft) -> None:
+            for alloc in result.in_place_updates:
+                alloc = replace(alloc, deployment_status=None)
+                into.put(alloc)
+    """,
+    "write_changes(put)": """
+        def write_changes(result, *, into: PlanDraft) -> None:
+            for alloc in result.in_place_updates:
+                into.put(without_health(alloc))
+    """,
+    "mark(**)": """
+        def mark(alloc, **fields):
+            return structs.replace(alloc, **fields)
+    """,
+}
+
+
+@pytest.mark.parametrize("edit", EDITS)
+def test_a_schedulers_edit_is_detected_in_the_source(edit: str) -> None:
+    assert allocation_edits(_code(EDITS[edit])) == (edit,)
 
 
 def test_methods_of_the_ledger_return_nothing() -> None:
@@ -450,6 +556,27 @@ def test_each_mutable_part_of_a_type_is_named() -> None:
         "Leaky.by_node[]: dict[str, int]",
         "Leaky.inner: Thawed",
     )
+
+
+@dataclass(frozen=True)
+class Decider:
+    """A frozen record that passes for a function."""
+
+    def __call__(self) -> None: ...
+
+
+@dataclass(frozen=True)
+class WithCallbacks:
+    """A frozen input whose functions can reach the scheduler's draft."""
+
+    decide_updates: Callable[[TaskGroup, AllocSet], AllocSet]
+    by_group: Mapping[str, Callable | None]
+    disguised: Decider
+
+
+def test_each_function_in_a_frozen_input_is_named() -> None:
+    paths = [found.partition(":")[0] for found in mutable_fields(WithCallbacks)]
+    assert paths == ["WithCallbacks.decide_updates", "WithCallbacks.by_group[]", "WithCallbacks.disguised"]
 
 
 def _pop_through_map(alloc: Allocation) -> None:

@@ -3,8 +3,9 @@
     evaluate.py                     the state machine: emits plans, takes their results, retries
       waiting/backfill.py           repeats an attempt that would delay a reservation, with that capacity occupied
       waiting/wait_reason.py        why a job waits, its reservation and what is free
-      generic.py, system_jobs/      one attempt: reconcile the job, record stops and updates, place the rest
-        stopping.py                 when a stopped allocation on an unreachable node counts as lost
+      generic.py, system_jobs/      one attempt: reconcile the job, copy its stops and updates, place the rest
+        in_place.py                 which outdated allocations still fit on their nodes, as input to the reconciler
+        stopping.py                 the evaluation that ends the wait for a stopped allocation on an unreachable node
         windows.py                  tries only the first empty slots of a large batch job, until a placement fails
         gang.py                     all members of a gang, or none; the plan applier too commits all or none
         placing.py                  the missing allocations: penalties, sticky nodes, job versions, all_at_once

@@ -12,6 +12,7 @@ from orch.model.allocs.alloc import EVICT, STOP, Allocation, AllocState
 from orch.model.scheduling.deployment import Deployment, DeploymentStatusUpdate
 from orch.model.scheduling.evaluation import DesiredUpdates, Evaluation, Plan, PlanAnnotations, PreemptedAlloc
 from orch.model.tenants.quota import RECLAIM, RECLAIMED, YIELD, YIELDED
+from orch.reconcile.changes import Stop
 
 PREEMPTED: Final = "Preempted by alloc ID {}"
 _CAUSES: Final = {RECLAIM.reason: RECLAIMED, YIELD.reason: YIELDED}
@@ -30,14 +31,15 @@ class PlanDraft:
         self._allocs: dict[str, Allocation] = {}
         self._evictions: dict[str, Allocation] = {}
 
-    def stop(self, alloc: Allocation, *, because: str, client_status: str = "", followup_eval_id: str = "") -> None:
-        """Stop an allocation. Pass `client_status` if its node can no longer report a status (R-161)."""
-        stopped = replace(alloc, allocated_resources=None, desired_status=STOP, desired_description=because)
-        if client_status:
-            state = AllocState(value=client_status, time=self.now)
-            stopped = replace(stopped, client_status=client_status, alloc_states=(*alloc.alloc_states, state))
-        if followup_eval_id:
-            stopped = replace(stopped, followup_eval_id=followup_eval_id)
+    def stop(self, decision: Stop) -> None:
+        """Copy a stop of the reconciler into the plan (R-161)."""
+        alloc, status = decision.alloc, decision.client_status
+        stopped = replace(alloc, allocated_resources=None, desired_status=STOP, desired_description=decision.because)
+        if status:
+            state = AllocState(value=status, time=self.now)
+            stopped = replace(stopped, client_status=status, alloc_states=(*alloc.alloc_states, state))
+        if decision.followup_eval_id:
+            stopped = replace(stopped, followup_eval_id=decision.followup_eval_id)
         self._stops[alloc.id] = stopped
         self.overlay.remove(alloc)
 

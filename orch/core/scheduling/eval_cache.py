@@ -30,7 +30,7 @@ from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.evaluation import JOB_REGISTER, Evaluation
 from orch.model.tenants.quota import charge_of, exceeded
 from orch.reconcile.rollout import new_deployment
-from orch.reconcile.view import ids_from
+from orch.reconcile.view import new_id
 
 MAX_CACHED_EVALS: Final = 64
 _OWN: Final = frozenset(
@@ -156,7 +156,7 @@ class CachedEval:
         assert model.metrics is not None, "a new allocation has placement metrics"
         deployment = plan.deployment
         if deployment is not None:
-            fresh = new_deployment(job, ids_from(seed)("deployment"), bundle.eval.priority, now)
+            fresh = new_deployment(job, new_id(seed, "deployment"), bundle.eval.priority, now)
             described = deployment.status_description
             deployment = replace(fresh, task_groups=deployment.task_groups, status_description=described)
         alloc = replace(

@@ -36,7 +36,7 @@ from orch.model.scheduling import evaluation as words
 from orch.model.scheduling.bundle import EvalBundle
 from orch.model.scheduling.evaluation import Evaluation, Plan, PlanAnnotations, PlanResult
 from orch.model.scheduling.waiting import QUOTA_KEY
-from orch.reconcile.view import ids_from
+from orch.reconcile.view import new_id
 
 MAX_ATTEMPTS: Final[Mapping[str, int]] = {SERVICE: 5, BATCH: 2, SYSTEM: 5, SYSBATCH: 2}
 
@@ -193,7 +193,7 @@ class Evaluator:
         purpose = "after-conflicts" if after_conflicts else "blocked"
         evaluation = self._follow(
             Evaluation(
-                id=ids_from(self._seed)(purpose),
+                id=new_id(self._seed, purpose),
                 namespace=self._eval.namespace,
                 priority=self._eval.priority,
                 type=self._eval.type,

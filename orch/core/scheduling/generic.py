@@ -13,10 +13,10 @@ from orch.core.scheduling.draft import PlanDraft
 from orch.core.scheduling.explanation.metrics import Eligibility
 from orch.core.scheduling.gang import as_gang, failures, place_gang
 from orch.core.scheduling.gpu_choice import gang_cards
-from orch.core.scheduling.in_place import update_decider
+from orch.core.scheduling.in_place import needed_updates
 from orch.core.scheduling.placing import Placing
 from orch.core.scheduling.ranking.select import Shard
-from orch.core.scheduling.stopping import hold_timeouts, lose_stopped, stopped_and_lost
+from orch.core.scheduling.stopping import hold_timeouts
 from orch.core.scheduling.views.arrays import Bools
 from orch.core.scheduling.views.overlay import Overlay
 from orch.core.scheduling.views.view import ClusterView
@@ -30,12 +30,14 @@ from orch.model.scheduling.bundle import EvalBundle
 from orch.model.scheduling.evaluation import Plan
 from orch.model.tenants.quota import yielding_in
 from orch.reconcile import reconcile_cluster
+from orch.reconcile.candidates import update_candidates
 from orch.reconcile.changes import ReconcileResult
 from orch.reconcile.continuation import continued, is_unrelated, to_store
 from orch.reconcile.counts import Outcome, plan_counts, standby_updates_made
 from orch.reconcile.gang import reconcile_gang
 from orch.reconcile.limit import limited
-from orch.reconcile.view import ClusterReconcileInput, VersionKey, ids_from, tainted_nodes, versions_by_key
+from orch.reconcile.stopped import stopped_and_lost
+from orch.reconcile.view import ClusterReconcileInput, VersionKey, tainted_nodes, versions_by_key
 
 
 def attempt_generic(
@@ -61,22 +63,19 @@ def _attempt_once(
     job, evaluation = bundle.job, bundle.eval
     versions = versions_by_key((*bundle.versions, *filter(None, (job,))))
     draft = PlanDraft(Overlay(view, job or Job(id=evaluation.job_id, namespace=evaluation.namespace)), now)
-    lose_stopped(bundle, view, into=draft)
-    facts = _reconcile_input(bundle, draft, versions, seed, unplaced)
+    facts = _with_updates(_reconcile_input(bundle, view, versions, now, seed, unplaced), bundle, view)
     if job is not None and job.is_gang and not job.stop:
         return _attempt_gang(bundle, job, facts, draft, seed=seed, shard=shard)
     result = reconcile_cluster(facts, explain=explain)
     deferred: Mapping[str, int] = {}
     if job is not None and (limit := array_limit(job)):
-        lost = frozenset(alloc.id for alloc in stopped_and_lost(bundle, view, now))
         unfit_updates = _unfit_updates(bundle, job, result, facts, view, seed)
         unfit = _unfit_slots(bundle, job, result, facts, view, seed)
         limit -= sum(window.running for window in bundle.windows.values())
-        result, deferred = limited(result, bundle.allocs, limit, lost, unfit, unfit_updates)
+        result, deferred = limited(result, bundle.allocs, limit, unfit, unfit_updates)
         if bundle.windows:
             deferred = {name: deferred.get(name, 0) + window.beyond for name, window in bundle.windows.items()}
-    deployment_id = _newest_deployment(bundle, result)
-    _write_changes(result, deployment_id, into=draft)
+    _write_changes(result, into=draft)
     draft.deployment = result.deployment or to_store(result.current_deployment, bundle.deployment)
     placing = None
     if job is not None and (result.places or result.destructive_updates):
@@ -90,8 +89,9 @@ def _attempt_once(
         return _attempt_once(bundle, view, now=now, seed=seed, shard=shard, explain=explain, unplaced=unplaced | more)
     for alloc in result.reconnect_updates:
         draft.put_unless_changed(alloc)
-    if is_unrelated(result.current_deployment, job, evaluation):
-        deployment_id = ""
+    deployment_id = (
+        "" if is_unrelated(result.current_deployment, job, evaluation) else _newest_deployment(bundle, result)
+    )
     attempt = _attempt(bundle, facts, result, draft, placing, deployment_id)
     if not deferred or attempt.failed:  # a blocked job asks for no more capacity than it may use
         return attempt
@@ -125,7 +125,7 @@ def _trial(
     bundle: EvalBundle, job: Job, result: ReconcileResult, facts: ClusterReconcileInput, view: ClusterView, seed: str
 ) -> Placing:
     draft = PlanDraft(Overlay(view, job), facts.now)
-    _write_changes(result, "", into=draft)
+    _write_changes(result, into=draft)
     return Placing(bundle, job, None, draft, Eligibility(), versions=facts.versions, now=facts.now, seed=seed)
 
 
@@ -141,7 +141,12 @@ def _unplaced_groups(result: ReconcileResult, placing: Placing | None) -> frozen
 
 
 def _reconcile_input(
-    bundle: EvalBundle, draft: PlanDraft, versions: Mapping[VersionKey, Job], seed: str, unplaced: frozenset[str]
+    bundle: EvalBundle,
+    view: ClusterView,
+    versions: Mapping[VersionKey, Job],
+    now: int,
+    seed: str,
+    unplaced: frozenset[str],
 ) -> ClusterReconcileInput:
     job = bundle.job
     releases = releases_of(job, bundle.versions, bundle.pruned) if job and (job.version or bundle.deployment) else ()
@@ -151,18 +156,28 @@ def _reconcile_input(
         job=bundle.job,
         job_id=bundle.eval.job_id,
         namespace=bundle.eval.namespace,
-        now=draft.now,
-        ids=ids_from(seed),
-        decide_updates=update_decider(bundle, draft, versions, seed),
+        now=now,
+        seed=seed,
         is_batch=is_batch,
         deployment=None if is_batch else continued(bundle.deployment, releases, bundle.allocs),
         allocs=bundle.allocs,
         versions=versions,
-        tainted=tainted_nodes(bundle.allocs, draft.overlay.view.node),
+        tainted=tainted_nodes(bundle.allocs, view.node),
         windows=bundle.windows,
         releases=releases,
         unplaced=unplaced,
     )
+
+
+def _with_updates(facts: ClusterReconcileInput, bundle: EvalBundle, view: ClusterView) -> ClusterReconcileInput:
+    """The input with the update that each outdated allocation needs, in a cluster without the lost allocations."""
+    candidates = update_candidates(facts)
+    if facts.job is None or not candidates:
+        return facts
+    overlay = Overlay(view, facts.job)
+    for alloc in stopped_and_lost(facts.allocs, facts):
+        overlay.remove(alloc)
+    return replace(facts, updates=needed_updates(bundle, facts.job, overlay, candidates, facts.seed))
 
 
 def _attempt_gang(
@@ -175,7 +190,7 @@ def _attempt_gang(
 
     def new_placing(rows: Bools | None, may_preempt: bool, pin: Pin, returning: frozenset[str]) -> Placing:
         trial = PlanDraft(Overlay(view, job), facts.now)
-        _write_changes(result, "", into=trial)
+        _write_changes(result, into=trial)
         return Placing(
             bundle, job, None, trial, eligibility,
             versions=facts.versions, now=facts.now, seed=seed, shard=shard, rows=rows, may_preempt=may_preempt, pin=pin,
@@ -190,7 +205,7 @@ def _attempt_gang(
     if placing is not None and not placing.failed:
         draft = placing.draft
     else:
-        _write_changes(result, "", into=draft)
+        _write_changes(result, into=draft)
     attempt = _attempt(bundle, facts, result, draft, placing, "")
     return replace(
         attempt,
@@ -218,7 +233,7 @@ def _attempt(
         placers=placing.failed_placers() if placing and placing.failed else {},
         eligibility=placing.eligibility if placing else Eligibility(),
         followups=tuple(item for evals in result.followup_evals.values() for item in evals),
-        blocked=hold_timeouts(bundle, facts, draft) if facts.tainted else (),
+        blocked=hold_timeouts(facts, draft) if facts.tainted else (),
         missing_resources=tuple(sorted(placing.missing_resources)) if placing else (),
         failed_stable=placing.failed_stable if placing else None,
         reasons=result.reasons,
@@ -262,25 +277,18 @@ def _newest_deployment(bundle: EvalBundle, result: ReconcileResult) -> str:
     return newest.id if newest else ""
 
 
-def _write_changes(result: ReconcileResult, deployment_id: str, *, into: PlanDraft) -> None:
-    """Write the changes that need no new node, in the order in which they must be stored.
-
-    An in-place update joins the newest deployment, even a terminal deployment, so that the allocation keeps its health.
-    """
+def _write_changes(result: ReconcileResult, *, into: PlanDraft) -> None:
+    """Copy the changes that need no new node into the plan, in the order in which they must be stored."""
     into.deployment_updates = result.deployment_updates
-    for stop in result.stops:
-        into.stop(
-            stop.alloc, because=stop.because, client_status=stop.client_status, followup_eval_id=stop.followup_eval_id
-        )
+    for stop in (*result.lost, *result.stops):
+        into.stop(stop)
     for alloc in result.disconnect_updates:
         into.put(alloc)
     for alloc in result.in_place_updates:
         if alloc.client_status == COMPLETE:
             into.put_finished(alloc)
-            continue
-        if alloc.deployment_id != deployment_id:
-            alloc = replace(alloc, deployment_id=deployment_id, deployment_status=None)
-        into.put(alloc)
+        else:
+            into.put(alloc)
     for alloc in result.attribute_updates:
         into.put(alloc)
 

@@ -8,7 +8,6 @@ import numpy as np
 from msgspec.structs import replace
 
 from orch.core.scheduling.ask import Ask, Grant
-from orch.core.scheduling.draft import PlanDraft
 from orch.core.scheduling.draw import draw_from
 from orch.core.scheduling.extras import follows_host
 from orch.core.scheduling.ranking.select import Placer
@@ -20,66 +19,42 @@ from orch.model.jobs.releases import releases_of
 from orch.model.jobs.resources import AllocatedResources
 from orch.model.scheduling.bundle import EvalBundle
 from orch.model.util.glob import fits
-from orch.reconcile.allocs import AllocSet
 from orch.reconcile.updates import tasks_updated
-from orch.reconcile.view import DecideUpdates, UpdateDecisions, VersionKey, versions_by_key
+from orch.reconcile.view import NeededUpdates, VersionKey, versions_by_key
 
 
-def update_decider(
-    bundle: EvalBundle, draft: PlanDraft, versions: Mapping[VersionKey, Job], seed: str
-) -> DecideUpdates:
-    """The callback with which the reconciler classifies the updates of each group's allocations."""
-
-    def decide(group: TaskGroup, allocs: AllocSet) -> UpdateDecisions:
-        job = bundle.job
-        assert job is not None, "without a job there is nothing to update to"
-        outdated = [
-            alloc for alloc in allocs if _version(alloc, job, versions).job_modify_index != job.job_modify_index
-        ]
-        return decide_updates(bundle, job, draft, outdated, (), seed)
-
-    return decide
-
-
-def decide_updates(
-    bundle: EvalBundle,
-    job: Job,
-    draft: PlanDraft,
-    outdated: Iterable[Allocation],
-    returning: Iterable[Allocation],
-    seed: str,
-) -> UpdateDecisions:
-    """Decide which allocations can be updated in place, and which need a destructive update.
-
-    `returning` allocations of system jobs are reconnecting, and are always written again.
-    """
+def needed_updates(
+    bundle: EvalBundle, job: Job, overlay: Overlay, allocs: Iterable[Allocation], seed: str
+) -> NeededUpdates:
+    """Find which allocations can be updated in place, and which need a destructive update. The overlay is only read."""
     versions = versions_by_key((*bundle.versions, job))
     is_system = job.type in (SYSTEM, SYSBATCH)
-    in_place, destructive = [], []
+    in_place: dict[str, AllocatedResources | None] = {}
+    destructive: set[str] = set()
     placers: dict[str, Placer] = {}
     rescaled = _rescaled_versions(bundle, job)
     restarts: dict[tuple[int, int, str], bool] = {}
-    for alloc in (*outdated, *returning):
+    for alloc in allocs:
         old = _version(alloc, job, versions)
         group = job.group(alloc.task_group)
         if (key := (alloc.job_version, alloc.job_create_index, alloc.task_group)) not in restarts:
             restarts[key] = tasks_updated(job, old, alloc.task_group)
         if group is None or restarts[key]:
-            destructive.append(alloc)
+            destructive.add(alloc.id)
         elif alloc.is_terminal:
             if is_system:
-                in_place.append(alloc)
+                in_place[alloc.id] = alloc.allocated_resources
         elif is_exempt(old, alloc) or (alloc.job_version, alloc.job_create_index) in rescaled:
-            in_place.append(_moved_on(alloc, job, bundle.eval.id, alloc.allocated_resources))
+            in_place[alloc.id] = alloc.allocated_resources
         else:
             if group.name not in placers:
-                placers[group.name] = in_place_placer(draft, job, group, seed, is_system=is_system)
+                placers[group.name] = in_place_placer(overlay, job, group, seed, is_system=is_system)
             given = stay(placers[group.name], alloc)
             if given is None:
-                destructive.append(alloc)
+                destructive.add(alloc.id)
             else:
-                in_place.append(_moved_on(alloc, job, bundle.eval.id, given))
-    return UpdateDecisions(in_place=AllocSet(in_place), destructive=AllocSet(destructive))
+                in_place[alloc.id] = given
+    return NeededUpdates(in_place=in_place, destructive=frozenset(destructive))
 
 
 def _rescaled_versions(bundle: EvalBundle, job: Job) -> Container[VersionKey]:
@@ -99,12 +74,12 @@ def is_exempt(old: Job, alloc: Allocation) -> bool:
     return group is not None and group.max_run_duration is not None
 
 
-def in_place_placer(draft: PlanDraft, job: Job, group: TaskGroup, seed: str, *, is_system: bool = False) -> Placer:
+def in_place_placer(overlay: Overlay, job: Job, group: TaskGroup, seed: str, *, is_system: bool = False) -> Placer:
     """A placer over all nodes, ready or not, since a running allocation may stay on its node."""
-    view = draft.overlay.view
+    view = overlay.view
     settings = settings_for(job, view.config, view.pools.get(job.node_pool))
     ask = Ask(job, group, settings.oversubscribe)
-    return Placer(draft.overlay, ask, np.ones(view.size, np.bool_), draw_from(seed), is_system=is_system)
+    return Placer(overlay, ask, np.ones(view.size, np.bool_), draw_from(seed), is_system=is_system)
 
 
 def stay(placer: Placer, alloc: Allocation) -> AllocatedResources | None:
@@ -165,13 +140,3 @@ def _keep_own(new: AllocatedResources, old: AllocatedResources | None, grown: Co
         tasks[name] = task
     shared = replace(new.shared, networks=old.shared.networks, ports=old.shared.ports)
     return replace(new, tasks=tasks, shared=shared)
-
-
-def _moved_on(alloc: Allocation, job: Job, eval_id: str, resources: AllocatedResources | None) -> Allocation:
-    return replace(
-        alloc,
-        eval_id=eval_id,
-        job_version=job.version,
-        job_create_index=job.create_index,
-        allocated_resources=resources,
-    )

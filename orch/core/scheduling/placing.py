@@ -44,7 +44,7 @@ from orch.model.jobs.job import Job, TaskGroup
 from orch.model.scheduling.bundle import EvalBundle
 from orch.model.scheduling.deployment import Deployment
 from orch.reconcile.admission import Admission
-from orch.reconcile.changes import Placement, Replacement, Standby
+from orch.reconcile.changes import Placement, Replacement, Standby, Stop
 from orch.reconcile.names import NameIndex
 from orch.reconcile.reschedule import marked
 from orch.reconcile.view import VersionKey
@@ -126,7 +126,7 @@ class Placing:
             placements = [item for item in placements if not self._versions.is_repair(item)]
         for item in replacements:
             missing = Placement(name=item.name, group=item.group, previous=item.stop)
-            self._place(missing, self._versions.current, stop_because=item.because)
+            self._place(missing, self._versions.current, stop=item.as_stop())
         self._fill(placements)
         for standby in standbys:
             self._use_turns(standby)
@@ -151,7 +151,7 @@ class Placing:
             ):
                 waiting = self._place_many(waiting, version, group)
             for missing in waiting:
-                self._place(missing, version, stop_because="")
+                self._place(missing, version)
 
     def _use_turns(self, standby: Standby) -> None:
         """Update further allocations, until as many slots have the current version as the rollout admits."""
@@ -159,7 +159,7 @@ class Placing:
             if self.admitted[update.group.name] >= standby.turns:
                 return
             successor = Placement(name=update.name, group=update.group, previous=update.stop)
-            if not self._try(successor, self._versions.current, stop_because=update.because):
+            if not self._try(successor, self._versions.current, stop=update.as_stop()):
                 self.draft.take_back_stop(update.stop.id)
 
     def failed_placers(self) -> dict[str, Placer]:
@@ -203,37 +203,37 @@ class Placing:
             self._put(items, allocs, [row for row, _, _ in picks])
         return waiting[placed:]
 
-    def _place(self, missing: Placement, version: Version, *, stop_because: str) -> None:
+    def _place(self, missing: Placement, version: Version, *, stop: Stop | None = None) -> None:
         """Fill one slot. An update that finds no node leaves the old allocation running."""
         previous = missing.previous
         name = missing.group.name
         is_first_failure = name not in self.failed
-        if self._try(missing, version, stop_because=stop_because):
+        if self._try(missing, version, stop=stop):
             return
         if not is_first_failure:
             ask = self._placer(version.job, version.job.group(name) or missing.group).ask
             self.failed[name] = more_failures(self.failed[name], ask.group)
-        fallback = None if stop_because else self._versions.fallback(missing)
-        if fallback is not None and self._try(missing, fallback, stop_because=""):
+        fallback = None if stop else self._versions.fallback(missing)
+        if fallback is not None and self._try(missing, fallback):
             return
-        if is_first_failure or stop_because:
-            self._give_up(missing, is_stopped=bool(stop_because))
+        if is_first_failure or stop:
+            self._give_up(missing, is_stopped=stop is not None)
         elif missing.is_reschedule and previous is not None and previous.client_status == FAILED:
             self.draft.take_back_stop(previous.id)  # R-219
 
-    def _try(self, missing: Placement, version: Version, *, stop_because: str) -> bool:
+    def _try(self, missing: Placement, version: Version, *, stop: Stop | None = None) -> bool:
         """Place one allocation of this version, or record why the version finds no node."""
         job = version.job
         group = job.group(missing.group.name) or missing.group
-        leaving = missing.previous if stop_because else None
+        leaving = stop.alloc if stop else None
         if self._exhausted and _need(missing, job, group, leaving) in self._exhausted:
             return False
         placer = self._placer(job, group)
         ask = placer.ask
-        if leaving is not None:
-            if placer in self._full and grant_instead_of(placer, leaving) is None:
+        if stop is not None:
+            if placer in self._full and grant_instead_of(placer, stop.alloc) is None:
                 return False
-            self.draft.stop(leaving, because=stop_because)
+            self.draft.stop(stop)
         admission = self._quota.choose(ask, leaving, partial(self._select, job, group, missing))
         choice = admission.choice
         if choice is None and (choice := self._after_yielding(ask, missing, leaving)) is None:
@@ -260,7 +260,7 @@ class Placing:
             alloc = replace(alloc, preempted_allocations=tuple(victim.id for victim in choice.victims))
             self.draft.evict(choice.victims, by=alloc.id)
             self.preempted[group.name] += len(choice.victims)
-        self._put((missing,), (alloc,), (choice.row,), victims=choice.victims, is_replacement=bool(stop_because))
+        self._put((missing,), (alloc,), (choice.row,), victims=choice.victims, is_replacement=stop is not None)
         return True
 
     def _after_yielding(self, ask: Ask, missing: Placement, leaving: Allocation | None) -> Choice | None:

@@ -9,18 +9,16 @@ from typing import Any, Final
 import pytest
 
 from orch.model.encoding.codec import from_json, to_json
-from orch.model.jobs.job import TaskGroup
 from orch.model.scheduling.deployment import Deployment, GroupDeployment
 from orch.model.scheduling.evaluation import Evaluation
 from orch.reconcile import reconcile_cluster
-from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import ReconcileResult
-from orch.reconcile.view import ClusterReconcileInput, UpdateDecisions
+from orch.reconcile.view import ClusterReconcileInput, NeededUpdates
 from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.reconcile.guarantees import or_without_guarantees
 from tests.vectors.reconcile.mistakes import nomads_mistakes
 from tests.vectors.reconcile.reading import (
-    NEW_DEPLOYMENT,
+    SEED,
     Raw,
     as_set,
     changes_of,
@@ -29,6 +27,7 @@ from tests.vectors.reconcile.reading import (
     read_job,
     read_nodes,
     read_versions,
+    with_recorded_id,
     without_zeros,
 )
 
@@ -48,7 +47,7 @@ def _check(case: Case) -> str | None:
 
 def _compare(case: Case) -> str | None:
     view = read_view(case["in"])
-    response = _answer(view, reconcile_cluster(view), case["in"])
+    response = _answer(view, with_recorded_id(reconcile_cluster(view)), case["in"])
     allowed = case.get("expect_any_of") or [case["expect"]]
     differences = [_difference(response, expect, case.get("do_not_compare", ())) for expect in allowed]
     return None if None in differences else differences[0]
@@ -59,12 +58,10 @@ def read_view(given: Raw) -> ClusterReconcileInput:
     jobs = {label: read_job(raw) for label, raw in given["jobs"].items()}
     job = jobs[given["job"]] if "job" in given else None
     decisions = given.get("update", {})
+    allocs = tuple(read_alloc(raw, jobs) for raw in given.get("allocs", []))
 
-    def decide_updates(group: TaskGroup, allocs: AllocSet) -> UpdateDecisions:
-        def decided(word: str) -> AllocSet:
-            return allocs.where(lambda alloc: decisions.get(alloc.id, decisions.get("*")) == word)
-
-        return UpdateDecisions(in_place=decided("inplace"), destructive=decided("destructive"))
+    def decided(word: str) -> list[str]:
+        return [alloc.id for alloc in allocs if decisions.get(alloc.id, decisions.get("*")) == word]
 
     return ClusterReconcileInput(
         eval=from_json(given["eval"], Evaluation),
@@ -72,11 +69,13 @@ def read_view(given: Raw) -> ClusterReconcileInput:
         job_id=job.id if job else given["job_id"],
         namespace=job.namespace if job else "default",
         now=given["now"],
-        ids=lambda purpose: NEW_DEPLOYMENT if purpose == "deployment" else f"minted {purpose}",
-        decide_updates=decide_updates,
+        seed=SEED,
+        updates=NeededUpdates(
+            in_place=dict.fromkeys(decided("inplace")), destructive=frozenset(decided("destructive"))
+        ),
         is_batch=given.get("is_batch", False),
         deployment=read_deployment(given.get("deployment")),
-        allocs=tuple(read_alloc(raw, jobs) for raw in given.get("allocs", [])),
+        allocs=allocs,
         versions=read_versions(jobs, given.get("allocs", [])),
         tainted=read_nodes(given.get("tainted", {})),
     )

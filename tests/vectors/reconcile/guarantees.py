@@ -18,7 +18,6 @@ from orch.model.scheduling.deployment import FAILED
 from orch.reconcile import (
     alloc_status,
     classify,
-    cluster,
     descriptions,
     node_rules,
     placements,
@@ -62,7 +61,7 @@ def held_rollout_repairs_little(patch: pytest.MonkeyPatch) -> None:
 
     patch.setattr(repair, "moved_out", lambda name, admission: None)
     patch.setattr(repair, "fill_slots", fill_some)
-    patch.setattr(cluster, "placement_limit", lambda admission: admission.group.count)
+    patch.setattr(repair, "placement_limit", lambda admission: admission.group.count)
     patch.setattr(Admission, "slot_count", property(lambda self: self.group.count))
 
 

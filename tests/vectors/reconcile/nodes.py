@@ -20,7 +20,7 @@ from tests.support.reconcile_invariants import outcomes
 from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.reconcile.guarantees import or_without_guarantees
 from tests.vectors.reconcile.reading import (
-    NEW_DEPLOYMENT,
+    SEED,
     Raw,
     as_set,
     changes_of,
@@ -29,6 +29,7 @@ from tests.vectors.reconcile.reading import (
     read_job,
     read_nodes,
     read_versions,
+    with_recorded_id,
     without_zeros,
 )
 
@@ -44,7 +45,7 @@ def test_system_and_sysbatch_jobs() -> None:
 
 def _check(case: Case) -> str | None:
     view = read_view(case["in"])
-    result = reconcile_nodes(view)
+    result = with_recorded_id(reconcile_nodes(view))
     has_old_agents = any(node.attributes.get("nomad.version", "").startswith("1.10.") for node in view.ready)
     if has_old_agents and view.deployment is None:  # they report no health to Nomad; every agent of orch does
         result = replace(result, current_deployment=None)
@@ -59,7 +60,7 @@ def read_view(given: Raw) -> NodeReconcileInput:
     return NodeReconcileInput(
         job=jobs[given["job"]],
         now=given["now"],
-        ids=lambda purpose: NEW_DEPLOYMENT,
+        seed=SEED,
         ready=tuple(from_json({"Status": "ready"} | node, Node) for node in given.get("ready", [])),
         not_ready=frozenset(given.get("not_ready", [])),
         tainted=read_nodes(given.get("tainted", {})),

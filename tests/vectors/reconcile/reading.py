@@ -14,12 +14,32 @@ from orch.model.jobs.job import Job
 from orch.model.nodes.node import DrainStrategy, Node
 from orch.model.scheduling.deployment import Deployment
 from orch.reconcile.allocs import AllocSet
+from orch.reconcile.changes import ReconcileResult
 from orch.reconcile.group import GroupView
-from orch.reconcile.view import UpdateDecisions, VersionKey, versions_by_key
+from orch.reconcile.view import VersionKey, new_id, versions_by_key
 
 Raw = dict[str, Any]
 NEW_DEPLOYMENT: Final = "new-deployment"
 """How the vectors name a deployment that was made."""
+SEED: Final = "seed"
+
+
+def with_recorded_id(result: ReconcileResult) -> ReconcileResult:
+    """The result with the vectors' name for a deployment that the pass has made."""
+    made = new_id(SEED, "deployment")
+
+    def renamed(deployment: Deployment | None) -> Deployment | None:
+        return replace(deployment, id=NEW_DEPLOYMENT) if deployment and deployment.id == made else deployment
+
+    return replace(
+        result,
+        deployment=renamed(result.deployment),
+        current_deployment=renamed(result.current_deployment),
+        deployment_updates=tuple(
+            replace(update, deployment_id=NEW_DEPLOYMENT) if update.deployment_id == made else update
+            for update in result.deployment_updates
+        ),
+    )
 
 
 def read_job(raw: Raw) -> Job:
@@ -95,8 +115,7 @@ def group_view(case: Raw, **more: Any) -> tuple[Allocation, GroupView]:
         job=job,
         allocs=AllocSet([alloc]),
         now=case["now"],
-        ids=str,
-        decide_updates=lambda group, allocs: UpdateDecisions(),
+        seed=SEED,
         eval_id=case.get("eval_id", ""),
         is_batch=case.get("is_batch", False),
         deployment=read_deployment(case.get("deployment")),

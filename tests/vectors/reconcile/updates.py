@@ -8,12 +8,11 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from orch.core.scheduling.draft import PlanDraft
-from orch.core.scheduling.in_place import update_decider
+from orch.core.scheduling.in_place import needed_updates
 from orch.core.scheduling.views.overlay import Overlay
 from orch.core.scheduling.views.view import ClusterView
 from orch.model.allocs.alloc import Allocation
-from orch.model.jobs.job import Job, TaskGroup
+from orch.model.jobs.job import Job
 from orch.model.jobs.resources import (
     AllocatedNetwork,
     AllocatedResources,
@@ -37,8 +36,9 @@ from orch.model.nodes.node import (
 )
 from orch.model.scheduling.bundle import EvalBundle, ViewDelta
 from orch.model.scheduling.evaluation import Evaluation
-from orch.reconcile.allocs import AllocSet
-from orch.reconcile.view import versions_by_key
+from orch.reconcile.candidates import update_candidates
+from orch.reconcile.in_place import updated_in_place
+from orch.reconcile.view import ClusterReconcileInput, versions_by_key
 from tests.support.vectors import Case, check_cases, documents
 from tests.vectors.reconcile.reading import changed_jobs
 
@@ -62,13 +62,16 @@ def _check(base_job: dict[str, Any], case: Case) -> str | None:
     view = ClusterView()
     view.apply(ViewDelta(index=10, full=True, nodes=nodes, allocs=(alloc, other) if nodes else ()))
     bundle = EvalBundle(eval=Evaluation(id="e", type=new.type), job=new, versions=(old,), allocs=(alloc,))
-    decide = update_decider(bundle, PlanDraft(Overlay(view, new), 0), versions_by_key((new, old)), "seed")
-    group: TaskGroup = new.task_groups[0]
-    decisions = decide(group, AllocSet([alloc]))
+    facts = ClusterReconcileInput(
+        eval=bundle.eval, job=new, job_id=new.id, namespace=new.namespace, now=0, seed="seed", allocs=(alloc,),
+        versions=versions_by_key((new, old)),
+    )  # fmt: skip
+    decisions = needed_updates(bundle, new, Overlay(view, new), update_candidates(facts), "seed")
     response = "destructive" if decisions.destructive else "inplace" if decisions.in_place else "ignore"
     if response != case["expect"]["decision"]:
         return f"{response}, expected {case['expect']['decision']}"
-    if any(updated.eval_id != "e" or updated.allocated_resources is None for updated in decisions.in_place):
+    copies = updated_in_place([alloc], decisions, new, "e")
+    if any(updated.eval_id != "e" or updated.allocated_resources is None for updated in copies):
         return "the copy must name its evaluation and hold resources"
     return None
 

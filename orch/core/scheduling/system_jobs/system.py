@@ -13,10 +13,9 @@ from msgspec.structs import replace
 from orch.core.scheduling.attempt import Attempt
 from orch.core.scheduling.draft import PlanDraft
 from orch.core.scheduling.feasibility.feasible import CandidateNodes, candidate_rows, ready_nodes
-from orch.core.scheduling.in_place import decide_updates
+from orch.core.scheduling.in_place import needed_updates
 from orch.core.scheduling.job_versions import Versions
 from orch.core.scheduling.ranking.select import Shard
-from orch.core.scheduling.stopping import lose_stopped
 from orch.core.scheduling.system_jobs.system_nodes import (
     awaits_repair,
     excluded_allocs,
@@ -49,15 +48,15 @@ from orch.model.scheduling.evaluation import (
     PlanAnnotations,
 )
 from orch.model.scheduling.evaluation import PENDING as WAITING
-from orch.reconcile import descriptions, reconcile_nodes
-from orch.reconcile.allocs import AllocSet, by_group
-from orch.reconcile.changes import Placement, ReconcileResult
+from orch.reconcile import reconcile_nodes
+from orch.reconcile.changes import Placement, ReconcileResult, Replacement
 from orch.reconcile.continuation import continued, is_unrelated, to_store
 from orch.reconcile.counts import SystemOutcome, sysbatch_counts, system_counts, with_canaries
 from orch.reconcile.facts import health_of, lost_after
 from orch.reconcile.node import without_needless_trial
 from orch.reconcile.rollout import is_held, is_rolling
-from orch.reconcile.view import Ids, NodeReconcileInput, ids_from, tainted_nodes, version_of, versions_by_key
+from orch.reconcile.system_updates import reconcile_updates, system_candidates
+from orch.reconcile.view import NodeReconcileInput, new_id, tainted_nodes, version_of, versions_by_key
 
 STOP_ORDER: Final = ("stop", "migrate", "")
 """By `Stop.counted_as`: unneeded, migrating and lost allocations."""
@@ -82,12 +81,12 @@ def attempt_system(
     deployment = deployment_for(job, continued(bundle.deployment, releases, bundle.allocs))
     rows = slot_rows(view, job, bundle.versions, deployment) & in_scope
     excluded = excluded_allocs(view, job, bundle.allocs, versions, in_scope)
-    lose_stopped(bundle, view, into=draft)
     result = reconcile_nodes(
         NodeReconcileInput(
             job=job,
             now=now,
-            ids=ids_from(seed),
+            seed=seed,
+            wait_until=evaluation.wait_until,
             ready=tuple(node for row in rows.nonzero()[0] if (node := view.nodes[row])),
             not_ready=frozenset(node.id for row in in_pool.nonzero()[0] if (node := view.nodes[row])),
             tainted=tainted_nodes(bundle.allocs, view.node),
@@ -99,7 +98,7 @@ def attempt_system(
         ),
         explain=explain,
     )
-    run = _Run(bundle, job, result, draft, candidates, ids_from(seed), seed, excluded)
+    run = _Run(bundle, job, result, draft, candidates, seed, excluded)
     run.write_stops()
     quota = QuotaGate(bundle, draft)
     outdated = run.update_in_place()
@@ -120,7 +119,6 @@ class _Run:
         result: ReconcileResult,
         draft: PlanDraft,
         candidates: CandidateNodes,
-        ids: Ids,
         seed: str,
         excluded: frozenset[str],
     ) -> None:
@@ -141,16 +139,17 @@ class _Run:
         self._held: list[Allocation] = []
         self._infeasible: list[Allocation] = []
         self._unplaced: list[Placement] = []
-        self.placing = SystemPlacing(bundle, job, draft, candidates, ids, seed)
+        self.placing = SystemPlacing(bundle, job, draft, candidates, seed)
         self.kept_groups = {alloc.task_group for alloc in result.ignores}
         """The groups that had a slot in this attempt, so that nodes which are filtered out are no failure."""
         self.kept_groups |= {stop.alloc.task_group for stop in result.stops if stop.alloc.id in excluded}
-        self._ids, self._seed = ids, seed
+        self._seed = seed
 
     def write_stops(self) -> None:
         """All stops and disconnects, in the order in which it must be stored (R-321)."""
-        for stop in sorted(self.result.stops, key=lambda stop: STOP_ORDER.index(stop.counted_as)):
-            self.draft.stop(stop.alloc, because=stop.because, client_status=stop.client_status)
+        stops = sorted(self.result.stops, key=lambda stop: STOP_ORDER.index(stop.counted_as))
+        for stop in (*self.result.lost, *stops):
+            self.draft.stop(stop)
         for alloc in self.result.disconnect_updates:
             self.draft.put(alloc)
         groups = [self._version_of(alloc).group(alloc.task_group) for alloc in self.result.disconnect_updates]
@@ -166,28 +165,37 @@ class _Run:
 
     # --- updates -------------------------------------------------------------------------------------------
 
-    def update_in_place(self) -> Mapping[str, AllocSet]:
-        """Update allocations in place where possible and admitted (R-323). Returns those that need a replacement."""
-        updates = {item.stop.id: item.stop for item in self.result.destructive_updates}
-        returning = self.result.reconnect_updates
-        decided = decide_updates(self.bundle, self.job, self.draft, updates.values(), returning, self._seed)
-        for alloc in decided.in_place:
-            name = alloc.task_group
-            self.kept_groups.add(name)
-            is_admitted = self.result.admissions[name].admits_in_place
-            if alloc.id in updates:
-                (self._in_place if is_admitted else self._held).append(alloc)
-                is_joining = self.deployment is None or alloc.deployment_id != self.deployment.id
-                self.progress[name].unfinished += is_joining or not is_admitted
-            if is_admitted and not alloc.is_terminal:
-                deployment_id = self.deployment.id if self.deployment else ""
-                if alloc.deployment_id != deployment_id:
-                    self.progress[name].unproven += bool(deployment_id and alloc.deployment_id) and not health_of(alloc)
-                    alloc = replace(alloc, deployment_id=deployment_id, deployment_status=None)
+    def update_in_place(self) -> Mapping[str, Sequence[Replacement]]:
+        """Copy the updates in place into the plan (R-323). Returns the replacements that each group needs."""
+        candidates = system_candidates(self.result)
+        if not candidates:
+            return {}
+        needed = needed_updates(self.bundle, self.job, self.draft.overlay, candidates, self._seed)
+        deployment_id = self.deployment.id if self.deployment else ""
+        groups = reconcile_updates(
+            self.result, needed, self.job, eval_id=self.bundle.eval.id, deployment_id=deployment_id
+        )
+        for group in groups.values():
+            for alloc in group.in_place_updates:
                 self.draft.put(alloc)
-        return by_group(decided.destructive)
+        returning = self.result.reconnect_updates.ids
+        for alloc in candidates & frozenset(needed.in_place):
+            self._count_in_place(alloc, deployment_id, is_outdated=alloc.id not in returning)
+        return {name: group.destructive_updates for name, group in groups.items()}
 
-    def replace_outdated(self, group: TaskGroup, outdated: Sequence[Allocation], quota: QuotaGate) -> None:
+    def _count_in_place(self, alloc: Allocation, deployment_id: str, *, is_outdated: bool) -> None:
+        """Count an allocation that needs no restart in its group's progress. `alloc` is not yet updated."""
+        name = alloc.task_group
+        self.kept_groups.add(name)
+        is_admitted = self.result.admissions[name].admits_in_place
+        is_joining = not deployment_id or alloc.deployment_id != deployment_id
+        if is_outdated:
+            (self._in_place if is_admitted else self._held).append(alloc)
+            self.progress[name].unfinished += is_joining or not is_admitted
+        if is_admitted and is_joining and not alloc.is_terminal:
+            self.progress[name].unproven += bool(deployment_id and alloc.deployment_id) and not health_of(alloc)
+
+    def replace_outdated(self, group: TaskGroup, outdated: Sequence[Replacement], quota: QuotaGate) -> None:
         """Replace as many allocations as the rollout admits (R-324, R-328). A failed placement uses no turn."""
         name = group.name
         admission = self.result.admissions[name]
@@ -199,7 +207,7 @@ class _Run:
         is_canary = admission.is_canarying and self.deployment is not None
         own = [alloc for alloc in (*self.kept, *self.result.reconnect_updates) if alloc.task_group == name]
         if is_canary:
-            updates = sum(bool(feasible[self.view.rows[alloc.node_id]]) for alloc in outdated)
+            updates = sum(bool(feasible[self.view.rows[update.stop.node_id]]) for update in outdated)
             limit = plan_canaries(admission, (*own, *self.draft.new_allocs()), updates, into=progress)
         else:
             max_parallel = (group.update and group.update.max_parallel) or self.job.update.max_parallel or len(outdated)
@@ -208,7 +216,8 @@ class _Run:
         if self.bundle.quota is not None and awaits_repair(self.result.stops, self.view):
             limit = 0  # an update would take the quota that the repair needs
         is_waiting = admission.is_left_out or is_held(self.deployment) or (is_canary and progress.desired_canaries)
-        for alloc in outdated:
+        for update in outdated:
+            alloc = update.stop
             item = Placement(name=alloc.name, group=group, node_id=alloc.node_id, previous=alloc, is_canary=is_canary)
             row = self.view.rows.get(alloc.node_id)
             if row is None or not self.view.ready[row]:
@@ -219,11 +228,11 @@ class _Run:
                     self._infeasible.append(alloc)
                 version = self.job if has_nodes and not is_waiting else self._version_of(alloc)
                 if not alloc.is_terminal and self._is_excluded(alloc, version):
-                    self.draft.stop(alloc, because=descriptions.UPDATING)
+                    self.draft.stop(update.as_stop())
                 continue
             progress.unfinished += 1
             if limit > 0:
-                limit -= self._replace(item, alloc, quota)
+                limit -= self._replace(item, update, quota)
                 continue
             self.kept_groups.add(name)  # the update is only delayed, and the allocation keeps its slot
             if not admission.is_left_out:
@@ -243,10 +252,11 @@ class _Run:
         reachable = [alloc for alloc in own if alloc.client_status != UNKNOWN]
         return reachable + [alloc for alloc in ended if health_of(alloc) is False]
 
-    def _replace(self, item: Placement, old: Allocation, quota: QuotaGate) -> bool:
+    def _replace(self, item: Placement, update: Replacement, quota: QuotaGate) -> bool:
         """Stop an allocation if its successor fits on the node, counting the capacity that the stop frees (R-251)."""
+        old = update.stop
         if old.desired_status == RUN:
-            self.draft.stop(old, because=descriptions.UPDATING)
+            self.draft.stop(update.as_stop())
         is_placed = self.placing.place(item, self.versions.current, quota, leaving=old)
         if not is_placed:
             self.draft.take_back_stop(old.id)
@@ -266,7 +276,7 @@ class _Run:
         evaluation = self.bundle.eval
         self.placing.blocked.append(
             Evaluation(
-                id=self._ids(f"{trigger}/{pause}"),
+                id=new_id(self._seed, f"{trigger}/{pause}"),
                 namespace=evaluation.namespace,
                 priority=evaluation.priority,
                 type=evaluation.type,
@@ -280,7 +290,7 @@ class _Run:
 
     # --- placing -------------------------------------------------------------------------------------------
 
-    def repair(self, quota: QuotaGate, outdated: Mapping[str, AllocSet]) -> None:
+    def repair(self, quota: QuotaGate, outdated: Mapping[str, Sequence[Replacement]]) -> None:
         """Fill each empty slot with its target version, or else with the stable version (R-254)."""
         later: list[int] = []
         for place in self.result.places:

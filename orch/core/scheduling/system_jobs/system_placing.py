@@ -32,7 +32,7 @@ from orch.model.scheduling.evaluation import (
     Evaluation,
 )
 from orch.reconcile.changes import Placement
-from orch.reconcile.view import Ids
+from orch.reconcile.view import new_id
 
 PLACE_REMAINING: Final = "created to place remaining allocations"
 
@@ -41,9 +41,7 @@ PLACE_REMAINING: Final = "created to place remaining allocations"
 class SystemPlacing:
     """The placements of one attempt, its failures by group, and the evaluations that continue the attempt."""
 
-    def __init__(
-        self, bundle: EvalBundle, job: Job, draft: PlanDraft, candidates: CandidateNodes, ids: Ids, seed: str
-    ) -> None:
+    def __init__(self, bundle: EvalBundle, job: Job, draft: PlanDraft, candidates: CandidateNodes, seed: str) -> None:
         self.bundle, self.job, self.draft, self.reach = bundle, job, draft, candidates
         self.view = draft.overlay.view
         self.queued: Counter[str] = Counter()
@@ -52,7 +50,7 @@ class SystemPlacing:
         self.blocked: list[Evaluation] = []
         self.eligibility = Eligibility()
         self.preempted: Counter[str] = Counter()
-        self._ids, self._seed = ids, seed
+        self._seed = seed
         self._placers: dict[tuple[str, int], tuple[Placer, Evictions]] = {}
         self._exhausted: set[tuple[str, str]] = set()
         self._borrowed = Borrowed(bundle, draft)
@@ -89,7 +87,7 @@ class SystemPlacing:
         node, grant, victims = admission.choice.node, admission.choice.grant, admission.choice.victims
         deployment_id = version.deployment_id
         alloc = Allocation(
-            id=self._ids(f"alloc/{len(self.draft.new_ids)}"),
+            id=new_id(self._seed, f"alloc/{len(self.draft.new_ids)}"),
             namespace=self.job.namespace,
             eval_id=self.bundle.eval.id,
             name=item.name,
@@ -168,7 +166,7 @@ class SystemPlacing:
         evaluation = self.bundle.eval
         self.blocked.append(
             Evaluation(
-                id=self._ids(f"blocked/{name}"),
+                id=new_id(self._seed, f"blocked/{name}"),
                 namespace=evaluation.namespace,
                 priority=evaluation.priority,
                 type=evaluation.type,
