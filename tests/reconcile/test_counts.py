@@ -25,7 +25,7 @@ def test_counts_leave_out_the_placements_that_wait() -> None:
     changes.replace([Replacement(name="old", group=GROUP, stop=old, because=descriptions.UPDATING)])
     changes.migrate([moving], [Placement(name="moving", group=GROUP, previous=moving)], because=descriptions.MIGRATING)
     changes.place([Placement(name=name, group=GROUP) for name in "abc"])
-    result, deferred = limited(merged({"work": changes.freeze()}), [old, moving], 4, frozenset())
+    result, deferred = limited(merged({"work": changes.freeze()}), [old, moving], 4)
     assert [place.name for place in result.places] == ["moving", "a"]
     assert result.desired_updates == {"work": DesiredUpdates(place=1, migrate=1, stop=1)}
     assert deferred == {"work": 3}
@@ -99,7 +99,7 @@ def test_the_counts_of_a_system_job_follow_what_became_of_its_replacements() -> 
 def test_under_a_limit_an_update_that_finds_no_node_stops_nothing_yet(unfit: str, counts: DesiredUpdates) -> None:
     changes = Changes()
     changes.replace([update_of("a"), update_of("b")])
-    result, _ = limited(merged({"work": changes.freeze()}), [], 2, frozenset(), unfit_updates=frozenset(unfit))
+    result, _ = limited(merged({"work": changes.freeze()}), [], 2, unfit_updates=frozenset(unfit))
     assert (result.desired_updates, len(result.destructive_updates)) == ({"work": counts}, counts.destructive_update)
 
 
