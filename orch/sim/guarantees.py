@@ -87,13 +87,13 @@ class Guarantees:
             self.rejected[deployment.job_create_index] = state.index
             failed = self.failed_groups.setdefault(deployment.job_create_index, {})
             failed.update({name: group.unhealthy_allocs > 0 for name, group in deployment.task_groups.items()})
-            if has_unhealthy and state.level >= 5 and not deployment.is_multiregion:
+            if has_unhealthy and not deployment.is_multiregion:
                 self.proven[deployment.job_create_index] = _wholly_healthy(deployment)
             if not has_unhealthy and "deadline" in deployment.status_description:
                 self._overdue.add(deployment.job_create_index)
             else:
                 self._overdue.discard(deployment.job_create_index)
-        if self.is_concurrent or has_unhealthy or state.level < 5:
+        if self.is_concurrent or has_unhealthy:
             return
         is_sound = all(_is_healthy(alloc) for alloc in state.allocs_by_deployment(deployment.id))
         is_blocked = state.blocked_evals_by_job(deployment.namespace, deployment.job_id)
@@ -146,7 +146,7 @@ class Guarantees:
 
     def _check_failed_group(self, before: Allocation | None, alloc: Allocation, job: Job, state: Snapshot) -> None:
         name = alloc.task_group
-        if not self.failed_groups.get(job.create_index, {}).get(name) or state.level < 5 or job.is_multiregion:
+        if not self.failed_groups.get(job.create_index, {}).get(name) or job.is_multiregion:
             return
         stable, version = stable_version(job, state, name), state.job_of(alloc)
         if before is not None or stable is None or version is None:

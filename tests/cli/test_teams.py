@@ -282,7 +282,7 @@ def test_a_revocation_names_the_members_endpoint_tokens(team: Run, run: Run, roo
 
 def test_a_job_without_an_owner_is_found_by_its_token(team: Run, root: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     actions(team, "upgraded")
-    monkeypatch.setattr("orch.core.operations.jobs.owner_of", lambda *_: "")  # as below feature level 5
+    monkeypatch.setattr("orch.core.operations.jobs.owner_of", lambda *_: "")
     for name in "ab":
         submit_waiting(Client(root.address, invited(team, "upgraded", name).token, "upgraded"), f"of-{name}")
     assert "`orch job stop -namespace upgraded of-a`" in team("revoke", "upgraded", "a").err

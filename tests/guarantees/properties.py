@@ -271,9 +271,7 @@ def _update_fits(world: World, group: TaskGroup, alloc: Allocation) -> bool:
 
 def _unexplained_wait(world: World) -> bool:
     deployment = world.deployment
-    return (
-        world.scope.level >= 5 and deployment is not None and deployment.status_description == "Deployment is running"
-    )
+    return deployment is not None and deployment.status_description == "Deployment is running"
 
 
 def health(world: World) -> str:

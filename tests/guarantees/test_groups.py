@@ -58,7 +58,6 @@ def test_edit_of_another_group(scope: Scope, sequence: str, expected: str, statu
         (replace(SYSTEM, nodes=1), "both sick, wait, join", "good-1 good-1 | good sick-1"),
         (TWO, "both sick, tick, fail, tick, stop a[0]", "good good-1 | sick-1"),
         (replace(TWO, canary=1), "both sick, wait, stop a[0]", "good good | good"),
-        (replace(TWO, level=4), "both sick, wait, stop a[0]", "good good-1 | sick-1"),
     ],
 )
 def test_only_a_finished_group_outlasts_the_failure_of_another(scope: Scope, sequence: str, expected: str) -> None:

@@ -18,29 +18,26 @@ FENCED = Scope(nodes=3, count=3, disconnect=SELF_STOP)
 SYSTEM = Scope(kind="system", nodes=3, count=1)
 
 
-@pytest.mark.parametrize("level", [4, 5])
 @pytest.mark.parametrize("disconnect", [SINGLE, SINGLE + WAITS])
 @pytest.mark.parametrize("end", ["reconnect 1", "stop a[0]"])
-def test_hold_outlasts_a_failure_of_the_successors_node(level: int, disconnect: tuple, end: str) -> None:
-    scope = Scope(nodes=1, count=1, disconnect=disconnect, level=level)
+def test_hold_outlasts_a_failure_of_the_successors_node(disconnect: tuple, end: str) -> None:
+    scope = Scope(nodes=1, count=1, disconnect=disconnect)
     world = run(scope, "join, partition 1, drain 1, submit good, down 2, reconnect 2, collect, elect, wait")
     first, successor = world.allocs()
     assert world.processes == {first.id}
-    assert successor.held_for == ((first.id,) if level >= 5 else ())
+    assert successor.held_for == (first.id,)
     assert world.state.node(successor.node_id).is_ready
     assert [alloc.node_name for alloc in play(world, end, "tick").running()] == ["fake-2"]
 
 
-@pytest.mark.parametrize("level", [4, 5])
 @pytest.mark.parametrize("stop", ["drain 1, submit good, tick", "halt, tick, revert"])
-def test_hold_lasts_until_an_unreachable_node_has_stopped_the_task(level: int, stop: str) -> None:
-    scope = Scope(nodes=1, count=1, disconnect=SINGLE + SELF_STOP, level=level)
+def test_hold_lasts_until_an_unreachable_node_has_stopped_the_task(stop: str) -> None:
+    scope = Scope(nodes=1, count=1, disconnect=SINGLE + SELF_STOP)
     world = run(scope, f"join, partition 1, {stop}, collect, elect")
     assert [world.state.alloc(alloc_id).node_name for alloc_id in world.processes] == ["fake-1"]
     assert [alloc.node_name for alloc in play(world, "wait").running()] == ["fake-2"]
 
 
-@pytest.mark.parametrize("level", [4, 5])
 @pytest.mark.parametrize(
     ("scope", "sequence", "expected"),
     [
@@ -57,8 +54,8 @@ def test_hold_lasts_until_an_unreachable_node_has_stopped_the_task(level: int, s
         (SYSTEM, "submit sick, wait, scale 1, wait", "good good sick-1"),
     ],
 )
-def test_scaling_does_not_spread_a_failed_release(scope: Scope, sequence: str, expected: str, level: int) -> None:
-    check(replace(scope, level=level), sequence, expected, "failed")
+def test_scaling_does_not_spread_a_failed_release(scope: Scope, sequence: str, expected: str) -> None:
+    check(scope, sequence, expected, "failed")
 
 
 @pytest.mark.parametrize(
@@ -81,11 +78,10 @@ def test_scaling_during_a_deployment(scope: Scope, sequence: str, expected: str,
     check(scope, sequence, expected, status)
 
 
-@pytest.mark.parametrize(("level", "expected"), [(4, {"good-2"}), (5, {"good", "good-1", "good-2"})])
-def test_scaling_keeps_the_last_releases_in_the_history(level: int, expected: set[str]) -> None:
-    world = run(Scope(level=level), "submit good, wait, submit good, wait" + ", scale 1, tick, scale 2, tick" * 5)
+def test_scaling_keeps_the_last_releases_in_the_history() -> None:
+    world = run(Scope(), "submit good, wait, submit good, wait" + ", scale 1, tick, scale 2, tick" * 5)
     history = world.state.job_versions("default", JOB)
-    assert {release_in(version) for version in history} == expected
+    assert {release_in(version) for version in history} == {"good", "good-1", "good-2"}
     assert [version.version for version in history if release_in(version) == "good-2"] == [12, 11, 10, 9, 8, 7]
 
 
@@ -135,7 +131,6 @@ def test_repair_comes_before_updates(scope: Scope, sequence: str, expected: str,
         (APART, "submit resized, wait, wait, stop a[0], crash a[1], wait, wait", "good-1 good-1", "failed"),
         (APART, "submit resized, wait, wait, collect, elect, join, tick", "good-1 good-1 good-1", "successful"),
         (APART, "submit resized, wait, wait, scale 2, tick", "good-1 good-1", "successful"),
-        (replace(APART, level=4), "submit recounted, wait, join", "good good good", "failed"),
         (replace(APART, node_cpus=(4000, 2000, 2000)), "submit big, tick, join, down 1", "good", "running"),
         (THREE, "submit fewer, wait, crash a[2], wait", "good good good", "running"),
         (THREE, "submit fewer, fail", "good good good", "failed"),
@@ -167,20 +162,12 @@ def test_failed_canary_that_finds_no_node_hides_no_empty_slot() -> None:
     check(Scope(nodes=1, canary=1), sequence, "good good", "running")
 
 
-@pytest.mark.parametrize(
-    ("scope", "sequence"),
-    [
-        (Scope(is_automatic=True), "submit recounted, fail, wait"),
-        (Scope(is_automatic=True, nodes=1, level=4), "submit recounted, wait, wait"),
-    ],
-)
-def test_automatic_revert_undoes_a_count_that_was_the_only_change(scope: Scope, sequence: str) -> None:
-    check(scope, sequence, "good good", "successful")
+def test_automatic_revert_undoes_a_count_that_was_the_only_change() -> None:
+    check(Scope(is_automatic=True), "submit recounted, fail, wait", "good good", "successful")
 
 
-@pytest.mark.parametrize("level", [4, 5])
-def test_lower_count_revives_a_release_that_lacked_capacity(level: int) -> None:
-    check(replace(APART, level=level), "submit resized, wait, wait, scale 2, tick", "good-1 good-1", "successful")
+def test_lower_count_revives_a_release_that_lacked_capacity() -> None:
+    check(APART, "submit resized, wait, wait, scale 2, tick", "good-1 good-1", "successful")
 
 
 @pytest.mark.parametrize("disconnect", [(), WAITS])
@@ -298,16 +285,15 @@ SIX_FAILURES = ", ".join(["submit bad, wait"] * 6)
 
 
 @pytest.mark.parametrize(
-    ("level", "start", "versions", "repairs_with_stable"),
+    ("start", "versions", "repairs_with_stable"),
     [
-        (6, "submit bad, wait, halt", [8, 7, 6, 5, 4, 2, 0], False),
-        (5, "submit bad, wait, halt", [8, 7, 6, 5, 4, 0], True),
-        (6, "submit bad", [7, 6, 5, 4, 3, 0], True),
-        (6, "halt, submit good, wait", [8, 7, 6, 5, 4, 2], True),
+        ("submit bad, wait, halt", [8, 7, 6, 5, 4, 2, 0], False),
+        ("submit bad", [7, 6, 5, 4, 3, 0], True),
+        ("halt, submit good, wait", [8, 7, 6, 5, 4, 2], True),
     ],
 )
-def test_history_keeps_the_stop_that_limits_repair(level, start, versions, repairs_with_stable) -> None:
-    world = run(Scope(count=1, level=level), f"{start}, {SIX_FAILURES}")
+def test_history_keeps_the_stop_that_limits_repair(start, versions, repairs_with_stable) -> None:
+    world = run(Scope(count=1), f"{start}, {SIX_FAILURES}")
     history = world.state.job_versions("default", JOB)
     assert [version.version for version in history] == versions
     assert releases(world).startswith("good") == repairs_with_stable

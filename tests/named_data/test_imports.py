@@ -5,11 +5,9 @@ import os
 
 import pytest
 
-from orch.common.clock import Sources
 from orch.common.run_data.bucket import open_cloud
 from orch.core.run_data.protocol import BucketSettings
 from orch.model.errors import BadRequest, OrchError
-from orch.model.levels import Release
 from tests.named_data.teams import Team
 from tests.support.bucket import bucket as bucket
 from tests.support.fake_gcs import fake_gcs
@@ -61,14 +59,12 @@ def test_a_wrong_request_starts_no_run(team):
 
 
 @pytest.mark.slow
-def test_the_level_before_imports_but_rejects_a_base_at_once(tmp_path, bucket, monkeypatch):
-    monkeypatch.setattr("orch.actors.server.Sources", lambda: Sources(release=Release(oldest=5, newest=5)))
+def test_an_anonymous_import_sends_no_login_and_takes_its_disk(tmp_path, bucket, monkeypatch):
     log_in(monkeypatch, bucket.options["archive.endpoint"])
     bucket.objects["a"] = b"1"
     with world_of(tmp_path / "cluster", {"acl_enabled": "true"}) as world:
         team = Team(world, tmp_path)
         assert "corpus@1" in team.cli("data", "put", "-anonymous", "-disk", "400MiB", "corpus", "s3://ml")
-        assert "needs feature level 6" in team.cli("data", "put", "-base", "corpus", "corpus", "s3://ml", code=1)
         (job,) = team.cluster.jobs()
         assert (job.describe()["TaskGroups"][0]["EphemeralDisk"]["SizeMB"], bucket.logins) == (400, {""})
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 import orch
-from orch.model.errors import BadRequest, Forbidden, NotFound, Unavailable
+from orch.model.errors import BadRequest, Forbidden, Unavailable
 from orch.model.runs.calls import PrintedOutput
 from orch.sdk.function import function_runs
 from orch.sdk.jobs.handle import JobHandle
@@ -49,12 +49,9 @@ class Servers:
         self.calls_per_job = calls_per_job
         self.jobs = {}
         self.blobs = {}
-        self.has_route = True
         self.taken_over = set()
 
     def put(self, path, body, job="", namespace=""):
-        if not self.has_route:
-            raise NotFound("not found")
         if job in self.taken_over:
             raise Forbidden("Permission denied")
         if not job or len(self.jobs[job]) == self.calls_per_job:
@@ -103,13 +100,6 @@ def test_jobs_that_take_no_call_are_not_started_forever(servers):
     with pytest.raises(Unavailable, match="stopped before it got the call"):
         servers.submit("a")
     assert len(servers.jobs) == kept_workers.STARTS
-
-
-def test_an_earlier_release_gives_advice_before_a_job_is_registered(servers):
-    servers.has_route = False
-    with pytest.raises(BadRequest, match="keep_warm needs feature level 6"):
-        servers.submit("a")
-    assert not servers.jobs
 
 
 def test_large_arguments_are_blobs(servers, monkeypatch):

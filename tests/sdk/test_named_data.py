@@ -10,10 +10,9 @@ from msgspec.structs import asdict, replace
 import orch
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import Sender
-from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest, ChunksMissing, DataLost, Forbidden, NotFound, OrchError
 from orch.model.run_data.data_refs import LIST_ADVICE, DataRef
-from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL, UPLOAD_PREFIX
+from orch.model.run_data.named_data import UPLOAD_PREFIX
 from orch.sdk.data import bucket_import, named_data
 from orch.sdk.jobs import pinned_inputs
 from orch.sdk.launch.downloads import versions
@@ -162,18 +161,6 @@ def test_sharing_can_be_revoked(data, space):
         other.cluster.data.show(f"{space.name}/corpus")
 
 
-@pytest.mark.parametrize("has_bases", [False, True])
-def test_an_import_is_purged_if_the_cluster_would_reject_its_base(space, monkeypatch, has_bases):
-    run = space.register()
-    if has_bases:
-        bucket_import.cancel_without_bases(run)
-    else:
-        monkeypatch.setattr(bucket_import, "ORIGINS_FROM_LEVEL", ORIGINS_FROM_LEVEL + 100)
-        with pytest.raises(BadRequest, match="a base needs feature level"):
-            bucket_import.cancel_without_bases(run)
-    assert len(space.cluster.jobs()) == has_bases
-
-
 def test_an_import_that_fails_without_a_reason_of_its_own_gives_the_runs_error(node_space):
     """The run may fail before the import has seen it running."""
     with pytest.raises(OrchError, match=r"(?s)will not be (running|complete).*killed"):
@@ -192,17 +179,9 @@ def raising(error):
     return fail
 
 
-@cases(
-    "base, error, message",
-    an_unknown_base=("corpse", NotFound, "the nearest name is corpus"),
-    a_level_without_bases=("corpus", BadRequest, "a base needs feature level"),
-)
-def test_an_import_onto_an_impossible_base_leaves_no_run(data, space, monkeypatch, base, error, message):
-    """The cluster has no node, so no import starts."""
-    monkeypatch.setattr(bucket_import, "ORIGINS_FROM_LEVEL", ORIGINS_FROM_LEVEL + 100)
-    monkeypatch.setattr(bucket_import, "follow_import", raising(AssertionError("the import is awaited")))
-    with pytest.raises(error, match=message):
-        data.put("corpus", "s3://bucket", base=base, anonymous=True)
+def test_an_import_onto_an_unknown_base_leaves_no_run(data, space):
+    with pytest.raises(NotFound, match="the nearest name is corpus"):
+        data.put("corpus", "s3://bucket", base="corpse", anonymous=True)
     assert space.cluster.jobs() == []
 
 
@@ -212,14 +191,11 @@ def test_a_failed_import_gives_the_reason_of_its_last_attempt(node_space):
         bucket_import.follow_import(run)
 
 
-def test_a_wrong_name_and_an_earlier_feature_level_are_rejected_before_the_upload(space, tmp_path, monkeypatch):
+def test_a_wrong_name_is_rejected_before_the_upload(space, tmp_path, monkeypatch):
     write(tmp_path, {"rows": "a"})
     monkeypatch.setattr(DataUpload, "store", raising(AssertionError("the upload has begun")))
     with pytest.raises(BadRequest, match="name"):
         space.cluster.data.put("a b", tmp_path)
-    monkeypatch.setattr(Snapshot, "level", 4)
-    with pytest.raises(BadRequest, match="feature level"):
-        space.cluster.data.put("corpus", tmp_path)
 
 
 @cases("error, remains", a_rejection=(BadRequest("rejected"), False), an_unknown_result=(OrchError("lost"), True))

@@ -104,14 +104,6 @@ def test_an_unregistered_release_is_discarded_or_expires(service, world):
     assert service.stored() == {used}
 
 
-def test_a_cluster_below_the_level_rejects_a_release(service, monkeypatch):
-    level = service.world.cluster.read(lambda state: state.level)
-    monkeypatch.setattr("orch.server.api.routes.run_data.RELEASES_FROM_LEVEL", level + 1)
-    with pytest.raises(BadRequest, match=rf"the cluster is at level {level}.*finalize"):
-        service.upload("early")
-    assert service.stored() == set()
-
-
 def test_releases_count_for_the_quota_and_go_with_the_namespace(service):
     for word in ("one", "two"):
         service.submit(service.upload(word), **NOWHERE)

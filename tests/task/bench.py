@@ -52,7 +52,7 @@ class Bench:
         self.queue = CallQueue(0)
         self.outcomes = {}
         self.exchanges = []
-        self.grant = {"Level": 6}
+        self.grant = {}
         """Added to each grant."""
         self.blobs = {}
         self.manifests = []

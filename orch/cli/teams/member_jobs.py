@@ -17,7 +17,7 @@ from orch.sdk.client import api
 def live_jobs(call: Call, team: str, member: str, accessors: Collection[str]) -> list[responses.JobListStub]:
     """The member's jobs that run, wait or can launch jobs; those that launch come first.
 
-    A job from before feature level 5 has no owner, and is known by the `accessors` of the member's tokens.
+    A job without an owner is known by the `accessors` of the member's tokens.
     """
 
     def is_members(job: responses.JobListStub) -> bool:

@@ -78,7 +78,7 @@ def accept(document: Any, snapshot: Snapshot, context: Context) -> PreparedJob:
 
 def owner_of(snapshot: Snapshot, namespace: str, submitter: str) -> str:
     """The value of `Job.owner` for a job that this accessor ID submits."""
-    return member_name(snapshot.acl_token(submitter), namespace) if snapshot.level >= 5 else ""
+    return member_name(snapshot.acl_token(submitter), namespace)
 
 
 def with_user(snapshot: Snapshot, job: Job, submitter: str, *, is_manager: bool) -> Job:
@@ -177,7 +177,7 @@ def store_job(
         warnings = add_warnings(warnings, [REJECTED.format(name) for name in rejected_groups(job, existing, snapshot)])
     if existing is not None and is_unchanged:
         return _evaluate_unchanged(existing, evaluation, warnings)
-    if job.is_multiregion and snapshot.level >= 5:
+    if job.is_multiregion:
         job = job.changed(rollout_time=context.now)
     owner = owner_of(snapshot, job.namespace, options.submitter)
     command = JobRegister(

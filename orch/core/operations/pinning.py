@@ -9,7 +9,6 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.errors import UserError
 from orch.model.jobs.job import BATCH, DEAD, Job
 from orch.model.run_data.data_refs import DataRef, Input, Source, all_inputs, is_same_data
-from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL
 from orch.reconcile.updates import tasks_updated
 
 
@@ -31,9 +30,8 @@ def pin_submission(state: Snapshot, job: Job) -> Submitted:
         if existing is None
         else dict(zip(all_inputs(existing), named_data.references_of(state, existing), strict=True))
     )
-    references: tuple[str, ...] = ()
-    if state.level >= ORIGINS_FROM_LEVEL:  # a client that sends the stored job back has not changed the job file
-        references = tuple(str(earlier.get(given) or given.source) for given in all_inputs(job))
+    # A client that sends the stored job back has not changed the job file.
+    references = tuple(str(earlier.get(given) or given.source) for given in all_inputs(job))
     if existing is not None and _has_work_to_lose(state, existing):
         moved = _moved_pins(state, job, earlier)
         kept = input_pins.pin_inputs(state, input_pins.with_sources(job, moved)).job

@@ -123,7 +123,7 @@ def _check_count(snapshot: Snapshot, job: Job, group: TaskGroup, count: int) -> 
         )
     if job.type in (SYSTEM, SYSBATCH) and count > 1:
         raise BadRequest(f"a group of a {job.type} job can be scaled only to 0 or 1")
-    if snapshot.level >= 5 and (job.rollout_time or not job.is_multiregion):
+    if job.rollout_time or not job.is_multiregion:
         return
     newest = snapshot.latest_deployment(job.namespace, job.id)
     if newest is not None and newest.is_active and newest.job_create_index == job.create_index:

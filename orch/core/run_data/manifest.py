@@ -17,10 +17,6 @@ from orch.core.run_data.chunks import CHUNK_BYTES, digest_of
 from orch.model.errors import BadRequest
 from orch.model.run_data.stored import DIGEST_BYTES, split_digests
 
-EDITS_FROM_LEVEL: Final = 5
-"""A server of release 0.4.0 would show `Manifest.edited` to every token that may read the outputs."""
-NEW_FILES_FROM_LEVEL: Final = 6
-"""An earlier server would take a run's new files for edits."""
 VERSION: Final = 1
 MAX_MANIFEST_BYTES: Final = 512 << 20
 """Nodes and servers read no larger manifest of an upload or a version, which has about 3.9 million files."""

@@ -87,7 +87,7 @@ class Describe(Record):
     release: str = ""
     """Selects the upload of a service."""
     with_incomplete: bool = False
-    """Also ask for the generations that lack some ranks. A server of release 0.5.0 ignores this field."""
+    """Also ask for the generations that lack some ranks."""
 
 
 class JobData(Record):
@@ -101,16 +101,13 @@ class JobData(Record):
     is_final: bool = True
     """False while an earlier allocation of the successor may still commit."""
     hides_edits: bool = False
-    """Whether every server hides a manifest's `edited` files from a token that may not read the upload."""
     takes_choices: bool = False
-    """Whether a resume may choose its generation, which a server of release 0.4.0 would ignore."""
     resumes_after: bool = False
-    """Whether a job can resume from the last files of a dependency that has yet to finish."""
+    """These three flags and `level` are sent only for nodes and clients of release 0.6.0, which need them set."""
     takes_new_files: bool = False
     """Whether to store the new files that no output names. Under `max_stored_bytes`, those files could block later
     runs and evict earlier results."""
     level: int = 0
-    """The cluster's feature level; 0 from a server of release 0.5.0."""
 
 
 class FindInputs(Record):

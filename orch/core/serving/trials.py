@@ -37,8 +37,6 @@ SHORTEST_TRIAL: Final = 30 * SECOND
 """Half of the minute after which many HTTP clients give up, which leaves the other half for the stable release."""
 GROWTH: Final = 4
 """Each trial is this many times as long as the last, so all interrupted trials waste at most a third of the next."""
-FROM_LEVEL: Final = 6
-"""A leader of an earlier level would never resume the deployment."""
 
 
 def recorded_loading_time(allocs: Iterable[Allocation]) -> int | None:
@@ -101,7 +99,7 @@ def must_wake_stable(state: Snapshot, job: Job) -> bool:
 
 def blocking_replicas(state: Snapshot, job: Job, deployment: Deployment) -> list[Allocation]:
     """The canaries of a trial, if their stop would let the stable release serve."""
-    if state.level < FROM_LEVEL or deployment.status != RUNNING or state.stopping(job.namespace, job.id):
+    if deployment.status != RUNNING or state.stopping(job.namespace, job.id):
         return []
     if any(group.healthy_allocs for group in deployment.task_groups.values()):
         return []

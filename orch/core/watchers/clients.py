@@ -64,8 +64,6 @@ def update_allocs(
             job = snapshot.job(stored.namespace, stored.job_id)
             triggers.append(_make(stored, job, words.NODE_UPDATE, now, ids))
     allocs = tuple(_to_write(update, stored, now) for update, stored in own)
-    if snapshot.level < 5:
-        allocs = tuple(map(_without_history, allocs))
     return (AllocClientUpdate(alloc=allocs, evals=_earliest_by_job(triggers)),)
 
 
@@ -94,17 +92,10 @@ def _to_write(update: Allocation, stored: Allocation, now: int) -> Allocation:
     is_repeat = (
         stored.is_client_terminal
         and update.client_status == stored.client_status
-        and _without_history(update).task_states == _without_history(stored).task_states
+        and update.task_states == stored.task_states
     )
     time = stored.modify_time if is_repeat else now
     return replace(update, modify_time=time, deployment_status=_health(update, stored))
-
-
-def _without_history(update: Allocation) -> Allocation:
-    """The update as level 4 stores it."""
-    if all(state.history is None for state in update.task_states.values()):
-        return update
-    return replace(update, task_states={name: replace(one, history=None) for name, one in update.task_states.items()})
 
 
 def _health(update: Allocation, stored: Allocation) -> AllocDeploymentStatus | None:

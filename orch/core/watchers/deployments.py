@@ -119,7 +119,7 @@ class DeploymentWatcher:
             yield command
             return
         yield from self._push(snapshot, deployment, allocs, now)
-        note_time = None if behind else overdue.note_time(snapshot, deployment)
+        note_time = None if behind else overdue.note_time(deployment)
         if command := overdue.note(snapshot, deployment, is_overdue=note_time is not None and note_time <= now):
             yield command
         self._plan_next_check(deployment, behind.values() if note_time is None else [max(note_time, now + RETRY_DELAY)])

@@ -15,7 +15,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import histories, is_in_state
 from orch.core.watchers.results import HistoryPolicy, awaits_notice
 from orch.model.command import HistoryUpdate
-from orch.model.jobs.job_history import LOSS_SHOWN, RESULTS_FROM_LEVEL, HistoryKey, HistoryLoss, JobHistory
+from orch.model.jobs.job_history import LOSS_SHOWN, HistoryKey, HistoryLoss, JobHistory
 from orch.model.options.server import HISTORY_MAX_JOBS, HISTORY_MAX_MB
 from orch.model.tenants.security import policy_of
 from orch.model.tenants.shares import eviction_order
@@ -93,8 +93,6 @@ def trim(
         evicted |= dict.fromkeys(overflow, TOO_MUCH)
     chosen = {item: evicted[item] for item in sorted(evicted)[:MAX_KEYS]}
     update = _evicting(chosen, sorted(purged)[:MAX_KEYS], lost=_losses(chosen, rows, retained, policy, now))
-    if state.level < RESULTS_FROM_LEVEL:
-        return update
     reasons = {item.key: reason for item, reason in chosen.items() if item.kind is not Kind.PIECES} | purged
     reasons = {key: reasons[key] for key in sorted(reasons)[:MAX_KEYS] if _is_last_copy(rows[key], key in purged)}
     expiring = sorted(limits.unannounced(now - doubt + policy.notice) - reasons.keys())[:MAX_KEYS]

@@ -1,4 +1,4 @@
-"""Why a deployment has passed its progress deadline, if not through a fault of its release. Needs feature level 5."""
+"""Why a deployment has passed its progress deadline, if not through a fault of its release."""
 
 from __future__ import annotations
 
@@ -16,8 +16,6 @@ def lacks_only_capacity(
     snapshot: Snapshot, deployment: Deployment, allocs: Sequence[Allocation], overdue: Container[str]
 ) -> bool:
     """Whether all that the overdue groups have placed is healthy, and the rest has found no node."""
-    if snapshot.level < 5:
-        return False
     if any(group.unhealthy_allocs for group in deployment.task_groups.values()):
         return False
     if any(alloc.task_group in overdue and lacks_health(alloc) for alloc in allocs):
@@ -37,9 +35,9 @@ def _has_lost_nodes(snapshot: Snapshot, deployment: Deployment, allocs: Sequence
     return not any(node is not None and node.is_ready for node in nodes)
 
 
-def note_time(snapshot: Snapshot, deployment: Deployment) -> int | None:
+def note_time(deployment: Deployment) -> int | None:
     """From when a running deployment must say what it waits for; None if the deployment need not."""
-    if deployment.status != RUNNING or snapshot.level < 5:
+    if deployment.status != RUNNING:
         return None
     groups = [group for group in deployment.task_groups.values() if group.progress_deadline]
     times = [group.require_progress_by or deployment.create_time + group.progress_deadline for group in groups]

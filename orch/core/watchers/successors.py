@@ -2,7 +2,7 @@
 
 A predecessor is a replaced allocation, or an earlier allocation of the same name. A job with one copy, such as a single
 writer, thus never has two. A predecessor whose node is down or disconnected cannot report its end, and is awaited
-only with `disconnect { replace = false }`. That hold is stored in `Allocation.held_for`, from feature level 5 on.
+only with `disconnect { replace = false }`. That hold is stored in `Allocation.held_for`.
 """
 
 from __future__ import annotations

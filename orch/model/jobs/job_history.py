@@ -35,8 +35,6 @@ OUTPUTS_EVICTED: Final = (
     "evicted from the history of jobs: see the server options history.max_mb and history.output_retention, "
     "the namespace's max_stored_bytes, and `orch status` for a full store"
 )
-RESULTS_FROM_LEVEL: Final = 5
-"""The level from which a row has `is_kept`, `webhooks`, `expires_at` and `eviction`."""
 CUT: Final = b"[orch: earlier output was not kept]\n"
 FAKE_ATTRIBUTE: Final = "unique.orch.fake"
 """Marks a fake node, which has no logs."""

@@ -439,21 +439,3 @@ def _by_age(good: Sequence[Generation]) -> list[Generation]:
         within_age = [generation for generation in good if newest_time - time_of(generation) <= age]
         oldest.append(within_age[-1])
     return oldest
-
-
-def at_level(part: Part, level: int) -> Part:
-    """The part as a cluster at this feature level can store it."""
-    if level >= FROM_LEVEL:
-        return part
-    return replace(
-        part,
-        # An older server avoids only a torn generation.
-        is_torn=part.is_torn or _ranks_may_differ(part),
-        origin="",
-        restarts=0,
-        suspicion="",
-        uncaptured="",
-        repeats="",
-        has_failed_again=False,
-        has_answered_stop=False,
-    )

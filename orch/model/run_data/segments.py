@@ -19,7 +19,6 @@ from orch.model.run_data.stored import ChunkKey, Hold, RecordKey
 
 SEGMENTS: Final = "data_segments"
 LAYOUTS: Final = "data_layouts"
-SEGMENTS_FROM_LEVEL: Final = 5
 INDEX_SPACE: Final = "0-index"
 """The space of the index objects, which keep their rows. No namespace of this name has the create index 0."""
 MAX_MEMBERS: Final = 1024

@@ -19,7 +19,6 @@ ITEM_DIRECTORIES_KEY: Final = "orch_item_directories"
 """Job metadata: a download puts the outputs of each item into a directory of its own."""
 KEEP_WARM_KEY: Final = "orch_keep_warm"
 """Job metadata: the milliseconds for which the worker waits for a further call. The job starts with 0 calls."""
-KEPT_FROM_LEVEL: Final = 6
 INLINE_ARGUMENT_BYTES: Final = 64 << 10
 """Larger arguments of a kept worker's call are blobs, which do not pass through the leader's event loop."""
 MAX_CALLS: Final = 100_000
@@ -106,7 +105,7 @@ class Grant(Record):
     checkpointed: tuple[int, ...] = ()
     """Those of `calls` that have a stored checkpoint."""
     level: int = 0
-    """The cluster's feature level."""
+    """The cluster's feature level, which the task programs in stored uploads read."""
     arguments: bytes = b""
     """For a kept worker: those of its one call, as in `Submission`."""
 

@@ -10,7 +10,6 @@ from typing import Final
 from orch.model.command_base import Command
 from orch.model.record import Record
 
-ENDPOINTS_FROM_LEVEL: Final = 5
 TOKENS: Final = "endpoint_tokens"
 RELAY_PORT: Final = "orch_relay"
 """The label of the host port at which a replica's relay takes the connections of ingresses."""

@@ -57,7 +57,6 @@ class InputsHook(TaskHook):
         super().__init__(context)
         self._trees = context.shared.inputs
         self._mounted: list[tuple[Input, TreeID]] = []
-        self._has_views = False
 
     @cached_property
     def _notices(self) -> Notices:
@@ -99,7 +98,6 @@ class InputsHook(TaskHook):
             found = transfer.remote.call(protocol.FIND_INPUTS, request)
             described = transfer.remote.describe()
         reader = f"{described.namespace_index}-{alloc.namespace}"
-        self._has_views = described.level >= input_views.FROM_LEVEL
         trees = [
             _tree_id(alloc.namespace, given.source, files.records) for given, files in zip(inputs, found, strict=True)
         ]
@@ -128,11 +126,11 @@ class InputsHook(TaskHook):
         self._mounted = inputs
 
     def _views(self, inputs: Sequence[tuple[Input, TreeID]]) -> list[Path]:
-        """A new writable view of each input; none if the node cannot mount overlays, or may not yet."""
+        """A new writable view of each input; none if the node cannot mount overlays."""
         directory = state_file(self.context, VIEWS)
         input_views.remove_views(directory)
         try:
-            if self._has_views and LINUX and users.is_root():
+            if LINUX and users.is_root():
                 trees = (self._trees.path(tree) for _, tree in inputs)
                 return [input_views.mount_view(tree, directory / str(number)) for number, tree in enumerate(trees)]
         except OSError as error:

@@ -1,4 +1,7 @@
-"""Reads the outputs of items in the format of feature level 4, which `task/items/item_listing.py` describes."""
+"""Reads the outputs of items in the format of feature level 4.
+
+The bytes of the files follow the item's logs, and a listing in JSON describes the files.
+"""
 
 from __future__ import annotations
 

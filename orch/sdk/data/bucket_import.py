@@ -10,16 +10,13 @@ import shutil
 import tempfile
 from typing import Final
 
-from orch.model.errors import BadRequest, OrchError
-from orch.model.levels import FINALIZE
-from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL
+from orch.model.errors import OrchError
 from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.client.sync_client import Client
 from orch.sdk.connection import Connection
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.launch.imports import copy_objects
 from orch.sdk.launch.imports.source import location_of, secrets_of
-from orch.sdk.launch.transfers import OUTAGE_SECONDS, open_store
 from orch.sdk.runs import run_script
 
 log: Final = logging.getLogger("orch.sdk")
@@ -43,18 +40,6 @@ def submit_import(client: Client, url: str, *, publish_as: str, anonymous: bool,
     with tempfile.TemporaryDirectory() as directory:
         settings["working_dir"] = directory
         return run_script(shutil.copy(copy_objects.__file__, directory), json.dumps(location), **settings)
-
-
-def cancel_without_bases(run: JobHandle) -> None:
-    """Purge the run if the cluster would reject a base after the import. Raises: BadRequest in that case.
-
-    A member learns the feature level only from the description of a job's data.
-    """
-    with open_store(run.client, (run.namespace, run.id), OUTAGE_SECONDS) as remote:
-        level = remote.describe().level
-    if level < ORIGINS_FROM_LEVEL:
-        run.stop(purge=True)
-        raise BadRequest(f"a base needs feature level {ORIGINS_FROM_LEVEL}: upgrade all hosts, then run `{FINALIZE}`")
 
 
 def follow_import(run: JobHandle) -> None:

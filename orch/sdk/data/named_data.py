@@ -20,7 +20,7 @@ from orch.core.run_data import manifest as manifests
 from orch.core.run_data.data_trees import contest_warning, tree_entries
 from orch.core.run_data.leftovers import named_afterwards, origins
 from orch.core.run_data.manifest import Entry, Kind
-from orch.model.errors import BadRequest, Forbidden, NotFound, OrchError, UserError
+from orch.model.errors import BadRequest, NotFound, OrchError, UserError
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo
 from orch.model.run_data.data_refs import DataRef, OutputRef, check_name, parse_source
 from orch.model.run_data.named_data import UPLOAD_PREFIX
@@ -97,8 +97,6 @@ class NamedData:
             with self._open(origin["Base"]) as (_, ranks):
                 files.add_stored(map(_as_new, tree_entries(ranks)))
         job = client.namespace or "default", UPLOAD_PREFIX + upload
-        with suppress(Forbidden):  # a cluster below the feature level says so before the upload
-            patiently(lambda: api.get_data(job=job[1]).send(client))
         files.store(client, job, partial(packed_files, client, name))
         try:
             return msgspec.convert(api.put_data_name(name, {"Upload": upload, **origin}).send(client), DataVersionInfo)
@@ -123,7 +121,6 @@ class NamedData:
         log.warning("Run %s imports %s", run.id, url)
         output = str(OutputRef(run.id, bucket_import.OUTPUT))
         if base:
-            bucket_import.cancel_without_bases(run)
             log.warning("If you stop waiting, finish with `orch data put -base %s %s %s`", base, name, output)
         bucket_import.follow_import(run)
         if base:

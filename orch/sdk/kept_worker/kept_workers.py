@@ -11,10 +11,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from orch.model.errors import BadRequest, Forbidden, NotFound, Unavailable
-from orch.model.levels import FINALIZE
+from orch.model.errors import Forbidden, NotFound, Unavailable
 from orch.model.run_data.names import ARGUMENTS_PREFIX, PART_BYTES
-from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, KEPT_FROM_LEVEL
+from orch.model.runs.calls import INLINE_ARGUMENT_BYTES
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.jobs.handle import JobHandle
@@ -51,7 +50,6 @@ def submit(client: Client, arguments: bytes, identify: Callable[[], str], start:
         with _starting:  # threads that submit at once share one worker
             newest = _jobs.get(fingerprint)
             if newest is None or newest is job:
-                _check_level(client)
                 newest = start()
                 _remember(fingerprint, newest, is_unchanged=identify() == fingerprint)
         job = newest
@@ -66,16 +64,6 @@ def _remember(fingerprint: str, job: JobHandle, *, is_unchanged: bool) -> None:
         _jobs[fingerprint] = job
     if len(_jobs) > MAX_REMEMBERED:
         del _jobs[next(iter(_jobs))]
-
-
-def _check_level(client: Client) -> None:
-    """Fail before the upload if the cluster has no kept workers. Raises: BadRequest."""
-    try:
-        patiently(lambda: client.put("/v1/calls/submit", {}))
-    except NotFound:  # a server of an earlier release
-        raise BadRequest(
-            f"keep_warm needs feature level {KEPT_FROM_LEVEL}: upgrade all hosts, then run `{FINALIZE}`"
-        ) from None
 
 
 def _add_call(job: JobHandle, arguments: bytes) -> int | None:

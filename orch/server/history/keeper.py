@@ -32,7 +32,6 @@ from orch.model.jobs.job_history import (
     HISTORY,
     NOTHING_STORED,
     OUTPUT_PREFIX,
-    RESULTS_FROM_LEVEL,
     SHORT_ID,
     HistoryKey,
     HistoryLoss,
@@ -260,14 +259,9 @@ class HistoryKeeper:
             except (DataLost, DiskFull, UserError) as error:  # the outputs cannot be kept alone
                 if isinstance(error, DataLost) and self._backend.run_data.copies.suspects.is_in_doubt:
                     continue
-                result = HistoryUpdate(evicted_outputs=(key,))
-                if self._backend.state().level >= RESULTS_FROM_LEVEL:
-                    reason = (
-                        f"its outputs were evicted with its checkpoint, because they could not be kept alone: {error}"
-                    )
-                    result = replace(
-                        result, reasons=((key, HistoryLoss(time=self._backend.clock.now(), reason=reason)),)
-                    )
+                reason = f"its outputs were evicted with its checkpoint, because they could not be kept alone: {error}"
+                loss = HistoryLoss(time=self._backend.clock.now(), reason=reason)
+                result = HistoryUpdate(evicted_outputs=(key,), reasons=((key, loss),))
             await self._backend.replica.propose(result)
 
     async def _add(self, additions: Sequence[Addition]) -> bool:
@@ -330,7 +324,7 @@ class HistoryKeeper:
             self._report(error)
             return None
         size = max(self._output_bytes(key), NOTHING_STORED if index.has_generations(job) else 0)
-        if size > NOTHING_STORED and self._backend.state().level >= RESULTS_FROM_LEVEL:
+        if size > NOTHING_STORED:
             row = replace(row, webhooks=tuple(sorted({name for name, _ in subscriptions(job)})))
         return replace(row, record=piece, output_bytes=size, after=dependencies_of(job)), data
 

@@ -131,11 +131,9 @@ class Peer:
             log.debug("membership or revocations were not stored: %s", error)
 
     async def _fetch_revocations(self, index: int) -> None:
-        regions = self._regions
-        if regions.server.state().level >= revocations.LEVEL:
-            records = await regions.call(self.name, to_region.REVOCATIONS, None, timeout=TIMEOUT_SECONDS)
-            await store_revocations(regions, self.name, records)
-            self._revocation_index = index
+        records = await self._regions.call(self.name, to_region.REVOCATIONS, None, timeout=TIMEOUT_SECONDS)
+        await store_revocations(self._regions, self.name, records)
+        self._revocation_index = index
 
     async def _failed(self, error: OrchError) -> None:
         if not self.error:

@@ -272,7 +272,7 @@ class CallLogs:
         `_grant` decides afterwards, and so sees each scaling whose scheduler may have missed the mark.
         """
         state, claimants = self._replica.store.snapshot(), log.queue.claimants
-        if not (exchange.want and claimants and has_items(job)) or exchange.worker in claimants or state.level < 5:
+        if not (exchange.want and claimants and has_items(job)) or exchange.worker in claimants:
             return
         worker = state.alloc(exchange.worker)
         if worker is None or (worker.namespace, worker.job_id) != log.owner[:2] or worker.desired_transition.dismissed:

@@ -27,8 +27,6 @@ from orch.model.errors import (
 )
 from orch.model.jobs.job_history import DIRECTORY
 from orch.model.run_data import spans
-from orch.model.run_data.generations import FROM_LEVEL, at_level
-from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL
 from orch.model.run_data.segments import has_member, masks_of
 from orch.model.run_data.stored import (
     DIGEST_BYTES,
@@ -186,11 +184,9 @@ class Commits:
     async def free_spare_generations(self, namespace: str) -> bool:
         """Delete the generations that stay only while there is room. Returns whether the namespace had any."""
         state = self._host.state()
-        if state.level < FROM_LEVEL:
-            return False
         index = state.index
         records = [record for record in stored.records(state).values() if record.namespace == namespace]
-        if spare := await self._workers.on_thread(stored.spare_records, records, state.level):
+        if spare := await self._workers.on_thread(stored.spare_records, records):
             await self._host.propose(DataSweep(decided_index=index, records=tuple(spare[: rules.MAX_DELETIONS])))
         return bool(spare)
 
@@ -301,14 +297,12 @@ class Commits:
         if request.alloc_id:
             is_generation = any(record.kind == "generation" for record in request.records)
             job_index = rules.writer_index(state, request.job, request.alloc_id, is_generation=is_generation)
-        has_origins = state.level >= ORIGINS_FROM_LEVEL
         alloc = state.alloc(request.alloc_id)
         run = None if alloc is None else state.job_of(alloc)
         lineage = () if run is None else named_data.lineage_of(state, run)
         return tuple(
             replace(
                 record,
-                part=record.part and at_level(record.part, state.level),
                 namespace=namespace,
                 job_id=job_id,
                 job_index=job_index,
@@ -316,8 +310,8 @@ class Commits:
                 time=record.time or self._host.now(),
                 is_history=request.is_import,
                 alloc_id=request.alloc_id if record.kind == "generation" else "",
-                inputs=(record.inputs or (lineage if record.kind == "generation" else ())) if has_origins else (),
-                warning=record.warning[:MAX_WARNING_LENGTH] if has_origins else "",
+                inputs=record.inputs or (lineage if record.kind == "generation" else ()),
+                warning=record.warning[:MAX_WARNING_LENGTH],
             )
             for record in request.records
         )

@@ -18,7 +18,6 @@ from orch.model.errors import ChunksMissing, DiskFull, PreconditionFailed
 from orch.model.run_data.segments import (
     INDEX_SPACE,
     MAX_MEMBERS,
-    SEGMENTS_FROM_LEVEL,
     Condition,
     Segment,
     SegmentCreate,
@@ -69,10 +68,10 @@ class Folding:
             done.set_result(None)
 
     async def fold_rows(self) -> None:
-        """Fold the rows that have accumulated. After an upgrade from level 4, those are the rows of all chunks."""
+        """Fold the rows that have accumulated."""
         for _ in range(PLANS):
             state = self._host.state()
-            if state.level < SEGMENTS_FROM_LEVEL or len(stored.chunks(state)) < folds.MIN_ROWS:
+            if len(stored.chunks(state)) < folds.MIN_ROWS:
                 return
             rows, records = list(stored.chunks(state).values()), list(stored.records(state).values())
             count = 0
@@ -88,7 +87,7 @@ class Folding:
 
     async def fold_upload(self, space: str, digests: Sequence[bytes]) -> None:
         """Fold the new rows of a large record before its commit, whose log entry then is small."""
-        if self._host.state().level < SEGMENTS_FROM_LEVEL or len(digests) < folds.MIN_ROWS:
+        if len(digests) < folds.MIN_ROWS:
             return
         new: list[bytes] = []
         for batch in batches(digests):

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from orch.core.raft.messages import Change
 from orch.core.run_data import blobs, protocol, rules
 from orch.core.run_data.cuts import Coordinator
-from orch.core.run_data.manifest import EDITS_FROM_LEVEL, NEW_FILES_FROM_LEVEL
 from orch.core.run_data.protocol import Done, JobData, Scope
 from orch.core.run_data.tracker import Tracker
 from orch.core.state.run_data import named_data, stored
@@ -25,8 +24,7 @@ from orch.model.errors import BadRequest, ChunksMissing, Conflict, CopiesPending
 from orch.model.jobs.job_history import JobHistory, why_evicted
 from orch.model.method import Binding, Method, Q, R
 from orch.model.options.server import RUN_DATA_PORT
-from orch.model.run_data.generations import FROM_LEVEL, by_preference, find_generation, resume_records
-from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL
+from orch.model.run_data.generations import by_preference, find_generation, resume_records
 from orch.model.run_data.names import ARCHIVE_PREFIXES
 from orch.model.run_data.spans import masks_in
 from orch.model.run_data.stored import (
@@ -189,10 +187,10 @@ class RunDataStore:
             generations=tuple(generations),
             resume=next(iter(stored.generations(state, owner, "resume")), ()),
             is_final=not has_stopping_namesake(state, request.successor),
-            hides_edits=state.level >= EDITS_FROM_LEVEL,
-            takes_choices=state.level >= FROM_LEVEL,
-            resumes_after=state.level >= ORIGINS_FROM_LEVEL,
-            takes_new_files=state.level >= NEW_FILES_FROM_LEVEL and not policy_of(namespace).max_stored_bytes,
+            hides_edits=True,
+            takes_choices=True,
+            resumes_after=True,
+            takes_new_files=not policy_of(namespace).max_stored_bytes,
             level=state.level,
         )
 
@@ -225,7 +223,7 @@ class RunDataStore:
         if wanted:
             candidates = [find_generation([*data.generations, data.resume], wanted, source)]
         records = self._with_inputs(resume_records(candidates[0])) if candidates else ()
-        if has_after and data.resumes_after and not wanted:
+        if has_after and not wanted:
             content = Content(size=len(source.encode()), inline=source.encode())
             records += (DataRecord(name=RESUME_AFTER, content=content, is_upload=True),)
         if not records:
@@ -239,7 +237,7 @@ class RunDataStore:
             raise DataLost(f"the checkpoint of job {source!r} is lost; a backup with run data can restore it") from None
 
     def _with_inputs(self, generation: Generation) -> Generation:
-        """A generation from below level 6 does not say what its run has read, but the job may still exist."""
+        """A generation that does not say what its run has read gets the inputs of its job, if that job still exists."""
         state, first = self._host.state(), generation[0]
         if first.inputs or (job := state.job(first.namespace, first.job_id)) is None:
             return generation

@@ -16,7 +16,6 @@ from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import histories
 from orch.model.options.server import RUN_DATA_DELETION_DELAY
 from orch.model.regions.multiregion import OVERFLOWS
-from orch.model.run_data.generations import FROM_LEVEL
 from orch.model.run_data.segments import Segment, has_member
 from orch.model.run_data.stored import GARBAGE, DataSweep
 from orch.model.values import SECOND
@@ -85,14 +84,12 @@ class Sweeps:
         chunks = list(stored.chunks(state).values())
         rows = list(histories(state).values())
         overflowing = set(state.rows(OVERFLOWS))
-        level = state.level
         plan = await self._workers.on_thread(
             lambda: rules.plan_sweep(
                 records, chunks, rows, overflowing, clock=clock, delay=self._delay, is_full=is_full
             )
         )
-        wants_spares = is_full and level >= FROM_LEVEL
-        if wants_spares and (spare := await self._workers.on_thread(stored.spare_records, records, level)):
+        if is_full and (spare := await self._workers.on_thread(stored.spare_records, records)):
             plan = plan or DataSweep()
             plan = replace(plan, records=(*plan.records, *spare)[: rules.MAX_DELETIONS])
         return None if plan is None else replace(plan, decided_index=index, seconds=seconds)

@@ -99,8 +99,6 @@ class Claims(Generic["U"]):
         self.outcomes = new_outcomes()
         self.has_errors = False
         """Whether calls of the run have failed, on any worker, and this worker should fail so that the job does."""
-        self.level = 0
-        """The cluster's feature level; 0 with servers of release 0.4.0, and in a run of a single call."""
         self.checkpointed: Sequence[int] = ()
         """The claimed calls that have a stored checkpoint."""
         self.is_cancelled = False
@@ -148,8 +146,7 @@ class Claims(Generic["U"]):
         if holds_back and (is_stopping or self._is_report_due):
             self._try_report()
             return
-        # Servers without a level would take the question for an exchange.
-        can_be_cancelled = bool(self.level and self._running) and not is_stopping
+        can_be_cancelled = bool(self._running) and not is_stopping
         if can_be_cancelled and time.monotonic() - self._checked_at > CHECK_SECONDS:
             self._check_cancelled()
 
@@ -194,7 +191,6 @@ class Claims(Generic["U"]):
         grant: dict[str, Any] = json.loads(request("PUT", "/v1/calls", self._exchange_body(want)))
         self._unstarted = deque(call for call in grant.get("Calls", ()) if call not in self._running)
         self.has_errors = bool(grant.get("HasErrors"))
-        self.level = grant.get("Level", 0)
         self.checkpointed = grant.get("Checkpointed", ())
         self.outcomes = self._new_outcomes()
         self._exchanged_at = time.monotonic()

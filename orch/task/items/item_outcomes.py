@@ -11,8 +11,7 @@ Each blob costs a write on a quorum of servers, so the size of an item's *conten
 | 50 KiB | in one blob with the other such contents of the report |
 | 20 MiB, or anything from `BLOB_BYTES` | in a blob of its own, at once, and without passing through memory |
 
-Outputs move to a *spool* directory, which the node stores as one manifest for each report. Below feature level 5, or on
-a node of release 0.4.0, the outputs are a part of the content instead (`item_listing.py`). `item_record.py` has the
+Outputs move to a *spool* directory, which the node stores as one manifest for each report. `item_record.py` has the
 format of an outcome.
 """
 
@@ -30,8 +29,6 @@ from .item_record import IN_MANIFEST, INLINE, Head
 
 INLINE_BYTES = 2 << 10
 """Whoever lists the items downloads every outcome, so an outcome holds only a few lines of log."""
-INLINE_LISTING_BYTES = 16 << 10
-"""A listing cannot share a blob, so a longer listing than log is worth keeping in the outcome."""
 REPORT_BYTES = 2 << 20
 """A report is one HTTP request, which the worker sends before it outgrows this size by more than one outcome."""
 BLOB_BYTES = 8 << 20
@@ -66,15 +63,6 @@ def _read_blocks(parts: Sequence[Part]) -> Iterator[bytes]:
 
 def _inline_place(data: bytes) -> str:
     return INLINE + binascii.b2a_base64(data, newline=False).decode()
-
-
-def _with_listing(head: Head, outputs: Mapping[str, os.stat_result]) -> Head:
-    """The head with a listing of the outputs, in the format of feature level 4. Raises: OSError, Rejected."""
-    from .item_listing import listing_of  # slow, and most arrays do without
-
-    listing = listing_of(outputs)
-    place = _inline_place(listing) if len(listing) <= INLINE_LISTING_BYTES else f"{store([listing])}.0"
-    return head._replace(listing_bytes=len(listing), listing_place=place)
 
 
 def _move(outputs: Mapping[str, os.stat_result], target: str) -> None:
@@ -113,22 +101,18 @@ class ItemOutcomes:
         """Whether the worker should report before it starts another item."""
         return self._report_bytes > REPORT_BYTES or self._unstored_bytes >= BLOB_BYTES
 
-    def add(
-        self, call: int, head: Head, logs: Sequence[Part], outputs: Mapping[str, os.stat_result], *, in_manifest: bool
-    ) -> None:
+    def add(self, call: int, head: Head, logs: Sequence[Part], outputs: Mapping[str, os.stat_result]) -> None:
         """Take the outcome of a finished item. Afterwards the next item may overwrite the logs and the outputs."""
         self.count += 1
         self._heads[call] = head
         try:
-            content = list(logs)
-            if outputs:
-                content += self._add_outputs(call, outputs, in_manifest=in_manifest)
-            if content:
-                self._add_content(call, content)
+            self._add_outputs(call, outputs)
+            if logs:
+                self._add_content(call, logs)
         except (Rejected, OSError) as error:
             self._fail(call, error)
         head = self._heads[call]
-        variable_bytes = len(head.place) + len(head.listing_place) + len(head.error.encode(errors="replace"))
+        variable_bytes = len(head.place) + len(head.error.encode(errors="replace"))
         self._report_bytes += 2 * variable_bytes  # generous for Base64, which adds a third
 
     def report(self) -> list[dict[str, object]]:
@@ -141,21 +125,18 @@ class ItemOutcomes:
             outcomes.append({"Call": call, "IsError": bool(head.error), "Head": encoded})
         return outcomes
 
-    def _add_outputs(self, call: int, written: Mapping[str, os.stat_result], *, in_manifest: bool) -> list[Part]:
-        """Spool or list the item's outputs. Returns the files that belong to the item's content."""
+    def _add_outputs(self, call: int, written: Mapping[str, os.stat_result]) -> None:
+        """Move the item's outputs to the spool."""
         names = [name for name in sorted(written) if stat.S_IFMT(written[name].st_mode) in STORED_KINDS]
         outputs = {name: written[name] for name in names}
-        files = [Part(name, status.st_size) for name, status in outputs.items() if stat.S_ISREG(status.st_mode)]
-        if not (in_manifest and outputs):
-            self._heads[call] = _with_listing(self._heads[call], outputs)
-            return files
-        size = sum(file.size for file in files)
+        if not outputs:
+            return
+        size = sum(status.st_size for status in outputs.values() if stat.S_ISREG(status.st_mode))
         if size >= BLOB_BYTES:  # large outputs have their own manifest, whose rejection fails no other item
             self._store_outputs()
         _move(outputs, f"{self._spool}/{self._heads[call].item}")
         self._spooled_calls.add(call)
         self._unstored_bytes += size
-        return []
 
     def _add_content(self, call: int, parts: Sequence[Part]) -> None:
         size = sum(part.size for part in parts)
@@ -186,7 +167,7 @@ class ItemOutcomes:
                 self._fail(call, rejection)
         else:
             place = f"{IN_MANIFEST}{manifest}.0"
-            for call in calls:  # `item_record.py` explains the size of 1
+            for call in calls:
                 self._heads[call] = self._heads[call]._replace(listing_bytes=1, listing_place=place)
         shutil.rmtree(self._spool, ignore_errors=True)
 

@@ -6,8 +6,7 @@ and the outputs are, and for a failed item the reason:
     item INDEX EXIT_CODE STDOUT_BYTES STDERR_BYTES PLACE LISTING_BYTES LISTING_PLACE
 
 A place is `BLOB.OFFSET`, or `=` and the bytes in Base64. `@BLOB.0` as the listing's place names a manifest, which has
-the item's outputs below `INDEX/`. Any other listing is that of `item_listing.py`. With a manifest, LISTING_BYTES is 1:
-a client of release 0.4.0 then asks for the blob `@BLOB` and gets an error, where it would otherwise find no outputs.
+the item's outputs below `INDEX/`. LISTING_BYTES is 1 with a manifest, and 0 for an item without outputs.
 """
 
 from __future__ import annotations

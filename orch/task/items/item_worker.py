@@ -32,8 +32,6 @@ from .item_record import Head  # noqa: E402
 from .item_rules import SIGKILL, SIGNALLED, attempt_result, error_text  # noqa: E402
 from .item_space import ItemSpace  # noqa: E402
 
-MANIFEST_LEVEL = 5
-"""The feature level from which all servers read the outputs of items from manifests."""
 REASON_BYTES = 2 << 10
 """A failed item's error has this much of the end of its stderr: enough for a traceback, and little for the call log."""
 
@@ -147,5 +145,4 @@ class ItemWorker:
         process = self._process
         head = Head(index, exit_code, process.stdout.size, process.stderr.size, error=error)
         logs = [Part(log.path, log.size) for log in (process.stdout, process.stderr) if log.size]
-        in_manifest = self._space.has_node and self._claims.level >= MANIFEST_LEVEL
-        self._claims.outcomes.add(position, head, logs, outputs, in_manifest=in_manifest)
+        self._claims.outcomes.add(position, head, logs, outputs)

@@ -26,19 +26,12 @@ def node(node_id, *, status="ready", reserved=0, **drivers):
     }
 
 
-@cases(
-    "upgrade, disk",
-    this_release=({"Level": 5}, [1350]),
-    a_level_without_a_quota_of_disk=({"Level": 4}, []),
-    a_release_without_levels=(orch.NotFound("no such route"), []),
-)
-def test_the_default_disk_with(member, team, monkeypatch, upgrade, disk):
+def test_the_default_disk_is_what_the_live_nodes_offer(member, team, monkeypatch):
     member.root.delete(f"/v1/acl/policy/team-{member.namespace}")
     respond(monkeypatch, "/v1/nodes", [node("a"), node("b", reserved=500), node("c", status="down")])
-    respond(monkeypatch, "/v1/operator/upgrade/status", upgrade)
     team("create")
     limits = member.root.get(f"/v1/quota/{member.namespace}").data["Limits"] or ()
-    assert [limit["RegionLimit"]["DiskMB"] for limit in limits] == disk
+    assert [limit["RegionLimit"]["DiskMB"] for limit in limits] == [1350]
 
 
 @cases(

@@ -49,15 +49,10 @@ def test_a_registration_and_its_plan_keep_the_replicas_of_an_endpoint():
     assert [job.task_groups[0].count for job in (planned, register(store, endpoint(code="b"))[0])] == [4, 4]
 
 
-@cases(
-    "regions, level, rollout_time",
-    multiregion_job=(["eu", "us"], 5, CONTEXT.now),
-    at_level_4=(["eu", "us"], 4, 0),
-    job_of_one_region=([], 5, 0),
-)
-def test_the_rollout_time_of(regions, level, rollout_time):
+@cases("regions, rollout_time", multiregion_job=(["eu", "us"], CONTEXT.now), job_of_one_region=([], 0))
+def test_the_rollout_time_of(regions, rollout_time):
     job = version(0, Multiregion={"Regions": [{"Name": name} for name in regions]} if regions else None)
-    assert register(store_of(level=level), job)[0].rollout_time == rollout_time
+    assert register(store_of(), job)[0].rollout_time == rollout_time
 
 
 def test_the_owner_is_the_submitter_whatever_the_job_says():
@@ -101,7 +96,7 @@ def test_a_registration_and_its_plan_keep_the_pin_of_a_tag_that_has_moved():
 
 
 def test_each_input_keeps_the_pin_of_its_own_path():
-    store, job = store_of(level=5), reader("corpus:local/new", "corpus@1:local/old")
+    store, job = store_of(), reader("corpus:local/new", "corpus@1:local/old")
     for _ in range(2):
         put(store, "corpus")
     start(store, job)
@@ -186,11 +181,10 @@ def test_a_restart_of_one_group_pins_the_whole_job_again():
     assert pins(register(store, job("b"))[0]) == ["corpus@2"]
 
 
-@cases("level, references", level_6=(6, ("corpus@best",)), level_5_cannot_store_them=(5, ()))
-def test_the_written_references_at(level, references):
-    store = store_of(level=level)
+def test_the_references_are_written_as_the_job_has_them():
+    store = store_of()
     put(store, "corpus")
-    assert pin_submission(store.snapshot(), reader("corpus@best:local/in")).references == references
+    assert pin_submission(store.snapshot(), reader("corpus@best:local/in")).references == ("corpus@best",)
 
 
 def test_the_update_of_a_running_batch_job_may_wait_for_a_dependency():

@@ -60,14 +60,9 @@ def test_keep_is_rejected_for(rows, error, message):
 MEMBER = ACLToken(accessor_id="m", name="default/member", policies=("team-default",))
 
 
-@cases(
-    "namespace, level, owner",
-    own_team=("default", 5, "default/member"),
-    other_team=("other", 5, ""),
-    level_4=("default", 4, ""),
-)
-def test_owner_of_a_members_job_in(namespace, level, owner):
-    assert owner_of(state_of(MEMBER, level=level), namespace, "m") == owner
+@cases("namespace, owner", own_team=("default", "default/member"), other_team=("other", ""))
+def test_owner_of_a_members_job_in(namespace, owner):
+    assert owner_of(state_of(MEMBER), namespace, "m") == owner
 
 
 @cases("submitter, owner", member=("m", "default/member"), other_caller=("", "default/author"))
@@ -99,19 +94,18 @@ MULTIREGION = {"Multiregion": {"Regions": [{"Name": "eu"}, {"Name": "us"}]}}
 
 
 @cases(
-    "job, level, is_allowed",
-    service=(version(0), 5, True),
-    level_4=(version(0), 4, False),
-    multiregion_job=(version(0, rollout_time=1, **MULTIREGION), 5, True),
-    multiregion_job_from_level_4=(version(0, **MULTIREGION), 5, False),
+    "job, is_allowed",
+    service=(version(0), True),
+    multiregion_job=(version(0, rollout_time=1, **MULTIREGION), True),
+    multiregion_job_without_a_rollout_time=(version(0, **MULTIREGION), False),
 )
-def test_scaling_during_a_deployment_of(job, level, is_allowed):
-    store, scaling = store_of(job, deployment(), level=level), ScaleJob(job_id="web", group="api", count=1)
+def test_scaling_during_a_deployment_of(job, is_allowed):
+    store, scaling = store_of(job, deployment()), ScaleJob(job_id="web", group="api", count=1)
     if is_allowed:
         state = after(store, *scaling.decide(store.snapshot(), CONTEXT).commands)
         assert state.job("default", "web").task_groups[0].count == 1
     else:
-        with pytest.raises(BadRequest, match="blocked due to active deployment"):
+        with pytest.raises(BadRequest, match="job scaling blocked due to active deployment"):
             scaling.decide(store.snapshot(), CONTEXT)
 
 

@@ -18,6 +18,7 @@ from orch.core.state.run_data import named_data
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.tenants.revocations import commands_to_store, revocations
 from orch.model.command import ClusterMetadata, RestorePartUpload, StateRestore
+from orch.model.levels import FORMAT_VERSION
 from orch.model.serving.endpoints import EndpointToken
 from orch.model.values import DAY
 from orch.sdk.client.sync_client import Client
@@ -36,15 +37,14 @@ GLOBAL = {"Type": "management", "Global": True}
 
 
 def current(*commands):
-    return cluster("eu", ClusterMetadata(cluster_id="id-eu", level=5), *commands)
+    return cluster("eu", ClusterMetadata(cluster_id="id-eu", level=FORMAT_VERSION), *commands)
 
 
 def revoke(store, accessor, now=0):
     return write(store, *DeleteToken(accessor_id=accessor).decide(store.snapshot(), Context(now=now, ids=str)).commands)
 
 
-def test_only_a_global_token_leaves_a_record_and_only_from_level_5():
-    assert not revocations(revoke(cluster("eu", token("a")), "a").snapshot())
+def test_only_a_global_token_leaves_a_record():
     assert not revocations(revoke(current(token("a", is_global=False)), "a").snapshot())
     assert [one.accessor_id for one in revocations(revoke(current(token("a")), "a").snapshot())] == ["a"]
 

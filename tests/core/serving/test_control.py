@@ -266,15 +266,6 @@ def test_a_first_release_is_never_interrupted():
     assert deployment(world).status == "running"
 
 
-def test_no_trial_is_interrupted_while_a_server_of_an_earlier_level_may_lead(monkeypatch):
-    monkeypatch.setattr("tests.core.serving.simulation.world.FORMAT_VERSION", 5)
-    world, spec = serving(idle_timeout=2)
-    release(world, spec)
-    world.call("chat")
-    world.run(41)
-    assert (deployment(world).status, live(world)) == ("running", ["1c"])
-
-
 def test_a_users_pause_is_not_resumed():
     world, spec = serving(least=1)
     release(world, spec)

@@ -8,9 +8,8 @@ from tests.support.cases import cases
 from tests.support.state_commands import make_alloc, make_job
 
 
-def state(*, level=6, is_blocked=False, allocs=(), is_ready=False, **job):
+def state(*, is_blocked=False, allocs=(), is_ready=False, **job):
     return SimpleNamespace(
-        level=level,
         job=lambda *_: make_job(**job),
         blocked_evals_by_job=lambda *_: ["blocked"] * is_blocked,
         allocs_by_job=lambda *_: allocs,
@@ -47,21 +46,19 @@ def test_note_for(snapshot, given, is_overdue, description):
 
 
 @cases(
-    "level, given, time",
-    nothing_placed=(5, deployment(progress_deadline=7), 107),
-    deadline_of_the_last_progress=(5, deployment(progress_deadline=7, require_progress_by=300), 300),
-    no_deadline=(5, deployment(), None),
-    paused_deployment=(5, deployment(status="paused", progress_deadline=7), None),
-    earlier_level=(4, deployment(progress_deadline=7), None),
+    "given, time",
+    nothing_placed=(deployment(progress_deadline=7), 107),
+    deadline_of_the_last_progress=(deployment(progress_deadline=7, require_progress_by=300), 300),
+    no_deadline=(deployment(), None),
+    paused_deployment=(deployment(status="paused", progress_deadline=7), None),
 )
-def test_time_of_the_note_with(level, given, time):
-    assert overdue.note_time(state(level=level), given) == time
+def test_time_of_the_note_with(given, time):
+    assert overdue.note_time(given) == time
 
 
 @cases(
     "snapshot, given, allocs, is_excused",
-    blocked_evaluation=(state(level=5, is_blocked=True), deployment(), [], True),
-    earlier_level=(state(level=4, is_blocked=True), deployment(), [], False),
+    blocked_evaluation=(state(is_blocked=True), deployment(), [], True),
     unhealthy_allocation=(state(is_blocked=True), deployment(unhealthy_allocs=1), [], False),
     allocation_without_health=(state(is_blocked=True), deployment(), [make_alloc("a")], False),
     such_an_allocation_in_another_group=(

@@ -156,12 +156,10 @@ FULL_ARCHIVE = {**ARCHIVE, "max_pending_mb": 3000}
         [row(outputs=1, record=replace(row().record, size=2000 * MIB))],
         *(MONTH, {"has_bucket": True}, {"evicted": [1], "evicted_outputs": [1]}),
     ),
-    level_5=([hooked()], MONTH, {"level": 5}, {"expiring": {1: MONTH + DAY}}),
-    level_4_stores_no_reason=([row()], MONTH, {"level": 4}, {"evicted_outputs": [1]}),
 )
 def test_trim_with(rows, now, policy, expected):
     policy = dict(policy)
-    state = state_of(*rows, level=policy.pop("level", 6))
+    state = state_of(*rows)
     settings = {name: policy.pop(name) for name in ("is_low", "doubt") if name in policy}
     update = history.trim(state, HistoryPolicy(**policy), {}, now=now, **settings)
     assert summary(update) == expected

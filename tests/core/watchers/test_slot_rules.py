@@ -155,15 +155,13 @@ def test_evaluations_after_the_report_of_a(rows, status, triggers):
 WITH_HISTORY = {"main": TaskState(history=StartHistory()), "other": TaskState()}
 
 
-@cases("level, is_stored", level_5=(5, True), level_4=(4, False))
-def test_the_history_of_starts_is_stored_at(level, is_stored):
-    state = state_of(version(0), make_node(), make_alloc("a"), level=level)
-    (written,) = report(state, task_states=WITH_HISTORY).alloc
-    assert (written.task_states["main"].history is not None) == is_stored
+def test_the_history_of_starts_is_stored():
+    (written,) = report(state_of(version(0), make_node(), make_alloc("a")), task_states=WITH_HISTORY).alloc
+    assert written.task_states == WITH_HISTORY
 
 
-def test_a_final_report_that_only_adds_the_history_of_starts_is_a_repetition():
-    stored = ended(task_states=dict.fromkeys(WITH_HISTORY, TaskState()), modify_time=1)
+def test_a_repeated_final_report_keeps_the_time_of_the_first():
+    stored = ended(task_states=WITH_HISTORY, modify_time=1)
     (written,) = report(state_of(version(0), make_node(), stored), "complete", task_states=WITH_HISTORY).alloc
     assert written.modify_time == 1
 

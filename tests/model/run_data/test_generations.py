@@ -5,11 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orch.model.errors import NotFound
-from orch.model.record import set_fields
 from orch.model.run_data import generations as module
 from orch.model.run_data.generations import (
     Room,
-    at_level,
     by_preference,
     generation_id,
     id_of,
@@ -19,7 +17,6 @@ from orch.model.run_data.generations import (
 )
 from orch.model.run_data.stored import DataRecord, Part
 from orch.model.values import HOUR, MINUTE
-from scripts.level_schema import read_pin
 from tests.support.cases import cases
 
 KINDS = {
@@ -178,16 +175,6 @@ def test_users_learn_of_every_choice_but_that_of_a_good_newest_generation():
     assert "db kept changing" in notes("uncaptured")
 
 
-def test_a_part_at_level_4_has_no_new_field_and_marks_a_gangs_failure_as_torn():
-    assert set_fields(at_level(Part(ranks=2, **KINDS["failure"]), 4)) == {"ranks": 2, "is_torn": True}
-    part = Part(ranks=2, restarts=1, repeats="x", uncaptured="y", has_answered_stop=True, **KINDS["again"])
-    fields = set_fields(at_level(part, 4))
-    assert (fields, at_level(part, 5)) == ({"ranks": 2}, part)
-    added = read_pin(5)["stored"].keys() - read_pin(4)["stored"].keys()
-    added = {name for name in added if name.startswith("Part.")}
-    assert {f"Part.{name}" for name in set_fields(part).keys() - fields} == added
-
-
 @cases(
     "parts, origin, suspicion, is_unsafe",
     failed_rank=([KINDS["exit"], KINDS["failure"]], "failure", "changed", True),
@@ -317,10 +304,6 @@ def test_the_list_ends_with_the_resumed_generation_and_says_what_speaks_against_
         ("cut off; db kept changing", False),
         ("", True),
     ]
-
-
-def test_a_cut_off_save_stays_torn_at_level_4():
-    assert at_level(Part(**KINDS["torn"]), 4) == Part(is_torn=True)
 
 
 def test_retention_without_a_good_generation():

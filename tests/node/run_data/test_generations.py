@@ -8,7 +8,6 @@ import pytest
 
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data.chunks import digest_of
-from orch.model.levels import FORMAT_VERSION
 from orch.model.run_data.names import INPUT_KEY
 from orch.model.tenants.shares import Pool
 from orch.node.fs.disk_space import Disk
@@ -115,14 +114,6 @@ def test_an_edited_lock_is_stored(run):
     run.start('write("uv.lock"), write(".cache/features")', {"uv.lock": b"old", ".cache/features": b"old"})
     run.end()
     assert {entry.path[11:] for entry in run.manifest().edited} == {b"uv.lock", b".cache/features"}
-
-
-def test_edits_are_only_named_while_a_server_may_not_hide_them(run, monkeypatch):
-    monkeypatch.setattr("orch.server.run_data.store.EDITS_FROM_LEVEL", FORMAT_VERSION + 1)
-    run.start('write("settings"), write("out/score")', {"settings": b"old"}, outputs=["out"])
-    run.end()
-    manifest = run.manifest()
-    assert (run.files(), manifest.edited, manifest.unstored) == ({"out/score": b"x"}, (), (b"local/code/settings",))
 
 
 def test_an_attempt_that_only_edits_keeps_the_checkpoint(run):

@@ -297,8 +297,7 @@ EDITED, NEW = (b"local/code/main.py",), (b"local/code/plot",)
 @cases(
     "takes, fills_disk, expected",
     edits_and_new_files=(None, False, ({"main.py": "edited", "plot": "new"}, (), ())),
-    servers_that_take_no_new_files=(JobData(hides_edits=True), False, ({"main.py": "edited"}, NEW, ())),
-    servers_that_would_show_the_edits=(JobData(takes_new_files=True), False, ({}, NEW, EDITED)),
+    servers_that_take_no_new_files=(JobData(), False, ({"main.py": "edited"}, NEW, ())),
     eviction_for_disk_space=(None, True, ({"main.py": "edited"}, (), ())),
 )
 def test_what_is_stored_or_named_outside_the_outputs(runs, takes, fills_disk, expected):

@@ -12,7 +12,7 @@ import pytest
 from orch.common.platform import users
 from orch.core.run_data import protocol
 from orch.core.run_data.chunks import digest_of
-from orch.core.run_data.protocol import InputFiles, JobData
+from orch.core.run_data.protocol import InputFiles
 from orch.core.run_data.tracker import topic_of
 from orch.model.errors import DataLost, NotFound, Unavailable
 from orch.node.fs import mounts
@@ -82,19 +82,13 @@ def is_evictable(runs):
     return not runs.trees.attributes()
 
 
-def at_level(runs, level):
-    runs.before_request = lambda method: JobData(level=level) if method is protocol.DESCRIBE else None
-
-
 @cases(
-    "level, denied, kind, notes",
-    overlay=(6, (), input_views.SOURCE, 0),
-    cluster_that_may_roll_back=(5, (), "read-only", 0),
-    host_without_overlays=(6, (input_views.SOURCE,), "read-only", 2),
+    "denied, kind, notes",
+    overlay=((), input_views.SOURCE, 0),
+    host_without_overlays=((input_views.SOURCE,), "read-only", 2),
 )
-def test_an_input_is_mounted_at_each_start_and_kept_until_the_end(runs, host, task, level, denied, kind, notes):
+def test_an_input_is_mounted_at_each_start_and_kept_until_the_end(runs, host, task, denied, kind, notes):
     host.denied = denied
-    at_level(runs, level)
     task.write({"in/uploaded": "1"})
     task.start()
     runs.fail_requests(AssertionError("a restart needs no request"))
@@ -123,16 +117,15 @@ def test_a_driver_with_its_own_root_gets_a_writable_mount_only_of_a_private_laye
 
 
 @cases(
-    "is_root, reason",
-    without_root=(False, "that needs root on Linux"),
-    in_a_container=(True, "Operation not permitted"),
+    "is_root, reasons",
+    without_root=(False, ["that needs root on Linux"]),
+    in_a_container=(True, ["[Errno 1] denied", "Operation not permitted"]),
 )
-def test_a_task_gets_a_new_read_only_copy_at_each_start(runs, host, task, is_root, reason):
-    host.is_root, host.denied = is_root, ("read-only",)
-    at_level(runs, 5)
+def test_a_task_gets_a_new_read_only_copy_at_each_start(runs, host, task, is_root, reasons):
+    host.is_root, host.denied = is_root, ("read-only", input_views.SOURCE)
     task.start()
     assert (task.files(), host.table) == (COPIES, {})
-    assert [message.rpartition(": ")[2] for message in task.messages()] == [reason]
+    assert [message.rpartition(": ")[2] for message in task.messages()] == reasons
     statuses = [(task.code / path).stat() for path in COPIES]
     assert [(stat.S_IMODE(status.st_mode), status.st_nlink) for status in statuses] == [(0o444, 1), (0o555, 1)]
     (original,) = runs.directory.glob("inputs/inputs.*/*/run.sh")
@@ -146,10 +139,10 @@ def test_a_task_gets_a_new_read_only_copy_at_each_start(runs, host, task, is_roo
 
 
 def test_all_users_can_read_a_tree_and_a_mounted_tree_counts_for_the_reader(runs, host, task):
-    at_level(runs, 5)
+    host.denied = (input_views.SOURCE,)
     _, tree = host.table[task.start().code / "in"]
     modes = {path.name: stat.S_IMODE(path.stat().st_mode) for path in tree.rglob("*")}
-    assert modes == {"train": 0o755, "a": 0o644, "run.sh": 0o755}
+    assert modes == {"train": 0o1777, "a": 0o644, "run.sh": 0o755}
     assert [cache.namespace for cache in runs.trees.mounted()] == [runs.namespace]
 
 

@@ -18,8 +18,6 @@ from orch.model.command import NodeRegister
 from orch.model.errors import NoLeader, UserError
 from orch.model.nodes.node import Node
 from orch.model.volumes.volume import CSIControllerInfo, CSIInfo, CSIVolume
-from tests.support.checker.actions import play, started
-from tests.support.checker.scopes import JOB, Scope
 from tests.support.cluster import until
 from tests.support.secured import job_of, secured, shell_task
 
@@ -180,10 +178,3 @@ def test_errors_of_csi_volumes_keep_the_matched_phrases() -> None:
     with pytest.raises(UserError) as caught:
         check_volume(replace(known, requested_capacity_min=9, requested_capacity_max=5), is_new=True)
     assert_keeps("requested capacity", caught.value)
-
-
-def test_scaling_during_a_deployment_keeps_its_phrase_at_level_4() -> None:
-    world = play(started(Scope(level=4)), "submit good")
-    with pytest.raises(UserError) as caught:
-        world.ask("job.scale", JobID=JOB, Group="a", Count=1)
-    assert_keeps("job scaling blocked due to active deployment", caught.value)

@@ -7,7 +7,6 @@ from types import SimpleNamespace
 import pytest
 
 from orch.core.run_data.manifest import Entry, Manifest
-from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import histories, history_of_job
 from orch.model.command import HistoryUpdate
 from orch.model.errors import DataLost, DiskFull, Unavailable
@@ -119,13 +118,11 @@ async def test_lost_data_counts_as_archived_only_once_the_loss_is_certain(server
         assert (row.awaits_archive, lost in str(row.loss)) == (is_in_doubt, not is_in_doubt)
 
 
-@cases("level, webhooks", level_5=(5, ("ops",)), level_4=(4, ()))
-async def test_the_webhooks_to_warn_of_an_eviction_are_recorded_at(server, monkeypatch, level, webhooks):
+async def test_the_webhooks_to_warn_of_an_eviction_are_recorded(server, monkeypatch):
     await register(server, "train", status="complete", Orch={"Notify": ["ops"]})
     monkeypatch.setattr(HistoryKeeper, "_output_bytes", lambda *_: 100)
-    monkeypatch.setattr(Snapshot, "level", level)
     row, _ = await HistoryKeeper(server.history)._record(("default", "train"))
-    assert row.webhooks == webhooks
+    assert row.webhooks == ("ops",)
 
 
 async def test_the_record_of_a_kept_worker_has_its_counts_and_is_not_idle(server, monkeypatch):

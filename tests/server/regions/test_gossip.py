@@ -5,7 +5,6 @@ from types import SimpleNamespace
 import pytest
 
 from orch.common.protocols import to_region
-from orch.core.state.snapshot import Snapshot
 from orch.core.state.tenants.revocations import revocations
 from orch.model.errors import Forbidden, Timeout
 from orch.model.regions.federation import RevokedToken
@@ -21,9 +20,8 @@ from tests.support.cases import cases
     once_for_each_change=((5, 5, 6), "", 2, True),
     again_after_a_failure=((5, 5, 5), "timeout", 2, True),
     not_from_an_unverified_region=((5,), "unverified", 0, False),
-    not_before_the_upgrade=((5,), "level", 0, False),
 )
-async def test_fetches(server, monkeypatch, indexes, trouble, fetches, is_stored):
+async def test_fetches(server, indexes, trouble, fetches, is_stored):
     announced, calls = list(indexes), []
 
     async def call(name, method, request, *, timeout):
@@ -37,8 +35,6 @@ async def test_fetches(server, monkeypatch, indexes, trouble, fetches, is_stored
     async def merge(*_, was_unverified):
         pass
 
-    if trouble == "level":
-        monkeypatch.setattr(Snapshot, "level", 4)
     is_unverified = trouble == "unverified"
     peer = Peer(SimpleNamespace(server=server, call=call, merge=merge, is_unverified=is_unverified), "eu")
     for _ in indexes:

@@ -11,7 +11,6 @@ from orch.common.protocols.messages import CallRequest
 from orch.common.run_data.packing import Packer
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data.manifest import Entry, Manifest
-from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation, DesiredTransition
 from orch.model.command import AllocClientUpdate, AllocUpdateDesiredTransition, ApplyPlanResults
 from orch.model.errors import BadRequest, DataLost, NoLeader, Unavailable
@@ -284,14 +283,6 @@ def test_a_namesake_in_another_namespace_is_neither_stopped_nor_dismissed(world,
     for call in (1, 2):
         array.exchange("foreign", call)
     assert array.transition("foreign") == DesiredTransition()
-
-
-def test_no_dismissal_is_recorded_below_level_5(world, monkeypatch):
-    array = Array(world, 2)
-    array.exchange("a")
-    array.exchange("b")
-    monkeypatch.setattr(Snapshot, "level", 4)
-    assert (array.exchange("a", 0).level, array.transition("a")) == (4, DesiredTransition())
 
 
 def test_a_batch_is_a_share_among_the_live_workers_and_not_among_the_wanted_workers(world):

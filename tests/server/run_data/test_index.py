@@ -14,7 +14,6 @@ from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.protocol import Unreadable
 from orch.core.run_data.rules import DISCARDED_SECONDS
 from orch.core.state.run_data import stored
-from orch.core.state.snapshot import Snapshot
 from orch.model.errors import ChunksMissing, DataLost, DiskFull, NotFound, PreconditionFailed, Unavailable
 from orch.model.run_data.segments import SegmentCreate
 from orch.model.run_data.stored import DataRecord, Part
@@ -295,12 +294,11 @@ def test_a_follower_loads_the_index_in_its_round_and_fetches_the_members_of_a_re
     assert follower.copies.disk.get(member.name) == b"1"
 
 
-def test_nothing_is_folded_below_level_5_and_a_fold_waits_for_no_other_space(single, monkeypatch):
+def test_a_fold_waits_for_no_other_space(single, monkeypatch):
     folding = parts_of(single).folding
     with monkeypatch.context() as patch:
-        patch.setattr(Snapshot, "level", 4)
+        patch.setattr(folds, "MIN_ROWS", 1 << 30)
         store(single, SIZED)
-        single.do(folding.fold_rows())
     assert not segments_of(single)
 
     async def fold_beside_a_request():
@@ -380,13 +378,12 @@ def test_only_the_expired_members_leave_the_disks_however_much_garbage_the_bucke
     assert not segments_of(single)
 
 
-def test_one_sweep_deletes_all_expired_records_and_at_level_5_the_spare_generations(single, monkeypatch):
+def test_one_sweep_deletes_all_expired_records_and_the_spare_generations(single, monkeypatch):
     for number in (1, 2, 3):
         store(single, {}, number)
     with single.node("never") as remote:
         remote.commit(*(DataRecord(name=name) for name in "abc"))
     monkeypatch.setattr("orch.core.run_data.rules.MAX_DELETIONS", 1)
-    monkeypatch.setattr(Snapshot, "level", 5)
     parts = parts_of(single)
     single.do(Sweeps(parts.host, parts.workers, parts.copies, {}).sweep(DAY, is_full=True))
     records = single.cluster.read(lambda state: list(stored.records(state).values()))

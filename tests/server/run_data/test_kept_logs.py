@@ -210,7 +210,7 @@ def test_an_earlier_leader_shows_no_outcome_that_it_has_written_too_late(three):
             reader.result(8)
 
 
-def test_what_the_routes_reject(single, monkeypatch):
+def test_what_the_routes_reject(single):
     Kept(single)
     single.register("map", Meta={CALLS_KEY: "2"})
     call = {"Key": "k", "Arguments": "YQ=="}
@@ -228,9 +228,6 @@ def test_what_the_routes_reject(single, monkeypatch):
     for job, position, error in [("kept", 1, "no call 1"), ("kept", -1, "from 0"), ("map", 0, "no call 0")]:
         with pytest.raises(BadRequest, match=error):
             single.client.get("/v1/calls", job=job, call=position)
-    monkeypatch.setattr(Snapshot, "level", 5)
-    with pytest.raises(BadRequest, match="keep_warm needs feature level 6"):
-        put("/v1/calls/submit", {})
 
 
 def test_the_handle_of_a_call_concerns_that_call(single, capsys):

@@ -8,7 +8,6 @@ import pytest
 
 from orch.core.run_data import protocol
 from orch.core.run_data.chunks import digest_of
-from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest, DiskFull
 from orch.model.jobs.job_history import DIRECTORY
 from orch.model.run_data.stored import Content, DataRecord, Part
@@ -109,18 +108,12 @@ def test_caches_count_against_a_commit_and_history_counts_against_nothing(single
         remote.commit(blob(70))
 
 
-def test_no_spare_generation_makes_way_for_another_namespace_or_below_level_5(single, monkeypatch):
+def test_no_spare_generation_makes_way_for_another_namespace(single):
     for number in (1, 2, 3):
         store(single, {"w": bytes([number]) * 500}, number)
     single.client.put("/v1/namespace/team", {"Name": "team", "Policy": {"MaxStoredBytes": 10}})
     with single.node(namespace="team") as remote, pytest.raises(BadRequest):
         remote.commit(blob(11))
-    limit(single, single.usage()["default"])
-    monkeypatch.setattr(Snapshot, "level", 4)
-    with single.node("other") as remote, pytest.raises(BadRequest):
-        remote.commit(blob(100))
-    monkeypatch.setattr(Copies, "room", lambda _: 1)
-    single.rounds()
     assert len(single.generations()) == 3
 
 

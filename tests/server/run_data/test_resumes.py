@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from orch.core.state.run_data import stored
-from orch.core.state.snapshot import Snapshot
 from orch.model.command import ApplyPlanResults
 from orch.model.errors import NotFound
 from orch.model.run_data.generations import id_of
@@ -43,25 +42,15 @@ def test_only_a_dependency_may_have_no_checkpoint_yet(single):
     assert resumed(single, has_after=True) == ([], [b"run"])
 
 
-@cases("level, inputs, length", level_6=(6, ("images@1",), MAX_WARNING_LENGTH), level_5=(5, (), 0))
-def test_origins_and_warnings_are_stored_only_from_level_6_and_are_passed_on(
-    single, monkeypatch, level, inputs, length
-):
-    monkeypatch.setattr(Snapshot, "level", level)
+def test_origins_and_warnings_are_stored_and_passed_on(single):
     with single.node() as remote:
         record, _ = send(remote, {"step": b"1"}, FIRST)
         remote.commit(replace(record, inputs=("images@1",), warning="w" * 5000))
         ((stored,),) = remote.describe().generations
-    assert (stored.inputs, len(stored.warning)) == (inputs, length)
+    assert (stored.inputs, len(stored.warning)) == (("images@1",), MAX_WARNING_LENGTH)
     resumed(single)
     (inherited,) = single.cluster.read(lambda state: state.data_records(("default", "next", 0)))
-    assert inherited.inputs == inputs
-
-
-def test_below_level_6_a_dependency_gives_only_its_present_checkpoint(single, monkeypatch):
-    single.store({"step": b"1"})
-    monkeypatch.setattr(Snapshot, "level", 5)
-    assert resumed(single, has_after=True) == ([1], [])
+    assert inherited.inputs == stored.inputs
 
 
 def test_a_generation_without_inputs_gets_those_of_its_run(single):
@@ -82,9 +71,3 @@ def test_a_generation_without_inputs_gets_those_of_its_run(single):
     assert inputs("next") == {"resume.0": ("images@1",), "new": ("images@1",), "blob": (), "old": ()}
     single.do(single.parts.server.run_data.resume(("default", "third"), "next"))
     assert inputs("third") == {"resume.0": ("images@1",)}
-
-
-def test_below_level_5_a_part_is_stored_in_the_form_of_release_0_4(single, monkeypatch):
-    monkeypatch.setattr(Snapshot, "level", 4)
-    single.store({"step": b"1"}, origin="failure", suspicion="changed")
-    assert single.cluster.read(lambda state: [record.part for record in stored.records(state).values()]) == [FIRST]

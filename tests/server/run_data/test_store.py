@@ -6,7 +6,6 @@ import pytest
 
 from orch.core.run_data import protocol
 from orch.core.state.run_data.input_pins import kept_prefix
-from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest, Conflict, DataLost, DiskFull, NotFound
 from orch.model.run_data.data_refs import OutputRef
 from orch.model.run_data.generations import generation_id
@@ -33,7 +32,7 @@ def test_a_run_resumes_once_from_the_best_or_the_chosen_generation(single):
         single.store({"w": b"%d" % number}, number)
     with single.node() as remote:
         data = remote.describe()
-    assert data.takes_choices and data.hides_edits and data.is_final and data.namespace_index
+    assert data.is_final and data.namespace_index
     assert resume(single, "best") == {"w": b"2"}
     assert resume(single, "chosen", generation_id(data.generations[1])) == resume(single, "chosen") == {"w": b"1"}
     with pytest.raises(Conflict, match="registered already"):
@@ -121,20 +120,17 @@ def test_a_namespace_exceeds_its_share_only_while_a_quarter_of_the_disk_stays_fr
         assert reserve(namespace, b"2", most, room)
 
 
-def test_a_node_learns_what_the_level_and_the_limit_allow(single, monkeypatch):
-    def described(level):
-        with monkeypatch.context() as patch, single.node() as remote:
-            patch.setattr(Snapshot, "level", level)
-            data = remote.describe()
-        return data.level, data.hides_edits, data.takes_choices, data.resumes_after, data.takes_new_files
+def test_a_node_of_the_previous_release_gets_its_flags(single):
+    with single.node() as remote:
+        data = remote.describe()
+    assert data.level >= 6 and data.hides_edits and data.takes_choices and data.resumes_after
 
-    assert list(map(described, (4, 5, 6))) == [
-        (4, False, False, False, False),
-        (5, True, True, False, False),
-        (6, True, True, True, True),
-    ]
-    single.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 5000}})
-    assert described(6) == (6, True, True, True, False)
+
+def test_new_files_are_taken_only_without_a_limit(single):
+    with single.node() as remote:
+        assert remote.describe().takes_new_files
+        single.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 5000}})
+        assert not remote.describe().takes_new_files
 
 
 def test_an_input_from_another_job_is_the_readers_own_copy_of_that_output(single):

@@ -87,9 +87,8 @@ def _job_actions(world: World) -> Actions:
         yield "halt", partial(world.ask, "job.deregister", JobID=JOB)
     deployment = world.deployment
     is_deploying = deployment is not None and deployment.is_active
-    if not is_deploying or world.scope.level >= 5:
-        for other in range(MAX_COUNT + 1 if has_count else 2):
-            yield f"scale {other}", partial(world.ask, "job.scale", JobID=JOB, Group="a", Count=other)
+    for other in range(MAX_COUNT + 1 if has_count else 2):
+        yield f"scale {other}", partial(world.ask, "job.scale", JobID=JOB, Group="a", Count=other)
     if is_deploying:
         yield from _deployment_actions(world)
 

@@ -8,7 +8,6 @@ from typing import Any
 from msgspec.structs import replace
 
 from orch.core.lifecycle.fake_nodes import fake_node
-from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import DeviceGroup, DeviceInstance, Node
 from orch.model.values import SECOND
 from orch.model.volumes.volume import ClientHostVolume
@@ -51,7 +50,6 @@ class Scope:
     """The limit on reschedules, if there is a limit."""
     stops_slowly: bool = False
     """A stopped task runs until the next tick."""
-    level: int = FORMAT_VERSION
     start: tuple[str, ...] = ("tick",)
 
     def node(self, number: int) -> Node:
@@ -151,7 +149,6 @@ SCOPES = {
     "no-deployments": Scope(max_parallel=0),
     "gang": Scope(kind="batch", is_gang=True),
     "sysbatch": Scope(kind="sysbatch", count=1),
-    "level-4": Scope(level=4),
     "failed-group": Scope(groups=2, cpu=900, start=("tick", "submit sick", "wait", "edit good")),
     "system-failed-group": Scope(kind="system", count=1, groups=2, cpu=900, start=("tick", "submit sick", "wait")),
     "sysbatch-disconnect": Scope(kind="sysbatch", count=1, disconnect=WAITS),

@@ -13,6 +13,7 @@ from orch.model.allocs.alloc import COMPLETE, FAILED, RUNNING, Allocation, Alloc
 from orch.model.command import ClusterMetadata, Event
 from orch.model.errors import UserError
 from orch.model.jobs.job import Job
+from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import READY
 from orch.model.scheduling.bundle import EvalBundle, ViewDelta
 from orch.model.scheduling.deployment import Deployment
@@ -43,7 +44,7 @@ class World(LoneLeader):
         """The next evaluation goes to a second scheduler, whose plan arrives one action late."""
         self.late: tuple[EvalBundle, ViewDelta] | None = None
         super().__init__(StateStore(), now=START)
-        self.write((ClusterMetadata(cluster_id="checker", level=scope.level),))
+        self.write((ClusterMetadata(cluster_id="checker", level=FORMAT_VERSION),))
         if scope.quota_cpu:
             self.ask("quota.upsert", Quota={"Name": "team", "Limits": [{"RegionLimit": {"CPU": scope.quota_cpu}}]})
             self.ask("namespace.upsert", Namespace={"Name": "default", "Quota": "team"})

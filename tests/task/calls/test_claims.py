@@ -88,10 +88,9 @@ def test_a_restarted_worker_continues_its_call_if_it_still_has_the_claim(monkeyp
         ({"Calls": [0, 1]}, 0, 1.1, False, [([], [0], 0)]),
         ({"Calls": [0, 1]}, 1, 1.1, False, [([0], [1], 0)]),
         ({"Calls": [0, 1]}, 1, 0, True, [([0], [1], 0)]),
-        ({"Calls": [0], "Level": 5}, 0, 2.9, False, []),
-        ({"Calls": [0], "Level": 5}, 0, 3.1, False, ["asks"]),
-        ({"Calls": [0], "Level": 5}, 0, 3.1, True, []),
-        ({"Calls": [0]}, 0, 3.1, False, []),
+        ({"Calls": [0]}, 0, 2.9, False, []),
+        ({"Calls": [0]}, 0, 3.1, False, ["asks"]),
+        ({"Calls": [0]}, 0, 3.1, True, []),
     ],
 )
 def test_what_a_tick_sends_once(monkeypatch, grant, finished, seconds, is_stopping, heard):
@@ -119,7 +118,7 @@ def test_a_report_that_fails_keeps_the_outcomes_and_drops_the_claims(monkeypatch
 
 @pytest.mark.parametrize(("response", "is_cancelled"), [({"Finished": [0]}, True), ({}, False), (None, False)])
 def test_a_cancellation_holds_for_one_call(monkeypatch, response, is_cancelled):
-    leader = Leader(monkeypatch, {"Calls": [0], "Level": 5}, response, {"Calls": [1]})
+    leader = Leader(monkeypatch, {"Calls": [0]}, response, {"Calls": [1]})
     calls = leader.claims.calls([])
     next(calls)
     leader.now += 4
@@ -171,7 +170,7 @@ def test_a_restarted_worker_does_not_hold_a_claim_that_it_has_lost(monkeypatch):
 
 
 def test_a_failed_report_and_a_question_each_wait_for_their_interval(monkeypatch):
-    leader = Leader(monkeypatch, {"Calls": [0, 1], "Level": 5}, None)
+    leader = Leader(monkeypatch, {"Calls": [0, 1]}, None)
     leader.now = 100
     calls = leader.claims.calls([])
     leader.finish(next(calls))
@@ -208,7 +207,7 @@ def test_waiting_for_the_servers_in_a(monkeypatch, step, is_repeated):
 
 
 def test_a_question_has_a_short_timeout_and_its_failure_revokes_no_cancellation(monkeypatch):
-    leader = Leader(monkeypatch, {"Calls": [0], "Level": 5}, {"Finished": [0]})
+    leader = Leader(monkeypatch, {"Calls": [0]}, {"Finished": [0]})
     next(leader.claims.calls([]))
     leader.now += 4
     leader.claims.tick(is_stopping=False)
@@ -220,7 +219,7 @@ def test_a_question_has_a_short_timeout_and_its_failure_revokes_no_cancellation(
 
 
 def test_a_worker_without_a_running_call_asks_no_question(monkeypatch):
-    leader = Leader(monkeypatch, {"Level": 5})
+    leader = Leader(monkeypatch, {})
     leader.make_calls()
     leader.now += 4
     leader.claims.tick(is_stopping=False)

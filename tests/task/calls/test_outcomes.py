@@ -1,18 +1,15 @@
 """Where the values, logs and outputs of outcomes are stored, and that a rejection fails the calls that it concerns."""
 
-import json
 import os
 import sys
 from base64 import b64decode
-from hashlib import sha256
 from pathlib import Path
 
 import pytest
 
-from orch.core.run_data.chunks import CHUNK_BYTES
-from orch.model.runs.item_records import decode_head, listed_files
+from orch.model.runs.item_records import decode_head
 from orch.task.calls import heads, outcomes
-from orch.task.items import item_listing, item_outcomes
+from orch.task.items import item_outcomes
 from orch.task.items.item_outcomes import BLOB_BYTES, INLINE_BYTES, ItemOutcomes, Part
 from orch.task.items.item_record import Head
 from orch.task.node_api import Rejected
@@ -45,7 +42,7 @@ class Store:
         self.manifests[name] = sorted(files)
         return name
 
-    def add_item(self, *, log=0, output=None, in_manifest=True, error=""):
+    def add_item(self, *, log=0, output=None, error=""):
         """The item's log and its output `out/a` have these sizes."""
         call = self.items.count
         Path("log").write_bytes(bytes([call % 256]) * log)
@@ -55,7 +52,7 @@ class Store:
             Path("out/a").write_bytes(b"o" * output)
             written = {name: os.lstat(name) for name in ("out/a", "out")}
         head = Head(call + 10, 3 if error else 0, log, error=error)
-        self.items.add(call, head, [Part("log", log)] if log else [], written, in_manifest=in_manifest)
+        self.items.add(call, head, [Part("log", log)] if log else [], written)
 
     def report(self):
         rows = self.items.report()
@@ -112,7 +109,6 @@ def test_a_logs_size_decides_its_place(store, sizes, blobs, is_full):
         pytest.param([{"log": 5000}, {"log": BLOB_BYTES}], 6000, [1], id="a large log fails alone"),
         pytest.param([{"log": 5000, "output": 1}], 10, [0], id="the outputs are stored, and the log is not"),
         pytest.param([{"log": 5000, "output": 7000}], 6000, [0], id="the log would fit, and the outputs do not"),
-        pytest.param([{"output": 5000, "in_manifest": False}], 10, [0], id="outputs of level 4"),
         pytest.param([{"output": 9}, {"log": 5000}], 1 << 40, [], id="nothing is rejected"),
     ],
 )
@@ -157,24 +153,17 @@ def test_the_outputs_of_an_item_whose_log_is_rejected_at_once_are_not_stored(sto
     assert store.manifests == {"manifest0": ["11/out/a"]}
 
 
-def test_without_a_manifest_the_outputs_follow_the_log(store):
-    store.add_item(log=3, output=4, in_manifest=False)
-    (head,) = store.report()
-    files = listed_files(head, store.read(head.listing), ["out"])
-    assert [(row.name, store.read(span)) for row, span in files] == [("out", b""), ("out/a", b"oooo")]
-
-
 @pytest.mark.parametrize(("path", "cause"), [("short", "became shorter"), ("missing", "cannot read missing")])
 def test_an_item_fails_if_its_log_cannot_be_read(store, path, cause):
     Path("short").write_text("a")
-    store.items.add(0, Head(0, 0, 2), [Part(path, 2)], {}, in_manifest=True)
+    store.items.add(0, Head(0, 0, 2), [Part(path, 2)], {})
     assert cause in store.report()[0].error
 
 
 def test_a_pipe_among_the_outputs_is_left_out(store):
     Path("out").mkdir()
     os.mkfifo("out/pipe")
-    store.items.add(0, Head(0, 0), [], {name: os.lstat(name) for name in ("out", "out/pipe")}, in_manifest=True)
+    store.items.add(0, Head(0, 0), [], {name: os.lstat(name) for name in ("out", "out/pipe")})
     assert Path("out/pipe").exists() and not store.report()[0].error
 
 
@@ -205,7 +194,7 @@ def test_a_call_fails_if_its_value_is_rejected(store, sizes, is_error, limit, bl
 def test_a_log_of_several_blocks_is_stored_up_to_its_size(store, monkeypatch):
     monkeypatch.setattr(item_outcomes, "BLOCK_BYTES", 4)
     Path("log").write_text("0123456789")
-    store.items.add(0, Head(0, 0, 6, 2), [Part("log", 6), Part("log", 2)], {}, in_manifest=True)
+    store.items.add(0, Head(0, 0, 6, 2), [Part("log", 6), Part("log", 2)], {})
     (head,) = store.report()
     assert (store.read(head.stdout), store.read(head.stderr)) == (b"012345", b"01")
 
@@ -215,29 +204,17 @@ def test_errors_fill_a_report(store):
     assert store.items.is_full
 
 
-@pytest.mark.parametrize("in_manifest", [True, False])
-def test_a_link_among_the_outputs_is_not_followed(store, in_manifest):
+def test_a_link_among_the_outputs_is_not_followed(store):
     Path("link").symlink_to("missing")
-    store.items.add(0, Head(0, 0), [], {"link": os.lstat("link")}, in_manifest=in_manifest)
-    assert Path("spool/0/link").is_symlink() == in_manifest
+    store.items.add(0, Head(0, 0), [], {"link": os.lstat("link")})
+    assert Path("spool/0/link").is_symlink()
     (head,) = store.report()
-    assert not head.error and (in_manifest or b'"missing"' in store.read(head.listing))
-
-
-@pytest.mark.parametrize("count", [1, 200])
-def test_only_a_long_listing_has_a_blob(store, count):
-    names = [f"{number:0100}" for number in range(count)]
-    for name in names:
-        Path(name).mkdir()
-    store.items.add(0, Head(0, 0), [], {name: os.lstat(name) for name in names}, in_manifest=False)
-    (head,) = store.report()
-    assert [row.name for row, _ in listed_files(head, store.read(head.listing), names)] == names
-    assert len(store.blobs) == (count > 1)
+    assert not head.error
 
 
 def test_an_empty_directory_is_an_output(store):
     Path("out").mkdir()
-    store.items.add(0, Head(0, 0), [], {"out": os.lstat("out")}, in_manifest=True)
+    store.items.add(0, Head(0, 0), [], {"out": os.lstat("out")})
     assert Path("spool/0/out").is_dir()
 
 
@@ -246,31 +223,12 @@ def test_an_output_that_cannot_be_opened_fails_only_its_item(store):
     written = {"closed": os.lstat("closed")}
     Path("closed").unlink()
     Path("closed").symlink_to("closed")  # root could read a file of any mode
-    store.items.add(0, Head(0, 0), [], written, in_manifest=True)
+    store.items.add(0, Head(0, 0), [], written)
     store.add_item(output=1)
     assert [bool(head.error) for head in store.report()] == [True, False]
 
 
-def test_a_listing_has_each_files_mode_time_and_a_digest_for_each_chunk(store, monkeypatch):
-    assert item_listing.BLOCK_BYTES == CHUNK_BYTES
-    monkeypatch.setattr(item_listing, "BLOCK_BYTES", 4)
-    path = Path("a")
-    path.write_text("012345")
-    path.chmod(0o4750)
-    os.utime(path, ns=(1, 5))
-    outputs = {"a": path.lstat()}
-    path.write_text("012345, and what a later write has added")
-    digests = sha256(b"0123").hexdigest() + sha256(b"45").hexdigest()
-    assert json.loads(item_listing.listing_of(outputs)) == [["a", "file", 0o750, 5, 6, "", digests]]
-
-
-def test_listings_fill_a_report(store, monkeypatch):
-    monkeypatch.setattr(item_outcomes, "REPORT_BYTES", 100)
-    store.add_item(output=0, in_manifest=False)
-    assert store.items.is_full
-
-
 def test_a_pipe_as_the_only_output_needs_no_manifest(store):
     os.mkfifo("out")
-    store.items.add(0, Head(0, 0), [], {"out": os.lstat("out")}, in_manifest=True)
+    store.items.add(0, Head(0, 0), [], {"out": os.lstat("out")})
     assert ([head.error for head in store.report()], store.manifests) == ([""], {})

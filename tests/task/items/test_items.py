@@ -176,13 +176,10 @@ def test_a_checkpoint_that_is_not_stored_is_a_warning(bench, has_node):
     assert "warning: the checkpoint of item 0 is not stored" in bench.stderr
 
 
-@pytest.mark.parametrize(("level", "has_node", "in_manifest"), [(5, True, True), (4, True, False), (5, False, False)])
-def test_outputs_are_in_a_manifest_if_the_servers_and_the_node_can_do_that(bench, level, has_node, in_manifest):
-    bench.grant["Level"] = level
-    bench.has_node = has_node
+def test_the_declared_outputs_are_in_a_manifest(bench):
     bench.start_array("mkdir out; echo $i > out/a; touch other", ranges=[(7, 8, 1)]).finish()
-    assert bench.manifests == [{"7/out/a": "7\n"}] * in_manifest
-    assert bool(bench.item().manifest) == in_manifest and bench.item().listing_bytes
+    assert bench.manifests == [{"7/out/a": "7\n"}]
+    assert bench.item().manifest and bench.item().listing_bytes
 
 
 def test_an_item_fails_if_its_outputs_are_rejected(bench):

@@ -39,7 +39,6 @@ MAX_MEMBER_LENGTH: Final = 128
 DAY: Final = 24 * HOUR
 DEFAULT_TTL: Final = 90 * DAY
 SAMPLED_NODES: Final = 20
-DISK_QUOTA_LEVEL: Final = 5
 DONE: Final = {"create": "Created", "update": "Updated", "delete": "Deleted", "keep": "Kept", "stop": "Stopped"}
 
 
@@ -84,7 +83,7 @@ def create(call: Call) -> None:
             dynamic_volumes=call.send(api.get_volumes(type="host", namespace="*")) or (),
             node_volumes=frozenset(name for node in nodes for name in node.get("HostVolumes") or ()),
             unisolated_drivers=_unisolated_drivers(call, nodes),
-            disk_mb=_disk_mb(call, nodes),
+            disk_mb=_disk_mb(nodes),
         )
     _apply(call, plan.plan_team(team, present), call.say)
     _warn_of_drivers(call, team, present)
@@ -223,11 +222,8 @@ def _unisolated_drivers(call: Call, nodes: Sequence[Document]) -> frozenset[str]
     return frozenset(found - {"python"})
 
 
-def _disk_mb(call: Call, nodes: Sequence[Document]) -> int:
-    """The disk that the nodes offer; 0 if the cluster's feature level has no quota of disk."""
-    status = call.optional(api.get_operator_upgrade_status())
-    if status is None or status["Level"] < DISK_QUOTA_LEVEL:
-        return 0
+def _disk_mb(nodes: Sequence[Document]) -> int:
+    """The disk that the nodes offer."""
     return sum(
         node["NodeResources"]["Disk"]["DiskMB"] - node["ReservedResources"]["Disk"]["DiskMB"]
         for node in nodes

@@ -143,8 +143,7 @@ def _start(snapshot: Snapshot, part: RolloutPart, version: int, context: Context
         commands, eval_id = (registration,), evaluation.id
     if registration is not None:
         version = max(version, 0 if job is None else job.version + 1)
-        rollout_time = part.stamp[0] if snapshot.level >= 5 else 0
-        numbered = replace(registration, job=registration.job.changed(version=version, rollout_time=rollout_time))
+        numbered = replace(registration, job=registration.job.changed(version=version, rollout_time=part.stamp[0]))
         commands = tuple(numbered if command is registration else command for command in commands)
     elif job is not None:
         version = job.version

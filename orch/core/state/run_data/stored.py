@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import NotFound
 from orch.model.jobs.job import DEAD, Job
-from orch.model.levels import FORMAT_VERSION
 from orch.model.run_data.generations import FROM_LEVEL, Room, by_preference, by_slot, kept
 from orch.model.run_data.names import release_of
 from orch.model.run_data.segments import LAYOUTS, SEGMENTS, Segment
@@ -165,7 +164,7 @@ def needed_generations(state: Snapshot, owner: Owner) -> list[Generation]:
     return needed
 
 
-def spare_records(job_records: Iterable[DataRecord], level: int = FORMAT_VERSION) -> list[RecordKey]:
+def spare_records(job_records: Iterable[DataRecord]) -> list[RecordKey]:
     """Of the records of any jobs, those of the generations that stay only while there is plenty of room."""
     by_owner: dict[Owner, list[DataRecord]] = {}
     for record in job_records:
@@ -174,7 +173,7 @@ def spare_records(job_records: Iterable[DataRecord], level: int = FORMAT_VERSION
     spare = []
     for owned in by_owner.values():
         for in_slot in by_slot(filter(is_complete, partial_generations(owned))):
-            staying = kept(in_slot, Room.SOME, level)
+            staying = kept(in_slot, Room.SOME)
             spare += [record.key for generation in in_slot if generation not in staying for record in generation]
     return spare
 

@@ -11,7 +11,6 @@ from orch.model.tenants.security import ACLToken
 from orch.model.values import DAY
 
 TABLE: Final = "revoked_tokens"
-LEVEL: Final = 5
 KEPT_AFTER_EXPIRY: Final = DAY
 """An expired token needs no record, but the regions' clocks may differ."""
 BATCH: Final = 1000
@@ -30,8 +29,8 @@ def revocations(view: Snapshot) -> tuple[RevokedToken, ...]:
 
 
 def commands_to_store(view: Snapshot, records: Iterable[RevokedToken], *, now: int) -> tuple[TokensRevoke, ...]:
-    """The commands for the records that are new to this region; none below the feature level."""
+    """The commands for the records that are new to this region."""
     known, cutoff = view.rows(TABLE), now - KEPT_AFTER_EXPIRY
     new = tuple(one for one in records if one.key not in known and not 0 < one.expiration_time < cutoff)
-    starts = range(0, len(new) if view.level >= LEVEL else 0, BATCH)
+    starts = range(0, len(new), BATCH)
     return tuple(TokensRevoke(revoked=new[start : start + BATCH], cutoff=cutoff) for start in starts)

@@ -16,8 +16,6 @@ from orch.node.fs.confined import Confined
 
 SOURCE: Final = "orch-input"
 """Identifies the overlays, and their bind mounts, in the table of mounts."""
-FROM_LEVEL: Final = 6
-"""Below this level a host may return to release 0.5.0, whose agent would never unmount the overlays."""
 _OPEN_AND_STICKY: Final = 0o1777
 
 

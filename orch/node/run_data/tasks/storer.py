@@ -302,8 +302,8 @@ class Storer:
             ):
                 taken = Taken(snapshot, capture.seen.listing, files, capture.unsettled(), moment, (), undeclared)
                 try:
-                    if has_edits:
-                        _check_taken(undeclared, transfer.remote.describe())
+                    if has_edits and undeclared.created and not transfer.remote.describe().takes_new_files:
+                        raise BadRequest("new files are stored only without max_stored_bytes")
                     self._commit(transfer, taken, part, self.lineage)
                     return
                 except (FileChanged, ChunksMissing) as error:
@@ -343,11 +343,3 @@ class Storer:
         if self._context.alloc.fills_disk:  # the node deletes the files that are left next
             return Undeclared(edited=found.edited)
         return found
-
-
-def _check_taken(undeclared: Undeclared, data: protocol.JobData) -> None:
-    """Raises: BadRequest if the servers do not take these files."""
-    if not data.hides_edits:
-        raise BadRequest("edits are stored only after the cluster's upgrade is finalized")
-    if undeclared.created and not data.takes_new_files:
-        raise BadRequest("new files are stored only without max_stored_bytes, and after an upgrade is finalized")

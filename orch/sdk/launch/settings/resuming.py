@@ -11,7 +11,6 @@ from orch.common.run_data.transfer import read_generation
 from orch.core.run_data.manifest import Kind, Manifest
 from orch.core.run_data.protocol import JobData
 from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound, OrchError
-from orch.model.levels import FINALIZE
 from orch.model.run_data.generations import (
     by_preference,
     distinct,
@@ -22,7 +21,7 @@ from orch.model.run_data.generations import (
     suspicion_of,
     unknown_generation,
 )
-from orch.model.run_data.stored import Generation, JobKey, is_restorable
+from orch.model.run_data.stored import Generation, JobKey
 from orch.model.runs.calls import ARRAY_KEY, ITEM_WORK
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
@@ -79,9 +78,6 @@ def _start_after(client: Client, earlier: JobKey) -> Start | None:
     if job["Status"] == "dead":
         return None
     problem = f"cannot resume from job {earlier[1]!r}"
-    with open_store(client, earlier, RETRY_SECONDS) as remote:
-        if not remote.describe().resumes_after:
-            raise BadRequest(f"{problem} before it has finished: wait for that job, or have `{FINALIZE}` run")
     if ARRAY_KEY in (job["Meta"] or {}):
         raise BadRequest(f"{problem}: its checkpoints belong to its items, which `orch job retry` continues")
     options = (task.get("Orch") for group in job["TaskGroups"] for task in group["Tasks"])
@@ -151,12 +147,6 @@ def _check_one_task(data: JobData, problem: str) -> None:
 
 
 def _start(data: JobData, generation: Generation, manifest: Manifest, job_id: str, *, is_chosen: bool) -> Start:
-    if not data.takes_choices and generation != next(filter(is_restorable, data.generations), data.resume):
-        name = generation_id(generation)
-        raise BadRequest(
-            f"the cluster can resume from generation {name} of job {job_id!r} only after `{FINALIZE}`; "
-            f"`orch job outputs -checkpoint -generation {name} {job_id}` downloads its files"
-        )
     notes = [] if is_chosen else passed_over(data.generations, generation)
     good = next(filter(is_good, distinct(data.generations)), None)
     if suspicion_of(generation) and good is not None and not is_chosen:

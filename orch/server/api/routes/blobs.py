@@ -17,10 +17,9 @@ from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.state.run_data import stored
 from orch.model.errors import BadRequest, NotFound
 from orch.model.jobs.job_history import DIRECTORY
-from orch.model.levels import FINALIZE
 from orch.model.run_data.names import ARCHIVE_PREFIXES, ARGUMENTS_PREFIX, STDIN_PREFIX
 from orch.model.run_data.stored import JobKey, Owner
-from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, KEPT_FROM_LEVEL, LOG_PREFIX, MAX_BATCH, Exchange, Submission
+from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, LOG_PREFIX, MAX_BATCH, Exchange, Submission
 from orch.model.values import SECOND
 from orch.model.work import WorkClass
 from orch.server.api.http.downloads import BINARY, download_turn, send_blocks, send_bytes
@@ -163,13 +162,9 @@ async def exchange_calls(server: Server, query: Query) -> Any:
 async def submit_call(server: Server, query: Query) -> Any:
     """Add a call to the job of a kept worker. `Call` in the response is null if the job takes no more calls.
 
-    Only the token that has registered the job may add calls. Without a `job`, only the feature level is checked.
+    Only the token that has registered the job may add calls.
     """
-    if server.state().level < KEPT_FROM_LEVEL:
-        await server.run_data.catch_up()
-    if server.state().level < KEPT_FROM_LEVEL:
-        raise BadRequest(f"keep_warm needs feature level {KEPT_FROM_LEVEL}: upgrade all hosts, then run `{FINALIZE}`")
-    if not query.text("job"):
+    if not query.text("job"):  # a client of release 0.6.0 probes the route before its upload
         return {"Call": None}
     request = CallRequest(job=job_of(query), submission=_submission_of(query.body or b""))
     try:

@@ -20,12 +20,11 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.encoding.codec import unpack
 from orch.model.errors import BadRequest, NotFound
 from orch.model.jobs.job import Job
-from orch.model.levels import FINALIZE
 from orch.model.record import Record
 from orch.model.responses.write_responses import WriteResponse
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo, InputInfo
 from orch.model.run_data.data_refs import DataRef, parse_source
-from orch.model.run_data.named_data import NAMES_FROM_LEVEL, ORIGINS_FROM_LEVEL, UPLOAD_PREFIX, DataName, DataVersion
+from orch.model.run_data.named_data import UPLOAD_PREFIX, DataName, DataVersion
 from orch.model.run_data.stored import INPUT_NAME
 from orch.server.api.http import permissions
 from orch.server.api.http.callers import on_thread
@@ -65,18 +64,10 @@ class DataNote(Record):
     meta: Mapping[str, str] | None = None
 
 
-async def state_with_names(server: Server) -> Snapshot:
-    """The newest state. Raises: BadRequest if the cluster's level has no named data."""
+async def newest_state(server: Server) -> Snapshot:
+    """The state with every write that was acknowledged before this request."""
     await server.replica.read_barrier()
-    if server.state().level < NAMES_FROM_LEVEL:
-        raise BadRequest(f"named data needs feature level {NAMES_FROM_LEVEL}: upgrade all hosts, then run `{FINALIZE}`")
     return server.state()
-
-
-def _check_origins(state: Snapshot) -> None:
-    """The leader of an earlier release would drop the origin, or not know the request. Raises: BadRequest."""
-    if state.level < ORIGINS_FROM_LEVEL:
-        raise BadRequest(f"this needs feature level {ORIGINS_FROM_LEVEL}: upgrade all hosts, then run `{FINALIZE}`")
 
 
 async def _execute(server: Server, request: Operation[R]) -> R:
@@ -124,7 +115,7 @@ async def list_data(server: Server, query: Query) -> Any:
 
     With `job`, only the names that this job has published, each with the newest version of that job.
     """
-    state, job_id = await state_with_names(server), query.text("job")
+    state, job_id = await newest_state(server), query.text("job")
 
     def listed(key: tuple[str, str]) -> Any:
         state = server.state()
@@ -148,7 +139,7 @@ async def list_data(server: Server, query: Query) -> Any:
 @call("/v1/data/name/{ref:.*}", methods=("GET",), needs=LIST, gives=DataInfo)
 async def show_data(server: Server, query: Query) -> Any:
     """A name with all of its versions, or with the version that the reference names."""
-    state, reader, ref = await state_with_names(server), query.namespace, DataRef.parse(query.path["ref"])
+    state, reader, ref = await newest_state(server), query.namespace, DataRef.parse(query.path["ref"])
     name = named_data.find_name(state, reader, ref)
     shown = named_data.versions_of(state, name)
     if ref.number or ref.tag:
@@ -159,7 +150,7 @@ async def show_data(server: Server, query: Query) -> Any:
 @call("/v1/data/inputs", methods=("GET",), needs=LIST, gives=list[InputInfo], params={"job": str})
 async def list_inputs(server: Server, query: Query) -> Any:
     """The inputs of the `job`, each with its pin and that version's origin."""
-    state = await state_with_names(server)
+    state = await newest_state(server)
     if (job := state.job(query.namespace, query.text("job"))) is None:
         raise NotFound("job not found")
     return msgspec.to_builtins(explanations.describe_inputs(state, job))
@@ -168,7 +159,7 @@ async def list_inputs(server: Server, query: Query) -> Any:
 @call("/v1/data/deletion/{ref:.*}", methods=("GET",), needs=LIST, gives=list[str])
 async def preview_deletion(server: Server, query: Query) -> Any:
     """What the deletion of a version, or of a whole name, would remove besides, and what would keep its bytes."""
-    state, ref = await state_with_names(server), DataRef.parse(query.path["ref"])
+    state, ref = await newest_state(server), DataRef.parse(query.path["ref"])
     name = named_data.find_name(state, query.namespace, ref)
     if name.namespace != query.namespace:
         return []
@@ -186,7 +177,7 @@ async def data_lineage(server: Server, query: Query) -> Any:
 
     The other inputs of these versions come last, without their own inputs.
     """
-    state, reader = await state_with_names(server), query.namespace
+    state, reader = await newest_state(server), query.namespace
     start = named_data.find_version(state, reader, DataRef.parse(query.path["ref"]))
 
     def readable(source: str) -> DataVersion | None:
@@ -229,8 +220,6 @@ async def create_data_version(server: Server, query: Query) -> Any:
     request = CreateDataVersion(
         query.namespace, query.path["ref"], given.upload, query.principal.accessor, job_id=given.job, base=given.base
     )
-    if given.job or given.base:
-        _check_origins(await state_with_names(server))
     await _check_size(server, query.namespace, given.upload)
     version = unpack((await _execute(server, request))["Result"], DataVersion)
     name = DataName(namespace=version.namespace, name=version.name)
@@ -258,7 +247,6 @@ async def delete_data(server: Server, query: Query) -> WriteResponse:
 @call("/v1/data/note/{ref:.*}", needs=WRITE, takes=DataNote)
 async def note_data(server: Server, query: Query) -> WriteResponse:
     """Set the note and the metadata of a version."""
-    _check_origins(await state_with_names(server))
     given = query.read(DataNote)
     return await _execute(
         server, NoteData(query.namespace, query.path["ref"], given.note, tuple((given.meta or {}).items()))

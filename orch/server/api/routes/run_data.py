@@ -21,10 +21,8 @@ from orch.core.run_data.chunks import INLINE_BYTES
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.model.errors import BadRequest, Conflict, DataLost, NotFound, Unavailable
-from orch.model.levels import FINALIZE
 from orch.model.record import Record
 from orch.model.run_data.generations import StoredGeneration, by_slot, listed
-from orch.model.run_data.names import RELEASES_FROM_LEVEL
 from orch.model.run_data.stored import (
     DIGEST_BYTES,
     INPUT_NAME,
@@ -203,14 +201,7 @@ async def commit(server: Server, query: Query) -> None:
         raise BadRequest("the record of the upload is malformed")
     if not 0 <= given.file_bytes | given.content.size < 1 << 63:
         raise BadRequest("the record of the upload has an invalid size")
-    if release:
-        await server.run_data.catch_up()
-        if (level := server.state().level) < RELEASES_FROM_LEVEL:
-            raise BadRequest(
-                f"the release of an endpoint needs feature level {RELEASES_FROM_LEVEL}, but the cluster is at level "
-                f"{level}: upgrade all hosts, then run `{FINALIZE}`"
-            )
-    elif server.state().job(*job) is not None:
+    if not release and server.state().job(*job) is not None:
         raise Conflict(f"job {job[1]!r} is registered already, so its upload is fixed")
     record = DataRecord(
         name=given.name,

@@ -13,10 +13,8 @@ from orch.common.protocols import to_server
 from orch.core.acl.principals import is_on
 from orch.core.operations.endpoints import CreateEndpointToken, RevokeEndpointToken, find_endpoint
 from orch.model.errors import BadRequest, OrchError
-from orch.model.levels import FINALIZE
 from orch.model.record import Record
 from orch.model.serving.endpoint_load import EndpointQuery, EndpointStatus, EndpointTokenInfo, IngressInfo
-from orch.model.serving.endpoints import ENDPOINTS_FROM_LEVEL
 from orch.model.spec.intake.networks import BRIDGE
 from orch.model.work import WorkClass
 from orch.server.api.http import permissions
@@ -72,10 +70,6 @@ async def show_ingress(server: Server, query: Query) -> Any:
     """What the cluster offers to endpoints."""
     await server.replica.read_barrier()
     state = server.state()
-    if state.level < ENDPOINTS_FROM_LEVEL:
-        raise BadRequest(
-            f"endpoints need feature level {ENDPOINTS_FROM_LEVEL}: upgrade all hosts, then run `{FINALIZE}`"
-        )
     networks = (network for node in state.nodes() for network in node.node_resources.networks)
     has_bridge = any(network.mode == BRIDGE for network in networks)
     return msgspec.to_builtins(IngressInfo(needs_token=is_on(server.settings), has_bridge=has_bridge))

@@ -28,7 +28,7 @@ from orch.server.api.http.callers import on_thread
 from orch.server.api.http.downloads import Part, download_turn, send_bytes, send_parts
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import raw
-from orch.server.api.routes.named_data import READ, state_with_names
+from orch.server.api.routes.named_data import READ, newest_state
 from orch.server.run_data.contents import stream_content
 from orch.server.server import Server
 
@@ -72,7 +72,7 @@ async def shared_block(server: Server, query: Query, request: web.Request) -> we
 
 async def find_records(server: Server, query: Query) -> tuple[DataVersion, Sequence[DataRecord]]:
     """The request's version and its manifests. Each request checks that the name is shared. Raises: NotFound."""
-    state = await state_with_names(server)
+    state = await newest_state(server)
     version = named_data.find_version(state, query.namespace, DataRef.parse(query.path["ref"]))
     if not (records := named_data.records_of(state, version)):
         raise NotFound(f"{version.label} was deleted")

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from orch.core.operations.multiregion import documents, driver, offers, parts
 from orch.core.operations.multiregion.messages import Call
-from orch.core.state.snapshot import Snapshot
 from orch.core.state.snapshots.archive import digest, dump, load
 from orch.model.encoding.codec import pack
 from orch.model.regions import multiregion as states
@@ -124,10 +123,8 @@ def test_an_aborted_or_superseded_rollout_does_not_start() -> None:
     assert not list(one.region.state.jobs())
 
 
-@pytest.mark.parametrize(("level", "rollout_time"), [(5, 7), (4, 0)])
-def test_a_region_marks_the_job_with_the_time_of_its_rollout(monkeypatch, level, rollout_time) -> None:
-    monkeypatch.setattr(Snapshot, "level", level)
+def test_a_region_marks_the_job_with_the_time_of_its_rollout() -> None:
     one, job = One(), service()
     for goal in (states.STAGE, states.RUN):
         one.call(parts.STEP, job, 7, goal=goal)
-    assert one.region.state.job("default", job["ID"]).rollout_time == rollout_time
+    assert one.region.state.job("default", job["ID"]).rollout_time == 7

@@ -12,12 +12,9 @@ from orch.model.command import (
     NamespaceDelete,
     NamespaceUpsert,
 )
-from orch.model.encoding.level_gate import check_level
 from orch.model.errors import BadRequest, Conflict, NotFound
-from orch.model.levels import this_release
 from orch.model.run_data.data_refs import DataRef
 from orch.model.run_data.named_data import (
-    NAMES_FROM_LEVEL,
     DataShareUpdate,
     DataTagUpdate,
 )
@@ -173,14 +170,3 @@ def test_a_namesake_of_a_reader_inherits_nothing_and_a_readers_jobs_are_not_name
 )
 def test_a_job_with_wrong_entries_is_rejected(options, fields, message):
     assert message in prepare(batch("j", "true", task={"Orch": options}, **fields), ANY_CLUSTER).error
-
-
-def test_the_level_before_has_no_names():
-    release = this_release("next")
-    for value in (
-        job_of("j", inputs=["a"]),
-        job_of("j", publish=["a"]),
-        DataTagUpdate(namespace="default", name="a", tag="t"),
-    ):
-        with pytest.raises(BadRequest, match="needs feature level"):
-            check_level(value, release, NAMES_FROM_LEVEL - 1)

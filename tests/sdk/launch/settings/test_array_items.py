@@ -1,7 +1,6 @@
 """The range and the item file of an array, its settings, and its cost for each item."""
 
 import cProfile
-import hashlib
 import pstats
 import tracemalloc
 from contextlib import suppress
@@ -10,14 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.watchers.calls import CallQueue
 from orch.model.errors import BadRequest
 from orch.model.runs.calls import MAX_BATCH, MAX_ITEMS, Exchange, Outcome
 from orch.model.runs.item_records import decode_head, listed_files
 from orch.sdk.launch.settings import arrays
 from orch.sdk.launch.settings.array_items import MAX_LINE_BYTES, parse_lines, parse_range
-from orch.task.items import item_listing, item_record
+from orch.task.items import item_record
 
 
 def indexes(text):
@@ -144,17 +142,9 @@ def test_a_range_is_not_stored_as_a_list():
     assert (run.plan["array"]["ranges"], run.plan["workers"], run.files) == ([(1, 1_000_001, 1)], 64, {})
 
 
-def test_the_servers_read_a_record_as_the_worker_writes_it(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "other").write_text("12345")
-    (tmp_path / "out").write_text("1234")
-    head = item_record.Head(7, 3, 2, 1, "values-a.10", 90, "=", "exit code 3")
-    read = decode_head(head.encode())
-    assert read._asdict() == head._asdict()
-    listing = item_listing.listing_of({name: (tmp_path / name).stat() for name in ("other", "out")})
-    ((row, span),) = listed_files(read, listing, ["out"])
-    assert (row.digests, span.in_blob(), span.size) == (hashlib.sha256(b"1234").hexdigest(), ("values-a", 18), 4)
-    assert item_listing.BLOCK_BYTES == CHUNK_BYTES
+def test_the_servers_read_a_record_as_the_worker_writes_it():
+    head = item_record.Head(7, 3, 2, 1, "values-a.10", 1, "@manifest.0", "exit code 3")
+    assert decode_head(head.encode())._asdict() == head._asdict()
 
 
 WORDS = st.sampled_from(["item", "0", "3", "-1", "=", "=W10=", "=W1tdXQ==", "=A", "b.1", "b.-1", "", "9" * 30, "é"])

@@ -3,7 +3,6 @@
 from types import SimpleNamespace
 
 import pytest
-from msgspec.structs import replace
 
 import orch
 from orch.common.run_data.remote import Remote
@@ -25,12 +24,6 @@ EMPTY_DIRECTORY = (Entry(CHECKPOINT.encode(), Kind.DIRECTORY),)
 
 def start(space, outputs=(), wanted="", **settings):
     return find_start(space.client, space.key, outputs, wanted, **settings)[1]
-
-
-def describe_with(monkeypatch, **fields):
-    """The servers describe a job's data as those of an earlier release do."""
-    describe = Remote.describe
-    monkeypatch.setattr(Remote, "describe", lambda remote: replace(describe(remote), **fields))
 
 
 def test_the_servers_choose_the_default_generation_and_the_user_any_other(space):
@@ -103,15 +96,6 @@ def test_a_denial_names_the_capability(space, monkeypatch):
         start(space)
 
 
-def test_servers_that_would_ignore_a_choice_get_none(space, monkeypatch):
-    space.register()
-    first, second = space.store(SAVE), space.store(SAVE)
-    describe_with(monkeypatch, takes_choices=False)
-    assert start(space, wanted=second).checkpoint == CHECKPOINT
-    with pytest.raises(BadRequest, match=f"can resume from generation {first} of job 'run' only after"):
-        start(space, wanted=first)
-
-
 def test_a_dependency_needs_files_only_once_it_has_finished(space):
     job = space.register(task={"Orch": {"Checkpoint": "local/code/state"}})
     assert start(space, is_awaited=True) == Start("local/code/state", "")
@@ -120,15 +104,9 @@ def test_a_dependency_needs_files_only_once_it_has_finished(space):
         start(space, is_awaited=True)
 
 
-@cases(
-    "meta, resumes_after, message",
-    an_array=({ARRAY_KEY: "true", CALLS_KEY: "2"}, True, "belong to its items"),
-    an_earlier_feature_level=({}, False, "before it has finished"),
-)
-def test_an_unfinished_dependency_can_be_rejected(space, monkeypatch, meta, resumes_after, message):
-    space.register(Meta=meta)
-    describe_with(monkeypatch, resumes_after=resumes_after)
-    with pytest.raises(BadRequest, match=message):
+def test_an_unfinished_array_is_rejected_as_a_dependency(space):
+    space.register(Meta={ARRAY_KEY: "true", CALLS_KEY: "2"})
+    with pytest.raises(BadRequest, match="belong to its items"):
         start(space, is_awaited=True)
 
 
@@ -239,14 +217,13 @@ def test_a_lost_checkpoint_names_its_job(space, monkeypatch):
         start(space)
 
 
-def test_a_run_that_has_stored_nothing_passes_on_the_checkpoint_that_it_has_inherited(space, tmp_path, monkeypatch):
+def test_a_run_that_has_stored_nothing_passes_on_the_checkpoint_that_it_has_inherited(space, tmp_path):
     space.register()
     inherited = space.store(SAVE)
     settings = {"cluster": orch.Cluster(space.client), "namespace": space.name, "working_dir": tmp_path}
     job = orch.run_command("true", resume="run", **settings)
     job.download(tmp_path, wait=False, checkpoint=True, generation=inherited)
     assert texts_below(tmp_path) == SAVE
-    describe_with(monkeypatch, takes_choices=False)
     assert find_start(space.client, (space.name, job.id), ())[1] == Start(CHECKPOINT, "")
 
 

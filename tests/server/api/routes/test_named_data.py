@@ -3,7 +3,7 @@
 import pytest
 
 from orch.cli.teams.plan import RULES
-from orch.model.errors import BadRequest, Forbidden, NotFound
+from orch.model.errors import Forbidden, NotFound
 from orch.sdk.client.sync_client import Client
 from orch.sdk.data.named_data import NamedData
 from tests.support.cases import cases
@@ -75,19 +75,6 @@ def test_a_tag_and_a_note_belong_to_one_version(world):
     assert notes == {"raw@1": True, "raw@2": False}
     world.data.tag("raw", "best", delete=True)
     assert [tags for _, tags, _, _ in versions()] == [(), ()]
-
-
-@cases(
-    "level, method, path, body",
-    names=("NAMES_FROM_LEVEL", "GET", "/v1/data", None),
-    notes=("ORIGINS_FROM_LEVEL", "PUT", "/v1/data/note/raw@2", {"Note": "lost"}),
-    a_base=("ORIGINS_FROM_LEVEL", "PUT", "/v1/data/name/new", {"Upload": "0" * 32, "Base": "raw@1"}),
-    a_jobs_output=("ORIGINS_FROM_LEVEL", "PUT", "/v1/data/name/new", {"Upload": "0" * 32, "Job": "train"}),
-)
-def test_a_cluster_below_the_feature_level_asks_for_the_upgrade(world, monkeypatch, level, method, path, body):
-    monkeypatch.setattr(f"orch.server.api.routes.named_data.{level}", 100)
-    with pytest.raises(BadRequest, match="needs feature level 100"):
-        world.client.request(method, path, body, {})
 
 
 def test_the_pages_of_a_versions_files(world, monkeypatch):

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from orch.core.acl.principals import Principal
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data import protocol
-from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, Unavailable
 from orch.model.jobs.job_history import HistoryPiece
 from orch.model.run_data.names import ARGUMENTS_PREFIX, STDIN_PREFIX
@@ -100,9 +99,6 @@ async def test_a_client_commits_a_release_of_a_registered_job_but_no_other_recor
     (record,) = asked[-1][1].records
     assert (record.name, record.needs, record.warning) == (RELEASE_NAME, b"a" * 32 + b"b" * 32, "stale")
     assert (record.is_upload, record.is_history) == (True, False)
-    monkeypatch.setattr(Snapshot, "level", 4)
-    with pytest.raises(BadRequest, match="needs feature level 5"):
-        await commit(server, RELEASE_NAME)
 
 
 async def test_a_store_that_is_unavailable_for_now_stays_worth_a_retry(server, monkeypatch):

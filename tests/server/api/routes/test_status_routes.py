@@ -12,7 +12,7 @@ from orch.core.acl.principals import Principal
 from orch.core.run_data import protocol
 from orch.core.state.snapshot import Snapshot
 from orch.model.command import NodeRegister
-from orch.model.errors import BadRequest, NoLeader, NotFound
+from orch.model.errors import NoLeader, NotFound
 from orch.model.jobs.resources import AllocatedNetwork
 from orch.model.nodes.node import AGENT_ATTRIBUTE
 from orch.model.serving.endpoints import token_digest
@@ -79,15 +79,12 @@ async def test_the_gauges_name_no_tenant_and_need_no_leader(server, monkeypatch)
         assert (await call(ui_live.gauges, server)).keys() == {"nomad.raft.appliedIndex", *names}
 
 
-async def test_the_ingress_offers_the_bridge_of_any_node_and_needs_its_level(server, monkeypatch):
+async def test_the_ingress_offers_the_bridge_of_any_node(server):
     for name, mode in (("a", "host"), ("b", "bridge")):
         plain = make_node(name)
         resources = replace(plain.node_resources, networks=(AllocatedNetwork(mode=mode),))
         await server.replica.propose(NodeRegister(node=replace(plain, node_resources=resources)))
         assert (await call(serving.show_ingress, server))["HasBridge"] == (mode == "bridge")
-    monkeypatch.setattr(Snapshot, "level", 4)
-    with pytest.raises(BadRequest, match="endpoints need feature level 5"):
-        await call(serving.show_ingress, server)
 
 
 async def test_a_token_of_an_endpoint_has_its_owner_and_is_sent_to_the_ingresses(server, monkeypatch):
