@@ -21,12 +21,11 @@ from orch.config.files.layers import (
     is_agent_only,
     parser_of,
     redacted,
-    under,
 )
 from orch.config.settings.stored import StoredSettings
+from orch.formats.settings import option_values
 from orch.model.errors import UserError
 from orch.model.options.kinds import is_true
-from orch.model.options.legacy import valid_spelling
 
 KEYRING: Final = f"{SERVER_OPTION}keyring_file"
 
@@ -85,7 +84,7 @@ def apply(stored: Layer, files: Layer, changes: Changes, hosts: Mapping[str, Lay
         for name in changes.unset
         if not any(_covers(name, key) for key in stored)
     ]
-    warnings += _respell(into=layer)
+    warnings += option_values.respell(into=layer)
     for label, own in hosts.items():
         warnings += _adopt(label, own, changes.flags, into=layer)
     warnings += _overridden(changes.flags, hosts)
@@ -97,17 +96,6 @@ def apply(stored: Layer, files: Layer, changes: Changes, hosts: Mapping[str, Lay
     if problems := [*_weakened(stored, layer, changes.flags), *incomplete(layer)]:
         raise UserError("\n".join(problems))
     return layer, warnings
-
-
-def _respell(*, into: dict[str, Setting]) -> Iterator[str]:
-    """Replace the invalid option values that an earlier release stored; yields warnings."""
-    for name, text in under(into, OPTION).items():
-        if (valid := valid_spelling(name, text)) != text:
-            into[OPTION + name] = Setting(value=valid, source=into[OPTION + name].source)
-            yield (
-                f'the stored value "{text}" of {name} is invalid, and counts as {valid}; '
-                f"change it with -option {name}=VALUE"
-            )
 
 
 def _is_from(setting: Setting, paths: tuple[str, ...]) -> bool:

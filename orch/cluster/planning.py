@@ -25,19 +25,16 @@ from orch.config.files.layers import (
     META,
     OPTION,
     SERVER_OPTION,
-    TLS,
     flag,
-    from_settings,
     invalid_value,
     to_settings,
     under,
 )
 from orch.config.files.loader import absolute
-from orch.config.settings.legacy import SOURCE, infer_settings
 from orch.config.settings.node_options import invalid_options
 from orch.config.settings.records import ClusterSettings
-from orch.model.encoding.codec import unpack
-from orch.model.errors import OrchError, StorageError, UserError
+from orch.formats.settings import inferred
+from orch.model.errors import OrchError, UserError
 from orch.model.options.server import KEYRING_FILE
 from orch.server.options import invalid_server_options
 
@@ -88,16 +85,12 @@ def make_plan(changes: Changes, warn: Warn) -> Plan:
     found, files = _inventory_and_files(changes, warn)
     _check_versions(found, warn)
     named = {**files, **changes.flags}
-    before = found.stored.values if found.stored else _inferred(found, warn)
+    before = found.stored.values if found.stored else inferred.cluster_layer(found, warn)
     layer, warnings = apply(before, files, changes, {host.label: one.layer for host, one in found.reports.items()})
     for warning in warnings:
         warn(warning)
     layer = _with_data_dir(layer, found)
-    if TLS in layer and layer[TLS].source == SOURCE and not any(_has_certificate(found, layer)):
-        raise UserError(
-            "this cluster served its API over TLS, but the release that wrote its data stored no settings: "
-            "pass the tls.* server options once more, or turn TLS off with -server-option tls.http=0"
-        )
+    inferred.check_certificate(found, layer)
     found = _without_unappliable(found, changes, warn)
     if server_hosts(found.hosts):
         _check_dedicated_options(layer, named, warn)
@@ -210,29 +203,6 @@ def _check_versions(found: Inventory, warn: Warn) -> None:
                 f"host {host.label} has orch {report.release.version}, but still runs {outdated[0]}: "
                 f"run `orch operator upgrade restart -host {host.label}`"
             )
-
-
-def _inferred(found: Inventory, warn: Warn) -> Layer:
-    """The settings of a cluster whose servers have no stored copy."""
-
-    if not found.places or any(one.disk.is_founding for one in found.reports.values()):
-        return {}
-    for identity, _ in found.places:
-        if server := found.server(identity.server_id):  # Ray restarted it with the arguments of an earlier release
-            return from_settings(unpack(server.fleet, ClusterSettings), "the running servers")
-    calls = [(host, infer_settings, (server_dir(found.reports[host].data_dir, host),)) for _, host in found.places]
-    results = host_calls.try_on_hosts(calls, timeout=None)
-    layers = [result for result in results if not isinstance(result, OrchError)]
-    if not layers:
-        raise StorageError(f"cannot read the existing data to see whether ACLs are on: {results[0]}")
-    layer = {key: one for found_layer in layers for key, one in found_layer.items()}
-    listed = ", ".join(f"{key}={one.value}" for key, one in sorted(layer.items())) or "nothing"
-    warn(f"this data has no stored settings. Inferred from it: {listed}. Pass any other setting once; it is then kept")
-    return layer
-
-
-def _has_certificate(found: Inventory, layer: Layer) -> Iterator[bool]:
-    return (f"{SERVER_OPTION}tls.cert_file" in report.over(layer) for report in found.reports.values())
 
 
 def _with_data_dir(layer: Layer, found: Inventory) -> Layer:

@@ -52,7 +52,7 @@ UPGRADE: Final = {
     "orch.agent.host_certificates": "orch.actors.hosts.host_certificates",
     "orch.agent.host_checks": "orch.actors.hosts.host_checks",
     "orch.agent.ledger.scaling": "orch.actors.hosts.scaling",
-    "orch.agent.legacy": "orch.config.settings.legacy",
+    "orch.agent.legacy": "orch.formats.settings.inferred",
     "orch.agent.settings": "orch.config.settings.records",
     "orch.agent.stored": "orch.config.settings.stored",
     "orch.agent.survey": "orch.actors.hosts.survey",

@@ -117,7 +117,7 @@ def _check_server(settings: ClusterSettings, needs_port: bool) -> None:
 def check_master_key(server_dir: str, keyring_file: str) -> None:
     """Check that a keyring file unwraps the root keys on a server's disk. Raises: UserError, StorageError."""
     from orch.common.storage.keyring import Keyring, read_master
-    from orch.config.settings.legacy import read_state
+    from orch.config.settings.disk_state import read_state
 
     keyring, directory = Keyring(read_master(keyring_file)), Path(server_dir)
     with tempfile.TemporaryDirectory(prefix="key-check-", dir=directory) as copy:  # a running server locks its log

@@ -7,10 +7,10 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from orch.cluster.agent.node_starter import LOG_FILE
 from orch.cluster.agent.settings import AgentSettings, stored_names
 from orch.cluster.agent.status import Status
 from orch.common.storage.data_dir import write_file
+from orch.formats.settings.ray_mode import was_dedicated
 from orch.model.errors import StorageError
 
 log: Final = logging.getLogger("orch.agent")
@@ -19,13 +19,13 @@ MODE_FILE: Final = "ray-mode"
 
 
 def with_last_mode(settings: AgentSettings) -> AgentSettings:
-    """A new host starts dedicated. An earlier release stored no mode, but only dedicated hosts have `LOG_FILE`."""
+    """A new host starts dedicated."""
     if not settings.follows_cluster:
         return settings
     with suppress(OSError):
         return replace(settings, is_dedicated=(settings.data_dir / MODE_FILE).read_bytes() == b"dedicated")
     has_data = bool(stored_names(settings.data_dir))
-    return replace(settings, is_dedicated=not has_data or (settings.ray_dir / LOG_FILE).exists())
+    return replace(settings, is_dedicated=not has_data or was_dedicated(settings.ray_dir))
 
 
 def store_mode(settings: AgentSettings) -> None:

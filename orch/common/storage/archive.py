@@ -49,7 +49,7 @@ def _settings(options: Mapping[str, str]) -> BucketSettings:
 def _write_private(root: Path, path: str, data: bytes, *, overwrites: bool) -> None:
     """obstore neither syncs its files nor restricts their modes."""
     write_durably(root / path, data, overwrites=overwrites)
-    with suppress(OSError):  # release 0.3.0 left the cluster's directory open to all users
+    with suppress(OSError):  # the cluster's directory may exist already, open to all users
         if (top := root / path.partition("/")[0]).stat().st_mode & 0o077:
             top.chmod(0o700)
 

@@ -147,7 +147,7 @@ class NodeDatabase:
     def _make_private(self) -> None:
         """SQLite gives its `-wal` and `-shm` files the mode of the database, so that mode is set before they exist.
 
-        Files that an earlier release left readable are corrected too.
+        Existing files get that mode too.
         """
         self._path.touch(mode=0o600)
         for path in self._path.parent.glob(f"{self._path.stem}.*"):

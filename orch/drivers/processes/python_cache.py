@@ -107,7 +107,7 @@ class PythonCaches:
     def trim(self, now: float) -> tuple[NodeCache, ...]:
         """Retire the caches that exceed the budget or were not used for a week, and remove those without tasks.
 
-        Returns the remaining caches, except those of release 0.2.0, which do not name their namespace.
+        Returns the remaining caches, except those that do not name their namespace.
         """
         found = []
         with self._trimming:
@@ -130,7 +130,7 @@ class PythonCaches:
 
     def _trim(self, cache: Path, now: float) -> int:
         """Returns the cache's size, which is measured again only after a task has used the cache."""
-        _tasks(cache).mkdir(mode=0o700, exist_ok=True)  # a cache of release 0.2.0 has none
+        _tasks(cache).mkdir(mode=0o700, exist_ok=True)  # a stored cache may lack it
         used_at, was_used = _tasks(cache).stat().st_mtime_ns, _is_used(cache)
         measured_at, size = self._idle_sizes.pop(cache, (0, 0))
         size = size if measured_at == used_at and not was_used else self._measure(cache).apparent_bytes

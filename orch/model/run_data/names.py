@@ -39,8 +39,6 @@ WHOLE_OUTPUT_KEY: Final = "orch_whole_output"
 """Job metadata: a reader needs every byte of the logs, so the node keeps as much as its disk can spare."""
 LOST_OUTPUT_KEY: Final = "lost_output"
 """The detail of a task event with the bytes of output that the node could not write."""
-UPLOAD_MARKER: Final = "local/input.zip"
-"""The files that a Python run has unpacked from its upload have the modification time of this file."""
 INPUT_KEY: Final = "orch_input"
 """Job metadata: the job has an upload, which the node writes into the task directory.
 

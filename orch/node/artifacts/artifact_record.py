@@ -37,7 +37,7 @@ class ArtifactRecord:
         self._files = Confined(root)
         self._fetched: dict[bytes, _Fetched] = {}
         self.is_known = False
-        """Whether the record was stored. A release up to 0.4.0 stored no record."""
+        """Whether the record was stored. Without one, nobody knows which files are artifacts."""
         with suppress(OSError, msgspec.DecodeError):
             self._fetched = msgspec.msgpack.decode(self._path.read_bytes(), type=dict[bytes, _Fetched])
             self.is_known = True

@@ -1,14 +1,12 @@
 """The part of job history that a node keeps until the servers or the archive have it.
 
     <data>/spool/<allocation ID>/alloc/logs/    the logs of a batch allocation or replica whose directory was removed
-    <data>/spool/job-<digest>/blobs/            blobs of one job that release 0.3.0 moved here for the archive
 
 Each entry has a file `entry` that describes it. The file is renamed to `dropped` when a full disk costs the content.
 """
 
 from __future__ import annotations
 
-import hashlib
 import logging
 import threading
 import time
@@ -20,10 +18,11 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 
+from orch.formats.node import spooled_blobs
 from orch.model.allocs.alloc import Allocation
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import NotFound, OrchError
-from orch.model.jobs.job_history import HistoryKey, SpoolEntry
+from orch.model.jobs.job_history import SpoolEntry
 from orch.model.tenants.shares import eviction_order
 from orch.model.values import SECOND
 from orch.node.fs.confined import Confined
@@ -39,13 +38,12 @@ GRACE = 10 * SECOND
 """Even a full disk keeps an entry for this long, in which the leader usually fetches it."""
 ENTRY: Final = "entry"
 DROPPED: Final = "dropped"
-BLOBS: Final = "blobs"
 _LOCK: Final = threading.RLock()
 """Held while an entry is created, read or removed."""
 
 
-def _name_of(key: HistoryKey, alloc_id: str = "") -> str:
-    return alloc_id or f"job-{hashlib.sha256(pack(key)).hexdigest()[:32]}"
+def _name_of(entry: SpoolEntry) -> str:
+    return entry.alloc_id or spooled_blobs.entry_name(entry.key)
 
 
 @final
@@ -78,7 +76,7 @@ class Spool:
         return sorted(found, key=lambda one: one.time)
 
     def _add(self, entry: SpoolEntry, content: str) -> Path:
-        directory = self._root / _name_of(entry.key, entry.alloc_id)
+        directory = self._root / _name_of(entry)
         self._root.mkdir(mode=0o700, exist_ok=True)
         (directory / content).mkdir(parents=True, exist_ok=True)
         if not (directory / ENTRY).exists():
@@ -95,25 +93,23 @@ class Spool:
         """Remove entries that history no longer needs."""
         for entry in entries:
             with _LOCK:
-                self._remove(_name_of(entry.key, entry.alloc_id))
+                self._remove(_name_of(entry))
 
     def free_space(self, is_full: Callable[[], bool]) -> None:
         """Drop the content of entries while the disk `is_full`: the oldest of the largest namespace first."""
 
         def size_of(entry: SpoolEntry) -> int:
-            return used_bytes(str(self._root / _name_of(entry.key, entry.alloc_id)))
+            return used_bytes(str(self._root / _name_of(entry)))
 
         entries = [entry for entry in self.entries() if not entry.is_dropped] if is_full() else []
         for entry in eviction_order(entries, lambda entry: entry.key[0], size_of):
             if entry.time > time.time_ns() - GRACE or not is_full():
                 return
-            name = _name_of(entry.key, entry.alloc_id)
+            name = _name_of(entry)
             log.warning("the disk is nearly full: removing history of job %r that may not be archived", entry.key[1])
             with _LOCK, suppress(FileNotFoundError):  # released meanwhile
                 (self._root / name / ENTRY).replace(self._root / name / DROPPED)
-                self._remove(f"{name}/{'alloc' if entry.alloc_id else BLOBS}")
-
-    # --- logs --------------------------------------------------------------------------------------------------------
+                self._remove(f"{name}/{'alloc' if entry.alloc_id else spooled_blobs.DIRECTORY}")
 
     def keep_logs(self, alloc: Allocation, tasks: Iterable[str], logs: Path) -> None:
         """Move an allocation's log directory here, before the rest is removed."""
@@ -145,16 +141,3 @@ class Spool:
         check_log_request(tasks, task, kind, origin)
         files, name = self.files(alloc_id), f"{task}.{kind}"
         return follow_logs(files, name, offset=offset, origin="end" if origin == "end" else "start", follow=False)
-
-    # --- blobs -------------------------------------------------------------------------------------------------------
-
-    def blob_names(self, key: HistoryKey) -> list[str]:
-        """The job's blobs."""
-        return sorted(one.name for one in (self._root / _name_of(key) / BLOBS).glob("*"))
-
-    def blob(self, key: HistoryKey, name: str) -> bytes:
-        """One of those blobs. Raises: NotFound."""
-        try:
-            return (self._root / _name_of(key) / BLOBS / name).read_bytes()
-        except FileNotFoundError:
-            raise NotFound(f"the node has no blob {name}") from None

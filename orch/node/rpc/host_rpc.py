@@ -14,6 +14,7 @@ from orch.common.logs.recent_log import read_log
 from orch.common.protocols import to_node
 from orch.common.rpc.streams import Flow, Streams
 from orch.common.workers import fault
+from orch.formats.node import spooled_blobs
 from orch.model.encoding.codec import to_json
 from orch.model.errors import NotFound, SystemFailure
 from orch.model.method import Binding, Method, R
@@ -23,7 +24,6 @@ from orch.model.tenants.shares import (
 )
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.node.allocs.stacks import read_stacks
-from orch.node.fs.spool import Spool
 from orch.node.fs.volume_plugins import HostVolumeRequest
 from orch.node.metering import usage_history
 from orch.node.operations import Operations
@@ -133,8 +133,8 @@ class HostRPC:
 
         yield blocking(to_node.LOG_TAILS, lambda request: log_tails(runtime, request["alloc_ids"], request["limit"]))
         yield blocking(to_node.SEND_LOG, lambda request: send_log(runtime, **request))
-        yield blocking(to_node.LIST_BLOBS, lambda request: Spool(runtime.data_dir).blob_names(**request))
-        yield blocking(to_node.READ_BLOB, lambda request: Spool(runtime.data_dir).blob(**request))
+        yield blocking(to_node.LIST_BLOBS, lambda request: spooled_blobs.names(runtime.data_dir, **request))
+        yield blocking(to_node.READ_BLOB, lambda request: spooled_blobs.read(runtime.data_dir, **request))
 
     def _blocking(self, method: Method[Q, R], handler: Callable[[Q], R]) -> Binding:
         """Run the handler on a worker thread."""

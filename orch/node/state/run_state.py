@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from orch.common.interfaces import NodeStore, TaskHandle, Write
 from orch.core.lifecycle import events
+from orch.formats.node import old_rows
 from orch.model.allocs.alloc import TASK_PENDING, TASK_RUNNING, Allocation, TaskState
 from orch.model.jobs.job import Job
 from orch.model.record import Record
@@ -21,12 +22,11 @@ class RunState(Record):
     started_at: int = 0
     """When `max_run_duration` started to count."""
     boot_ids: Mapping[str, str] = {}
-    """`TaskContext.boot_id` of each task. Releases up to 0.4.0 have it only in the handles of supervised tasks."""
+    """`TaskContext.boot_id` of each task."""
 
     def boot_id_of(self, task: str) -> str:
         """Empty if it is unknown."""
-        handle = self.handles.get(task)
-        return self.boot_ids.get(task) or str(handle.state.get("boot_id", "") if handle else "")
+        return self.boot_ids.get(task) or old_rows.boot_id_in(self.handles.get(task))
 
 
 def task_id(alloc_id: str, task: str) -> str:
@@ -36,12 +36,7 @@ def task_id(alloc_id: str, task: str) -> str:
 
 def job_key(alloc: Allocation) -> str:
     """The database key of an allocation's job. A job that is purged and registered again repeats its versions."""
-    return f"{_earlier_job_key(alloc)}@{alloc.job_create_index}"
-
-
-def _earlier_job_key(alloc: Allocation) -> str:
-    """The key of releases up to 0.2.0."""
-    return f"{alloc.namespace}/{alloc.job_id}/{alloc.job_version}"
+    return f"{alloc.namespace}/{alloc.job_id}/{alloc.job_version}@{alloc.job_create_index}"
 
 
 def stored_allocs(database: NodeStore) -> list[tuple[Allocation, Job, RunState]]:
@@ -49,8 +44,8 @@ def stored_allocs(database: NodeStore) -> list[tuple[Allocation, Job, RunState]]
     jobs, runs = database.read("job", Job), database.read("run", RunState)
     found, used = [], dict[str, Job]()
     for alloc in database.read("alloc", Allocation).values():
-        job = jobs.get(job_key(alloc)) or jobs.get(_earlier_job_key(alloc))
-        if job is not None and (job_key(alloc) in jobs or alloc.job_create_index in (0, job.create_index)):
+        job = jobs.get(job_key(alloc)) or old_rows.job_of(alloc, jobs)
+        if job is not None:
             found.append((alloc, job, runs.get(alloc.id, RunState())))
             used[job_key(alloc)] = job
     moved = [Write("job", key, job) for key, job in used.items() if key not in jobs]

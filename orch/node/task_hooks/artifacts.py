@@ -62,7 +62,7 @@ class ArtifactsHook(TaskHook):
         return True
 
     def _download(self, position: int, record: ArtifactRecord, *, is_repair: bool) -> None:
-        """The record of an earlier release's allocation stays unknown: a repair does not learn about all files."""
+        """A record that was never stored stays unknown: a repair does not learn about all files."""
         context = self.context
         artifact, config = context.task.artifacts[position], context.shared.config
         admit = partial(record.admit, position, is_repair=is_repair)

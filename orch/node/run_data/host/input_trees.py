@@ -106,7 +106,7 @@ class InputTrees:
         return donors
 
     def _listings_of(self, path: Path) -> list[Path]:
-        """None for a tree of release 0.5.0, and otherwise one."""
+        """At most one."""
         return list((self._root / _LISTINGS).glob(f"{_listing_stem(path)}.*"))
 
     def obtain(self, tree: TreeID, fill: Callable[[Path], None], wait: Callable[[], None]) -> Path:

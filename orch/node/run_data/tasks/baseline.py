@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -15,11 +14,10 @@ import msgspec
 from orch.common.platform import disk
 from orch.core.run_data.leftovers import Start
 from orch.core.run_data.lineage import Lineage
-from orch.core.run_data.manifest import Kind
 from orch.core.run_data.saves import GoodFiles
-from orch.core.run_data.tree import Baseline, Status
-from orch.node.run_data.host.scanner import walk
-from orch.node.run_data.tasks.declared import paths_of, state_file, works_of
+from orch.core.run_data.tree import Baseline
+from orch.formats.node import old_baseline
+from orch.node.run_data.tasks.declared import state_file
 from orch.node.state.context import TaskContext
 
 NAME: Final = "baseline"
@@ -29,10 +27,7 @@ START: Final = "start"
 
 
 def has_baseline(context: TaskContext) -> bool:
-    if state_file(context, NAME).exists():
-        return True
-    listings = _earlier_listings(context)
-    return bool(listings) and len(listings) == len(works_of(context))
+    return state_file(context, NAME).exists() or old_baseline.exists(context)
 
 
 def save_baseline(context: TaskContext, baseline: Baseline) -> None:
@@ -70,7 +65,7 @@ def save_start(context: TaskContext, start: Start) -> None:
 
 
 def load_start(context: TaskContext) -> Start | None:
-    """None for a task that an earlier release has started."""
+    """None if the record is missing or damaged."""
     with suppress(OSError, msgspec.DecodeError):
         return msgspec.msgpack.decode(state_file(context, START).read_bytes(), type=Start)
     return None
@@ -88,23 +83,6 @@ def load_baseline(context: TaskContext) -> Baseline:
     try:
         if state_file(context, NAME).exists():
             return msgspec.msgpack.decode(state_file(context, NAME).read_bytes(), type=Baseline)
-        return _converted(context)
+        return old_baseline.load(context)
     except msgspec.DecodeError:
         return Baseline()
-
-
-def _earlier_listings(context: TaskContext) -> list[Path]:
-    """The baseline files of a task that release 0.3.0 started."""
-    return [path for kind in ("checkpoint", "output") if (path := state_file(context, f"{kind}.json")).exists()]
-
-
-def _converted(context: TaskContext) -> Baseline:
-    present = dict(walk(context.directory, paths_of(context.task).roots))
-    listing = {}
-    for file in _earlier_listings(context):
-        for path, size, mtime, _ in msgspec.json.decode(file.read_bytes(), type=list[tuple[bytes, int, float, str]]):
-            status = present.get(path, Status())
-            has_size = status.size == size or status.links > 1  # further names of a file were listed without a size
-            is_same = status.kind is Kind.DIRECTORY or (has_size and abs(status.mtime_ns / 1e9 - mtime) < 1e-6)
-            listing[path] = status if is_same else Status()
-    return Baseline(listing=listing)

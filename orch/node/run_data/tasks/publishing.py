@@ -76,7 +76,7 @@ def commit_candidates(
     if start is not None and part_of(context).ranks == 1:
         listing = dict(walk(context.directory, published.values()))
         own = leftovers.with_leftovers(own, start, listing)
-    # A task that an earlier release has started has no record of its start, and gets no warning about leftovers.
+    # A task without a record of its start gets no warning about leftovers.
     has_checkpoint = start is None or start.has_checkpoint
     records = []
     with connect(_OWN_STORE) as transfer, Sender(transfer.remote) as sender:

@@ -15,10 +15,10 @@ from orch.core.run_data import tree
 from orch.core.run_data.lineage import Lineage, Moment
 from orch.core.run_data.manifest import PACKED_BYTES, Entry, Kind, Manifest, chunks_of
 from orch.core.run_data.saves import GoodFiles
+from orch.formats.node import old_baseline
 from orch.model.run_data.generations import id_of
-from orch.model.run_data.names import INPUT_KEY, UPLOAD_MARKER
+from orch.model.run_data.names import INPUT_KEY
 from orch.model.run_data.stored import DataRecord, Part, split_digests
-from orch.node.run_data.host.scanner import Cursor
 from orch.node.run_data.tasks.declared import local_directories
 from orch.node.run_data.tasks.snapshot import Snapshot
 from orch.node.run_data.tasks.transfers import Transfer
@@ -80,10 +80,7 @@ class Uploader:
             return {path: status for path, status in listing.items() if path in written or path not in roots}
         if INPUT_KEY in self._context.alloc.job.meta:
             return written
-        # The runner of an earlier SDK unpacks the upload itself. Those copies must not replace what rank 0 wrote.
-        with Cursor(self._context.directory) as cursor:
-            marker = cursor.status(UPLOAD_MARKER.encode())
-        return {path: status for path, status in written.items() if not marker or status.mtime_ns != marker.mtime_ns}
+        return old_baseline.without_unpacked(self._context, written)
 
     def unknown_files(self, files: tree.Listing, busy: Collection[bytes] = ()) -> set[bytes]:
         """The files that must be read."""

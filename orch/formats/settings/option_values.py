@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
+from orch.config.files.layers import OPTION, Setting, under
 from orch.model.options import integrations, node
 from orch.model.options.option import Option
 
@@ -34,7 +35,18 @@ _UNCHECKED: Final[Mapping[Option[Any], Callable[[str], str] | None]] = {
 """How those releases read an invalid value. None: as the default."""
 
 
-def valid_spelling(name: str, text: str) -> str:
+def respell(*, into: dict[str, Setting]) -> Iterator[str]:
+    """Replace the invalid option values of a stored layer; yields warnings."""
+    for name, text in under(into, OPTION).items():
+        if (valid := _valid_spelling(name, text)) != text:
+            into[OPTION + name] = Setting(value=valid, source=into[OPTION + name].source)
+            yield (
+                f'the stored value "{text}" of {name} is invalid, and counts as {valid}; '
+                f"change it with -option {name}=VALUE"
+            )
+
+
+def _valid_spelling(name: str, text: str) -> str:
     """A valid value with the effect that a stored value had. Any other value is returned unchanged."""
     option = next((option for option in _UNCHECKED if option.name == integrations.plain_name(name)), None)
     if option is None:
