@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 import stat
 from collections.abc import Iterable
@@ -31,7 +30,7 @@ class NoJobFile(UserError):
 def read_text(where: str | Path) -> bytes:
     """The text of a job file.
 
-    Raises: NoJobFile when the file is missing, a directory, unreadable, too large or not UTF-8.
+    Raises: NoJobFile when the file is missing, a directory, unreadable, too large or not text.
     """
     try:
         if Path(where).is_dir():
@@ -47,19 +46,17 @@ def read_text(where: str | Path) -> bytes:
 def take_text(stream: SupportsRead[bytes], where: str) -> bytes:
     """The text of a job file as UTF-8, from any source, which `where` names in errors.
 
-    Raises: NoJobFile when the data is too large, or neither UTF-8 nor UTF-16.
+    Raises: NoJobFile when the data is too large, or not text.
     """
+    from orch.task.user_text import NotText, decode_text
+
     source = stream.read(MAX_SIZE + 1)
     if len(source) > MAX_SIZE:
         raise NoJobFile(where, f"not a job file: it is larger than {MAX_SIZE >> 20} MiB")
     try:
-        if source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # what `>` writes in Windows PowerShell
-            source = source.decode("utf-16").encode()
-        source.decode("utf-8")
-    except UnicodeDecodeError as error:
-        line = source.count(b"\n", 0, error.start) + 1
-        raise NoJobFile(where, f"not a job file: line {line} holds bytes that are not UTF-8 text") from None
-    return source
+        return decode_text(source, where).encode()
+    except NotText as error:
+        raise NoJobFile(where, error.reason) from None
 
 
 def host_at(directory: Path) -> Host:

@@ -27,7 +27,7 @@ TEXT = write_invitation(CONTEXT)
 FORMS: dict[str, Callable[[str], bytes]] = {
     "windows": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
     "powershell": lambda text: text.encode("utf-16"),
-    "mail": lambda text: ("Grüße\n" + textwrap.indent(text, "> ") + "--\n").encode("cp1252"),
+    "mail": lambda text: ("Grüße\n" + textwrap.indent(text, "> ") + "--\n").encode(),
     "chat": lambda text: f"```{text}```".replace("\n", "\u00a0").encode(),
 }
 

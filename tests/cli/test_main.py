@@ -81,7 +81,7 @@ def test_wrong_arguments_print_the_usage(run: Run) -> None:
     [
         (lambda path: None, "no such file or directory"),
         (lambda path: path.mkdir(), "it is a directory"),
-        (lambda path: path.write_bytes(b'job "x" {\n  \xff\xfe'), "line 2 holds bytes that are not UTF-8 text"),
+        (lambda path: path.write_bytes(b'job "x" {\n  \xff\xfe'), "line 2 is not valid text; save the file as UTF-8"),
         (lambda path: path.open("wb").truncate(100 << 20), "not a job file: it is larger than 16 MiB"),
         (lambda path: path.write_text('job "x" {'), "This block is never closed"),
     ],

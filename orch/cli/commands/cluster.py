@@ -7,7 +7,6 @@ import signal
 import threading
 import time
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from orch import cluster
@@ -291,11 +290,11 @@ def recover(call: Call) -> None:
 
 def _peers(name: str) -> tuple[tuple[int, ...], tuple[int, ...]]:
     """The voters and non-voters in a peers file."""
+    from orch.cli.files.hcl_file import read_text
+
     try:
-        listed = json.loads(Path(name).read_bytes())
+        listed = json.loads(read_text(name))
         ids = [(int(one["id"]), bool(one.get("non_voter", False))) for one in listed]
-    except OSError as error:
-        raise Failure(f"Error: cannot read {name}: {(error.strerror or '').lower()}") from None
     except (ValueError, TypeError, KeyError, AttributeError):
         raise Failure(f'{name} must be a list like [{{"id": "2"}}, {{"id": "3", "non_voter": true}}]') from None
     voters = tuple(server for server, is_reader in ids if not is_reader)

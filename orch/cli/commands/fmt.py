@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,7 +10,7 @@ from pathlib import Path
 from orch.cli.command import Call, command, switch
 from orch.cli.display.wrong_file import format_problems
 from orch.cli.failure import Failure
-from orch.cli.files.hcl_file import read_source
+from orch.cli.files.hcl_file import read_source, text_of
 
 SUFFIXES = (".nomad", ".hcl")
 
@@ -76,7 +77,7 @@ def _show_changes(call: Call, before: bytes, after: bytes, name: str) -> None:
     from difflib import unified_diff
 
     colours = {"-": "31", "+": "32", "@": "36"}
-    old, new = (text.decode("utf-8", "replace").splitlines() for text in (before, after))
+    old, new = (text_of(data, name).splitlines() for data in (before, after))
     for line in unified_diff(old, new, f"old/{name}", f"new/{name}", lineterm=""):
         colour = colours.get(line[0])
         call.say(call.colour(line, colour) if colour else line)
@@ -95,11 +96,13 @@ def _files(names: tuple[str, ...], *, is_recursive: bool) -> Iterator[Path]:
 
 
 def _formatted(call: Call, source: bytes, where: str) -> bytes:
+    """The formatted contents of a file, which keeps its encoding."""
     from orch.model.lang.hcl.format import fmt as formatted
     from orch.model.spec.files.parse_file import problems_of
 
-    text, diagnostics = formatted(source, where)
+    before = text_of(source, where).encode()
+    after, diagnostics = formatted(before, where)
     if diagnostics:
         wrong = format_problems(call, problems_of(diagnostics), where)
         raise Failure("\n".join(map(str, diagnostics)) if call.program == "nomad" else wrong)
-    return text
+    return source if after == before else after.decode().encode(json.detect_encoding(source))

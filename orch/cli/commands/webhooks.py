@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Literal
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option
 from orch.cli.display.render import table
 from orch.cli.failure import Failure
+from orch.cli.files.hcl_file import read_text
 from orch.sdk.client import api
 
 
@@ -24,10 +24,7 @@ def apply(call: Call) -> None:
     Jobs name the webhook in `notify`. Options that are left out keep their values.
     """
     name, file = call.args[0], call.text("secret-file")
-    try:
-        secret = Path(file).read_text(errors="replace").strip() if file else ""
-    except OSError as error:
-        raise Failure(f"Error: cannot read {file}: {error.strerror}") from None
+    secret = read_text(file).strip() if file else ""
     if file and not secret:
         raise Failure(f"Error: {file} is empty")
     with call.trying("Error: cannot apply the webhook"):

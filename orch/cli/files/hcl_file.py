@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import json
 import sys
 from pathlib import Path
@@ -25,14 +24,18 @@ def read_source(where: str) -> bytes:
 
 
 def read_text(where: str) -> str:
-    """The text of a UTF-8 or UTF-16 file, without a byte order mark. Raises: Failure."""
-    source = read_source(where)
-    is_utf16 = source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    """The text of a file, or of standard input (`-`). Raises: Failure."""
+    return text_of(read_source(where), where)
+
+
+def text_of(source: bytes, where: str) -> str:
+    """Like `read_text`, for the contents of the file."""
+    from orch.task.user_text import NotText, decode_text
+
     try:
-        return source.decode("utf-16" if is_utf16 else "utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = source.count(b"\n", 0, error.start) + 1
-        raise Failure(f"Error: cannot read {where}: line {line} is not valid UTF-8; save the file as UTF-8") from None
+        return decode_text(source, "standard input" if where == "-" else where)
+    except NotText as error:
+        raise Failure(f"Error: {error}") from None
 
 
 def read_block(where: str, block: str, *, is_json: bool = False) -> dict[str, Any]:
@@ -123,7 +126,7 @@ def _from_hcl1(text: str, where: str, block: str) -> dict[str, object]:
         return data
 
     try:
-        data: dict[str, object] = plain(parse(text.encode(), where))
+        data: dict[str, object] = plain(parse(text, where))
     except ConfigError as error:
         raise Failure(f"Error: cannot read {error}") from None
     if isinstance(outer := data.get(block), dict) and len(outer) == 1:

@@ -100,7 +100,7 @@ def _of_json(source: bytes, name: str) -> JobFile:
         warnings = tuple(_driver_warnings(job, name))
     except (AttributeError, TypeError):  # the JSON has the wrong shape, which validation reports with its place
         warnings = ()
-    return JobFile(job, {"Source": source.decode("utf-8", "replace"), "Format": "json"}, name, warnings)
+    return JobFile(job, {"Source": source.decode(), "Format": "json"}, name, warnings)
 
 
 def _of_hcl(call: Call, source: bytes, where: str) -> JobFile:
@@ -139,9 +139,11 @@ def _driver_warnings(job: Mapping[str, Any], name: str) -> Iterator[Problem]:
 
 
 def _variable_files(paths: Iterable[str]) -> Iterator[tuple[str, bytes]]:
+    from orch.cli.files.hcl_file import text_of
+
     for path in paths:
         try:
-            yield path, Path(path).read_bytes()
+            yield path, text_of(Path(path).read_bytes(), path).encode()
         except OSError as error:
             raise Failure(f"Error: cannot read the variable file {path}: {error.strerror}") from None
 

@@ -1,33 +1,31 @@
-"""Reads the variables of `-env-file`, in the format of a `.env` file."""
+"""Reads the variables of `-env-file`, in the format of python-dotenv. Only that flag imports this module."""
 
 from __future__ import annotations
 
-import codecs
+import io
 import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from orch.cli.failure import Failure
+from dotenv.parser import Binding, parse_stream
 
-_END: Final = r"[ \t]*(?:#[^\n]*)?(?:\n|\Z)"
-_BLANK_LINE: Final = re.compile(_END)
-_NAME: Final = re.compile(r"[ \t]*(?:export[ \t]+)?([A-Za-z_][\w.-]*)")
-_QUOTED: Final = re.compile(rf"""[ \t]*=[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)"){_END}""", re.DOTALL)
-_BARE: Final = re.compile(r"""[ \t]*=(?![ \t]*['"])([^\n]*)\n?""")
-_ESCAPES: Final = {"n": "\n", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
+from orch.cli.failure import Failure
+from orch.task.user_text import NotText, decode_text
+
+_NAME: Final = re.compile(r"[A-Za-z_][\w.-]*")
+"""Stricter than python-dotenv, to which a line of an unquoted key in base64 is a name."""
+_DOUBLE_QUOTED: Final = re.compile(r'[^=]*=\s*"')
 
 
 def read_env_file(path: str, environment: Mapping[str, str]) -> dict[str, str]:
     """Raises: Failure."""
     try:
-        data = Path(path).read_bytes()
-        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        return parse(data.decode("utf-16" if is_utf16 else "utf-8-sig"), environment)
+        return parse(decode_text(Path(path).read_bytes(), f"the -env-file {path}"), environment)
     except OSError as error:
         raise Failure(f"Error: cannot read the -env-file {path}: {(error.strerror or '').lower()}") from None
-    except UnicodeError:
-        raise Failure(f"Error: the -env-file {path} is not UTF-8 text: save the file as UTF-8") from None
+    except NotText as error:
+        raise Failure(f"Error: {error}") from None
     except ValueError as error:
         raise Failure(f"Error: the -env-file {path}, {error}") from None
 
@@ -37,36 +35,35 @@ def parse(text: str, environment: Mapping[str, str]) -> dict[str, str]:
 
     Raises: ValueError.
     """
-    text = re.sub(r"\r\n?", "\n", text)
     variables = {}
-    at = 0
-
-    def invalid(problem: str) -> ValueError:
-        number = text.count("\n", 0, at) + 1
-        return ValueError(f"line {number}: {problem}")
-
-    while at < len(text):
-        if found := _BLANK_LINE.match(text, at):
-            at = found.end()
+    for binding in parse_stream(io.StringIO(text, newline=None)):
+        if binding.error:
+            raise _invalid(binding, "expected NAME=value, with both quotes around the whole of a quoted value")
+        if binding.key is None:
             continue
-        if (name := _NAME.match(text, at)) is None:
-            raise invalid("expected NAME=value")
-        if found := _QUOTED.match(text, name.end()):
-            value = found[1] if found[2] is None else re.sub(r"\\(.)", _unescaped, found[2])
-        elif found := _BARE.match(text, name.end()):
-            value = re.split(r"[ \t]#", found[1])[0].strip(" \t")
-        elif (found := _BLANK_LINE.match(text, name.end())) is None:
-            raise invalid("expected NAME=value, with both quotes around the whole of a quoted value")
-        elif name[1] not in environment:
-            raise invalid("the line has no =, and names no variable of this shell")
-        else:
-            value = environment[name[1]]
+        if not _NAME.fullmatch(binding.key):
+            raise _invalid(binding, "expected NAME=value")
+        value = environment.get(binding.key) if binding.value is None else _value_of(binding)
+        if value is None:
+            raise _invalid(binding, "the line has no =, and names no variable of this shell")
         if "\0" in value:
-            raise invalid("a variable cannot hold a NUL character")
-        variables[name[1]] = value
-        at = found.end()
+            raise _invalid(binding, "a variable cannot hold a NUL character")
+        variables[binding.key] = value
     return variables
 
 
-def _unescaped(escape: re.Match[str]) -> str:
-    return _ESCAPES.get(escape[1], escape[0])
+def _value_of(binding: Binding) -> str | None:
+    r"""In double quotes `\$` is a dollar sign, as in a shell. python-dotenv lacks that escape."""
+    written = binding.original.string
+    if not _DOUBLE_QUOTED.match(written):
+        return binding.value
+    plain = re.sub(r"(\\\\)|\\(\$)", r"\1\2", written)
+    return next(parse_stream(io.StringIO(plain))).value
+
+
+def _invalid(binding: Binding, problem: str) -> ValueError:
+    """A binding starts with the blank lines above it."""
+    written, first_line = binding.original
+    blank = written.removesuffix(written.lstrip())
+    line = first_line + blank.count("\n")
+    return ValueError(f"line {line}: {problem}")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import codecs
 import hashlib
 import json
 import re
@@ -32,10 +31,14 @@ def write_invitation(context: Context) -> str:
 
 def read_invitation(data: bytes, source: str, *, now: float) -> Context:
     """The context in the file named `source`. Text around the block is ignored. Raises: BadRequest."""
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # PowerShell's `>` writes UTF-16
-    text = _compact(data.decode("utf-16" if is_utf16 else "utf-8", "ignore"))
+    from orch.task.user_text import NotText, decode_text
+
+    try:
+        text = _compact(decode_text(data, source)) if len(data) <= MAX_BYTES else ""
+    except NotText as error:
+        raise BadRequest(str(error)) from None
     blocks = text.split(_compact(INVITATION_BEGIN))[1:]
-    if not blocks or len(data) > MAX_BYTES:
+    if not blocks:
         raise BadRequest(f"{source} is not an invitation: pass the whole output of `orch team invite`")
     if len(blocks) > 1:
         raise BadRequest(f"{source} has {len(blocks)} invitations: save each in a file of its own")

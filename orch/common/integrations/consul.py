@@ -31,6 +31,7 @@ from orch.model.options.integrations import (
     clusters,
 )
 from orch.model.values import host_port
+from orch.task.user_text import NotText, decode_text
 
 TIMEOUT: Final = 10.0
 """Timeout in seconds of requests other than blocking queries."""
@@ -162,8 +163,11 @@ class ConsulAgent:
         if not self._token_file:
             return self._token
         try:
-            return within_deadline(self._token_file, Path(self._token_file).read_text).strip()
-        except (OSError, UnicodeDecodeError) as error:
+            data = within_deadline(self._token_file, Path(self._token_file).read_bytes)
+            return decode_text(data, f"the Consul token from {self._token_file}").strip()
+        except NotText as error:
+            raise SystemFailure(str(error)) from None
+        except OSError as error:
             raise SystemFailure(f"cannot read the Consul token from {self._token_file}: {error}") from error
 
     def _error(self, status: int, text: bytes) -> Exception:

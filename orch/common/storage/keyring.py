@@ -34,6 +34,7 @@ from msgspec.structs import replace
 
 from orch.model.errors import Forbidden, StorageError, UserError
 from orch.model.tenants.security import RootKey
+from orch.task.user_text import NotText, decode_text
 
 KEY_BYTES: Final = 32
 NONCE_BYTES: Final = 12
@@ -175,9 +176,11 @@ def read_master(path: str) -> bytes:
     if not path:
         return b""
     try:
-        master = bytes.fromhex(Path(path).read_text().strip())
+        master = bytes.fromhex(decode_text(Path(path).read_bytes(), f"the keyring file {path}").strip())
     except OSError as error:
         raise UserError(f"the keyring file {path} cannot be read: {error.strerror}") from error
+    except NotText as error:
+        raise UserError(str(error)) from None
     except ValueError as error:
         raise UserError(f"the keyring file {path} must hold 64 hexadecimal digits (`openssl rand -hex 32`)") from error
     if not master or len(master) % KEY_BYTES:

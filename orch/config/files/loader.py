@@ -37,6 +37,7 @@ from orch.model.options.drivers import DOCKER_ENDPOINT, DOCKER_TLS
 from orch.model.options.kinds import SWITCH
 from orch.node.host import host_checks
 from orch.server.options import SERVER_OPTIONS
+from orch.task.user_text import NotText, decode_text
 
 HOST_DIRECTORY: Final = os.environ.get("PROGRAMFILES", "C:\\Program Files") + "\\orch" if WINDOWS else "/etc/orch"
 """On Windows every user may create `C:\\etc`, and could then configure the agent."""
@@ -172,13 +173,14 @@ class _Reader:
                 data = stream.read(MAX_FILE_BYTES + 1)
             if len(data) > MAX_FILE_BYTES:
                 raise ConfigError(f"{file}: the file is larger than 1 MiB; is it a configuration file?")
-            document = parse(data, str(file))
+            text = decode_text(data, file)
+            document = parse(text, str(file))
         except OSError as error:
             self._problems.append(f"{file}: cannot read it: {error.strerror}")
-        except ConfigError as error:
+        except (ConfigError, NotText) as error:
             self._problems.append(str(error))
         else:
-            if not data.strip():
+            if not text.strip():
                 self.warnings.append(f"{file}: the file is empty")
             self._block((), document)
 

@@ -6,7 +6,6 @@ blocks on a line, and `${...}` as plain text. Labels become nested blocks, as th
 
 from __future__ import annotations
 
-import codecs
 import json
 import re
 import textwrap
@@ -63,19 +62,10 @@ _ESCAPE: Final = re.compile(r"\\(?:x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{
 _SIMPLE_ESCAPES: Final = dict(zip('abfnrtv\\"', '\a\b\f\n\r\t\v\\"', strict=True))
 
 
-def parse(data: bytes, file: str) -> Block:
+def parse(text: str, file: str) -> Block:
     """Parse a file; it is JSON if it starts with a brace. Raises: ConfigError with the file and the line."""
-    text = _decode(data, file).replace("\r\n", "\n").replace("\r", "\n")
+    text = text.replace("\r\n", "\n").replace("\r", "\n")
     return _Parser(text, file).document()
-
-
-def _decode(data: bytes, file: str) -> str:
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    try:
-        return data.decode("utf-16" if is_utf16 else "utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise ConfigError(f"{file}:{line}: the file is not valid UTF-8; save it as UTF-8") from None
 
 
 class _Parser:

@@ -24,6 +24,7 @@ from orch.model.errors import DriverError, OrchError
 from orch.model.lang.hcl import Diagnostics, Scope, parse_hcl
 from orch.model.spec.files.free_maps import read_free
 from orch.node.processes.executor import Supervisors
+from orch.task.user_text import NotText, decode_text
 
 log: Final = logging.getLogger("orch.drivers")
 
@@ -86,7 +87,12 @@ def _read_settings(directory: Path) -> dict[str, tuple[Sequence[str], Written]]:
     """Each plugin's `args` and `config`, by executable name."""
     settings: dict[str, tuple[Sequence[str], Written]] = {}
     for path in sorted(directory.glob("*.hcl")):
-        body, problems = parse_hcl(path.read_bytes(), str(path))
+        try:
+            text = decode_text(path.read_bytes(), path)
+        except NotText as error:
+            log.error("%s", error)
+            continue
+        body, problems = parse_hcl(text.encode(), str(path))
         found = Diagnostics()
         found.add(*problems)
         for block in body.blocks:

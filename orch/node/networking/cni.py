@@ -21,6 +21,7 @@ from orch.model.allocs.alloc import NetworkStatus
 from orch.model.errors import DriverError
 from orch.model.options.drivers import CNI_CONFIG_DIR, CNI_PATH
 from orch.node.processes.programs import programs_in, run_program
+from orch.task.user_text import decode_text
 
 log: Final = logging.getLogger("orch.runtime")
 INTERFACE: Final = "eth0"
@@ -167,7 +168,7 @@ class CniNetworks:
             if path.suffix not in (".conflist", ".conf", ".json"):
                 continue
             try:
-                described: Network = json.loads(path.read_text())
+                described: Network = json.loads(decode_text(path.read_bytes(), path))
             except (OSError, ValueError):
                 continue
             if isinstance(described, dict) and isinstance(described.get("name"), str):

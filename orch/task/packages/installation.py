@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from .. import environment
+from ..user_text import NotText
 from . import layers, poetry_sources
 from .environment_cache import cached, digest
 from .installer import InstallFailed, compile_bytecode, install, warn
@@ -50,7 +51,7 @@ def prepare(plan: Plan, python: str, local: Path) -> Path:
             _install_own(packages, path, local)
         if private and has_items:
             private.allow_reset(local)
-    except InstallFailed as failure:
+    except (InstallFailed, NotText) as failure:
         sys.exit(str(failure))
     except OSError as error:
         sys.exit(f"could not prepare the run's packages: {error}")

@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+from ..user_text import decode_text
+
 SETTING_PREFIXES = ("UV_", "PIP_")
 PATH_SETTINGS = ("FIND_LINKS", "CONSTRAINT", "OVERRIDE", "CONFIG_FILE", "INDEX", "INDEX_URL")
 """Endings of the installers' variables whose values may be paths."""
@@ -64,7 +66,7 @@ class Sources:
     def _pylock(self, lock: Path) -> None:
         """uv reads the lock. Only its local paths matter here, and Python 3.9 has no TOML parser."""
         self.has_pylock = True
-        named = (_path(name, lock.parent) for name in _PYLOCK_PATH.findall(text_of(lock)))
+        named = (_path(name, lock.parent) for name in _PYLOCK_PATH.findall(decode_text(lock.read_bytes(), lock)))
         paths = [path for path in named if path is not None and path.exists()]
         self.paths += paths
         self.can_change |= any(path.is_dir() for path in paths)  # a directory may be editable
@@ -100,15 +102,9 @@ def installer_arguments(lines: Sequence[str]) -> list[str]:
     return [*(word for option in options for word in option.groups() if word), "--", *packages]
 
 
-def text_of(path: Path) -> str:
-    """The text of a file that a user has written. PowerShell writes such files in UTF-16."""
-    data = path.read_bytes()
-    return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
-
-
 def lines_of(path: Path) -> Iterator[str]:
-    """The lines of a requirements file, without comments."""
-    for line in re.sub(r"\\\r?\n", " ", text_of(path)).splitlines():
+    """The lines of a requirements file, without comments. Raises: NotText, OSError."""
+    for line in re.sub(r"\\\r?\n", " ", decode_text(path.read_bytes(), path)).splitlines():
         if line := re.split(r"(?:^|\s)#", line)[0].strip():
             yield line
 

@@ -66,7 +66,7 @@ def test_rdma_asks_for_the_adapters():
         ("-meta OWN", "expected name=value"),
         ("-requeue-on-exit-code x", "expected an exit code"),
         ("-env-file absent", "cannot read the -env-file absent"),
-        ("-env-file latin", "is not UTF-8"),
+        ("-env-file latin", "latin: line 1 is not valid text"),
     ],
 )
 def test_errors(line, error):

@@ -32,8 +32,8 @@ def test_an_env_file_is_read_however_it_was_saved(tmp_path, encoding, ending):
 
 @pytest.mark.parametrize("line", ['A="private', "A='private'x", "private", "1=private", "A: private", "A=private\0"])
 def test_an_error_names_the_line_but_no_value(tmp_path, line):
-    (tmp_path / "env").write_text(f"B=1\n{line}\n")
-    with pytest.raises(Failure, match="env, line 2") as error:
+    (tmp_path / "env").write_text(f"B=1\n\n{line}\n")
+    with pytest.raises(Failure, match="env, line 3") as error:
         read_env_file(str(tmp_path / "env"), {})
     assert "private" not in str(error.value)
 
@@ -189,5 +189,14 @@ def test_a_hint_follows_the_projects_layout(tmp_path, files, module, settings, a
     assert advice in hint if advice else not hint
 
 
-def test_only_double_quotes_have_escapes():
-    assert parse(r"""A='\n'""" + "\n" + r'B="\$\\\q"', {}) == {"A": r"\n", "B": r"$\\q"}
+@pytest.mark.parametrize(
+    ("written", "value"),
+    [
+        (r"'\n\$\'\\'", "\\n\\$'\\"),
+        (r'"\$\\$\\\q\r"', "$\\$\\\\q\r"),
+        (r"\$\n # \"", r"\$\n"),
+        ('"${HOME}"', "${HOME}"),
+    ],
+)
+def test_escapes_depend_on_the_quotes_and_nothing_is_expanded(written, value):
+    assert parse(f"A={written}", {"HOME": "/"}) == {"A": value}

@@ -123,11 +123,10 @@ def test_a_disabled_vault_is_not_used(tmp_path: Path) -> None:
         ("a = <<EOT\nx", "no closing EOT"),
         ("a = " + "[" * 1000, "nested more than"),
         ("a " * 1000, "nested more than"),
-        (b'name = "\xe9"', "not valid UTF-8"),
     ],
-    ids=range(20),
+    ids=range(19),
 )
-def test_errors_name_the_location_and_the_fix(tmp_path: Path, text: str | bytes, message: str) -> None:
+def test_errors_name_the_location_and_the_fix(tmp_path: Path, text: str, message: str) -> None:
     with pytest.raises(ConfigError) as raised:
         read(tmp_path, text)
     assert str(raised.value).startswith(f"{tmp_path}/a.hcl:")

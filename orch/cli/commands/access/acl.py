@@ -6,7 +6,7 @@ from orch.cli.command import JSON, TEMPLATE, Call, command, option
 from orch.cli.commands.access.acl_tokens import token_text
 from orch.cli.display.render import pairs, table
 from orch.cli.display.tables import name_list
-from orch.cli.files.hcl_file import read_source
+from orch.cli.files.hcl_file import read_text
 from orch.sdk.client import api
 
 
@@ -16,7 +16,7 @@ def bootstrap(call: Call) -> None:
 
     Works once per cluster. To choose the secret ID, pass a file that contains it, or - for standard input.
     """
-    secret = read_source(call.args[0]).decode().strip() if call.args else ""
+    secret = read_text(call.args[0]).strip() if call.args else ""
     with call.trying("Error: cannot bootstrap ACLs"):
         token = call.send(api.put_acl_bootstrap({"BootstrapSecret": secret} if secret else None))
     if not call.prints_data(token):
@@ -86,7 +86,7 @@ def policy_apply(call: Call) -> None:
     request: dict[str, object] = {
         "Name": name,
         "Description": call.text("description"),
-        "Rules": read_source(where).decode("utf-8", "replace"),
+        "Rules": read_text(where),
     }
     if call.text("job"):
         space = call.text("namespace-of-job") or call.namespace or "default"

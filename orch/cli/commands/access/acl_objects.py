@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from orch.cli.command import JSON, TEMPLATE, Call, Command, command, option, switch
 from orch.cli.display.render import pairs, table
 from orch.cli.failure import Failure
-from orch.cli.files.hcl_file import read_source
+from orch.cli.files.hcl_file import read_text
 from orch.cli.flags import Flag
 from orch.sdk.client import api
 from orch.sdk.client.request import Request
@@ -165,7 +165,7 @@ def _given(call: Call, kind: Kind) -> dict[str, object]:
         if field == "Policies":
             value = [{"Name": one} for one in value]
         elif field == "Config":
-            text = read_source(value.removeprefix("@")) if value == "-" or value.startswith("@") else value
+            text = read_text(value.removeprefix("@")) if value == "-" or value.startswith("@") else value
             try:
                 value = json.loads(text)
             except ValueError as error:

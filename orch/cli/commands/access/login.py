@@ -15,7 +15,7 @@ from urllib.parse import parse_qs, urlsplit
 from orch.cli.command import JSON, TEMPLATE, Call, command, option
 from orch.cli.commands.access.acl_tokens import token_text
 from orch.cli.failure import Failure
-from orch.cli.files.hcl_file import read_source
+from orch.cli.files.hcl_file import read_text
 from orch.model import responses
 from orch.sdk.client import api
 
@@ -68,7 +68,7 @@ def _by_token(call: Call, method: str) -> responses.ACLToken:
     secret = call.text("login-token")
     if not secret:
         raise Failure("A JWT auth method needs -login-token=<jwt>, or -login-token=- for standard input")
-    secret = read_source("-").decode().strip() if secret == "-" else secret
+    secret = read_text("-").strip() if secret == "-" else secret
     with call.trying("Error: cannot log in"):
         return call.send(api.put_acl_login({"AuthMethodName": method, "LoginToken": secret}))
 

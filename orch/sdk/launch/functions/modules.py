@@ -21,7 +21,7 @@ from typing import Final
 
 from pathspec import GitIgnoreSpec
 
-from orch.sdk.launch.uploads.project_files import files_of
+from orch.sdk.launch.uploads.project_files import files_of, ignore_lines
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -109,7 +109,7 @@ def _files_of(package: Path) -> list[Path]:
         return files
     for directory in package.parents:
         if directory.is_relative_to(Path.cwd().resolve()) and (path := directory / ".gitignore").is_file():
-            rules = GitIgnoreSpec.from_lines(path.read_text("utf-8-sig", errors="replace").splitlines())
+            rules = GitIgnoreSpec.from_lines(ignore_lines(path))
             files = [one for one in files if not rules.match_file(one.relative_to(directory).as_posix())]
     return files
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from orch.model.errors import BadRequest
 from orch.sdk.launch.imports.copy_objects import ACCOUNT, KEY_ID, SECRET_KEY, TOKEN, Location
+from orch.task.user_text import NotText, decode_text
 
 _BUCKET: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
 _ENDPOINT: Final = re.compile(r"https?://[A-Za-z0-9._:\[\]-]+(/[A-Za-z0-9._/-]*)?")
@@ -70,9 +71,11 @@ def _gcs_secrets(environment: Mapping[str, str]) -> dict[str, str]:
             f"run `{_GCS_TOKEN}`. {_PUBLIC}"
         )
     try:
-        account = json.loads(Path(path).read_bytes())
+        account = json.loads(decode_text(Path(path).read_bytes(), path))
     except OSError as error:
         raise BadRequest(f"cannot read {path}, which GOOGLE_APPLICATION_CREDENTIALS names: {error.strerror}") from None
+    except NotText as error:
+        raise BadRequest(str(error)) from None
     except ValueError:
         account = None
     if not isinstance(account, dict) or not {"private_key", "private_key_id", "client_email"} <= account.keys():

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from orch.model.errors import BadRequest
-from orch.sdk.launch.pins.documents import items, normalized, texts
-from orch.task.packages.requirements import lines_relative_to, text_of
+from orch.sdk.launch.pins.documents import items, normalized, text_of, texts
+from orch.task.packages.requirements import lines_relative_to
 from orch.task.packages.versions import is_specifier
 
 FILES: Final = ("environment.yml", "environment.yaml")

@@ -5,15 +5,24 @@ from __future__ import annotations
 import re
 import tomllib
 from collections.abc import Mapping
+from importlib.util import decode_source
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from orch.model.errors import BadRequest
-from orch.task.packages.requirements import text_of
+from orch.task.user_text import NotText, decode_text
 
 Table: TypeAlias = Mapping[str, Any]
 _INLINE_START: Final = "# /// script"
 _INLINE_END: Final = "# ///"
+
+
+def text_of(path: Path) -> str:
+    """The text of a file in a run's project. Raises: BadRequest, OSError."""
+    try:
+        return decode_text(path.read_bytes(), path)
+    except NotText as error:
+        raise BadRequest(str(error)) from None
 
 
 def load(path: Path) -> Table:
@@ -27,9 +36,10 @@ def load(path: Path) -> Table:
 def inline_metadata(script: Path) -> Table:
     """The `# /// script` block of PEP 723; empty without a block. Raises: BadRequest."""
     try:
-        lines = [line.rstrip() for line in text_of(script).splitlines()]
-    except OSError as error:
+        source = decode_source(script.read_bytes())  # Python has its own rule for the encoding of a script
+    except (OSError, SyntaxError, UnicodeError) as error:
         raise BadRequest(f"cannot read {script}: {error}") from None
+    lines = [line.rstrip() for line in source.splitlines()]
     if _INLINE_START not in lines:
         return {}
     comments = []

@@ -23,6 +23,7 @@ from orch.sdk.launch.transfers import listed
 from orch.sdk.launch.uploads.project_files import files_of
 from orch.task.packages.pins import SURROUNDINGS, Pins
 from orch.task.packages.requirements import Sources
+from orch.task.user_text import NotText
 
 LOCK_SECONDS: Final = 60
 _USE_IMAGE: Final = "install it into an image, and use -image"
@@ -141,7 +142,10 @@ def _add_local_sources(env: Mapping[str, str], directory: str, *, into: Packages
     if into.project:
         return
     root = into.root
-    paths = Sources(root, [*into.pip, *(f"-r {name}" for name in into.requirements)], env).paths
+    try:
+        paths = Sources(root, [*into.pip, *(f"-r {name}" for name in into.requirements)], env).paths
+    except NotText as error:
+        raise BadRequest(str(error)) from None
     for path in paths:
         if path.is_relative_to(root) and not path.exists():
             raise BadRequest(f"the requirements name {path}, which does not exist")

@@ -17,6 +17,7 @@ from orch.task.packages import interpreters
 from orch.task.packages.pins import PythonRequest
 from orch.task.packages.requirements import lines_of
 from orch.task.packages.versions import allows, is_specifier, numbers, shown
+from orch.task.user_text import NotText
 
 VERSION_FILE: Final = ".python-version"
 SAMPLED_NODES: Final = 50
@@ -54,6 +55,8 @@ def version_file(directory: Path) -> PythonPin | None:
             line = next(lines_of(above / VERSION_FILE), "system")
         except OSError:
             continue
+        except NotText as error:
+            raise BadRequest(str(error)) from None
         if line == "system":
             return None
         if specifier := specifier_of(line.split()[0].partition("/envs/")[0]):

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import codecs
-import functools
 import heapq
 import io
 import itertools
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from orch.model.errors import BadRequest
 from orch.model.runs.calls import MAX_ITEMS
+from orch.task.user_text import NotText, decode_text
 
 MAX_INDEX: Final = 10**18 - 1
 MAX_LINE_BYTES: Final = (128 << 10) - len("ORCH_ARRAY_LINE=\0")
@@ -21,12 +21,6 @@ MAX_LIST_BYTES: Final = 1 << 30
 BLOCK_BYTES: Final = 1 << 20
 _PART: Final = re.compile(r"([0-9]{1,18})(?:-([0-9]{1,18})(?::([0-9]{1,18}))?)?")
 _FORMS: Final = "write indexes and ranges, as in 0-99, 1,3,10-20 or 0-99:10"
-_ENCODINGS: Final = (
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
 
 
 class Indexes(NamedTuple):
@@ -79,47 +73,29 @@ def checked_range(indexes: range) -> Indexes:
 
 
 def parse_lines(data: bytes | io.BufferedIOBase, source: str) -> list[bytes]:
-    """The lines that are not blank, without trailing spaces. Any bytes count as text. Raises: BadRequest, OSError.
-
-    The reading ends at the first limit, so the input may be endless.
-    """
+    """The lines that are not blank, in UTF-8 and without trailing spaces. Raises: BadRequest, OSError."""
     file = io.BytesIO(data) if isinstance(data, bytes) else data
-    return checked_lines(_numbered_lines(_utf8_blocks(file, source), source), source)
-
-
-def _utf8_blocks(file: io.BufferedIOBase, source: str) -> Iterator[bytes]:
-    first = file.read(BLOCK_BYTES)
-    rest = iter(functools.partial(file.read, BLOCK_BYTES), b"") if len(first) == BLOCK_BYTES else ()
-    blocks = itertools.chain([first], rest)
-    encoding = next((name for mark, name in _ENCODINGS if first.startswith(mark)), "")
     try:
-        yield from map(str.encode, codecs.iterdecode(blocks, encoding)) if encoding else blocks
-    except UnicodeError as error:
-        raise BadRequest(f"{source} starts as {encoding.upper()}, but is not: {error}. Save it as UTF-8") from None
+        lines = decode_text(_read_bounded(file, source), source).encode().splitlines()
+    except NotText as error:
+        raise BadRequest(str(error)) from None
+    unmarked = (line.removeprefix(codecs.BOM_UTF8) for line in lines)  # `cat` keeps inner byte order marks
+    numbered = ((number, line.rstrip(b" ")) for number, line in enumerate(unmarked, 1) if line.strip())
+    return checked_lines(numbered, source)
 
 
-def _numbered_lines(blocks: Iterable[bytes], source: str) -> Iterator[tuple[int, bytes]]:
-    count = 0
-    size = 0
-    unfinished = b""
-    for block in itertools.chain(blocks, [b"\n\n"]):
-        size += len(block)
-        if size > MAX_LIST_BYTES or count > 4 * MAX_ITEMS:
+def _read_bounded(file: io.BufferedIOBase, source: str) -> bytes:
+    """The reading ends at the first limit, so the input may be endless."""
+    content = io.BytesIO()
+    line_ends = 0
+    while block := file.read(BLOCK_BYTES):
+        content.write(block)
+        line_ends += max(block.count(b"\n"), block.count(b"\r"))
+        if content.tell() > MAX_LIST_BYTES or line_ends > 4 * MAX_ITEMS:
             raise BadRequest(f"{source} is too long: split it, or let each item handle a batch")
-        if len(unfinished) > 8 * MAX_LINE_BYTES:
-            raise _too_long(count + 1, source, f"more than {8 * MAX_LINE_BYTES}")
-        *lines, unfinished = (unfinished + block).splitlines(keepends=True) or [b""]
-        for number, line in enumerate(lines, count + 1):
-            if (text := line.removeprefix(codecs.BOM_UTF8)).strip():  # `cat` keeps inner BOMs
-                yield number, text.rstrip(b" \r\n")
-        count += len(lines)
-
-
-def _too_long(number: int, source: str, size: int | str) -> BadRequest:
-    return BadRequest(
-        f"line {number} of {source} has {size} bytes, and a variable holds at most {MAX_LINE_BYTES}: "
-        "put the data into a file, and list the file's name"
-    )
+        if len(block) < BLOCK_BYTES:  # a terminal would wait for a second end of input
+            break
+    return content.getvalue()
 
 
 def checked_lines(numbered: Iterable[tuple[int, bytes]], source: str) -> list[bytes]:
@@ -129,7 +105,10 @@ def checked_lines(numbered: Iterable[tuple[int, bytes]], source: str) -> list[by
         if b"\0" in line:
             raise BadRequest(f"line {number} of {source} has a null byte, which no variable can hold: use UTF-8 text")
         if len(line) > MAX_LINE_BYTES:
-            raise _too_long(number, source, len(line))
+            raise BadRequest(
+                f"line {number} of {source} has {len(line)} bytes, and a variable holds at most {MAX_LINE_BYTES}: "
+                "put the data into a file, and list the file's name"
+            )
         lines.append(line)
     _check_count(len(lines), source)
     return lines

@@ -20,6 +20,7 @@ from orch.sdk.client.contexts import INVITATION_BEGIN
 from orch.sdk.launch.settings.run_inputs import inside
 from orch.sdk.launch.transfers import KEPT, PARTIAL, listed, parents
 from orch.sdk.launch.uploads.git_state import git_names
+from orch.task.user_text import NotText, decode_text
 
 if TYPE_CHECKING:
     from pathspec import GitIgnoreSpec
@@ -285,7 +286,7 @@ class _Ignored:
         """Innermost first."""
         if prefix not in self._rules:
             path = self._root / prefix / ".gitignore"
-            lines = path.read_text("utf-8-sig", errors="replace").splitlines() if path.is_file() else ()
+            lines = ignore_lines(path) if path.is_file() else ()
             outer = [] if prefix == self._top else self._rules_for(prefix[: prefix.rfind("/", 0, -1) + 1])
             self._rules[prefix] = [(prefix, _ignore_rules(lines)), *outer] if lines else outer
         return self._rules[prefix]
@@ -300,6 +301,14 @@ def _ignored_by_git(directory: Path) -> set[str] | None:
     directories = b"".join(name[:-1] + b"\0" for name in names if name.endswith(b"/"))
     whole = git_names(directory, "check-ignore", "-z", "--stdin", given=directories) if directories else []
     return {os.fsdecode(name) for name in (*names, *(whole or ())) if not name.endswith(b"/")}
+
+
+def ignore_lines(path: Path) -> list[str]:
+    """The lines of a `.gitignore` file. Raises: BadRequest, OSError."""
+    try:
+        return decode_text(path.read_bytes(), path).splitlines()
+    except NotText as error:
+        raise BadRequest(str(error)) from None
 
 
 def _ignore_rules(lines: Sequence[str]) -> GitIgnoreSpec:

@@ -41,6 +41,7 @@ from orch.server.api.http.permissions import MANAGEMENT, OPEN, PUBLIC, SELF
 from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import PAGED, ApiResponse, Found, ask, call, read
 from orch.server.server import Server
+from orch.task.user_text import NotText, decode_text
 
 R = TypeVar("R", bound=Record)
 
@@ -93,9 +94,12 @@ async def bootstrap(server: Server, query: Query) -> ApiResponse:
 
 def _reset_index(server: Server) -> int:
     try:
-        text = Path(str(server.settings.get("data_dir", "")), RESET_FILE).read_text().strip()
+        data = Path(str(server.settings.get("data_dir", "")), RESET_FILE).read_bytes()
+        text = decode_text(data, RESET_FILE).strip()
     except OSError:
         return 0
+    except NotText as error:
+        raise BadRequest(str(error)) from None
     return int(text) if text.isascii() and text.isdecimal() else 0
 
 

@@ -113,8 +113,9 @@ def test_a_wrong_selection_is_rejected(tmp_path, settings, message):
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_files_from_windows_are_read(tmp_path, encoding):
-    for name, text in {"s.py": SCRIPT, ".python-version": "# ours\n3.12\n", "environment.yml": CONDA}.items():
+    for name, text in {".python-version": "# ours\n3.12\n", "environment.yml": CONDA}.items():
         (tmp_path / name).write_text(text, encoding, newline="\r\n")
+    (tmp_path / "s.py").write_text(f"# coding: cp1252\n# é\n{SCRIPT}", "cp1252", newline="\r\n")
     packages = packages_of(tmp_path, {}, tmp_path / "s.py", {})
     assert (packages.pins["inline"], packages.python.specifier) == (["rich"], ">=3.12")
     assert python.version_file(tmp_path).specifier == "==3.12.*"

@@ -21,10 +21,10 @@ class Endless(io.BufferedIOBase):
         return self.text * (size // len(self.text))
 
 
-@pytest.mark.parametrize(("text", "error"), [(b"y\n", "more than 1000 items"), (b"\n", "too long"), (b"y", "line 1")])
-def test_endless_input_is_rejected(text, error, monkeypatch):
-    monkeypatch.setattr(array_items, "MAX_ITEMS", 1000)
-    with pytest.raises(BadRequest, match=error):
+@pytest.mark.parametrize(("text", "limit"), [(b"y\n", "MAX_ITEMS"), (b"\r", "MAX_ITEMS"), (b"y", "MAX_LIST_BYTES")])
+def test_endless_input_is_rejected(text, limit, monkeypatch):
+    monkeypatch.setattr(array_items, limit, 1000)
+    with pytest.raises(BadRequest, match="the input is too long"):
         arrays.prepare({"each": Endless(text)})
 
 
