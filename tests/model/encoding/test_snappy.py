@@ -23,3 +23,12 @@ def test_compressed_block_with_copies_is_read() -> None:
 def test_corrupt_block_is_rejected(block: bytes) -> None:
     with pytest.raises(ValueError, match="the payload"):
         unwrap(block)
+
+
+def test_a_block_cannot_make_the_library_allocate_gigabytes() -> None:
+    with pytest.raises(ValueError, match="declares 4294967295 bytes, which its 7 bytes cannot hold"):
+        unwrap(b"\xff\xff\xff\xff\x0f\x00a")
+
+
+def test_the_stored_blocks_of_earlier_releases_are_read() -> None:
+    assert unwrap(b"\x02\xf4\x01\x00ab") == b"ab"  # a literal with a needlessly wide length
