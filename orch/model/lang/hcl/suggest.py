@@ -3,30 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from difflib import get_close_matches
 
-MAX_DISTANCE = 2
-"""Maximum edit distance of a suggestion."""
+MIN_SIMILARITY = 0.65
+"""Admits one wrong letter in three. At difflib's default of 0.6, twice as many unrelated names get a suggestion."""
 
 
 def near_miss(given: str, known: Iterable[str]) -> str | None:
-    """The first known name that is at most two edits away."""
-    for name in known:
-        if abs(len(name) - len(given)) <= MAX_DISTANCE and edit_distance(given, name) <= MAX_DISTANCE:
-            return name
-    return None
+    """The known name that is most like the given name, if any is close."""
+    return next(iter(get_close_matches(given, known, 1, MIN_SIMILARITY)), None)
 
 
 def did_you_mean(given: str, known: Iterable[str]) -> str:
     """A sentence to append to a message; empty without a suggestion."""
     near = near_miss(given, known)
     return f' Did you mean "{near}"?' if near is not None else ""
-
-
-def edit_distance(one: str, other: str) -> int:
-    """The Levenshtein distance between two strings."""
-    row = list(range(len(other) + 1))
-    for i, char in enumerate(one, 1):
-        before, row[0] = row[0], i
-        for j, wanted in enumerate(other, 1):
-            before, row[j] = row[j], min(row[j] + 1, row[j - 1] + 1, before + (char != wanted))
-    return row[-1]
