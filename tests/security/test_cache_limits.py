@@ -19,7 +19,13 @@ def test_a_sized_cache_evicts_its_oldest_entries() -> None:
     for value, key in enumerate("abcad"):
         cache.put(key, value, 1000)
     assert [cache.get(key) for key in "abcd"] == [3, None, 2, 4]
-    assert cache.size == 3 * (1000 + ENTRY_BYTES)
+
+
+def test_empty_values_count_too() -> None:
+    cache: SizedCache[int, int] = SizedCache(2 * ENTRY_BYTES)
+    for key in range(3):
+        cache.put(key, key, 0)
+    assert [cache.get(key) for key in range(3)] == [None, 1, 2]
 
 
 def test_an_oversized_entry_stays_only_until_the_next_entry() -> None:
@@ -27,7 +33,7 @@ def test_an_oversized_entry_stays_only_until_the_next_entry() -> None:
     cache.put("large", 1, 5000)
     assert cache.get("large") == 1
     cache.put("small", 2, 0)
-    assert (cache.get("large"), cache.size) == (None, ENTRY_BYTES)
+    assert (cache.get("large"), cache.get("small")) == (None, 2)
 
 
 def test_the_json_cache_is_bounded_and_keeps_no_job_alive() -> None:

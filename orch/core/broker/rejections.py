@@ -10,6 +10,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import final
 
+from cachetools import LRUCache
 from msgspec.structs import replace
 
 from orch.model.options.server import REJECTION_THRESHOLD, REJECTION_WINDOW
@@ -38,7 +39,7 @@ class RejectionTracker:
 
     def __init__(self, policy: RejectionPolicy | None = None) -> None:
         self._policy = policy or RejectionPolicy()
-        self._times: dict[str, deque[int]] = {}  # most recently rejected node last
+        self._times: LRUCache[str, deque[int]] = LRUCache(self._policy.max_nodes)
         self._allowance = float(self._policy.burst)
         self._since = 0
 
@@ -52,13 +53,10 @@ class RejectionTracker:
         return replace(result, ineligible_nodes=bad) if bad else result
 
     def _is_bad(self, node_id: str, now: int) -> bool:
-        times = self._times.pop(node_id, None) or deque()
+        times = self._times.setdefault(node_id, deque())
         times.append(now)
         while times[0] <= now - self._policy.window:
             times.popleft()
-        self._times[node_id] = times
-        if len(self._times) > self._policy.max_nodes:
-            del self._times[next(iter(self._times))]
         return len(times) >= self._policy.threshold
 
     def _may_act(self, now: int) -> bool:

@@ -13,6 +13,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, final
 
+from cachetools import FIFOCache
+
 from orch.model.allocs.alloc import (
     COMPLETE,
     FAILED,
@@ -134,7 +136,8 @@ class FakeNodes:
     rng: Rng
     _played: dict[str, _Played] = field(default_factory=dict)
     _due: TimerHeap[str] = field(default_factory=TimerHeap)
-    _ended: dict[str, None] = field(default_factory=dict)  # until the servers have acknowledged the status
+    _ended: FIFOCache[str, None] = field(default_factory=lambda: FIFOCache(MAX_TERMINAL))
+    """Until the servers have acknowledged the status."""
     _parts: dict[tuple[str, str, int, str], tuple[_Part, tuple[str, ...]]] = field(default_factory=dict)
 
     def __len__(self) -> int:
@@ -206,8 +209,6 @@ class FakeNodes:
             else:
                 del self._played[alloc_id]
                 self._ended[alloc_id] = None
-                if len(self._ended) > MAX_TERMINAL:
-                    del self._ended[next(iter(self._ended))]
         return tuple(found)
 
     def _plan_next(self, alloc_id: str, now: int, *, into: _Played) -> None:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Hashable
+from operator import itemgetter
 from typing import Final, Generic, TypeVar, final
+
+from cachetools import FIFOCache
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
@@ -18,10 +20,7 @@ class SizedCache(Generic[K, V]):
     """Evicts the oldest entries beyond `max_bytes`. The newest entry stays whatever its size. Not thread-safe."""
 
     def __init__(self, max_bytes: int) -> None:
-        self._max_bytes = max_bytes
-        self._entries: OrderedDict[K, tuple[V, int]] = OrderedDict()
-        self.size = 0
-        """The bytes charged for all entries."""
+        self._entries: FIFOCache[K, tuple[V, int]] = FIFOCache(max_bytes, getsizeof=itemgetter(1))
 
     def get(self, key: K) -> V | None:
         """The cached value, if any."""
@@ -30,9 +29,4 @@ class SizedCache(Generic[K, V]):
 
     def put(self, key: K, value: V, size: int) -> None:
         """Cache a value of `size` bytes as the newest entry."""
-        if (replaced := self._entries.pop(key, None)) is not None:
-            self.size -= replaced[1]
-        self._entries[key] = (value, size + ENTRY_BYTES)
-        self.size += size + ENTRY_BYTES
-        while self.size > self._max_bytes and len(self._entries) > 1:
-            self.size -= self._entries.popitem(last=False)[1][1]
+        self._entries[key] = (value, min(size + ENTRY_BYTES, int(self._entries.maxsize)))

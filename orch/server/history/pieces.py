@@ -6,10 +6,11 @@ import asyncio
 import hashlib
 import time
 import zlib
-from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar, final
+
+from cachetools import FIFOCache
 
 from orch.common.protocols import to_node
 from orch.common.rpc.transport import NoActor
@@ -39,12 +40,17 @@ OpenLog = tuple[int, Callable[[int], AsyncIterator[memoryview]]]
 
 CACHE_BYTES: Final = 64 << 20
 """The logs of a job are read one stream at a time, and many streams share a piece."""
+CACHE_PIECES: Final = 256
 NODE_SECONDS: Final = 10.0
 EVICTED: Final = "evicted from the history of jobs: see the server option history.max_mb"
 
 
 class NodeUnreachable(SystemFailure):
     """The node with the only copy does not respond, and may return."""
+
+
+def _charged_bytes(data: bytes) -> int:
+    return max(len(data), CACHE_BYTES // CACHE_PIECES)
 
 
 def _short_digest(text: str) -> str:
@@ -70,7 +76,7 @@ class Pieces:
         url = self.policy.archive_url
         self.archive_owner = ArchiveOwner(backend, Archive(options), url) if url else None
         self.archive = Archive(options, self.archive_owner.confirm) if self.archive_owner else None
-        self._cache: OrderedDict[str, bytes] = OrderedDict()
+        self._cache: FIFOCache[str, bytes] = FIFOCache(CACHE_BYTES, getsizeof=_charged_bytes)
 
     def prefix(self, row: JobHistory) -> str:
         """Where the archive has the job's objects. The create index tells jobs of one ID apart."""
@@ -163,11 +169,11 @@ class Pieces:
             if (packed := await self._any_copy(row, piece)) is None:
                 return None
             try:
-                data = self._cache[piece.name] = await asyncio.to_thread(zlib.decompress, packed)
+                data = await asyncio.to_thread(zlib.decompress, packed)
             except zlib.error:
                 raise SystemFailure(f'the history of job "{row.job_id}" is damaged ({piece.name})') from None
-            while sum(map(len, self._cache.values())) > CACHE_BYTES or len(self._cache) > 256:
-                self._cache.popitem(last=False)
+            if len(data) <= CACHE_BYTES:
+                self._cache[piece.name] = data
         return unpack(data, kind) if len(data) < 1 << 18 else await asyncio.to_thread(unpack, data, kind)
 
     async def _any_copy(self, row: JobHistory, piece: HistoryPiece) -> bytes | None:

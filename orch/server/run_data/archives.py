@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 import os
 import posixpath
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Final, final
 
+from cachetools import LRUCache
 from msgspec.structs import replace
 
 from orch.common.run_data import tar
@@ -39,7 +39,7 @@ class Archives:
         self._host = host
         self._workers = workers
         self._contents = contents
-        self._views: OrderedDict[tuple[Owner, Archive], tar.TarView | None] = OrderedDict()
+        self._views: LRUCache[tuple[Owner, Archive], tar.TarView | None] = LRUCache(VIEWS)
         self._conversions: dict[Owner, asyncio.Task[None]] = {}
         self._threads = asyncio.Semaphore(2)
         """Leaves the event loop's other threads to the rest of the server."""
@@ -141,9 +141,6 @@ class Archives:
         if key not in self._views:
             async with self._threads:
                 self._views[key] = await asyncio.to_thread(open_view)
-        self._views.move_to_end(key)
-        if len(self._views) > VIEWS:
-            self._views.popitem(last=False)
         return self._views[key]
 
 

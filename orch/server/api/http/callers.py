@@ -15,13 +15,15 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections import Counter, OrderedDict, deque
+from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Hashable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cached_property, partial
 from typing import Any, Final, TypeVar, final
 from weakref import WeakValueDictionary
+
+from cachetools import FIFOCache
 
 from orch.common.limits.turns import Turns
 from orch.common.rpc.admission import Admission, Seat
@@ -93,7 +95,7 @@ class Callers:
 
     def __init__(self, settings: Mapping[str, object], admission: Admission) -> None:
         self.admission = admission
-        self.lists: OrderedDict[Hashable, None] = OrderedDict()
+        self.lists: FIFOCache[Hashable, None] = FIFOCache(KNOWN_LISTS)
         """The reads that were long lists when they were last served."""
         self.list_turn = asyncio.Lock()
         self.body_limit = BODY_MEMORY_MB.of(settings) << 20
@@ -314,8 +316,6 @@ class Visit:
         lists.pop(self._read, None)
         if is_list:
             lists[self._read] = None
-            if len(lists) > KNOWN_LISTS:
-                lists.popitem(last=False)
 
     def hold(self, size: int) -> None:
         """Count the body's bytes so far, until `release`. Raises: TooManyRequests."""

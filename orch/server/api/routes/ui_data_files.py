@@ -42,7 +42,7 @@ async def data_files(server: Server, query: Query) -> Any:
     async with listings.turn if len(records) > 1 else nullcontext():
         total = listings.totals.get(key)
         page = await on_thread(lambda: file_page(entries, number, PAGE_SIZE, total))
-        listings.totals.put(key, page.total)
+        listings.totals[key] = page.total
     listed: ListPage = {
         "Items": list(map(_row, page.files)),
         "Total": page.total,

@@ -47,7 +47,7 @@ async def cause_of(server: Server, query: Query, run: Run) -> str:
         async with asyncio.timeout(READ_SECONDS):
             calls = await calls_of(server, run)
             if calls is not None and (cause := describe_calls(calls)):
-                return cause if calls.is_reading else causes.put(key, cause)
+                return cause if calls.is_reading else causes.setdefault(key, cause)
             log = await nodes.log_end(server, run.state, job)
-            return causes.put(key, log.exception if log else "")
+            return causes.setdefault(key, log.exception if log else "")
     return ""

@@ -127,7 +127,7 @@ async def current_calls(server: Server, job: Job) -> Calls | None:
 
     readers = server.api_state.of(_Readers)
     key = (job.namespace, job.id, job.create_index, job.meta.get(ROUND_KEY, ""))
-    reader = readers.get(key) or readers.put(key, _Reader())
+    reader = readers.setdefault(key, _Reader())
     deadline = time.monotonic() + READ_SECONDS
     async with reader.lock:
         page = await read(counts_only=True)

@@ -80,7 +80,7 @@ async def _contents(server: Server, generation: Generation | None) -> _Contents:
     if (known := summaries.get(key)) is not None:
         return known
     manifest = await _manifest(server, generation)
-    return summaries.put(key, await on_thread(lambda: _summarize(generation, manifest)))
+    return summaries.setdefault(key, await on_thread(lambda: _summarize(generation, manifest)))
 
 
 async def stored_files(server: Server, owner: Owner) -> tuple[Checkpoint | None, Outputs | None]:

@@ -146,7 +146,7 @@ async def _read(server: Server, job: Job) -> _Reader:
     """Read on for a limited time. Raises: OrchError."""
     readers = server.api_state.of(_Readers)
     key = (_owner(job), job.meta.get(ROUND_KEY, ""))
-    reader = readers.get(key) or readers.put(key, _Reader())
+    reader = readers.setdefault(key, _Reader())
     deadline = time.monotonic() + READ_SECONDS
     async with reader.lock:
         reader.has_more = True

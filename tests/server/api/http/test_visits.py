@@ -5,6 +5,7 @@ import contextvars
 from types import SimpleNamespace
 
 import pytest
+from cachetools import FIFOCache
 
 from orch.common.rpc.admission import SHED_PAUSE, Admission
 from orch.common.telemetry import Telemetry
@@ -180,7 +181,7 @@ async def test_repetition_can_be_shed_while_the_url_waits_as_a(server, wait, is_
     least_recent_list=([("jobs", 1), ("nodes", 1), ("jobs", 1), ("evals", 1)], ["jobs", "evals"]),
 )
 async def test_memory_of_long_lists_after_a(server, monkeypatch, reads, lists):
-    monkeypatch.setattr(module, "KNOWN_LISTS", 2)
+    monkeypatch.setattr(server.callers, "lists", FIFOCache(2))
     for key, seconds in reads:
         visit = server.visit()
         visit.on_step(LIST_SECONDS)  # before the read, as for its authorization

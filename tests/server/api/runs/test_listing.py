@@ -191,9 +191,9 @@ async def test_health_and_overview_are_readable_while_no_leader_counts_items(mon
         assert await item_counts.idle_fields([job], server) == {"IdleJobs": []}
 
 
-def test_a_cache_drops_the_least_recently_read_entry():
+def test_a_cache_drops_the_least_recently_read_entry(monkeypatch):
+    monkeypatch.setattr(Recent, "max_entries", 2)
     cache = Recent()
-    cache.max_entries = 2
     for key in "abac":
-        cache.get(key) or cache.put(key, key)
+        cache.setdefault(key, key)
     assert [cache.get(key) for key in "abc"] == ["a", None, "c"]
