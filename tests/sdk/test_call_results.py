@@ -5,6 +5,7 @@ import io
 import itertools
 import os
 import pickle
+import re
 import sys
 import time
 from types import SimpleNamespace
@@ -110,7 +111,8 @@ def test_progress_shows_the_job_and_a_bar_only_on_request(space, capsys):
     assert capsys.readouterr().err == ""
     job.results(progress=True)
     lines = capsys.readouterr().err.splitlines()
-    assert (lines[0], lines[2], lines[-1]) == ("Waiting for job run", f"run [{' ' * 30}] 0/2", f"run [{'#' * 30}] 2/2")
+    assert lines[0] == "Waiting for job run"
+    assert re.match(r"run:   0%\| +\| 0/2 ", lines[2]) and re.match(r"run: 100%\|#+\| 2/2 ", lines[-1])
 
 
 @cases(
@@ -303,7 +305,7 @@ def test_the_bar_is_redrawn_at_a_limited_rate(space, monkeypatch, seconds, drawn
     job, bars = map_of(space, 3), []
     space.report(*(value(call, "") for call in range(3)))
     job._sweep(None).values(return_errors=False, show_bar=bars.append)
-    assert [bar.split()[-1] for bar in bars] == [f"{done}/3" for done in drawn]
+    assert [bar.rpartition("|")[2].split()[0] for bar in bars] == [f"{done}/3" for done in drawn]
 
 
 def test_a_job_without_calls_has_no_results_and_no_bar(space, capsys):

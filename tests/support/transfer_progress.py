@@ -2,7 +2,9 @@
 
 import re
 
-_LINE = re.compile(r"^[A-Z][\w' ]*: [\d.]+ of [\d.]+ MiB \(\d+%\)\n", re.MULTILINE)
+PROGRESS = r"[A-Z][\w' ]*: +\d+%(\|[# ]*\|)? [\d.]+[kMGT]?/[\d.]+[kMGT]? \[.*(B/s|s/B)\]"
+"""A transfer's line, with the bar that a terminal gets or without."""
+_LINE = re.compile(rf"^{PROGRESS}\n", re.MULTILINE)
 
 
 def without_progress(text):

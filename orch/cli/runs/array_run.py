@@ -30,6 +30,7 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.progress import OVER
 from orch.sdk.launch.downloads.outputs import describe
 from orch.sdk.launch.settings.run_options import CODE
+from orch.sdk.progress_bar import ProgressBar
 from orch.task.processes.standard_input import unread_bytes
 
 MAX_NAMED: Final = 10
@@ -124,6 +125,7 @@ class _Display:
         self.last_error = ""
         self._call = call
         self._total = total
+        self._bar = ProgressBar("Items", total, "item")
         self._redraws = call.stderr.isatty()
         self._due = time.monotonic() + (0 if self._redraws else LINE_SECONDS)
         self._is_drawn = False
@@ -167,7 +169,8 @@ class _Display:
         if not self._redraws:
             self._call.warn(self.counts)
         elif not self._is_line_open:  # the next redraw would erase the item's line
-            self._call.stderr.write_raw(f"\r{self.counts}".encode())
+            line = self._bar.drawn(self.done, f"{self.failed} failed")
+            self._call.stderr.write_raw(f"\r{line}".encode())
             self._is_drawn = True
 
     def clear(self) -> None:

@@ -62,7 +62,7 @@ class CallOutput:
     def __init__(self, job: Shown, positions: Positions, *, is_on: bool) -> None:
         self._job = job
         self._positions = positions
-        self._is_on = is_on
+        self.is_on = is_on
         self._over = threading.Event()
         self._is_closed = False
         self._copier: threading.Thread | None = None
@@ -74,7 +74,7 @@ class CallOutput:
         self._last_output = 0.0
 
     def __enter__(self) -> Self:
-        if not self._is_on:
+        if not self.is_on:
             return self
         has_room = _shown_jobs.acquire(blocking=False)
         if not has_room:
@@ -102,7 +102,7 @@ class CallOutput:
     def show_bar(self, bar: str) -> None:
         """Draw or redraw the line below the output."""
         with _screen:
-            self._bar = bar if self._is_on else ""
+            self._bar = bar if self.is_on else ""
             if self._bar and not self._is_mid_line:
                 _print(f"\r{bar}")
 

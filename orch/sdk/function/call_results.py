@@ -96,7 +96,7 @@ class CallResults(ABC, Generic[R]):
         with Interruptible(self, "results()"):
             sweep = self._sweep(timeout)
             with self._output(progress) as output:
-                return sweep.values(return_errors=return_errors, show_bar=output.show_bar)
+                return sweep.values(return_errors=return_errors, show_bar=output.show_bar if output.is_on else None)
 
     @overload
     async def results_async(

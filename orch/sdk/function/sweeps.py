@@ -18,12 +18,12 @@ from orch.sdk.jobs.job_text import evidence
 from orch.sdk.jobs.progress import Progress, failure_of
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.array_items import check_max_parallel
+from orch.sdk.progress_bar import ProgressBar
 
 T = TypeVar("T")
 
 POLL_SECONDS: Final = 1.0
 """How long to wait for outcomes before the job is read again."""
-BAR_WIDTH: Final = 30
 BAR_SECONDS: Final = 0.1
 
 
@@ -148,13 +148,14 @@ class Sweep:
     def values(self, *, return_errors: bool, show_bar: Callable[[str], None] | None = None) -> list[Any]:
         """The values in order. `show_bar` gets each state of a progress bar."""
         values: list[Any] = [None] * self.total
+        bar = ProgressBar(self._handle.id, self.total, "call")
         if show_bar and self.total:
-            show_bar(self._bar(0))
+            show_bar(bar.drawn(0))
         shown = time.monotonic()
         for done, (call, value) in enumerate(self.completed(return_errors=return_errors), 1):
             values[call] = value
             if show_bar and (done == self.total or time.monotonic() - shown > BAR_SECONDS):
-                show_bar(self._bar(done))
+                show_bar(bar.drawn(done))
                 shown = time.monotonic()
         return values
 
@@ -167,9 +168,6 @@ class Sweep:
             while position in early:
                 yield self._value(early.pop(position), return_errors=False)
                 position += 1
-
-    def _bar(self, done: int) -> str:
-        return f"{self._handle.id} [{'#' * (BAR_WIDTH * done // self.total):<{BAR_WIDTH}}] {done}/{self.total}"
 
     def counts(self) -> CallCounts:
         """The present counts."""

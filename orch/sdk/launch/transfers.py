@@ -17,6 +17,7 @@ from orch.sdk.client.run_data import open_remote
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch import threads
 from orch.sdk.launch.retries import patiently
+from orch.sdk.progress_bar import BYTES, ProgressBar
 
 T = TypeVar("T")
 
@@ -60,7 +61,7 @@ class Meter:
     """Progress on stderr: one line that is redrawn on a terminal or in a notebook, and otherwise occasional lines."""
 
     def __init__(self, action: str, total_bytes: int) -> None:
-        self._action = action
+        self._bar = ProgressBar(action, total_bytes, BYTES)
         self._total = total_bytes
         self._done = 0
         self._shown: int | None = None
@@ -82,10 +83,9 @@ class Meter:
     def _show(self, end: str) -> None:
         self._shown = self._done
         self._due = time.monotonic() + (REDRAW_SECONDS if self._redraws else LINE_SECONDS)
-        start = "\r" if self._redraws else ""
-        amounts = f"{self._done / 2**20:.1f} of {self._total / 2**20:.1f} MiB ({100 * self._done // self._total}%)"
+        line = f"\r{self._bar.drawn(self._done)}" if self._redraws else self._bar.figures(self._done)
         with suppress(OSError):
-            print(f"{start}{self._action}: {amounts}", end=end, file=sys.stderr, flush=True)
+            print(line, end=end, file=sys.stderr, flush=True)
 
 
 def shown(name: str) -> str:

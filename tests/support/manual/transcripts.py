@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 
 from tests.support.manual.examples import examples
 from tests.support.manual.shell import Shell
+from tests.support.transfer_progress import PROGRESS
 from tests.support.wait import TIMEOUT, wait_until
 
 COLUMNS: Final = 200
@@ -54,7 +55,8 @@ def commands(block: str) -> str:
 
 
 def masked(output: str) -> list[str]:
-    output = re.sub(r".*: [\d.]+ of [\d.]+ MiB \(\d+%\).*", "", output)
+    output = re.sub(f".*{PROGRESS}.*", "", output)
+    output = re.sub(r"\|[# ]*\| (\d+/\d+) \[.*\]", r"|#| \1", output)
     output = re.sub(r"(Running as job [\w-]+).*", r"\1", output)
     for mask, pattern in MASKS.items():
         output = re.sub(pattern, mask, output)

@@ -211,8 +211,8 @@ def test_a_long_download_shows_its_progress(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr("orch.sdk.launch.transfers.QUIET_SECONDS", 0)
     download(tmp_path, {"model": bytes(CHUNK_BYTES + (1 << 20))})
     text = capsys.readouterr().err
-    assert "Downloading: 0.0 of 9.0 MiB (0%)" in text
-    assert text.endswith("Downloading: 9.0 of 9.0 MiB (100%)\n")
+    assert "Downloading:   0% 0.00/9.00M [" in text
+    assert text.splitlines()[-1].startswith("Downloading: 100% 9.00M/9.00M [")
 
 
 def test_a_later_download_keeps_its_copies_apart_from_the_earlier_copies(tmp_path):

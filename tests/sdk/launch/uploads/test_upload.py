@@ -129,8 +129,8 @@ def test_a_long_upload_shows_its_progress(tmp_path, opened, monkeypatch, capsys,
     monkeypatch.delitem(transfers.sys.modules, "ipykernel", raising=False)
     uploaded(survey(tmp_path), Chunks())
     text = capsys.readouterr().err
-    assert text.startswith("\r" * is_terminal + "Uploading: 0.0 of 10")
-    assert text.endswith("(100%)\n")
+    assert text.startswith("\rUploading:   0%|" if is_terminal else "Uploading:   0% ")
+    assert text.splitlines()[-1].startswith("Uploading: 100%") and text.endswith("\n")
 
 
 def test_the_objects_of_a_repository_are_stored_once_although_the_other_files_change(tmp_path):
