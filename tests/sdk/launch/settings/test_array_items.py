@@ -91,7 +91,8 @@ def test_a_file_reads_as_the_clean_file_does(text, encoding):
         (b"", "f has no items"),
         (b"\xef\xbb\xbf\r\n \n", "f has no items"),
         (b"a\n\nb\0", "line 3 of f has a null byte"),
-        (b"\xff\xfea", "starts as UTF-16"),
+        (b"\xff\xfea", "f: line 1 is not valid text"),
+        (b"a\n\xe9", "f: line 2 is not valid text"),
         pytest.param(b"x" * (MAX_LINE_BYTES + 1), "line 1 of f has 131056 bytes", id="long"),
     ],
 )
