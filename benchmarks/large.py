@@ -27,8 +27,9 @@ import psutil
 from benchmarks.clusters import ORCH, POOL, TIMEOUT, Placed, add_fake_nodes, dev_cluster, poll
 from benchmarks.scale import Run, Size, burst, processor_times, single, started_allocations
 from benchmarks.support import add_only, argument_parser, job, progress, report
-from orch import cluster
+from orch.actors.hosts.running import call_actor
 from orch.actors.supervisor import actor_names
+from orch.common.protocols.to_any import PING
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
 
@@ -93,7 +94,7 @@ def memory(when: str) -> None:
     total: dict[str, float] = {}
     for name in actor_names():
         with suppress(Exception):
-            pid = cluster.ask_actor(name, "ping", timeout=60.0)["pid"]
+            pid = call_actor(name, PING, None, timeout=60.0)["pid"]
             kind = name.partition("-")[0]
             total[kind] = total.get(kind, 0.0) + psutil.Process(pid).memory_info().rss / 2**20
             if kind == "server":
@@ -186,14 +187,14 @@ def _next_job(run: Run, name: str) -> None:
 def scheduler(run: Run, others: Others) -> None:
     """Measure the time from kill -9 of a scheduler until the next job is placed."""
     name = next(one for one in actor_names() if one.startswith("scheduler"))
-    os.kill(cluster.ask_actor(name, "ping", timeout=60.0)["pid"], 9)
+    os.kill(call_actor(name, PING, None, timeout=60.0)["pid"], 9)
     with others.during("scheduler.killed"):
         _next_job(run, f"after-scheduler-{time.time_ns()}")
 
 
 def server(run: Run, others: Others) -> None:
     """Time from kill -9 of the server until it serves reads, accepts writes, and places the next job."""
-    os.kill(cluster.ask_actor("server-1", "ping", timeout=60.0)["pid"], 9)
+    os.kill(call_actor("server-1", PING, None, timeout=60.0)["pid"], 9)
     began = time.monotonic()
     poll(lambda: run.clients[0].get(f"/v1/job/{PROBE}"), "the server to serve reads")
     report("server.answers", time.monotonic() - began, "s")

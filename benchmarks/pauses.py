@@ -27,6 +27,7 @@ from orch.actors.scheduler import WAIT_MS
 from orch.actors.wiring.fake_nodes import open_fake_nodes
 from orch.common.platform.memory_tuning import calm_collector, shorten_pauses
 from orch.config.settings.records import FakeNodeSettings
+from tests.support.asking import ask
 from tests.support.secured import Secured, secured
 
 TICK_SECONDS: Final = 0.001
@@ -65,7 +66,7 @@ async def enqueue(api: Secured, count: int) -> None:
     async def submit(number: int) -> None:
         document = job(f"queued-{number}", kind="batch")
         document["TaskGroups"][0]["Tasks"][0] |= {"Resources": {"MemoryMB": 1 << 22}, "Env": {"TRIAL": str(number)}}
-        await api.cluster.server.ask("job.register", {"Job": document})
+        await ask(api.cluster.server, "job.register", {"Job": document})
         while not api.state.blocked_evals_by_job("default", document["ID"]):
             await asyncio.sleep(0.05)
 

@@ -33,7 +33,9 @@ from benchmarks.clusters import CLIENTS, POOL, TIMEOUT, Placed, add_fake_nodes, 
 from benchmarks.picture import Curve, draw
 from benchmarks.support import add_only, argument_parser, job, progress, report, spread
 from orch import cluster
+from orch.actors.hosts.running import call_actor
 from orch.actors.supervisor import actor_names
+from orch.common.protocols.to_any import PING
 from orch.config.settings.records import ClusterSettings
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
@@ -109,7 +111,7 @@ def processor_times() -> dict[str, float]:
     times: dict[str, float] = {}
     for name in actor_names():
         with suppress(OrchError, RayError, psutil.Error):
-            spent = psutil.Process(cluster.ask_actor(name, "ping")["pid"]).cpu_times()
+            spent = psutil.Process(call_actor(name, PING, None)["pid"]).cpu_times()
             kind = name.partition("-")[0]
             times[kind] = times.get(kind, 0.0) + spent.user + spent.system
     return times
@@ -141,12 +143,12 @@ def status(run: Run) -> None:
 
 def started_allocations(run: Run) -> int:
     """How many allocations the fake nodes have started."""
-    return sum(cluster.ask_actor(name, "ping", timeout=60.0)["started"] for name in run.actors)
+    return sum(call_actor(name, PING, None, timeout=60.0)["started"] for name in run.actors)
 
 
 def memory(run: Run) -> None:
     """Report the server's resident memory, with the number of allocations per burst."""
-    pid = cluster.ask_actor("server-1", "ping")["pid"]
+    pid = call_actor("server-1", PING, None)["pid"]
     if psutil.pid_exists(pid):
         held = run.wanted.jobs * run.wanted.count
         run.report("server.rss", psutil.Process(pid).memory_info().rss / 2**20, "MiB", allocations_a_burst=held)

@@ -15,39 +15,22 @@ through its long poll to a server host (`agent/discovery.py`). The agent then ru
 agent and reports the result to the head.
 """
 
-from orch.actors.hosts.running import ask_actor
 from orch.cluster.changes import Changes
-from orch.cluster.connection import KNOCK_SECONDS, MAX_PORT, connect
+from orch.cluster.connection import connect
 from orch.cluster.development import dev
-from orch.cluster.fake_nodes import FAKE_NODES_PER_ACTOR, start_fake_nodes
-from orch.cluster.inventory import Places
-from orch.cluster.readiness import ERROR_SECONDS, LOADING_SECONDS, READY_SECONDS, UNREACHABLE_SECONDS
-from orch.cluster.recovery import Survivor, recover
+from orch.cluster.fake_nodes import start_fake_nodes
+from orch.cluster.recovery import recover
 from orch.cluster.shutdown import down, leave
-from orch.cluster.startup import Running, check_settings, log, up
-from orch.config.settings.records import ClusterSettings, FakeNodeSettings
+from orch.cluster.startup import Running, check_settings, up
 
 __all__ = [
-    "ERROR_SECONDS",
-    "FAKE_NODES_PER_ACTOR",
-    "KNOCK_SECONDS",
-    "LOADING_SECONDS",
-    "MAX_PORT",
-    "READY_SECONDS",
-    "UNREACHABLE_SECONDS",
     "Changes",
-    "ClusterSettings",
-    "FakeNodeSettings",
-    "Places",
     "Running",
-    "Survivor",
-    "ask_actor",
     "check_settings",
     "connect",
     "dev",
     "down",
     "leave",
-    "log",
     "recover",
     "start_fake_nodes",
     "up",

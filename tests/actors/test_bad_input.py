@@ -16,6 +16,7 @@ from orch.model.errors import NotFound, UserError
 from orch.model.scheduling.evaluation import Plan
 from orch.model.values import DAY, SECOND
 from orch.server.server import Server
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import mock_job, ready, sleeper, start_fake_nodes, statuses
 
@@ -30,7 +31,7 @@ async def test_bad_input_is_rejected_with_a_reason_and_counted(tmp_path: Path) -
     async with local_cluster(tmp_path, nodes=0) as cluster:
         agent, server = start_fake_nodes(cluster, size=3), cluster.server
         await until(lambda: ready(cluster) == 3)
-        await server.ask("job.register", {"Job": mock_job("web", "service", 3)})
+        await ask(server, "job.register", {"Job": mock_job("web", "service", 3)})
         await until(lambda: statuses(cluster, "web") == {"running": 3})
 
         with pytest.raises(NotFound, match="node nobody is not registered"):
@@ -50,9 +51,9 @@ async def test_bad_input_is_rejected_with_a_reason_and_counted(tmp_path: Path) -
         assert not told.is_held and "has been dequeued by another scheduler" in told.refusal
 
         with pytest.raises(UserError, match="no parameterized block"):
-            await server.ask("job.dispatch", {"Namespace": "default", "JobID": "web"})
+            await ask(server, "job.dispatch", {"Namespace": "default", "JobID": "web"})
         with pytest.raises(UserError, match="not found"):
-            await server.ask("job.evaluate", {"Namespace": "default", "JobID": "gone"})
+            await ask(server, "job.evaluate", {"Namespace": "default", "JobID": "gone"})
 
         assert await rejected(server) == {
             ("node.poll", "NotFound"): 1,
@@ -61,7 +62,7 @@ async def test_bad_input_is_rejected_with_a_reason_and_counted(tmp_path: Path) -
             ("job.dispatch", "UserError"): 1,
             ("job.evaluate", "NotFound"): 1,
         }
-        await server.ask("job.register", {"Job": mock_job("more", "service", 3)})
+        await ask(server, "job.register", {"Job": mock_job("more", "service", 3)})
         await until(lambda: statuses(cluster, "more") == {"running": 3})
         await agent.close()
 
@@ -70,11 +71,11 @@ async def test_a_cron_spec_that_is_never_due_does_not_block_other_jobs(tmp_path:
     async with local_cluster(tmp_path, nodes=0) as cluster:
         agent = start_fake_nodes(cluster, size=3)
         never = {"Enabled": True, "Spec": "0 0 30 2 *", "SpecType": "cron"}
-        response = await cluster.server.ask(
-            "job.register", {"Job": mock_job("never", "batch", 1) | {"Periodic": never}}
+        response = await ask(
+            cluster.server, "job.register", {"Job": mock_job("never", "batch", 1) | {"Periodic": never}}
         )
         assert 'cron spec "0 0 30 2 *" never matches' in response["Warnings"]
-        await cluster.server.ask("job.register", {"Job": mock_job("web", "service", 3)})
+        await ask(cluster.server, "job.register", {"Job": mock_job("web", "service", 3)})
         await until(lambda: statuses(cluster, "web") == {"running": 3})
         assert cluster.server.state().job("default", "never").status == "running"
         await agent.close()
@@ -97,9 +98,9 @@ async def test_setting_the_clock_back_a_day_does_not_block_scheduling(
         return {job.id for job in cluster.server.state().jobs_by_parent("default", "often")}
 
     async with local_cluster(tmp_path) as cluster:
-        await cluster.server.ask("job.register", {"Job": sleeper("web")})
-        await cluster.server.ask(
-            "job.register", {"Job": sleeper("often") | {"Type": "batch", "Periodic": every_second}}
+        await ask(cluster.server, "job.register", {"Job": sleeper("web")})
+        await ask(
+            cluster.server, "job.register", {"Job": sleeper("often") | {"Type": "batch", "Periodic": every_second}}
         )
         await until(lambda: statuses(cluster, "web") == {"running": 1} and launched(cluster))
         (alloc,) = cluster.server.state().allocs_by_job("default", "web")
@@ -111,7 +112,7 @@ async def test_setting_the_clock_back_a_day_does_not_block_scheduling(
         cluster.start_server(1)
         keep_time(cluster.server)
         await until(lambda: "is 23h" in cluster.server._facts(None).trouble)
-        await cluster.server.ask("job.register", {"Job": sleeper("more")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("more")})
         await until(lambda: statuses(cluster, "more") == {"running": 1})
         await until(lambda: launched(cluster) - before)
         assert [one.id for one in cluster.server.state().allocs_by_job("default", "web")] == [alloc.id]

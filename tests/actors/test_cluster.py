@@ -10,6 +10,7 @@ import pytest
 
 from orch.model.errors import StorageError
 from orch.server.leader import plan_apply
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -23,12 +24,12 @@ async def test_a_service_runs_scales_and_stops(tmp_path: Path) -> None:
                 for alloc in cluster.server.state().allocs_by_job("default", "web")
             )
 
-        response = await cluster.server.ask("job.register", {"Job": sleeper("web", count=2)})
+        response = await ask(cluster.server, "job.register", {"Job": sleeper("web", count=2)})
         assert response["EvalID"]
         await until(lambda: running() == 2)
-        await cluster.server.ask("job.register", {"Job": sleeper("web", count=3)})
+        await ask(cluster.server, "job.register", {"Job": sleeper("web", count=3)})
         await until(lambda: running() == 3)
-        await cluster.server.ask("job.deregister", {"JobID": "web"})
+        await ask(cluster.server, "job.deregister", {"JobID": "web"})
         await until(
             lambda: all(alloc.is_client_terminal for alloc in cluster.server.state().allocs_by_job("default", "web"))
         )
@@ -56,9 +57,9 @@ async def test_an_error_in_verifying_a_plan_does_not_block_other_plans(
     monkeypatch.setattr(plan_apply, "verify_plan", verify)
     async with local_cluster(tmp_path) as cluster:
         state = cluster.server.state
-        await cluster.server.ask("job.register", {"Job": sleeper("first")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("first")})
         await until(lambda: not faults)
-        await cluster.server.ask("job.register", {"Job": sleeper("second")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("second")})
         await until(lambda: any(one.client_status == "running" for one in state().allocs_by_job("default", "second")))
 
 
@@ -68,7 +69,7 @@ async def test_a_scheduler_submits_its_plan_before_the_next_dequeue(
     """The user is waiting for the plan, and the leader handles a scheduler's calls in order."""
     async with local_cluster(tmp_path) as cluster:
         state = cluster.server.state
-        await cluster.server.ask("job.register", {"Job": sleeper("first")})  # the scheduler loads its view
+        await ask(cluster.server, "job.register", {"Job": sleeper("first")})  # the scheduler loads its view
         await until(
             lambda: any(alloc.client_status == "running" for alloc in state().allocs_by_job("default", "first"))
         )
@@ -81,7 +82,7 @@ async def test_a_scheduler_submits_its_plan_before_the_next_dequeue(
             return await deliver(sender, target, method, payload, timeout)
 
         monkeypatch.setattr(cluster.peers, "deliver", remember)
-        await cluster.server.ask("job.register", {"Job": sleeper("one")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("one")})
         await until(lambda: len(calls) >= 2)
         assert calls[:2] == ["plan.submit", "eval.dequeue"]
 
@@ -91,7 +92,7 @@ async def test_a_batch_job_completes(tmp_path: Path) -> None:
         job = sleeper("once")
         job["Type"] = "batch"
         job["TaskGroups"][0]["Tasks"][0]["Config"] = {"command": "/bin/true"}
-        await cluster.server.ask("job.register", {"Job": job})
+        await ask(cluster.server, "job.register", {"Job": job})
 
         def is_dead() -> bool:
             found = cluster.server.state().job("default", "once")
@@ -104,14 +105,14 @@ async def test_a_batch_job_completes(tmp_path: Path) -> None:
 
 async def test_three_servers_survive_the_loss_of_their_leader(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3) as cluster:
-        await cluster.server.ask("job.register", {"Job": sleeper("web")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("web")})
         old = cluster.server
         cluster.peers.remove(f"server-{old.id}")
         del cluster.servers[old.id]
         await old.close()
         await until(lambda: any(server.replica.is_leader for server in cluster.servers.values()))
         await until(lambda: cluster.server.state().job("default", "web"))  # applied once the new term commits
-        await cluster.server.ask("job.register", {"Job": sleeper("more")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("more")})
         await until(
             lambda: (
                 {alloc.job_id for alloc in cluster.server.state().allocs() if alloc.client_status == "running"}

@@ -16,6 +16,7 @@ from orch.model.command import Event, NodeUpdateStatus
 from orch.model.encoding.codec import unpack
 from orch.model.errors import Timeout
 from orch.model.nodes.node import DOWN, READY
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import mock_job, ready, start_fake_nodes
 
@@ -33,7 +34,7 @@ async def place_all(cluster: LocalCluster, jobs: int) -> None:
     """Submit jobs that fill the cluster exactly to capacity."""
     count = NODES * PER_NODE // jobs
     await asyncio.gather(
-        *(cluster.server.ask("job.register", {"Job": mock_job(f"j{n}", "service", count)}) for n in range(jobs))
+        *(ask(cluster.server, "job.register", {"Job": mock_job(f"j{n}", "service", count)}) for n in range(jobs))
     )
     await until(lambda: running(cluster).total() == NODES * PER_NODE, timeout=60)
     assert set(running(cluster).values()) == {PER_NODE}
@@ -75,12 +76,12 @@ async def test_capacity_held_by_a_lost_plan_does_not_block_other_jobs(
     async with local_cluster(tmp_path, nodes=0, schedulers=1) as cluster:
         agent = start_fake_nodes(cluster, size=1)
         await until(lambda: ready(cluster) == 1)
-        await cluster.server.ask("job.register", {"Job": mock_job("first", "service", PER_NODE)})
+        await ask(cluster.server, "job.register", {"Job": mock_job("first", "service", PER_NODE)})
         await is_sent.wait()
-        await cluster.server.ask("job.register", {"Job": mock_job("second", "service", PER_NODE)})
+        await ask(cluster.server, "job.register", {"Job": mock_job("second", "service", PER_NODE)})
         (one,) = cluster.schedulers.values()
         await until(lambda: len(one.open) == 2)
-        await cluster.server.ask("job.deregister", {"JobID": "first"})
+        await ask(cluster.server, "job.deregister", {"JobID": "first"})
         is_lost.set()
         await until(lambda: running(cluster).total() == PER_NODE, timeout=20)
         assert {alloc.job_id for alloc in cluster.server.state().allocs()} == {"second"}
@@ -112,7 +113,7 @@ async def test_nothing_is_placed_on_a_node_whose_down_status_is_being_committed(
                 statuses.extend(one.status for one in cluster.server.state().nodes())
 
         cluster.server.observe(applied)
-        await cluster.server.ask("job.register", {"Job": mock_job("web", "service", 1)})
+        await ask(cluster.server, "job.register", {"Job": mock_job("web", "service", 1)})
         await until(lambda: running(cluster).total() == 1, timeout=60)
         assert ends and statuses == [READY], "it was placed before the node was back"
         await agent.close()
@@ -135,11 +136,11 @@ async def test_a_job_that_is_stopped_while_its_plan_is_in_flight_holds_no_capaci
     async with local_cluster(tmp_path, nodes=0) as cluster:
         agent, server = start_fake_nodes(cluster, size=1), cluster.server
         await until(lambda: ready(cluster) == 1)
-        await server.ask("job.register", {"Job": mock_job("stopped", "service", PER_NODE)})
+        await ask(server, "job.register", {"Job": mock_job("stopped", "service", PER_NODE)})
         await is_sent.wait()
-        await server.ask("job.deregister", {"JobID": "stopped", "Purge": purge})
+        await ask(server, "job.deregister", {"JobID": "stopped", "Purge": purge})
         is_stopped.set()
-        await server.ask("job.register", {"Job": mock_job("next", "service", PER_NODE)})
+        await ask(server, "job.register", {"Job": mock_job("next", "service", PER_NODE)})
         await until(lambda: running(cluster).total() == PER_NODE)
         assert {alloc.job_id for alloc in server.state().allocs()} == {"next"}
         await agent.close()

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 
 pytestmark = pytest.mark.slow
@@ -21,7 +22,7 @@ async def test_data_moves_to_the_next_node_when_its_own_is_drained(tmp_path: Pat
     }
     group = {"Name": "g", "Tasks": [task], "EphemeralDisk": {"Sticky": True, "Migrate": True, "SizeMB": 300}}
     async with local_cluster(tmp_path, nodes=2) as cluster:
-        await cluster.server.ask("job.register", {"Job": {"ID": "db", "Type": "service", "TaskGroups": [group]}})
+        await ask(cluster.server, "job.register", {"Job": {"ID": "db", "Type": "service", "TaskGroups": [group]}})
 
         def runs() -> dict[str, list[str]]:
             """Return the lines in each running allocation's data file, by node name."""
@@ -35,6 +36,6 @@ async def test_data_moves_to_the_next_node_when_its_own_is_drained(tmp_path: Pat
         await until(lambda: [len(lines) for lines in runs().values()] == [1])
         ((name, [first]),) = runs().items()
         node_id = cluster.nodes[name].client.node_id
-        await cluster.server.ask("node.drain", {"NodeID": node_id, "DrainSpec": {"Deadline": 60_000_000_000}})
+        await ask(cluster.server, "node.drain", {"NodeID": node_id, "DrainSpec": {"Deadline": 60_000_000_000}})
         await until(lambda: bool(runs()) and name not in runs() and len(next(iter(runs().values()))) == 3)
         assert next(iter(runs().values()))[:2] == [first, "bye"]

@@ -11,6 +11,7 @@ import pytest
 from orch.cli.main import main
 from orch.common.storage.wal import WriteAheadLog
 from orch.model.errors import DiskFull
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 from tests.support.disk import fill, small_disk
 
@@ -37,7 +38,7 @@ async def test_a_full_disk_rejects_writes_serves_reads_and_recovers(
         with pytest.raises(DiskFull, match="is full: free some space"):
             while True:
                 namespace = {"Name": f"n{written}", "Description": "x" * 250, "Meta": {"text": "y" * 100_000}}
-                await server.ask("namespace.upsert", {"Namespace": namespace})
+                await ask(server, "namespace.upsert", {"Namespace": namespace})
                 written += 1
         await server.replica.read_barrier()
         assert server.state().namespace("n0") is not None
@@ -50,5 +51,5 @@ async def test_a_full_disk_rejects_writes_serves_reads_and_recovers(
 
         ballast.unlink()
         await until(lambda: not server.replica.writes_refused)
-        await server.ask("namespace.upsert", {"Namespace": {"Name": "after"}})
+        await ask(server, "namespace.upsert", {"Namespace": {"Name": "after"}})
         assert {f"n{number}" for number in range(written)} <= {one.name for one in server.state().namespaces()}

@@ -9,6 +9,7 @@ import pytest
 from orch.common.protocols.messages import LeaveHost
 from orch.model.encoding.codec import pack, unpack
 from orch.model.values import SECOND
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -39,7 +40,7 @@ async def test_a_leaving_host_is_drained_and_becomes_eligible_when_it_returns(tm
     async with local_cluster(tmp_path, nodes=2) as cluster:
         job = sleeper("job")
         job["TaskGroups"][0].update(Count=2, Constraints=[{"Operand": "distinct_hosts"}])
-        await cluster.server.ask("job.register", {"Job": job})
+        await ask(cluster.server, "job.register", {"Job": job})
         await until(lambda: places(cluster) == ["n1", "n2"])
 
         await leave(cluster, "n2", LeaveHost(deadline=2 * SECOND))
@@ -55,7 +56,7 @@ async def test_a_node_that_an_operator_made_ineligible_stays_so_after_it_rejoins
     async with local_cluster(tmp_path) as cluster:
         agent = cluster.nodes["n1"]
         node_id = agent.client.node_id
-        await cluster.server.ask("node.eligibility", {"NodeID": node_id, "Eligibility": "ineligible"})
+        await ask(cluster.server, "node.eligibility", {"NodeID": node_id, "Eligibility": "ineligible"})
         await leave(cluster, "n1", LeaveHost())
         before = cluster.server.state().node(node_id)
         assert before is not None
@@ -89,7 +90,7 @@ async def test_a_host_returns_from_an_interrupted_drain(tmp_path, monkeypatch, b
     async with local_cluster(tmp_path) as cluster:
         agent, server = cluster.nodes["n1"], cluster.server
         node_id = agent.client.node_id
-        await server.ask("job.register", {"Job": {**sleeper("job"), "Type": "batch"}})
+        await ask(server, "job.register", {"Job": {**sleeper("job"), "Type": "batch"}})
         await until(lambda: places(cluster) == ["n1"])
         assert await agent.leave(LeaveHost(deadline=3600 * SECOND)) == 1
         await agent._register()
@@ -97,7 +98,7 @@ async def test_a_host_returns_from_an_interrupted_drain(tmp_path, monkeypatch, b
         for name, arguments in by_operator:
             if name == "node.eligibility":
                 await until(lambda: not server.state().node(node_id).drain_strategy)
-            await server.ask(name, {"NodeID": node_id, **arguments} if name.startswith("node.") else arguments)
+            await ask(server, name, {"NodeID": node_id, **arguments} if name.startswith("node.") else arguments)
         await agent.close()
         await until(cluster.start_node("n1")._registered.is_set)
         assert eligibility(cluster, "n1") == expected

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from orch.node.supervisor.kill import start_time
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -26,7 +27,7 @@ async def test_a_restarted_agent_stops_only_tasks_of_jobs_stopped_or_purged_mean
     async with local_cluster(tmp_path) as cluster:
         server = cluster.server
         for number in range(9):
-            await server.ask("job.register", {"Job": sleeper(f"job-{number}")})
+            await ask(server, "job.register", {"Job": sleeper(f"job-{number}")})
         await until(lambda: sum(alloc.client_status == "running" for alloc in server.state().allocs()) == 9)
         pids = task_pids(tmp_path / "n1")
         jobs = {alloc.id: alloc.job_id for alloc in server.state().allocs()}
@@ -34,9 +35,9 @@ async def test_a_restarted_agent_stops_only_tasks_of_jobs_stopped_or_purged_mean
         cluster.peers.remove("node-n1")
         await agent.close()  # like a kill: the tasks get no signal
         for number in range(3):
-            await server.ask("job.deregister", {"JobID": f"job-{number}"})
+            await ask(server, "job.deregister", {"JobID": f"job-{number}"})
         for number in range(3, 6):
-            await server.ask("job.deregister", {"JobID": f"job-{number}", "Purge": True})
+            await ask(server, "job.deregister", {"JobID": f"job-{number}", "Purge": True})
         assert all(start_time(pid) for pid in pids.values())
         started = {alloc_id: start_time(pid) for alloc_id, pid in pids.items()}
 
@@ -54,7 +55,7 @@ async def test_a_restarted_agent_stops_only_tasks_of_jobs_stopped_or_purged_mean
 async def test_a_just_restarted_agent_can_stop_tasks_of_the_previous_agent(tmp_path: Path) -> None:
     async with local_cluster(tmp_path) as cluster:
         server = cluster.server
-        await server.ask("job.register", {"Job": sleeper("job")})
+        await ask(server, "job.register", {"Job": sleeper("job")})
         await until(lambda: [alloc.client_status for alloc in server.state().allocs()] == ["running"])
         [pid] = task_pids(tmp_path / "n1").values()
         cluster.peers.remove("node-n1")

@@ -11,6 +11,7 @@ from orch.core.state.snapshots.archive import digest
 from orch.model.errors import NoLeader, Timeout
 from orch.sdk.client.sync_client import Client
 from orch.server.server import Server
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -25,7 +26,7 @@ async def test_a_partitioned_leader_is_replaced_and_rejoins(tmp_path: Path, send
         await until(lambda: cluster.server.state().autopilot_config())
         old = cluster.server
         others = [server for server in cluster.servers.values() if server is not old]
-        await old.ask("job.register", {"Job": sleeper("before")})
+        await ask(old, "job.register", {"Job": sleeper("before")})
         ways = [(f"server-{old.id}", f"server-{other.id}") for other in others]
         cluster.peers.cut |= set(ways) if sends else set()
         cluster.peers.cut |= {(target, sender) for sender, target in ways} if hears else set()
@@ -34,7 +35,7 @@ async def test_a_partitioned_leader_is_replaced_and_rejoins(tmp_path: Path, send
         await write(others[0], "during")
         if hears and sends:
             with pytest.raises((NoLeader, Timeout)):
-                await old.ask("job.register", {"Job": sleeper("lonely")})
+                await ask(old, "job.register", {"Job": sleeper("lonely")})
             assert old.state().job("default", "before") is not None, "old data can still be read"
             with pytest.raises(NoLeader):
                 await old.replica.read_barrier(0.2)
@@ -50,7 +51,7 @@ async def write(server: Server, job: str) -> None:
     """Register a job, retrying as a client would."""
     while True:
         try:
-            await server.ask("job.register", {"Job": sleeper(job)})
+            await ask(server, "job.register", {"Job": sleeper(job)})
         except (NoLeader, Timeout):
             continue
         return
@@ -70,7 +71,7 @@ def agree(cluster: LocalCluster) -> bool:
 async def test_without_a_quorum_stale_reads_work_and_writes_fail(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0, http=True) as cluster:
         client = Client(cluster.address)
-        await cluster.server.ask("job.register", {"Job": sleeper("before")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("before")})
         await until(lambda: cluster.servers[1].state().job("default", "before"))
         for other in (2, 3):
             await cluster.end_server(other)

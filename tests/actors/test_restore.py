@@ -12,6 +12,7 @@ from orch.core.state.snapshots.archive import digest
 from orch.core.state.store import StateStore
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import sleeper
 from tests.support.wait import wait_until
@@ -32,12 +33,12 @@ async def test_restore_brings_back_the_saved_jobs_and_the_cluster_keeps_working(
         script = f"echo $$ >> {tmp_path}/pids; exec sleep 600"
         kept["TaskGroups"][0]["Tasks"][0]["Config"] = {"command": "/bin/sh", "args": ["-c", script]}
         for job in (kept, sleeper("stopped")):
-            await cluster.server.ask("job.register", {"Job": job})
+            await ask(cluster.server, "job.register", {"Job": job})
         await until(lambda: running(cluster) == {"kept", "stopped"})
         saved = b"".join(await asyncio.to_thread(lambda: list(client.read("/v1/operator/snapshot"))))
 
-        await cluster.server.ask("job.deregister", {"JobID": "stopped"})
-        await cluster.server.ask("job.register", {"Job": sleeper("later")})
+        await ask(cluster.server, "job.deregister", {"JobID": "stopped"})
+        await ask(cluster.server, "job.register", {"Job": sleeper("later")})
         await until(lambda: running(cluster) == {"kept", "later"})
         before = cluster.server.state().index
         await asyncio.to_thread(lambda: client.put("/v1/operator/snapshot", saved))
@@ -45,7 +46,7 @@ async def test_restore_brings_back_the_saved_jobs_and_the_cluster_keeps_working(
         assert cluster.server.state().index > before
         assert cluster.server.state().job("default", "later") is None
         await until(lambda: running(cluster) == {"kept", "stopped"})
-        await cluster.server.ask("job.register", {"Job": sleeper("new")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("new")})
         await until(lambda: running(cluster) == {"kept", "stopped", "new"})
         assert len((tmp_path / "pids").read_text().split()) == 1, "a task that was to go on was started again"
         await until(lambda: len({digest(server.replica.store) for server in cluster.servers.values()}) == 1)
@@ -79,14 +80,14 @@ async def test_restore_restarts_stopped_jobs_whatever_their_reschedule_policy(tm
             script = f"echo {name} >> {tmp_path}/starts; until [ -e {tmp_path}/{name} ]; do sleep 0.1; done"
             task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", script]}}
             job = {"ID": name, "Type": kind, "TaskGroups": [{"Name": "g", "Tasks": [task], **more}]}
-            await cluster.server.ask("job.register", {"Job": job})
+            await ask(cluster.server, "job.register", {"Job": job})
         await until(lambda: running(cluster) == groups.keys())
         saved = b"".join(await asyncio.to_thread(lambda: list(client.read("/v1/operator/snapshot"))))
 
         (tmp_path / "finished").touch()
         stopped = groups.keys() - {"finished"}
         for name in stopped:
-            await cluster.server.ask("job.deregister", {"JobID": name, "Purge": purge})
+            await ask(cluster.server, "job.deregister", {"JobID": name, "Purge": purge})
         await until(lambda: all(alloc.is_client_terminal for alloc in cluster.server.state().allocs()))
         await asyncio.to_thread(lambda: client.put("/v1/operator/snapshot", saved))
 
@@ -102,10 +103,10 @@ async def test_a_late_report_of_an_undone_stop_does_not_complete_a_batch_job(tmp
         client, server, agent = Client(cluster.address), cluster.server, cluster.nodes["n1"]
         config = {"command": "/bin/sh", "args": ["-c", f"echo start >> {tmp_path}/starts; exec sleep 600"]}
         group = {"Name": "g", "Tasks": [{"Name": "t", "Driver": "raw_exec", "Config": config}]}
-        await server.ask("job.register", {"Job": {"ID": "train", "Type": "batch", "TaskGroups": [group]}})
+        await ask(server, "job.register", {"Job": {"ID": "train", "Type": "batch", "TaskGroups": [group]}})
         await until(lambda: running(cluster) and (tmp_path / "starts").exists())
         saved = b"".join(await asyncio.to_thread(lambda: list(client.read("/v1/operator/snapshot"))))
-        await server.ask("job.deregister", {"JobID": "train"})
+        await ask(server, "job.deregister", {"JobID": "train"})
         await until(lambda: all(alloc.is_client_terminal for alloc in server.state().allocs()))
         await until(lambda: all(runner.is_finished for runner in agent.client.runners()))
         late = agent.client.reports()

@@ -12,6 +12,7 @@ from orch.core.operations.system import RestoreSnapshot, UploadSnapshotPart
 from orch.model.errors import NotFound, OrchError
 from orch.server.api.backup import pack_snapshot
 from orch.server.server import Server
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -29,7 +30,7 @@ async def send_and_lose_response(cluster: LocalCluster, follower: Server) -> asy
     leader = cluster.server
     await until(lambda: follower.replica.leader == leader.id)
     cluster.peers.cut.add((f"server-{leader.id}", f"server-{follower.id}"))
-    asking = asyncio.create_task(follower.ask("job.register", {"Job": sleeper("web")}))
+    asking = asyncio.create_task(ask(follower, "job.register", {"Job": sleeper("web")}))
     await until(lambda: leader.state().job("default", "web"))
     return asking
 
@@ -59,15 +60,17 @@ async def test_a_retry_is_idempotent_across_a_leader_change(tmp_path: Path) -> N
 
 async def test_concurrent_duplicates_of_a_request_are_applied_once(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
-        asked = [cluster.server.ask("namespace.upsert", {"Namespace": {"Name": "n"}}, request_id="r") for _ in range(5)]
+        asked = [
+            ask(cluster.server, "namespace.upsert", {"Namespace": {"Name": "n"}}, request_id="r") for _ in range(5)
+        ]
         responses = await asyncio.gather(*asked)
         assert len({response["Index"] for response in responses}) == 1
         namespace = cluster.server.state().namespace("n")
         assert namespace.create_index == namespace.modify_index == responses[0]["Index"]
         with pytest.raises(OrchError, match="not found"):
-            await cluster.server.ask("namespace.delete", {"Names": ["nothing"]}, request_id="s")
+            await ask(cluster.server, "namespace.delete", {"Names": ["nothing"]}, request_id="s")
         # A rejected request was not applied, so its ID can be used again.
-        await cluster.server.ask("namespace.delete", {"Names": ["n"]}, request_id="s")
+        await ask(cluster.server, "namespace.delete", {"Names": ["n"]}, request_id="s")
 
 
 async def test_a_restore_that_is_in_flight_twice_reports_its_success_twice(tmp_path: Path) -> None:
@@ -88,4 +91,4 @@ async def test_a_follower_forwards_the_leaders_error(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         follower = next(one for one in cluster.servers.values() if not one.replica.is_leader)
         with pytest.raises(NotFound, match="job not found"):
-            await follower.ask("job.evaluate", {"Namespace": "default", "JobID": "gone"})
+            await ask(follower, "job.evaluate", {"Namespace": "default", "JobID": "gone"})

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 
 pytestmark = pytest.mark.slow
@@ -46,7 +47,7 @@ async def test_a_script_check_gates_a_deployment_and_restarts_its_task_on_failur
         check = {"Type": "script", "Command": "/bin/sh", "Args": ["-c", "test -e $NOMAD_TASK_DIR/ready"]}
         check["CheckRestart"] = {"Limit": 2, "Grace": SECOND}
         script = "echo up; touch $NOMAD_TASK_DIR/ready; exec sleep 600"
-        await cluster.server.ask("job.register", {"Job": web(script, provider="consul", check=check)})
+        await ask(cluster.server, "job.register", {"Job": web(script, provider="consul", check=check)})
         await until(lambda: deployment(cluster) == "successful")
         (alloc,) = cluster.server.state().allocs_by_job("default", "web")
         (service,) = cluster.server.state().services_by_name("default", "web")
@@ -69,7 +70,7 @@ async def test_a_deployment_fails_when_its_check_never_passes(tmp_path: Path) ->
     async with local_cluster(tmp_path) as cluster:
         job = web("exec sleep 600", provider="nomad", check={"Type": "tcp"})
         job["TaskGroups"][0]["Update"] |= {"HealthyDeadline": 2 * SECOND, "ProgressDeadline": 0}
-        await cluster.server.ask("job.register", {"Job": job})
+        await ask(cluster.server, "job.register", {"Job": job})
         await until(lambda: deployment(cluster) == "failed")
         (alloc,) = cluster.server.state().allocs_by_job("default", "web")
         assert alloc.deployment_status is not None

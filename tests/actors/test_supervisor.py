@@ -13,9 +13,10 @@ import pytest
 
 from orch.actors import supervisor
 from orch.actors.supervisor import Shell
-from orch.cluster import ClusterSettings, dev
+from orch.cluster import dev
 from orch.common.platform import LINUX
 from orch.common.rpc.transport import open_envelope
+from orch.config.settings.records import ClusterSettings
 from orch.model.encoding.codec import unpack
 from orch.model.errors import StorageError, SystemFailure, UserError
 from tests.support.cluster import until

@@ -14,6 +14,7 @@ from orch.model.command import ACLPolicyUpsert, ApplyPlanResults, RootKeyUpsert,
 from orch.model.errors import Forbidden
 from orch.model.tenants.security import ACLPolicy
 from orch.server.secrets import Secrets
+from tests.support.asking import ask
 from tests.support.broker_cluster import Cluster, make_alloc, make_node
 from tests.support.cluster import local_cluster, until
 
@@ -80,6 +81,6 @@ async def test_an_identity_waits_for_the_first_root_key(tmp_path, monkeypatch) -
     monkeypatch.setattr(Secrets, "key", noted)
     task = orch.Task("t", orch.raw_exec("/bin/true"), identity={"env": True}, restart={"attempts": 0, "mode": "fail"})
     async with local_cluster(tmp_path) as cluster:
-        await cluster.server.ask("job.register", orch.Job("early", task, type="batch").to_json())
+        await ask(cluster.server, "job.register", orch.Job("early", task, type="batch").to_json())
         await until(lambda: any(one.is_client_terminal for one in cluster.server.state().allocs()))
         assert [one.client_status for one in cluster.server.state().allocs()] == ["complete"]

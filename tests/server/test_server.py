@@ -23,7 +23,7 @@ async def test_a_ping_and_the_facts_name_the_trouble(server):
     server.replica.disk.writes_refused = "the disk is full"
     assert (await server.facts_of(1)).trouble == "the disk is full"
     server.trouble = "removed"
-    status = to_any.PING.decode_response(await server.ask_server(1, to_any.PING.name, to_any.PING.encode_request(None)))
+    status = await server.rpc.call_server(1, to_any.PING, None)
     assert status == {"id": 1, "leader": 1, "trouble": "removed", "pid": os.getpid(), "is_open": False}
 
 

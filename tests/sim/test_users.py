@@ -20,6 +20,7 @@ from orch.sim.cluster.options import draw_cluster_options
 from orch.sim.cluster.run import ClusterRun
 from orch.sim.cluster.upgrades import UpgradeOperator
 from orch.sim.cluster.world import Cluster
+from tests.support.asking import ask
 
 SMALL = replace(draw_cluster_options(0), nodes=1, faults=("crash_scheduler",), loss=0.0, duration=20.0)
 DISK_QUOTA = {"Quota": {"Name": "team", "Limits": [{"RegionLimit": {"DiskMB": 900}}]}}
@@ -52,7 +53,7 @@ async def ask_the_leader(server: Server) -> None:
 
 
 async def ask_as_the_api_does(server: Server) -> None:
-    await server.ask("quota.upsert", DISK_QUOTA)
+    await ask(server, "quota.upsert", DISK_QUOTA)
 
 
 @pytest.mark.parametrize("ask", [ask_the_leader, ask_as_the_api_does])

@@ -135,7 +135,8 @@ def worker_of(cluster: RayCluster, actor: str) -> int:
     """Process id that the Ray worker of an orch actor reports; 0 if the worker does not respond."""
     script = (
         "import sys, ray, json; from orch import cluster; cluster.connect(sys.argv[1]); "
-        "print(json.dumps(cluster.ask_actor(sys.argv[2], 'ping')))"
+        "from orch.actors.hosts.running import call_actor; from orch.common.protocols.to_any import PING; "
+        "print(json.dumps(call_actor(sys.argv[2], PING, None)))"
     )
     response = subprocess.run(
         [sys.executable, "-c", script, cluster.address, actor],

@@ -8,6 +8,7 @@ from dataclasses import replace
 from orch.sim.cluster.memory import shared_memory
 from orch.sim.cluster.options import draw_cluster_options
 from orch.sim.cluster.world import Cluster
+from tests.support import asking
 from tests.support.virtual_cluster import job
 
 TTL = 60
@@ -34,7 +35,9 @@ def followers(cluster):
 
 def ask(cluster, operation, **arguments):
     leader = cluster.leader()
-    cluster.loop.create_task(leader.ask(operation, arguments), context=cluster.process(f"server-{leader.id}").context)
+    cluster.loop.create_task(
+        asking.ask(leader, operation, arguments), context=cluster.process(f"server-{leader.id}").context
+    )
 
 
 def seconds_to_deliver(cluster, name):

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from orch import cluster
 from orch.actors import supervisor
+from orch.actors.hosts.running import call_actor
+from orch.common.protocols.to_any import PING
 from tests.support.faults import ENTRIES, REJECTED
 from tests.support.place import CAPACITY, SCHEDULERS, TIMEOUT, Place, fake_node_cluster
 from tests.support.wait import wait_until
@@ -36,7 +37,7 @@ def place() -> Iterator[Place]:
 
 def _rejected_plans() -> int:
     """Count the rejected plans that the schedulers had to retry."""
-    return sum(cluster.ask_actor(f"scheduler-1-{number + 1}", "ping")["refused_plans"] for number in range(SCHEDULERS))
+    return sum(call_actor(f"scheduler-1-{number + 1}", PING, None)["refused_plans"] for number in range(SCHEDULERS))
 
 
 def test_no_node_is_overcommitted_and_a_node_that_rejects_all_plans_becomes_ineligible(place: Place) -> None:

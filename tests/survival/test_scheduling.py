@@ -14,7 +14,8 @@ from typing import Any
 
 import pytest
 
-from orch import cluster
+from orch.actors.hosts.running import call_actor
+from orch.common.protocols.to_any import PING
 from orch.model.values import MILLISECOND, SECOND
 from tests.support.place import CAPACITY, NODES, SCHEDULERS, TIMEOUT, Place, fake_node_cluster
 from tests.support.wait import wait_until
@@ -33,7 +34,7 @@ def strike(actor: str, number: signal.Signals) -> None:
 
     def pid() -> int:
         try:
-            return int(cluster.ask_actor(actor, "ping")["pid"])
+            return int(call_actor(actor, PING, None)["pid"])
         except Exception:  # Ray raises a different error for each kind of actor unavailability
             return 0
 
@@ -86,7 +87,7 @@ def test_the_broker_fails_and_is_replaced_and_every_job_is_placed_once(place: Pl
 
 def _active_broker() -> dict[str, Any] | None:
     try:
-        status = cluster.ask_actor("broker-1", "ping", timeout=1.0)
+        status = call_actor("broker-1", PING, None, timeout=1.0)
     except Exception:  # Ray raises a different error for each kind of actor unavailability
         return None
     return status if status.get("is_active") else None

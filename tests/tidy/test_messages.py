@@ -27,7 +27,6 @@ UNTYPED: Final = {
     "peers.call": 1,
     "Peers().call": 1,
     "network.call": 2,
-    "ask_actor": 1,
     "ask_server": 1,
     "server.ask_node": 1,
 }

@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from orch.common.protocols.to_any import DESCRIBE, Description
 from orch.common.rpc.transport import RAY_NAMESPACE, open_envelope
-from orch.model.encoding.codec import unpack
 from orch.model.errors import OrchError
 from orch.model.method import Method, Q, R
 
@@ -16,24 +15,15 @@ DESCRIBE_SECONDS: Final = 30.0
 
 def start_call(name: str, method: Method[Q, Any], request: Q) -> Any:
     """Ray's reference to the envelope of an actor's response. Raises: ValueError if the actor does not exist."""
-    return _start(name, method.name, method.encode_request(request))
+    import ray
+
+    actor = ray.get_actor(f"orch-{name}", namespace=RAY_NAMESPACE)
+    return actor.handle.remote(method.name, method.encode_request(request))
 
 
 def call_actor(name: str, method: Method[Q, R], request: Q, *, timeout: float = 10.0) -> R:
     """Call an actor without an event loop."""
     return method.decode_response(_wait(start_call(name, method, request), timeout))
-
-
-def ask_actor(name: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> Any:
-    """`call_actor` as release 0.1.0 offered it: the request is encoded, and the result is plain data."""
-    result = _wait(_start(name, method, payload), timeout)
-    return unpack(result, Any) if result else None
-
-
-def _start(name: str, method: str, payload: bytes) -> Any:
-    import ray
-
-    return ray.get_actor(f"orch-{name}", namespace=RAY_NAMESPACE).handle.remote(method, payload)
 
 
 def _wait(reference: Any, timeout: float) -> bytes:

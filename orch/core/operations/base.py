@@ -109,8 +109,6 @@ _MODULES: Final = (
     "volumes", "csi", "quotas", "acl", "auth_methods", "federation", "webhooks", "named_data", "results", "endpoints",
 )  # fmt: skip
 """Modules of this package that hold operations."""
-_PACKED: Final = frozenset({"Token", "Policy", "Role", "Method", "Rule", "Var", "Key", "Regions", "Message"})
-"""Arguments that callers of the released `Server.ask` pass as packed records."""
 
 
 def operation(name: str, *, lock: str = "") -> Callable[[K], K]:
@@ -140,10 +138,7 @@ Op = TypeVar("Op", bound=Operation[Any])
 
 def from_arguments(kind: type[Op], arguments: Mapping[str, object]) -> Op:
     """An operation from plain data with Nomad's field names. Null means absent, except inside a job's document."""
-    plain = {
-        name: unpack(value, Any) if name in _PACKED and isinstance(value, bytes) else value
-        for name, value in arguments.items()
-    }
+    plain = dict(arguments)
     job = plain.pop("Job", None)
     return from_json(plain, kind) if job is None else replace(from_json(plain, kind), job=job)
 

@@ -21,6 +21,7 @@ from orch.common.storage.data_dir import LOCK_FILE, Identity
 from orch.common.storage.wal import WriteAheadLog
 from orch.core.raft.messages import ConfState
 from orch.model.errors import StorageError
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.forgetful_disk import forgetful_disk
 from tests.support.small_jobs import sleeper
@@ -91,11 +92,11 @@ def test_archiving_waits_for_a_server_that_is_shutting_down(tmp_path: Path) -> N
 @pytest.mark.parametrize("with_snapshot", [False, True])
 async def test_one_server_of_three_is_recovered_alone_with_all_data(tmp_path: Path, with_snapshot: bool) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
-        await cluster.server.ask("job.register", {"Job": sleeper("first")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("first")})
         if with_snapshot:
             for server in cluster.servers.values():
                 await server.replica.need_snapshot()
-        await cluster.server.ask("job.register", {"Job": sleeper("second")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("second")})
         await until(lambda: all(one.state().job("default", "second") for one in cluster.servers.values()))
         with pytest.raises(StorageError, match="in use"):
             recover(cluster.server_dir(2), 2, ConfState(voters=(2,)))
@@ -106,7 +107,7 @@ async def test_one_server_of_three_is_recovered_alone_with_all_data(tmp_path: Pa
     try:
         await until(lambda: server.replica.is_leader and server.state().job("default", "second") is not None)
         assert server.state().job("default", "first") is not None
-        await server.ask("job.register", {"Job": sleeper("third")})
+        await ask(server, "job.register", {"Job": sleeper("third")})
         assert server.replica.core.status().conf == ConfState(voters=(2,))
     finally:
         await alone.close()

@@ -15,6 +15,7 @@ from orch.common.protocols.status import ServerFacts
 from orch.common.rpc import ray_internals
 from orch.model.errors import NotFound, Timeout
 from orch.model.values import HOUR, MILLISECOND, SECOND
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -72,7 +73,7 @@ def follow_drains(cluster, server):
 async def test_a_drained_hosts_task_moves_within_the_notice_and_then_its_agent_exits(tmp_path, ray):
     async with local_cluster(tmp_path) as cluster:
         job = sleeper("job", ShutdownDelay=HOUR)
-        await cluster.server.ask("job.register", {"Job": job})
+        await ask(cluster.server, "job.register", {"Job": job})
 
         def statuses():
             return {alloc.node_name: alloc.client_status for alloc in cluster.server.state().allocs()}

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from orch.common.protocols.messages import NodeResponse, ReportAllocs
 from orch.common.rpc.ordering import OrderedWrites, WriteOrder
 from orch.model.jobs.service import ServiceRegistration
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, shell_task
 
@@ -34,7 +35,7 @@ async def test_a_late_report_does_not_revive_an_allocation_whose_end_is_still_un
         server = cluster.server
         record_writes(server, monkeypatch, replay=True)
         task = shell_task(f"until [ -e {tmp_path}/end ]; do sleep 0.05; done")
-        await server.ask("job.register", {"Job": job_of("once", task, Type="batch")})
+        await ask(server, "job.register", {"Job": job_of("once", task, Type="batch")})
         await until(lambda: server.state().job_summary("default", "once").summary["g"].running)
         (tmp_path / "end").touch()
         await until(lambda: server.state().job_summary("default", "once").summary["g"].complete)

@@ -15,6 +15,7 @@ import pytest
 from orch.model.encoding.codec import pack
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.ports import free_port
 from tests.support.small_jobs import sleeper
@@ -38,7 +39,7 @@ async def secrets_of(cluster: LocalCluster, directory: Path) -> Path:
     """Run a job and return the secrets directory of its only task."""
     job: dict[str, Any] = sleeper("job")
     job["TaskGroups"][0]["Tasks"][0]["Identity"] = {"File": True}
-    await cluster.server.ask("job.register", {"Job": job})
+    await ask(cluster.server, "job.register", {"Job": job})
     await until(lambda: any(alloc.client_status == "running" for alloc in cluster.server.state().allocs()))
     (alloc,) = cluster.server.state().allocs()
     return directory / "n1" / "alloc" / alloc.id / "main" / "secrets"

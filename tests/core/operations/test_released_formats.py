@@ -56,6 +56,5 @@ def test_a_registration_that_spans_regions_keeps_its_format() -> None:
     assert unpack(pack(request), Any) == {**released, "Submission": {"Source": "job {}"}}
 
 
-def test_plain_arguments_may_hold_packed_records_and_grant_no_privilege_by_default() -> None:
-    assert from_arguments(operation_type("acl.token.upsert"), {"Token": pack(TOKEN)}).token == TOKEN
+def test_plain_arguments_grant_no_privilege_by_default() -> None:
     assert not from_arguments(RegisterJob, {"Job": {}, "Submission": None}).is_manager

@@ -14,6 +14,7 @@ from unittest.mock import patch
 from orch.common.platform.posix.sockets import short_path
 from orch.model.allocs.alloc import Allocation
 from orch.node.consul import upkeep
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.consul import TestConsul, consul, consul_program
 from tests.support.mesh_attributes import attributes
@@ -127,7 +128,7 @@ async def main(directory: Path, agent: TestConsul) -> None:
             await check_traffic(cluster, agent, options)
             await check_native_task(cluster, agent)
             await check_envoy_bootstrap(cluster)
-            await cluster.server.ask("job.deregister", {"Namespace": "default", "JobID": "api"})
+            await ask(cluster.server, "job.deregister", {"Namespace": "default", "JobID": "api"})
             await until(lambda: not {"api", "api-sidecar-proxy"} & agent.ask("catalog/services").keys())
         except AssertionError:
             for evaluation in cluster.server.state().evals():

@@ -17,6 +17,7 @@ from orch.node.fs.disk_health import DiskHealth
 from orch.node.watchers import host_watch
 from orch.sdk.client.sync_client import Client
 from orch.sdk.cluster import Cluster
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 from tests.support.disk import abort, ext4_disk, fill, small_disk, unmount_all
 from tests.support.hung_mount import hung_mount
@@ -74,7 +75,7 @@ async def test_a_run_leaves_a_read_only_disk(tmp_path, monkeypatch, is_gang):
         await two_nodes(cluster)
         with small_disk(cluster.folder / "bad/alloc", 8) as disk:
             subprocess.run(["mount", "-o", "remount,ro", disk], check=True)
-            await cluster.server.ask("job.register", {"Job": run_without_attempts(is_gang=is_gang)})
+            await ask(cluster.server, "job.register", {"Job": run_without_attempts(is_gang=is_gang)})
             assert failed_by_host(await moved(cluster))
         bad = node_named(cluster, "bad")
         assert [fault.cause for fault in bad.quarantine] == [f"disk: cannot write to {disk}: Read-only file system"]
@@ -91,7 +92,7 @@ async def test_a_run_leaves_a_stalled_disk(tmp_path, monkeypatch):
         client = cluster.nodes["bad"].client
         [watch] = [one for one in watches if one._shared is client._shared]
         with hung_mount(cluster.folder / "bad/alloc") as disk:
-            await cluster.server.ask("job.register", {"Job": run_without_attempts(is_gang=False)})
+            await ask(cluster.server, "job.register", {"Job": run_without_attempts(is_gang=False)})
             await until(client.runners)
             with monkeypatch.context() as patch:
                 patch.setattr(disk_health, "STALL_SECONDS", 0.2)
@@ -144,7 +145,7 @@ async def test_a_read_only_disk_fails_no_deployment(tmp_path, monkeypatch, canar
         script = f"case $PWD in {disk}/*) mount -o remount,abort {disk};; esac; touch local/model"
         load = {"Name": "load", "Config": {"command": "/bin/sh", "args": ["-c", script]}}
         group["Tasks"].append({**group["Tasks"][0], **load, "Lifecycle": {"Hook": "prestart"}})
-        await cluster.server.ask("job.register", {"Job": service})
+        await ask(cluster.server, "job.register", {"Job": service})
 
         def results():
             found = cluster.server.state().deployments_by_job("default", "j")

@@ -16,6 +16,7 @@ from orch.model.errors import PreconditionFailed
 from orch.model.scheduling.deployment import DeploymentStatusUpdate
 from orch.model.volumes.volume import CSIVolume
 from orch.server.api.http.routes import ROUTES
+from tests.support.asking import ask
 from tests.support.broker_cluster import make_node
 from tests.support.cluster import until
 from tests.support.secured import CONSTANT_GC, Secured, job_of, secured, shell_task
@@ -156,14 +157,14 @@ async def test_the_check_sees_a_write_of_the_leader_that_is_not_yet_applied(api:
     server.replica.offer(DeploymentStatusUpdateRequest(deployment_update=failed, job=reverted))
     seen = {"Kind": "job", "ID": "auto", "Namespace": "default", "Expected": str(job.job_modify_index)}
     with pytest.raises(PreconditionFailed):
-        await server.ask("job.deregister", {"Namespace": "default", "JobID": "auto", "IfMatch": seen})
+        await ask(server, "job.deregister", {"Namespace": "default", "JobID": "auto", "IfMatch": seen})
     assert not api.state.job("default", "auto").stop
 
     node = api.state.node(api.cluster.nodes["n1"].client.node_id)
     server.replica.offer(NodeUpdateEligibility(node_id=node.id, eligibility="eligible"))
     seen = {"Kind": "node", "ID": node.id, "Expected": str(node.modify_index)}
     with pytest.raises(PreconditionFailed):
-        await server.ask("node.drain", {"NodeID": node.id, "DrainSpec": {}, "IfMatch": seen})
+        await ask(server, "node.drain", {"NodeID": node.id, "DrainSpec": {}, "IfMatch": seen})
 
 
 async def test_check_and_set_on_nodes(api: Secured) -> None:

@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 
 from orch.sdk.client.sync_client import Client
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -14,7 +15,7 @@ async def test_explain_suggests_fixes_for_a_group_that_cannot_be_placed(tmp_path
     async with local_cluster(tmp_path, http=True) as cluster:
         job = sleeper("huge")
         job["TaskGroups"][0]["Tasks"][0]["Resources"]["MemoryMB"] = 10_000_000
-        response = await cluster.server.ask("job.register", {"Job": job})
+        response = await ask(cluster.server, "job.register", {"Job": job})
         await until(lambda: cluster.server.state().eval(response["EvalID"]).status == "complete")
         client = Client(cluster.address)
         (node,) = cluster.server.state().nodes()
@@ -30,7 +31,7 @@ async def test_explain_suggests_fixes_for_a_group_that_cannot_be_placed(tmp_path
 
 async def test_explain_gives_a_rule_for_every_allocation(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, http=True) as cluster:
-        response = await cluster.server.ask("job.register", {"Job": sleeper("web", count=2)})
+        response = await ask(cluster.server, "job.register", {"Job": sleeper("web", count=2)})
         await until(lambda: len(cluster.server.state().allocs_by_job("default", "web")) == 2)
         client = Client(cluster.address)
         account = (await asyncio.to_thread(client.get, f"/v1/evaluation/{response['EvalID']}/explain")).data

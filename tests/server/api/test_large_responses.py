@@ -19,6 +19,7 @@ from orch.core.operations import versions, weight
 from orch.model.jobs.job import Job, TaskGroup
 from orch.server.api.encoding import large
 from orch.server.api.routes import job_checks
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, secured, shell_task
 from tests.support.wait import TIMEOUT
@@ -128,7 +129,7 @@ async def test_the_leaders_log_names_a_forwarded_write_that_holds_the_loop(
         follower = next(one for one in cluster.servers.values() if one is not cluster.server)
         monkeypatch.setattr(stalls, "STALL_SECONDS", -1.0)
         names = {"JobID": "web", "Namespace": "default", "Submitter": "ACCESSOR"}
-        await follower.ask("job.register", {"Job": job_of("web", shell_task("true")), **names})
+        await ask(follower, "job.register", {"Job": job_of("web", shell_task("true")), **names})
     assert 'request job.register of job "web" in namespace "default" of the token ACCESSOR held' in caplog.text
     assert '(JobRegister) for Job "web" in namespace "default" held the event loop' in caplog.text
 

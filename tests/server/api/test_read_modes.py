@@ -12,6 +12,7 @@ from orch.model.errors import NoLeader
 from orch.sdk.client.async_client import AsyncClient
 from orch.server.api.http.routes import ROUTES, STARTS_AT_ZERO
 from orch.server.consensus.read_lease import ReadLease
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.secured import secured
 
@@ -48,7 +49,7 @@ async def test_a_deposed_leader_serves_only_stale_reads(tmp_path: Path, monkeypa
             paused.setattr(old.replica.core, "tick", lambda: None)
             paused.setattr(old.replica.core, "step", lambda message: None)
             await until(lambda: any(one.replica.is_leader for one in others))
-            await others[0].ask("namespace.upsert", {"Namespace": {"Name": "ml", "Description": "new"}})
+            await ask(others[0], "namespace.upsert", {"Namespace": {"Name": "ml", "Description": "new"}})
             assert old.replica.is_leader
             assert (await client.get("/v1/namespace/ml", stale=True)).data["Description"] == "old"
             with pytest.raises(NoLeader):

@@ -15,6 +15,7 @@ from orch.core.raft.core import RaftCore
 from orch.core.raft.messages import Rejection, SnapshotMeta
 from orch.server.consensus import read_index, replica, snapshotter
 from orch.server.rpc import router
+from tests.support.asking import ask
 from tests.support.cluster import TIMEOUT, LocalCluster, local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -22,9 +23,9 @@ from tests.support.small_jobs import sleeper
 async def test_a_server_recovers_its_state_after_a_restart(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
         for number in range(5):
-            await cluster.server.ask("job.register", {"Job": sleeper(f"job-{number}")})
+            await ask(cluster.server, "job.register", {"Job": sleeper(f"job-{number}")})
         await cluster.server.replica.need_snapshot()
-        await cluster.server.ask("job.register", {"Job": sleeper("after")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("after")})
         names = {job.id for job in cluster.server.state().jobs()}
     again = LocalCluster(tmp_path)
     server = again.start_server(1, (1,))
@@ -64,13 +65,13 @@ async def test_a_read_barrier_asks_a_new_leader_without_waiting_for_the_old(tmp_
 async def test_a_lagging_follower_catches_up_from_a_snapshot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshotter, "ENTRIES_KEPT", 2)
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
-        await cluster.server.ask("job.register", {"Job": sleeper("before")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("before")})
         away = next(server for server in cluster.servers.values() if not server.replica.is_leader)
         cluster.peers.remove(f"server-{away.id}")
         del cluster.servers[away.id]
         await away.close()
         for number in range(8):
-            await cluster.server.ask("job.register", {"Job": sleeper(f"job-{number}")})
+            await ask(cluster.server, "job.register", {"Job": sleeper(f"job-{number}")})
         for server in cluster.servers.values():
             await server.replica.need_snapshot()
         snapshots = Path(cluster.server_dir(away.id), "snapshots")
@@ -78,7 +79,7 @@ async def test_a_lagging_follower_catches_up_from_a_snapshot(tmp_path: Path, mon
         back = cluster.start_server(away.id, (1, 2, 3))
         await until(lambda: len(list(back.state().jobs())) == 9)
         await until(lambda: set(snapshots.glob("*.snapshot")) - before)
-        await cluster.server.ask("job.register", {"Job": sleeper("last")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("last")})
         await until(lambda: back.state().job("default", "last") is not None)
 
 
@@ -102,7 +103,7 @@ async def test_a_leader_with_a_slow_disk_keeps_its_leadership(tmp_path: Path, mo
         tick = leader.replica.core.tick
         monkeypatch.setattr(leader.replica.core, "tick", lambda: (ticks.append(None), tick()))
         is_free = slow_disk(cluster, monkeypatch)
-        written = asyncio.create_task(leader.ask("job.register", {"Job": sleeper("late")}))
+        written = asyncio.create_task(ask(leader, "job.register", {"Job": sleeper("late")}))
         try:
             await until(lambda: len(ticks) > 3 * ELECTION_TICKS)  # election timeout: at most 2 * ELECTION_TICKS
         finally:
@@ -125,7 +126,7 @@ async def test_a_leader_whose_disk_hangs_is_replaced(tmp_path: Path, monkeypatch
         other = next(one for one in cluster.servers.values() if one is not stuck)
         is_free = slow_disk(cluster, monkeypatch)
         try:
-            await other.ask("job.register", {"Job": sleeper("elsewhere")}, request_id="asked once")
+            await ask(other, "job.register", {"Job": sleeper("elsewhere")}, request_id="asked once")
             assert other.replica.leader != stuck.id
         finally:
             is_free.set()
@@ -146,7 +147,7 @@ async def test_writes_continue_while_a_snapshot_is_saved(tmp_path: Path, monkeyp
         saved = cluster.server.replica.need_snapshot()
         try:
             await until(is_begun.is_set)
-            await cluster.server.ask("job.register", {"Job": sleeper("meanwhile")})
+            await ask(cluster.server, "job.register", {"Job": sleeper("meanwhile")})
             assert not saved.done()
         finally:
             may_end.set()
@@ -162,7 +163,9 @@ async def test_the_log_is_compacted_by_size_as_well_as_by_entry_count(
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
         log = cluster.server.replica.core.member.log
         for number in range(50):
-            await cluster.server.ask("job.register", {"Job": sleeper(f"job-{number}") | {"Meta": {"text": "x" * 1000}}})
+            await ask(
+                cluster.server, "job.register", {"Job": sleeper(f"job-{number}") | {"Meta": {"text": "x" * 1000}}}
+            )
         await until(lambda: log.base > 0)
         kept = log.take(log.base + 1, log.offered.meta.index, 1 << 30)
         assert sum(len(entry.data) for entry in kept) <= 5_000
@@ -178,7 +181,7 @@ async def test_snapshots_come_early_only_while_they_are_cheap(
         log, seen = cluster.server.replica.core.member.log, set()
         first = log.offered.meta.index
         for number in range(2000):
-            await cluster.server.ask("job.register", {"Job": sleeper(f"job-{number}")})
+            await ask(cluster.server, "job.register", {"Job": sleeper(f"job-{number}")})
             seen |= {log.offered.meta.index} - {first}
             if len(seen) == 2 or (pause and seen and number > 60):
                 break

@@ -20,6 +20,7 @@ from orch.server.history.pieces import Pieces
 from orch.server.history.uploads import Uploader
 from tests.server.lone_server import add_history, failing, register
 from tests.server.lone_server import server as server
+from tests.support.asking import ask
 from tests.support.cases import cases
 
 RECORD = HistoryPiece(name="history-1-a", size=1)
@@ -95,7 +96,7 @@ async def test_outputs_that_cannot_be_kept_alone(server, monkeypatch, error, is_
 
 async def test_a_checkpoint_that_was_kept_during_its_eviction_stays(server, monkeypatch):
     row = await add_history(server, "train", record=RECORD, output_bytes=100, checkpoint_bytes=90)
-    await server.ask("result.keep", {"Namespace": "default", "JobID": "train", "IsKept": True})
+    await ask(server, "result.keep", {"Namespace": "default", "JobID": "train", "IsKept": True})
     monkeypatch.setattr(keeper_module, "drop_checkpoints", failing(AssertionError()))
     await HistoryKeeper(server.history)._evict(HistoryUpdate(evicted_checkpoints=(row.key, ("default", "purged", 1))))
     assert histories(server.state())[row.key].output_bytes == 100

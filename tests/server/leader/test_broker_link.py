@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from orch.model.encoding.codec import unpack
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import JOB
 
@@ -15,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 
 async def place(cluster: LocalCluster, name: str) -> None:
-    eval_id = (await cluster.server.ask("job.register", {"Job": JOB | {"ID": name}}))["EvalID"]
+    eval_id = (await ask(cluster.server, "job.register", {"Job": JOB | {"ID": name}}))["EvalID"]
     await until(lambda: (found := cluster.server.state().eval(eval_id)) and found.status == "complete")
 
 

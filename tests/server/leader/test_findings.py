@@ -25,6 +25,7 @@ from orch.server.consensus.lost_entries import LostEntries
 from orch.server.consensus.server_status import tick_seconds
 from orch.server.leader import findings as module
 from orch.server.leader.findings import GIB, FindingLog, findings, node_findings
+from tests.support.asking import ask
 from tests.support.certificates import SERVER, make, server_options
 from tests.support.cluster import local_cluster, until
 from tests.support.disk import small_disk
@@ -145,7 +146,7 @@ async def test_a_follower_with_a_truncated_log_catches_up_without_a_traceback(tm
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         victim = next(number for number, server in cluster.servers.items() if server is not cluster.server)
         for number in range(20):
-            await cluster.server.ask("namespace.upsert", {"Namespace": {"Name": f"n{number}"}})
+            await ask(cluster.server, "namespace.upsert", {"Namespace": {"Name": f"n{number}"}})
         await until(lambda: cluster.servers[victim].state().namespace("n19"))
         await cluster.end_server(victim)
         segment = min(Path(cluster.server_dir(victim), "log").glob("*.log"))
@@ -155,7 +156,7 @@ async def test_a_follower_with_a_truncated_log_catches_up_without_a_traceback(tm
         restarted = cluster.start_server(victim)
         assert restarted.replica.core.status().last < cluster.server.replica.core.status().commit
         await until(lambda: restarted.state().namespace("n19"))
-        await cluster.server.ask("namespace.upsert", {"Namespace": {"Name": "after"}})
+        await ask(cluster.server, "namespace.upsert", {"Namespace": {"Name": "after"}})
         await until(lambda: restarted.state().namespace("after") and not restarted.replica.lost_entries.term)
         assert all(restarted.state().namespace(f"n{number}") for number in range(20))
     assert not [one for one in caplog.records if one.exc_info]

@@ -18,6 +18,7 @@ from orch.model.jobs.history import AutopilotConfig
 from orch.model.values import MILLISECOND, SECOND
 from orch.server import server
 from orch.server.consensus.missing_disk import MissingDisk
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -29,7 +30,7 @@ async def run_autopilot(cluster: LocalCluster, config: AutopilotConfig = QUICK) 
     from orch.model.encoding.codec import to_json
 
     await until(lambda: cluster.server.state().autopilot_config())
-    await cluster.server.ask("autopilot.configure", {"Config": to_json(config), "CAS": None})
+    await ask(cluster.server, "autopilot.configure", {"Config": to_json(config), "CAS": None})
 
 
 def conf(cluster: LocalCluster) -> ConfState:
@@ -39,7 +40,7 @@ def conf(cluster: LocalCluster) -> ConfState:
 async def test_a_server_is_added_and_promoted_and_the_leader_is_removed(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         await run_autopilot(cluster)
-        await cluster.server.ask("job.register", {"Job": sleeper("before")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("before")})
         new = await cluster.server.change_group(MembershipChange(what="add", host="h4"))
         assert new > 5, "an id is the index of the entry that added the server"
         await until(lambda: new in conf(cluster).voters)
@@ -52,7 +53,7 @@ async def test_a_server_is_added_and_promoted_and_the_leader_is_removed(tmp_path
         await until(lambda: set(conf(cluster).voters) == {1, 2, 3, new} - {leader})
         await cluster.server.change_group(MembershipChange(what="transfer", server=new))
         await until(lambda: cluster.servers[new].replica.is_leader)
-        await cluster.server.ask("job.register", {"Job": sleeper("after")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("after")})
         await until(lambda: all(one.state().job("default", "after") for one in cluster.servers.values()))
 
 
@@ -78,7 +79,7 @@ async def test_a_write_during_a_leadership_transfer_is_retried(tmp_path: Path) -
         leader = cluster.server
         target = next(one for one in cluster.servers.values() if one is not leader)
         assert leader.replica.core.transfer_leader(target.id) is None
-        await leader.ask("job.register", {"Job": sleeper("web")})
+        await ask(leader, "job.register", {"Job": sleeper("web")})
         await until(lambda: all(one.state().job("default", "web") for one in cluster.servers.values()))
 
 
@@ -144,7 +145,7 @@ async def test_a_read_replica_serves_reads_and_stays_a_non_voter(tmp_path: Path)
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
         await run_autopilot(cluster)
         reader = await cluster.server.change_group(MembershipChange(what="add", host="h2", is_reader=True))
-        await cluster.server.ask("job.register", {"Job": sleeper("web")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("web")})
         replica = cluster.servers[reader].replica
         await until(lambda: replica.leader)
         await replica.read_barrier()
@@ -152,14 +153,14 @@ async def test_a_read_replica_serves_reads_and_stays_a_non_voter(tmp_path: Path)
         other = await cluster.server.change_group(MembershipChange(what="add", host="h3"))
         await until(lambda: other in conf(cluster).voters)
         assert conf(cluster).learners == (reader,)
-        await cluster.servers[reader].ask("job.register", {"Job": sleeper("through-the-reader")})
+        await ask(cluster.servers[reader], "job.register", {"Job": sleeper("through-the-reader")})
 
 
 @pytest.mark.slow
 async def test_a_server_that_lost_its_disk_is_replaced_and_never_votes_again(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         await run_autopilot(cluster)
-        await cluster.server.ask("job.register", {"Job": sleeper("web")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("web")})
         lost = next(server.id for server in cluster.servers.values() if not server.replica.is_leader)
         await cluster.end_server(lost)
         shutil.rmtree(cluster.server_dir(lost))
@@ -178,7 +179,7 @@ async def test_a_server_that_lost_its_disk_is_replaced_and_never_votes_again(tmp
 async def test_a_server_with_a_damaged_snapshot_names_the_file_and_is_replaced(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         await run_autopilot(cluster)
-        await cluster.server.ask("job.register", {"Job": sleeper("web")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("web")})
         hurt = next(server for server in cluster.servers.values() if not server.replica.is_leader)
         await until(lambda: hurt.state().job("default", "web"))
         await hurt.replica.need_snapshot()
@@ -190,7 +191,7 @@ async def test_a_server_with_a_damaged_snapshot_names_the_file_and_is_replaced(t
 
         with pytest.raises(StorageError, match=f"{file.name} is damaged: remove this server from the cluster"):
             cluster.start_server(hurt.id)
-        await cluster.server.ask("job.register", {"Job": sleeper("meanwhile")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("meanwhile")})
         await cluster.server.change_group(MembershipChange(what="remove", server=hurt.id))
         new = await cluster.server.change_group(MembershipChange(what="add", host=f"h{hurt.id}"))
         await until(lambda: new in conf(cluster).voters)
@@ -208,7 +209,7 @@ async def test_a_node_learns_the_peer_set_from_its_heartbeats(tmp_path: Path) ->
 
 async def test_an_abandoned_addition_finishes_and_its_repetition_adds_no_peer(tmp_path: Path, monkeypatch) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
-        await cluster.server.ask("job.register", {"Job": sleeper("before")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("before")})
         membership, launcher = cluster.server._leading.membership, cluster.server.fleet
         await until(lambda: cluster.server.replica.core.status().last >= 5)
         start, may_start = launcher.start, asyncio.Event()
@@ -228,7 +229,7 @@ async def test_an_abandoned_addition_finishes_and_its_repetition_adds_no_peer(tm
 
 async def test_an_addition_removes_the_peer_that_an_interrupted_addition_left(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
-        await cluster.server.ask("job.register", {"Job": sleeper("before")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("before")})
         await until(lambda: cluster.server.replica.core.status().last >= 5)
         membership, replica = cluster.server._leading.membership, cluster.server.replica
         reader = await membership.add("h3", is_reader=True)

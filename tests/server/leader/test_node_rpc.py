@@ -10,6 +10,7 @@ from orch.common.protocols.messages import LeaderOperation, NodeWork, PollNode, 
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import Conflict
 from orch.model.scheduling.bundle import NodeAllocs
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -31,17 +32,17 @@ async def test_a_node_gets_all_its_allocations_once_and_then_only_changes(tmp_pa
         def statuses(job: str) -> list[str]:
             return [alloc.client_status for alloc in cluster.server.state().allocs_by_job("default", job)]
 
-        await cluster.server.ask("job.register", {"Job": sleeper("old", count=2)})
+        await ask(cluster.server, "job.register", {"Job": sleeper("old", count=2)})
         await until(lambda: statuses("old") == ["running", "running"])
         first = await poll(cluster, 0)
         assert (first.full, len(first.allocs)) == (True, 2)
 
-        await cluster.server.ask("job.register", {"Job": sleeper("new")})
+        await ask(cluster.server, "job.register", {"Job": sleeper("new")})
         await until(lambda: statuses("new") == ["running"])
         second = await poll(cluster, first.index)
         assert (second.full, {alloc.job_id for alloc in second.allocs}, len(second.jobs)) == (False, {"new"}, 1)
 
-        await cluster.server.ask("job.deregister", {"JobID": "old", "Purge": True})
+        await ask(cluster.server, "job.deregister", {"JobID": "old", "Purge": True})
         await until(lambda: statuses("old") in ([], ["complete", "complete"]))
         await cluster.server.handle("leader.operate", pack(LeaderOperation(what="gc")))
         await until(lambda: statuses("old") == [])

@@ -13,6 +13,7 @@ from orch.core.state.store import StateStore
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import Timeout
 from orch.model.scheduling.evaluation import Evaluation
+from tests.support.asking import ask
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.small_jobs import JOB
 
@@ -42,7 +43,7 @@ def test_evaluations_of_a_dead_scheduler_go_to_another_scheduler(tmp_path: Path,
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
             mortal = Mortal(end)
             cluster.peers.add("mortal", mortal)
-            response = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await ask(cluster.server, "job.register", {"Job": JOB})
             request = Dequeue(scheduler="mortal", types=("service",), view_index=1, wait_ms=5_000, run="first")
             work = unpack(await cluster.server.handle("eval.dequeue", pack(request)), Work)
             assert [bundle.eval.id for bundle in work.bundles] == [response["EvalID"]]
@@ -58,7 +59,7 @@ def test_evaluations_of_a_stopped_scheduler_go_to_another_scheduler(tmp_path: Pa
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
             stopped = Mortal()
             cluster.peers.add("stopped", stopped)
-            response = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await ask(cluster.server, "job.register", {"Job": JOB})
             request = Dequeue(scheduler="stopped", types=("service",), view_index=1, wait_ms=5_000, run="first")
             work = unpack(await cluster.server.handle("eval.dequeue", pack(request)), Work)
             assert [bundle.eval.id for bundle in work.bundles] == [response["EvalID"]]
@@ -72,7 +73,7 @@ def test_evaluations_of_a_stopped_scheduler_go_to_another_scheduler(tmp_path: Pa
 def test_a_scheduler_that_is_not_yet_reachable_keeps_its_evaluations(tmp_path: Path) -> None:
     async def run() -> None:
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
-            response = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await ask(cluster.server, "job.register", {"Job": JOB})
             request = Dequeue(scheduler="late", types=("service",), view_index=1, wait_ms=5_000, run="first")
             work = unpack(await cluster.server.handle("eval.dequeue", pack(request)), Work)
             assert [bundle.eval.id for bundle in work.bundles] == [response["EvalID"]]
@@ -95,7 +96,7 @@ def test_a_pending_dequeue_of_a_dead_scheduler_gets_no_evaluation(tmp_path: Path
             await until(lambda: mortal.is_held)
             mortal.dies.set()
             await until(asks.done, timeout=SOON)
-            response = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await ask(cluster.server, "job.register", {"Job": JOB})
             cluster.start_scheduler("other")
             await until(lambda: _is_complete(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
@@ -108,7 +109,7 @@ def test_an_evaluation_is_redelivered_when_the_dequeue_response_is_lost(tmp_path
             lonely = cluster.start_scheduler("lonely")
             await until(lambda: lonely._view.index)
             cluster.peers.cut.add(("server-1", "lonely"))
-            response = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await ask(cluster.server, "job.register", {"Job": JOB})
             await until(cluster.server.deliveries)
             cluster.peers.cut.clear()
             await until(lambda: _is_complete(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
@@ -123,7 +124,7 @@ def test_a_scheduler_reloads_its_view_after_a_checksum_mismatch(tmp_path: Path) 
             await until(lambda: scheduler._view.size)
             drifted = scheduler._view
             drifted.checksum += 1
-            response = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await ask(cluster.server, "job.register", {"Job": JOB})
             await until(lambda: _is_complete(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
             await until(lambda: scheduler._view is not drifted and scheduler._view.size == 1, timeout=SOON)
 
@@ -151,7 +152,7 @@ def test_schedulers_keep_their_view_when_the_leader_changes(tmp_path: Path, monk
 
 
 async def _place(cluster: LocalCluster, name: str) -> None:
-    response = await cluster.server.ask("job.register", {"Job": JOB | {"ID": name}})
+    response = await ask(cluster.server, "job.register", {"Job": JOB | {"ID": name}})
     await until(lambda: _is_complete(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
 

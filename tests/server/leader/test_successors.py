@@ -12,6 +12,7 @@ from orch.core.watchers import successors
 from orch.sim.hunt import hunt
 from orch.sim.planted import Mutant, always
 from orch.sim.worlds import CLUSTER
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 from tests.support.small_jobs import sleeper
 
@@ -40,11 +41,11 @@ async def test_two_moves_and_a_lost_leader_never_give_two_copies(tmp_path: Path)
         def statuses() -> dict[str, str]:
             return {one.node_name: one.client_status for one in cluster.server.state().allocs()}
 
-        await cluster.server.ask("job.register", on_node("n1", tmp_path))
+        await ask(cluster.server, "job.register", on_node("n1", tmp_path))
         await until(lambda: "start" in out.read_text() and statuses() == {"n1": "running"})
-        await cluster.server.ask("job.register", on_node("n2", tmp_path))
+        await ask(cluster.server, "job.register", on_node("n2", tmp_path))
         await until(lambda: "stop" in out.read_text())
-        await cluster.server.ask("job.register", on_node("n3", tmp_path))
+        await ask(cluster.server, "job.register", on_node("n3", tmp_path))
         await until(lambda: statuses() == {"n1": "running", "n2": "complete", "n3": "pending"})
         await cluster.end_server(cluster.server.id)
         (tmp_path / "release").touch()

@@ -16,6 +16,7 @@ from orch.server.serving import ingress_keeper
 from orch.server.serving.ingress import process
 from orch.server.serving.ingress.messages import SOCKET
 from orch.server.serving.ingress_settings import config_of
+from tests.support.asking import ask
 from tests.support.cluster import local_cluster, until
 from tests.support.ports import free_port
 from tests.support.secured import secured
@@ -205,14 +206,14 @@ async def test_all_servers_hear_numbered_reports_and_without_acls_nobody_needs_a
         await host.start_ingress()
         serve_endpoints(host.server)
         assert await host.get(f"{CHAT}/") == 404
-        await cluster.server.ask("job.register", {"Job": endpoint_job("chat")})
+        await ask(cluster.server, "job.register", {"Job": endpoint_job("chat")})
         await host.server.rpc.call(to_server.SYNC_INGRESS, cluster.server.state().index)
         request = await host.waiting_request()
         heard = [server.endpoints.reports for server in cluster.servers.values()]
         await until(lambda: all(host.server.id in reports and reports[host.server.id].loads for reports in heard))
         first = heard[0][host.server.id].number
         await until(lambda: heard[0][host.server.id].number > first)
-        await cluster.server.ask("job.deregister", {"JobID": "chat", "Namespace": "default", "Purge": True})
+        await ask(cluster.server, "job.deregister", {"JobID": "chat", "Namespace": "default", "Purge": True})
         assert await request == 503
         assert await host.get(f"{CHAT}/") == 404
         await host.server.rpc.call(to_server.STOP_INGRESS, None)
