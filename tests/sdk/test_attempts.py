@@ -3,7 +3,6 @@
 import pytest
 
 import orch
-from orch.model.run_data.names import is_head
 from tests.sdk.run_logs import TIMEOUT, lines
 from tests.support.marks import needs_isolation
 from tests.support.projects import cli, write
@@ -42,8 +41,6 @@ def test_a_drained_script_resumes_on_another_node_with_its_checkpoint_and_output
         client.put(f"/v1/node/{node}/drain", {"MarkEligible": True})
     assert job.allocations()[0]["NodeID"] != node
     assert sorted(path.name for path in job.download(tmp_path / "got")) == ["from-0", "from-8"]
-    heads = [name for name in client.get("/v1/blobs", job=job.id).data if is_head(name)]
-    assert len(heads) == 2, "the first attempt's archives are removed"
     assert next(job.rerun().logs(follow=True)) == "starts at 0"
     job.stop()
 

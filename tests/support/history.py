@@ -14,6 +14,7 @@ import pytest
 from orch.actors.server import start_duties
 from orch.core.state.workloads.job_history import histories
 from orch.sdk.client.sync_client import Client
+from orch.sdk.launch.transfers import open_store
 from tests.support.threaded_cluster import threaded_cluster
 from tests.support.wait import wait_until
 
@@ -82,6 +83,11 @@ class World:
 
     def row(self, name):
         return self.cluster.read(lambda state: next((r for r in histories(state).values() if r.job_id == name), None))
+
+    def generations(self, name, namespace="default", client=None):
+        """The job's stored outputs, as a download finds them. Evicted outputs are recalled."""
+        with open_store(client or self.client, (namespace, name), 0) as remote:
+            return remote.describe().generations
 
     def log(self, alloc_id, kind="stdout", client=None, **params):
         path = f"/v1/client/fs/logs/{alloc_id}"

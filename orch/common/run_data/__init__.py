@@ -11,7 +11,6 @@ writes a quorum of disks (`server/run_data/gateway.py`).
 - `wire.py`        the encrypted connections that carry chunks
 - `disk.py`, `bucket.py`, `shared_directory.py`, `backup.py`: the places that hold chunks
 - `index_file.py`  a server's SQLite copy of the chunk index
-- `tar.py`         the tar archives of release 0.3.0
 
 Chunks have connections of their own because Ray calls take several times the CPU time. Ray calls remain the fallback.
 """

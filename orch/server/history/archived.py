@@ -1,10 +1,8 @@
 """Generations and whole logs in the archive. Below a job's prefix:
 
-    chunks/DIGEST                the stored form of each chunk
-    generations                  the records of the newest generations, and of an array's items
-    logs/ALLOC/TASK.KIND.blob    the chunks of a whole log
-
-Release 0.3.0 wrote tar archives in `outputs/`, and plain logs without `.blob`. Both are still read.
+chunks/DIGEST                the stored form of each chunk
+generations                  the records of the newest generations, and of an array's items
+logs/ALLOC/TASK.KIND.blob    the chunks of a whole log
 """
 
 from __future__ import annotations
@@ -19,18 +17,20 @@ from orch.common.storage.archive import Archive
 from orch.core.run_data import chunks, protocol
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import has_generations
+from orch.formats.run_data import collected
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import DataLost, NotFound, Unavailable
 from orch.model.jobs.job_history import DIRECTORY, HistoryKey, JobHistory, LogTail, why_evicted
 from orch.model.record import Record
 from orch.model.run_data.stored import DIGEST_BYTES, Content, DataRecord, split_digests
 from orch.server.history.pieces import OpenLog, Pieces
-from orch.server.run_data.archives import WAIT_SECONDS
 
 T = TypeVar("T")
 
 TRANSFERS: Final = 2
 """Chunks in flight for one job."""
+WAIT_SECONDS: Final = 20.0
+"""How long a request waits for a recall, which then continues without that request."""
 SEND_SECONDS: Final = 120.0
 """A node that needs longer for a log is asked again, and then sends only the rest."""
 
@@ -56,9 +56,8 @@ class ArchivedJob:
     async def put_generations(self) -> bool:
         """Returns whether the servers had any generation."""
         key = self._row.key
-        names = [record.name for record in self._backend.state().data_records(key)]
-        await self._store.archives.convert(key, names, partial(self._store.read, key))
-        await _recall_from_node(self._pieces, self._row)
+        await self._store.archives.convert_stored(key)
+        await collected.recall_from_node(self._pieces, self._row)
         state = self._backend.state()
         needed = {record.key: record for ranks in stored.needed_generations(state, key) for record in ranks}
         records, sizes = await self._store.index.unfold([*needed.values(), *stored.item_records(state, key)])
@@ -73,9 +72,7 @@ class ArchivedJob:
         key = self._row.key
         listing = await self._listing(f"{self._prefix}/generations", _Generations)
         if listing is None:
-            directory = f"{self._prefix}/outputs"
-            names = await self._archive.names(directory)
-            await self._store.archives.convert(key, names, lambda name: self._archive.get(f"{directory}/{name}"))
+            await collected.recall_from_archive(self._pieces, self._archive, self._row)
             return
 
         async def copy(digest: bytes) -> None:
@@ -106,8 +103,7 @@ class ArchivedJob:
         path = self._pieces.log_path(self._row, tail)
         if (content := await self._listing(f"{path}.blob", Content)) is not None:
             return content.size, partial(self._read, content)
-        size = await self._archive.size(path)
-        return None if size is None else (size, partial(self._archive.read, path))
+        return await collected.open_plain_log(self._archive, path)
 
     async def _read(self, content: Content, start: int) -> AsyncIterator[memoryview]:
         first, offset = divmod(start, chunks.CHUNK_BYTES)
@@ -169,7 +165,7 @@ class Recalls:
         pieces = self._pieces
         is_archived = pieces.archive is not None and row.record is not None and row.record.is_archived
         try:
-            await _recall_from_node(self._pieces, row)
+            await collected.recall_from_node(self._pieces, row)
             if pieces.archive is not None and is_archived:
                 await ArchivedJob(pieces, pieces.archive, row).recall()
             await self._backend.run_data.catch_up()
@@ -179,18 +175,6 @@ class Recalls:
                 raise NotFound(f"the outputs were {why_evicted(row)}")
         finally:
             del self._running[row.key]
-
-
-async def _recall_from_node(pieces: Pieces, row: JobHistory) -> None:
-    """Release 0.3.0 moved outputs that waited for the archive to a node's spool."""
-    if not row.outputs_await_archive or pieces.backend.state().data_records(row.key):
-        return
-
-    async def read(name: str) -> bytes | None:
-        return await pieces.call_node(row.outputs_kept_on, to_node.READ_BLOB, to_node.OfBlob(key=row.key, name=name))
-
-    names = await pieces.call_node(row.outputs_kept_on, to_node.LIST_BLOBS, to_node.OfJob(key=row.key))
-    await pieces.backend.run_data.archives.convert(row.key, names or (), read)
 
 
 async def _for_each(copy: Callable[[bytes], Awaitable[None]], digests: Iterable[bytes]) -> None:

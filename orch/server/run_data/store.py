@@ -20,12 +20,13 @@ from orch.core.run_data.tracker import Tracker
 from orch.core.state.run_data import named_data, stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.core.watchers.successors import has_stopping_namesake
+from orch.formats.run_data.archives import Archives
+from orch.formats.run_data.blob_directories import Migration
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, CopiesPending, DataLost, NotFound, Unavailable
 from orch.model.jobs.job_history import JobHistory, why_evicted
 from orch.model.method import Binding, Method, Q, R
 from orch.model.options.server import RUN_DATA_PORT
 from orch.model.run_data.generations import by_preference, find_generation, resume_records
-from orch.model.run_data.names import ARCHIVE_PREFIXES
 from orch.model.run_data.spans import masks_in
 from orch.model.run_data.stored import (
     RESUME_AFTER,
@@ -38,7 +39,6 @@ from orch.model.run_data.stored import (
     upload_name,
 )
 from orch.model.tenants.security import policy_of
-from orch.server.run_data.archives import Archives
 from orch.server.run_data.commits import Commits
 from orch.server.run_data.contents import Contents
 from orch.server.run_data.copies import Copies
@@ -49,7 +49,6 @@ from orch.server.run_data.host import Host, Workers
 from orch.server.run_data.index_repair import IndexRepair
 from orch.server.run_data.inputs import find_inputs
 from orch.server.run_data.listings import Listings
-from orch.server.run_data.migration import Migration
 from orch.server.run_data.ownership import Ownership
 from orch.server.run_data.restores import Restores
 from orch.server.run_data.upkeep import Upkeep
@@ -173,8 +172,7 @@ class RunDataStore:
             owner = row.key
             if self.recall is not None:
                 await self.recall(row)
-        names = [record.name for record in self._host.state().data_records(owner)]
-        await self.archives.convert(owner, names, partial(self.read, owner))
+        await self.archives.convert_stored(owner)
         state = self._host.state()
         namespace = state.namespace(owner[0])
         if request.with_incomplete:
@@ -249,15 +247,13 @@ class RunDataStore:
         return stored.records(self._host.state()).get((*owner, name))
 
     async def names(self, owner: Owner) -> list[str]:
-        """A job's blobs, with its newest generations as archives."""
-        own = [record.name for record in self._host.state().data_records(owner) if record.kind == "blob"]
-        return sorted(own + await self.archives.names(owner))
+        """A job's blobs."""
+        return sorted(record.name for record in self._host.state().data_records(owner) if record.kind == "blob")
 
     async def read(self, owner: Owner, name: str) -> bytes | None:
         """One of those blobs; None if the job has no such blob."""
-        if (record := self.record(owner, name)) is not None:
-            return await self.contents.read(record)
-        return await self.archives.read(owner, name) if name.startswith(ARCHIVE_PREFIXES) else None
+        record = self.record(owner, name)
+        return None if record is None else await self.contents.read(record)
 
     async def write(self, job: JobKey, name: str, data: bytes) -> None:
         """Store a blob for a job, which may be registered afterwards. Raises: Conflict if it has other content."""

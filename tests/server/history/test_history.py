@@ -47,7 +47,7 @@ def test_a_collected_job_keeps_its_status_logs_and_outputs(world, tmp_path):
     assert "epoch 1" in "".join(job.logs())
 
     cli(world, "job", "stop", "-purge", "night")
-    for read in (lambda: world.log(alloc), job.outcome, lambda: world.client.get("/v1/blobs", job="night")):
+    for read in (lambda: world.log(alloc), job.outcome, lambda: world.generations("night")):
         with pytest.raises(NotFound):
             read()
 
@@ -65,7 +65,7 @@ def test_history_follows_the_acl_and_ends_with_its_namespace(world):
         with pytest.raises(Forbidden):
             world.log(alloc, client=client)
         with pytest.raises(Forbidden):
-            client.get("/v1/blobs", job="private", namespace="team")
+            world.generations("private", "team", client)
     for path in ("/v1/job/private", "/v1/outcome/job/private", f"/v1/allocation/{alloc}", f"/v1/ui/allocation/{alloc}"):
         for namespace in ("team", "default", "*"):
             with pytest.raises((Forbidden, NotFound)):
@@ -104,7 +104,7 @@ def test_a_node_that_returns_late_cannot_replace_the_kept_outputs(world):
     world.collect("late")
     with pytest.raises(NotFound):
         world.do(world.parts.server.run_data.ask(DESCRIBE, Describe(job=("default", "late"), successor="next")))
-    assert world.client.get("/v1/blobs", job="late").data
+    assert world.generations("late")
 
 
 def test_many_tasks_share_their_pieces(world):

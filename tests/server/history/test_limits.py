@@ -23,7 +23,7 @@ def test_the_budget_takes_outputs_first_and_then_the_oldest_jobs(tmp_path):
         trim(world)
         assert len(world.log(first)) == 400_000
         with pytest.raises(NotFound, match=r"outputs were evicted.*history\.max_mb"):
-            world.client.get("/v1/blobs", job="first")
+            world.generations("first")
 
         kept = [collected(world, name, NOISE) for name in ("second", "third")]
         wait_until(lambda: world.row("first") is None)
@@ -69,7 +69,7 @@ def test_a_failing_archive_loses_nothing_and_the_servers_copy_stays_readable(tmp
             trim(world)
             maintain(world, later=7200)
             assert world.client.get("/v1/outcome/job/late").data["Status"] == "complete"
-            assert all(world.client.get("/v1/blobs", job=name).data for name in ("early", "late"))
+            assert all(world.generations(name) for name in ("early", "late"))
             assert world.log(late) == LONG, "the node has the only whole copy"
             marker, _, rest = world.log(early).partition(b"\n")
             assert (marker, rest) == (

@@ -48,14 +48,14 @@ def test_a_result_shows_its_expiry_and_one_command_keeps_it(world):
     world.do(world.parts.server.replica.propose(HistoryUpdate(evicted_outputs=(world.row("model").key,))))
     limit(world, 1_000_000)
     trim(world, 100 * DAY)
-    assert world.client.get("/v1/blobs", job="model").data
+    assert world.generations("model")
     with pytest.raises(BadRequest, match="kept results"):
         world.client.put("/v1/blob/part-0", bytes(2000), job="next")
     limit(world, 0)
     cli(world, "job", "keep", "-undo", "model")
     trim(world, 100 * DAY)
     with pytest.raises(NotFound, match=r"exceeded history\.max_mb"):
-        world.client.get("/v1/blobs", job="model")
+        world.generations("model")
     with pytest.raises(BadRequest, match="no result to keep"):
         world.client.put("/v1/history/keep", job="model")
 

@@ -1,8 +1,6 @@
 """Downloads over HTTP: the event loop only writes, and the fallback is bounded and reported."""
 
-import io
 import socket
-import tarfile
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from http.client import IncompleteRead
@@ -55,7 +53,6 @@ def fallback_bytes(world):
 def test_every_route_streams_and_the_connection_stays_usable(single, client, monkeypatch):
     values = "values-" + "0" * 32
     single.client.put(f"/v1/blob/{values}", MODEL[:MIB], job="run")
-    parts = [name for name in client.get("/v1/blobs", job="run").data if name.startswith("output")][1:]
     counter = LoopBytes(single.cluster.loop, monkeypatch)
     with closing(client.connect(60)) as connection:
         assert get(connection, OUTPUT).read() == MODEL
@@ -64,10 +61,7 @@ def test_every_route_streams_and_the_connection_stays_usable(single, client, mon
         assert get(connection, f"/v1/run-data/chunk/{digest}").read() == MODEL[:CHUNK_BYTES]
         assert get(connection, f"/v1/blob/{values}?job=run").read() == MODEL[:MIB]
         assert get(connection, f"/v1/blob/{values}.3.{MIB - 1}?job=run").read() == MODEL[3 : MIB - 1]
-        archive = b"".join(get(connection, f"/v1/blob/{name}?job=run").read() for name in parts)
         assert connection.sock is first_socket
-    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        assert [files.extractfile(member).read() for member in files if member.isfile()] == [MODEL]
     assert counter.beyond_streaming() < CONTROL_BYTES, counter.on_loop
     assert fallback_bytes(single) == [0]
 

@@ -1,14 +1,8 @@
 """What exists follows from the log: generations, quotas, deletion and restores."""
 
-import hashlib
-import io
-import json
-import tarfile
-
 import pytest
 
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, NotFound
-from orch.model.run_data.names import layers
 from orch.model.run_data.stored import Part
 from tests.support.store_world import DAY, MIB, files_of, noise, send
 
@@ -114,17 +108,3 @@ def test_a_blob_is_written_once(single, size):
     with pytest.raises(NotFound):
         single.client.get("/v1/blob/result-1", job="run")
     assert b"".join(single.client.read("/v1/blob/result-0", job="run")) == noise(size)
-
-
-def test_the_blob_routes_show_a_generation_as_the_archive_that_earlier_clients_read(single):
-    def get(name):
-        return b"".join(single.client.read(f"/v1/blob/{name}", job="run"))
-
-    files = {"empty": b"", "weights": noise(9 * MIB + 3), **{f"{'é' * 80}{n}": noise(700_001, n) for n in range(8)}}
-    single.store(files)
-    (archive,) = layers(single.client.get("/v1/blobs", job="run").data)
-    head = json.loads(get(archive.name))
-    data = b"".join(get(archive.part(number)) for number in range(head["parts"]))
-    assert (len(data), hashlib.sha256(data).hexdigest()) == (head["size"], head["sha256"])
-    with tarfile.open(fileobj=io.BytesIO(data)) as tar:
-        assert {member.name.removeprefix("local/out/"): tar.extractfile(member).read() for member in tar} == files

@@ -1,4 +1,4 @@
-"""Single control messages, the views of archives, and the owner of a store."""
+"""Single control messages and the owner of a store."""
 
 import asyncio
 import hashlib
@@ -20,7 +20,6 @@ from orch.model.errors import (
     BadRequest,
     ChunksMissing,
     Conflict,
-    DataLost,
     NoLeader,
     NotFound,
     StorageError,
@@ -28,7 +27,6 @@ from orch.model.errors import (
 )
 from orch.model.run_data.segments import SEGMENTS
 from orch.model.run_data.stored import CHUNKS, Part
-from orch.server.run_data import archives
 from orch.server.run_data.copies import Copies
 from orch.server.run_data.scrubs import Scrubs
 from tests.server.run_data.parts import (
@@ -44,7 +42,6 @@ from tests.server.run_data.parts import (
 from tests.server.run_data.segments import store
 from tests.support.many_chunks import send_apart
 from tests.support.store_world import flip, noise, world_of
-from tests.support.tar_archives import OUTPUT, blobs_of, member, packed
 from tests.support.thread_calls import calls_of
 from tests.support.wait import wait_until
 
@@ -121,38 +118,6 @@ def test_the_status_has_the_first_error_of_a_round_and_no_guess_about_the_room(s
     assert statuses == [protocol.CopyStatus(server=1, error="first"), protocol.CopyStatus(server=other)]
     with pytest.raises(BadRequest, match="no store to take over"):
         single.do(run_data.ownership.take_over())
-
-
-def test_the_views_of_archives_that_were_used_last_stay_open(single, monkeypatch):
-    monkeypatch.setattr(archives, "VIEWS", 4)
-    run_data, opened = single.parts.server.run_data, calls_of(monkeypatch, archives, "read_generation")
-    for job in "abc":
-        store(single, SIZED, job=job)
-    for job in "abacab":
-        head, _ = single.do(run_data.names(("default", job, 0)))
-    assert "".join(generation[0].job_id for _, generation in opened) == "aabbccbb"
-    assert single.do(run_data.read(("default", "b", 0), head.replace("output", "checkpoint"))) is None
-
-
-def test_a_slow_conversion_continues_after_its_request_and_runs_once(single, monkeypatch):
-    run_data, may_read, reads = single.parts.server.run_data, asyncio.Event(), []
-    owner, blobs = single.do(run_data.owner(("default", "run"))), blobs_of(OUTPUT, packed(member("local/out/x", 7)))
-    single.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 1}})
-
-    async def read(name):
-        reads.append(name)
-        await may_read.wait()
-        return blobs[name]
-
-    with pytest.raises(DataLost, match=f"blob {OUTPUT.name} of job 'run'"):
-        single.do(run_data.archives.convert(owner, blobs, lambda _: asyncio.sleep(0)))
-    with monkeypatch.context() as patch, pytest.raises(Unavailable, match="job 'run' is being converted"):
-        patch.setattr(archives, "WAIT_SECONDS", 0)
-        single.do(run_data.archives.convert(owner, blobs, read))
-    single.cluster.loop.call_soon_threadsafe(may_read.set)
-    for _ in range(2):
-        single.do(run_data.archives.convert(owner, blobs, read))
-    assert (reads, len(single.generations())) == (list(blobs), 1)
 
 
 def test_a_blob_is_an_upload_until_its_job_is_registered(single):

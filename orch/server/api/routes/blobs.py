@@ -34,7 +34,7 @@ from orch.server.api.http.permissions import (
 from orch.server.api.http.query import Query
 from orch.server.api.http.request_body import MAX_BODY, TooLarge
 from orch.server.api.http.routes import call, raw
-from orch.server.api.routes.history import collected_blobs, collected_calls, collected_owner
+from orch.server.api.routes.history import collected_calls
 from orch.server.run_data.calls import MAX_WAIT_SECONDS
 from orch.server.server import Server
 
@@ -96,21 +96,17 @@ async def get_blob(server: Server, query: Query, request: web.Request) -> web.St
     """
     if span := VALUE_RANGE.fullmatch(query.path["name"]):
         return await _value(server, query, request, span)
-    name = query.path["name"]
+    check_name(query.path["name"])
     store = server.run_data
-    owner = await collected_owner(server, query) or await existing_job(server, query)
-    record = store.record(owner, name)
-    query.demand(record is None or not record.is_upload or may_read_upload(query))
-    if record is None and not name.startswith(ARCHIVE_PREFIXES):
+    record = store.record(await existing_job(server, query), query.path["name"])
+    if record is None:
         raise NotFound("blob not found")
-    async with download_turn(None if record is None else record.content.size):
-        if record is not None and record.content.size > MAX_BODY:
+    query.demand(not record.is_upload or may_read_upload(query))
+    async with download_turn(record.content.size):
+        if record.content.size > MAX_BODY:
             blocks = store.contents.blocks(record.space, record.content.chunks, 0, record.content.size)
             return await send_blocks(request, BINARY, blocks, record.content.size)
-        if (data := await store.read(owner, name)) is None:
-            await existing_job(server, query)  # a collected job is "not found" for all that history lacks
-            raise NotFound("blob not found")
-        return await send_bytes(request, data)
+        return await send_bytes(request, await store.contents.read(record))
 
 
 async def _value(server: Server, query: Query, request: web.Request, span: re.Match[str]) -> web.StreamResponse:
@@ -129,9 +125,7 @@ async def _value(server: Server, query: Query, request: web.Request, span: re.Ma
 
 @call("/v1/blobs", methods=("GET",), needs=READ_BLOBS, gives=list[str], params=JOB, work=WorkClass.WAITING)
 async def list_blobs(server: Server, query: Query) -> list[str]:
-    """The names of a job's blobs. Of a garbage-collected job, history has the outputs."""
-    if (names := await collected_blobs(server, query)) is not None:
-        return names
+    """The names of a job's blobs."""
     return await server.run_data.names(await existing_job(server, query))
 
 

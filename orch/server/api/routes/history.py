@@ -12,7 +12,6 @@ from aiohttp import web
 
 from orch.common.protocols.to_node import LogsRequest
 from orch.core.operations.results import KeepResult
-from orch.core.run_data.blobs import check_name
 from orch.core.run_data.chunks import SMALL_BYTES
 from orch.core.state.rows.prefixes import ID_LENGTH
 from orch.core.state.workloads.job_history import (
@@ -27,10 +26,9 @@ from orch.core.state.workloads.job_history import (
 from orch.core.watchers.history import expiring
 from orch.core.watchers.results import expiry_of
 from orch.model.errors import BadRequest, DataLost, NotFound, SystemFailure
-from orch.model.jobs.job_history import CUT, OUTPUT_PREFIX, HistoryPiece, JobHistory, LogTail, ResultExpiry
+from orch.model.jobs.job_history import CUT, HistoryPiece, JobHistory, LogTail, ResultExpiry
 from orch.model.record import Record
 from orch.model.responses.write_responses import WriteResponse
-from orch.model.run_data.stored import Owner
 from orch.model.runs.calls import OutcomePage
 from orch.model.work import WorkClass
 from orch.node.fs.frames import FRAME_SIZE, Frame
@@ -174,31 +172,6 @@ async def collected_calls(server: Server, query: Query) -> OutcomePage | None:
     row = collected_job(server.state(), query.namespace, query.text("job"))
     record = None if row is None else await server.history.record(row)
     return None if record is None else record.calls or OutcomePage()
-
-
-async def collected_blobs(server: Server, query: Query) -> list[str] | None:
-    """The blobs of the outputs of the request's job; None unless that job is collected."""
-    row = collected_job(server.state(), query.namespace, query.text("job"))
-    if row is None:
-        return None
-    await _recall(server, row)
-    return [name for name in await server.run_data.names(row.key) if name.startswith(OUTPUT_PREFIX)]
-
-
-async def collected_owner(server: Server, query: Query) -> Owner | None:
-    """The owner of the request's blob, if the blob belongs to the outputs of a collected job."""
-    check_name(name := query.path["name"])
-    row = collected_job(server.state(), query.namespace, query.text("job")) if name.startswith(OUTPUT_PREFIX) else None
-    if row is None:
-        return None
-    await _recall(server, row)
-    return row.key
-
-
-async def _recall(server: Server, row: JobHistory) -> None:
-    await server.run_data.catch_up()
-    if server.run_data.recall is not None:
-        await server.run_data.recall(row)
 
 
 async def stored_logs(

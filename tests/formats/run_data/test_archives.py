@@ -1,12 +1,13 @@
-"""Stored archives of release 0.3.0 become generations, and generations read as such archives."""
+"""Stored archives of release 0.3.0 become generations."""
 
-import json
+import asyncio
 import tarfile
 
 import pytest
 
 from orch.common.run_data.transfer import read_generation
-from orch.model.errors import DataLost
+from orch.formats.run_data import archives
+from orch.model.errors import DataLost, Unavailable
 from tests.support.tar_archives import CHECKPOINT, OUTPUT, blobs_of, member, packed
 
 WEIGHTS = packed(member("local/c", type=tarfile.DIRTYPE), member("local/c/w", 5))
@@ -37,11 +38,7 @@ def test_each_slot_becomes_a_final_generation_whatever_the_limit(single):
         7000: ("1", 1, "other"),
     }
     assert all(part.is_final and part.job_version == 1 for part in parts.values())
-    heads = [archive._replace(attempt=2, generation=7) for archive in (CHECKPOINT, OUTPUT)]
-    assert single.do(store.names(owner)) == [name for head in heads for name in (head.name, head.part(0))]
-    for head, data in zip(heads, (WEIGHTS, RESULTS), strict=True):
-        assert json.loads(single.do(store.read(owner, head.name)))["work"] == "w"
-        assert [single.do(store.read(owner, head.part(at))) for at in (0, 1, 2, "x")] == [data, None, None, None]
+    assert single.do(store.names(owner)) == []
 
 
 def test_a_checkpoint_among_the_outputs_is_converted_once_no_part_is_missing(single):
@@ -53,4 +50,25 @@ def test_a_checkpoint_among_the_outputs_is_converted_once_no_part_is_missing(sin
             remote.describe()
         store, owner = write(single, blobs)
         assert read_generation(remote, remote.describe().generations[0]).checkpoint == b"local/out"
-    assert {name.partition("-")[0] for name in single.do(store.names(owner))} == {"output"}
+    assert single.do(store.names(owner)) == []
+
+
+def test_a_slow_conversion_continues_after_its_request_and_runs_once(single, monkeypatch):
+    run_data, may_read, reads = single.parts.server.run_data, asyncio.Event(), []
+    owner, blobs = single.do(run_data.owner(("default", "run"))), blobs_of(OUTPUT, packed(member("local/out/x", 7)))
+    single.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 1}})
+
+    async def read(name):
+        reads.append(name)
+        await may_read.wait()
+        return blobs[name]
+
+    with pytest.raises(DataLost, match=f"blob {OUTPUT.name} of job 'run'"):
+        single.do(run_data.archives.convert(owner, blobs, lambda _: asyncio.sleep(0)))
+    with monkeypatch.context() as patch, pytest.raises(Unavailable, match="job 'run' is being converted"):
+        patch.setattr(archives, "WAIT_SECONDS", 0)
+        single.do(run_data.archives.convert(owner, blobs, read))
+    single.cluster.loop.call_soon_threadsafe(may_read.set)
+    for _ in range(2):
+        single.do(run_data.archives.convert(owner, blobs, read))
+    assert (reads, len(single.generations())) == (list(blobs), 1)

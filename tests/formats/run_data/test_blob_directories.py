@@ -10,8 +10,8 @@ from orch.core.raft.messages import Change, ChangeKind
 from orch.core.run_data import protocol
 from orch.core.run_data.chunks import digest_of
 from orch.core.state.run_data import stored
+from orch.formats.run_data import blob_directories
 from orch.model.errors import CopiesPending, Unavailable
-from orch.server.run_data import migration
 from orch.server.run_data.contents import Contents
 from tests.support.thread_calls import calls_of
 from tests.support.wait import wait_until
@@ -33,7 +33,7 @@ def restart_with(world, **directories):
 
 
 def test_only_intact_blobs_of_present_jobs_are_converted(single, monkeypatch):
-    monkeypatch.setattr(migration, "BATCH_FILES", 2)
+    monkeypatch.setattr(blob_directories, "BATCH_FILES", 2)
     namespace, job = single.cluster.read(
         lambda state: (state.namespace("default").create_index, state.job("default", "run").create_index)
     )
@@ -61,8 +61,8 @@ def test_only_intact_blobs_of_present_jobs_are_converted(single, monkeypatch):
 
 
 def test_a_failing_migration_holds_back_requests_and_continues_later(single, monkeypatch):
-    monkeypatch.setattr(migration, "RETRY_SECONDS", 0.01)
-    monkeypatch.setattr(migration, "WAIT_SECONDS", 0)
+    monkeypatch.setattr(blob_directories, "RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(blob_directories, "WAIT_SECONDS", 0)
     root, store = restart_with(single, job=(["default", "run"], "a", "unreadable/x"))
 
     def status():
@@ -78,8 +78,8 @@ def test_a_failing_migration_holds_back_requests_and_continues_later(single, mon
 
 def test_only_new_blobs_are_committed_in_bounded_batches(single, monkeypatch, caplog):
     caplog.set_level("INFO", "orch.rundata")
-    monkeypatch.setattr(migration, "BATCH_FILES", 3)
-    monkeypatch.setattr(migration, "BATCH_BYTES", 5)
+    monkeypatch.setattr(blob_directories, "BATCH_FILES", 3)
+    monkeypatch.setattr(blob_directories, "BATCH_BYTES", 5)
     single.store({"w": b"1"})
     single.client.put("/v1/blob/stored", b"other", job="run")
     writes = calls_of(monkeypatch, Contents, "write")
@@ -102,8 +102,8 @@ def test_a_change_of_the_voters_waits_for_a_voter_that_is_still_migrating(three,
         async with three.parts.server.run_data.changing(Change(kind, 4)):
             pass
 
-    monkeypatch.setattr(migration, "WAIT_SECONDS", 0)
-    monkeypatch.setattr(migration, "ASK_SECONDS", 60)
+    monkeypatch.setattr(blob_directories, "WAIT_SECONDS", 0)
+    monkeypatch.setattr(blob_directories, "ASK_SECONDS", 60)
     three.parts.servers[3].run_data._migration.is_running = True
     three.do(change(ChangeKind.ADD_LEARNER))
     with pytest.raises(CopiesPending, match="still converting"):

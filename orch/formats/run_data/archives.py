@@ -1,31 +1,25 @@
-"""Checkpoints and outputs in the form of release 0.3.0: tar archives in blobs.
-
-Stored archives become generations when a job's data is first asked for. In the other direction, the blob routes show
-the newest generations as archives.
-"""
+"""Converts the checkpoints and outputs of release 0.3.0, which are tar archives in blobs, to generations."""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import posixpath
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, final
 
-from cachetools import LRUCache
 from msgspec.structs import replace
 
-from orch.common.run_data import tar
-from orch.common.run_data.transfer import Sender, read_generation
+from orch.common.run_data.transfer import Sender
 from orch.core.run_data import protocol
 from orch.core.state.run_data import stored
+from orch.formats.run_data import tar
 from orch.model.errors import DataLost, Unavailable
 from orch.model.run_data.names import Archive, layers
-from orch.model.run_data.stored import DataRecord, Generation, Owner, Part
+from orch.model.run_data.stored import DataRecord, Owner, Part
 from orch.server.run_data.contents import Contents
 from orch.server.run_data.host import Host, Workers
 
-VIEWS: Final = 4
 WAIT_SECONDS: Final = 20.0
 
 ReadBlob = Callable[[str], Awaitable[bytes | None]]
@@ -39,10 +33,18 @@ class Archives:
         self._host = host
         self._workers = workers
         self._contents = contents
-        self._views: LRUCache[tuple[Owner, Archive], tar.TarView | None] = LRUCache(VIEWS)
         self._conversions: dict[Owner, asyncio.Task[None]] = {}
         self._threads = asyncio.Semaphore(2)
         """Leaves the event loop's other threads to the rest of the server."""
+
+    async def convert_stored(self, owner: Owner) -> None:
+        """As `convert`, for the job's blobs in the store."""
+
+        async def read(name: str) -> bytes | None:
+            record = stored.records(self._host.state()).get((*owner, name))
+            return None if record is None else await self._contents.read(record)
+
+        await self.convert(owner, [record.name for record in self._host.state().data_records(owner)], read)
 
     async def convert(self, owner: Owner, names: Iterable[str], read: ReadBlob) -> None:
         """Commit the archives among these blobs as generations. Raises: Unavailable while that continues."""
@@ -99,53 +101,3 @@ class Archives:
         record = replace(record, time=max(archive.generation for archive in archives) * 1000)
         commit = protocol.Commit(job=owner[:2], records=(record,), is_import=True, job_index=owner[2])
         await self._host.call_leader(protocol.COMMIT, commit)
-
-    async def names(self, owner: Owner) -> list[str]:
-        """The heads and parts of the job's newest generations."""
-        names = []
-        for archive, generation in list(_archives_of(stored.newest_generations(self._host.state(), owner))):
-            if (view := await self._view(owner, archive, generation)) is not None:
-                names += [archive.name, *map(archive.part, range(view.parts))]
-        return names
-
-    async def read(self, owner: Owner, name: str) -> bytes | None:
-        """One of those blobs, also of the previous generation."""
-        for archive, generation in list(_archives_of(stored.generations(self._host.state(), owner))):
-            number = name.removeprefix(f"{archive.name}-")
-            if name != archive.name and not number.isdecimal():
-                continue
-            if (view := await self._view(owner, archive, generation)) is None:
-                return None
-            async with self._threads:
-                if name == archive.name:
-                    return await asyncio.to_thread(view.head, generation[0].part.work if generation[0].part else "")
-                return await asyncio.to_thread(view.part, int(number)) if int(number) < view.parts else None
-        return None
-
-    async def _view(self, owner: Owner, archive: Archive, generation: Generation) -> tar.TarView | None:
-        source = self._contents.blocking(generation[0].space)
-
-        def open_view() -> tar.TarView | None:
-            manifest = read_generation(source, generation)
-            if archive.kind == "output":
-                entries = manifest.below(manifest.outputs)
-            elif any((manifest.checkpoint + b"/").startswith(path + b"/") for path in manifest.outputs):
-                return None
-            else:
-                entries = manifest.below([manifest.checkpoint])
-                if len(entries) == 1:  # the empty directory
-                    return None
-            return tar.TarView(source, entries) if entries else None
-
-        key = (owner, archive)
-        if key not in self._views:
-            async with self._threads:
-                self._views[key] = await asyncio.to_thread(open_view)
-        return self._views[key]
-
-
-def _archives_of(generations: Iterable[Generation]) -> Iterator[tuple[Archive, Generation]]:
-    for generation in generations:
-        if (part := generation[0].part) is not None:
-            for kind in ("checkpoint", "output"):
-                yield Archive(kind, part.slot, part.attempt, 0, generation[0].time // 1000 + 1), generation

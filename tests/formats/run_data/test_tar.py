@@ -1,23 +1,23 @@
-"""Manifests as the tar archives of release 0.3.0, and back. Chunks and parts are tiny, so files span several."""
+"""The tar archives of release 0.3.0 as manifests. Chunks are tiny, so files span several."""
 
-import hashlib
+import io
 import tarfile
 
-import msgspec
 import pytest
 
-from orch.common.run_data import packing, tar
+from orch.common.run_data import packing
 from orch.common.run_data.transfer import Sender
+from orch.core.run_data.manifest import Kind
+from orch.formats.run_data import tar
 from orch.model.errors import DataLost
-from orch.model.run_data.names import Head
+from orch.model.run_data.stored import split_digests
 from tests.support.memory_store import Memory
 from tests.support.tar_archives import CHECKPOINT, OUTPUT, blobs_of, member, packed
 
 
 @pytest.fixture(autouse=True)
 def _tiny_chunks(monkeypatch):
-    for module in (tar, packing):
-        monkeypatch.setattr(module, "CHUNK_BYTES", 700)
+    monkeypatch.setattr(packing, "CHUNK_BYTES", 700)
     monkeypatch.setattr(packing, "PACKED_BYTES", 600)
 
 
@@ -29,9 +29,7 @@ def convert(blobs, *layers):
     return store, manifest, work
 
 
-@pytest.mark.parametrize("part_bytes", [333, 512, 5000])
-def test_an_archive_comes_back_byte_for_byte(part_bytes, monkeypatch):
-    monkeypatch.setattr(tar, "PART_BYTES", part_bytes)
+def test_a_manifest_has_each_member_with_its_content():
     data = packed(
         member("c", type=tarfile.DIRTYPE),
         *(member(f"c/{size:04}", size) for size in (0, 1, 30, 512, 700, 701, 4000)),
@@ -39,11 +37,18 @@ def test_an_archive_comes_back_byte_for_byte(part_bytes, monkeypatch):
         member("c/soft", type=tarfile.SYMTYPE, linkname="0001"),
     )
     store, manifest, work = convert(blobs_of(CHECKPOINT, data), CHECKPOINT)
-    view = tar.TarView(store, reversed(manifest.entries))
-    parts = [data[start : start + part_bytes] for start in range(0, len(data), part_bytes)]
-    assert list(map(view.part, range(view.parts))) == parts
-    head = Head(parts=len(parts), size=len(data), sha256=hashlib.sha256(data).hexdigest(), work="w")
-    assert msgspec.json.decode(view.head(work), type=Head) == head
+    entries = {entry.path.decode(): entry for entry in manifest.entries}
+    with tarfile.open(fileobj=io.BytesIO(data)) as archive:
+        assert (entries.keys(), work) == (set(archive.getnames()), "w")
+        for stored in archive:
+            entry = entries[stored.name]
+            assert (entry.mode, entry.uid, entry.gid) == (stored.mode, stored.uid, stored.gid)
+            assert entry.mtime_ns == round(stored.mtime * 1e9)
+            if entry.kind is Kind.FILE:
+                blocks = b"".join(store.get(digest) for digest in split_digests(entry.chunks))
+                assert blocks[entry.offset : entry.offset + entry.size] == archive.extractfile(stored).read()
+    assert (entries["c"].kind, entries["c/soft"].kind) == (Kind.DIRECTORY, Kind.SYMLINK)
+    assert (entries["c/soft"].target, entries["c/hard"].target) == (b"0001", b"c/0701")
 
 
 def test_later_layers_replace_files_and_layers_of_other_work_are_left_out():
