@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from typing import Final
 
 from orch.actors import supervisor
@@ -53,8 +52,7 @@ def _stop_ingress(server: str, progress: Callable[[str], None]) -> None:
     import ray
 
     try:
-        with suppress(NotFound):  # a server of a release without endpoints
-            call_actor(server, to_server.STOP_INGRESS, None, timeout=INGRESS_SECONDS)
+        call_actor(server, to_server.STOP_INGRESS, None, timeout=INGRESS_SECONDS)
     except (OrchError, ValueError, ray.exceptions.RayError) as error:
         progress(f"if {server} has an ingress, that process stays for an hour: {last_line(error)}")
 

@@ -69,7 +69,7 @@ def code_of_status(status: int) -> ErrorCode:
 
 
 def code_of_response(status: int, header: str | None, text: str) -> ErrorCode:
-    """The code of an error response. Nomad and releases up to 0.3.0 send no header, so their text decides."""
+    """The code of an error response. Nomad and proxies send no header, so their text decides."""
     if header:
         return next((code for code in ErrorCode if code == header), code_of_status(status))
     if text == "No cluster leader":

@@ -139,7 +139,7 @@ def test_only_the_host_whose_resources_change_gets_a_response(make_fleet):
     assert fleet.keepers[0].ray_usage is None
 
 
-@pytest.mark.parametrize("error", [None, NotFound("an older server"), "hangs"])
+@pytest.mark.parametrize("error", [None, NotFound("no server"), "hangs"])
 def test_an_allocation_that_loses_to_ray_is_declined_with_or_without_servers(make_fleet, error):
     fleet = make_fleet(3, 1)
     fleet.wait(5)
@@ -152,7 +152,7 @@ def test_an_allocation_that_loses_to_ray_is_declined_with_or_without_servers(mak
 @pytest.mark.parametrize(("size", "period"), [(3, 2), (500, 20)])
 def test_without_servers_a_host_lists_a_larger_cluster_less_often(make_fleet, size, period):
     fleet = make_fleet(size, 1)
-    fleet.error = NotFound("an older server")
+    fleet.error = NotFound("no server")
     fleet.wait(70)
     assert {later - earlier for earlier, later in pairwise(fleet.listed_at)} == {period}
     fleet.error = None

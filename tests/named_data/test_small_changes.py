@@ -2,14 +2,12 @@
 
 import os
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
 import orch
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import Sender, read_files
-from orch.core.run_data import manifest as manifests
 from orch.core.run_data import manifest_pages
 from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.data_trees import tree_entries
@@ -17,7 +15,6 @@ from orch.core.run_data.manifest import Entry, Manifest, chunks_of
 from orch.core.state.run_data import stored
 from orch.model.errors import StorageError
 from orch.model.run_data.named_data import UPLOAD_PREFIX
-from orch.model.run_data.stored import Content
 from orch.model.util.sizes import MIB
 from orch.node.run_data.tasks import input_room
 from orch.sdk.client.sync_client import Client
@@ -93,35 +90,16 @@ def test_another_team_gets_nothing_of_a_removed_file_that_is_still_in_a_pack(tea
     (block,) = chunks_of(shared.manifest.entries)
     assert shared.get(block) == b"".join(IMAGES.values())
     for digest in (pack, digest_of(b"SECRET"), (2).to_bytes(32)):
-        for joined in (True, False):
-            with pytest.raises(orch.NotFound, match="no block"):
-                list(client.read(f"/v1/run-data/shared/{ref}", digest=digest.hex(), joined=joined))
+        with pytest.raises(orch.NotFound, match="no block"):
+            list(client.read(f"/v1/run-data/shared/{ref}", digest=digest.hex()))
     team.data.share("images", other.name, revoke=True)
     with pytest.raises(orch.NotFound, match="shares no data"):
         shared.get(block)
 
 
-def test_the_requests_of_a_client_of_release_0_5_0_get_a_block_for_each_file(team, other, monkeypatch):
-    monkeypatch.setattr(manifest_pages, "PAGE_ENTRIES", 4)
+def test_a_wrong_block_is_noticed(team, other, monkeypatch):
     team.put("images", IMAGES)
     team.data.share("images", other.name)
-    ref, client = f"{team.name}/images@1", other.cluster.client
-    assert other.read(ref) == IMAGES
-    contents = msgspec.convert(client.get(f"/v1/run-data/version/{ref}").data, list[Content])
-    files = [entry for entry in tree_entries([manifests.decode(page.inline) for page in contents]) if entry.size]
-    blocks = {file.path.decode(): client.read(f"/v1/run-data/shared/{ref}", digest=file.chunks.hex()) for file in files}
-    assert ({path: b"".join(parts) for path, parts in blocks.items()}, len(contents)) == (IMAGES, 3)
-
-
-def test_a_server_that_ignores_joined_is_understood_and_a_wrong_block_is_noticed(team, other, monkeypatch):
-    def read_without_joined(client, path, read=Client.read, **query):
-        return read(client, path, **{**query, "joined": None})
-
-    team.put("images", IMAGES)
-    team.data.share("images", other.name)
-    with monkeypatch.context() as patch:
-        patch.setattr(Client, "read", read_without_joined)
-        assert other.read(f"{team.name}/images") == IMAGES
     monkeypatch.setattr(version_files.Block, "cut_from", lambda _, content: content[::-1])
     with pytest.raises(StorageError, match="does not match"):
         other.read(f"{team.name}/images")

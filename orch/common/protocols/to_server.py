@@ -77,7 +77,6 @@ VARIABLE_ITEMS: Final = READ_VARIABLES.narrowed(dict[str, str] | None)
 VARIABLE_METADATA: Final = READ_VARIABLES.narrowed(StoredVariable | None)
 VARIABLE_PATHS: Final = READ_VARIABLES.narrowed(list[str])
 
-OPEN_TUNNEL: Final = Method("tunnel.open", messages.OpenTunnel, messages.OpenedTunnel, work=WorkClass.WAITING)
 OPEN_NODE_TUNNEL: Final = Method(
     "tunnel.open_for_node", messages.OpenNodeTunnel, messages.OpenedTunnel, work=WorkClass.WAITING
 )

@@ -59,7 +59,7 @@ class WriteOrder:
 
         `is_new_node`: the state lacks the node, so no earlier leader has taken a write that this write could undo.
         """
-        if stamp is None:  # a fake node, or an agent of an earlier release
+        if stamp is None:  # a fake node
             return True
         if stamp.leader != self._leader and not (is_new_node and not stamp.leader):
             return False

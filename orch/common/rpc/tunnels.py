@@ -144,23 +144,19 @@ class TunnelEnds:
 
     def bindings(self) -> Iterator[Binding]:
         """The handlers of the nodes' tunnel calls."""
-        yield to_server.OPEN_TUNNEL.bind(self._connect)
-        yield to_server.OPEN_NODE_TUNNEL.bind(self._connect_for_node)
+        yield to_server.OPEN_NODE_TUNNEL.bind(self._connect)
         yield to_server.READ_TUNNEL.bind(lambda request: self._find(request.tunnel_id).read())
         yield to_server.WRITE_TUNNEL.bind(lambda request: self._find(request.tunnel_id).write(request.data))
         yield to_server.CLOSE_TUNNEL.bind(lambda request: self._close(request.tunnel_id))
 
-    async def _connect(self, request: OpenTunnel) -> OpenedTunnel:
+    async def _connect(self, request: OpenNodeTunnel) -> OpenedTunnel:
         exchange = KeyExchange()
-        tunnel_id = await self._open(request, exchange.server_channel(request.public_key))
-        return OpenedTunnel(self._server, tunnel_id, exchange.public_key)
-
-    async def _connect_for_node(self, request: OpenNodeTunnel) -> OpenedTunnel:
         token = TUNNEL_NODE.set(request.node_id)
         try:
-            return await self._connect(request.tunnel)
+            tunnel_id = await self._open(request.tunnel, exchange.server_channel(request.tunnel.public_key))
         finally:
             TUNNEL_NODE.reset(token)
+        return OpenedTunnel(self._server, tunnel_id, exchange.public_key)
 
     def _find(self, tunnel_id: str) -> _Tunnel:
         tunnel = self._tunnels.get(tunnel_id)
@@ -279,12 +275,6 @@ class TunnelListeners:
         task.cancel()
         self._connections[task].tell(reason)
 
-    async def _open_tunnel(self, request: OpenTunnel) -> OpenedTunnel:
-        with suppress(NotFound):  # a server of release 0.5.0 lacks the message
-            for_node = OpenNodeTunnel(request, self.node_id)
-            return await self._servers.call_until(to_server.OPEN_NODE_TUNNEL, for_node, within=OPEN_SECONDS)
-        return await self._servers.call_until(to_server.OPEN_TUNNEL, request, within=OPEN_SECONDS)
-
     async def _serve(self, connection: socket.socket, source: _Source, owner: Owner) -> None:
         reader, writer = await asyncio.open_connection(sock=connection)
         task = asyncio.current_task()
@@ -294,7 +284,9 @@ class TunnelListeners:
             self._slots.take(task, owner)
             exchange = KeyExchange()
             request = OpenTunnel(source.entry_point, exchange.public_key, owner)
-            opened = await self._open_tunnel(request)
+            opened = await self._servers.call_until(
+                to_server.OPEN_NODE_TUNNEL, OpenNodeTunnel(request, self.node_id), within=OPEN_SECONDS
+            )
             tunnel_id = opened.tunnel_id
 
             async def ask(method: Method[TunnelData, R], data: bytes = b"") -> R:

@@ -123,7 +123,7 @@ def failure_reason(error: Exception, key_option: str) -> str:
 
 
 def is_throttling(error: Exception) -> bool:
-    """Whether a `Bucket` asks for fewer requests. An error class of its own would be unknown to older nodes."""
+    """Whether a `Bucket` asks for fewer requests. Only an error's text tells that across a call."""
     return bool(_THROTTLING.search(str(error)))
 
 

@@ -27,7 +27,7 @@ class Increments:
         """As `Sender.keep`."""
         known = {digest: self._addresses[digest] for digest in digests if digest in self._addresses}
         if len(digests) - len(known) >= folds.MIN_ROWS:
-            with suppress(NotFound, DataLost):  # a manifest was replaced or lost, or the server has release 0.4.0
+            with suppress(NotFound, DataLost):  # a manifest was replaced or lost
                 self._learn(remote, set(digests), into=known)
         if known:
             kept = spans.pack_spans((address, 1) for address in sorted(known.values()))

@@ -144,10 +144,7 @@ write to disk in parallel.
 
 
 class Message(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """One message of any kind; fields that a kind does not use stay at their defaults.
-
-    Releases up to 0.2.0 send two more fields, a zero and an empty list, so a new field must come after those.
-    """
+    """One message of any kind; fields that a kind does not use stay at their defaults."""
 
     kind: MessageKind
     to: int

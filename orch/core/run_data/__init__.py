@@ -32,8 +32,7 @@ checkpoint beside its published directory, or files that an earlier version had.
   Only the manifests of several ranks are merged in memory, because the ranks' losing files are not shared either.
 
 Packs of only one version's files would need no server between the reader and the store. But they would rule out reuse,
-make publishing copy its files, and leave the stored versions of release 0.5.0 to a second mechanism. Clients of that
-release use the same listing, with one block for each file.
+make publishing copy its files, and leave the versions that are already stored to a second mechanism.
 
 The chunk index
 ---------------

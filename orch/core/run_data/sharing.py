@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple, final
+from typing import NamedTuple, final
 
 from orch.core.run_data.chunks import CHUNK_BYTES, digest_of
 from orch.core.run_data.manifest import Entry, Kind
@@ -17,21 +17,16 @@ from orch.model.run_data.stored import DIGEST_BYTES, split_digests
 
 MAX_BLOCKS = 1 << 22
 """Bounds a server's memory for one version. Large files reach the bound at 32 TiB."""
-_NO_RANK: Final = 1 << 31
-"""A client of release 0.5.0 merges the pages of a listing as if they were ranks. If a database's creator were one of
-those ranks, the client would drop the database's journals on other pages."""
 
 
 @final
 class Listing:
     """Turns the stored entries of one version, in their order, into the entries that the reader sees.
 
-    With `joins_files`, the version's files of one pack form a block, whose name is a serial number. Otherwise each
-    small file is a block under its own digest, as clients of release 0.5.0 expect.
+    The version's files of one pack form a block, whose name is a serial number.
     """
 
-    def __init__(self, *, joins_files: bool) -> None:
-        self._joins_files = joins_files
+    def __init__(self) -> None:
         self._block_count = 0
         self._open_blocks: dict[bytes, tuple[bytes, int]] = {}
         """For each pack, the name and the size so far of its newest block."""
@@ -40,9 +35,9 @@ class Listing:
         """The entry without the digest of its pack, and without what the entry says about its run."""
         common = stored.path, stored.kind, stored.mode, stored.mtime_ns
         if stored.kind is not Kind.FILE:
-            return Entry(*common, target=stored.target, creator=_NO_RANK)
+            return Entry(*common, target=stored.target)
         blocks, offset = self._place(stored)
-        return Entry(*common, stored.size, stored.digest, blocks, offset, creator=_NO_RANK)
+        return Entry(*common, stored.size, stored.digest, blocks, offset)
 
     def _place(self, file: Entry) -> tuple[bytes, int]:
         """The names of the file's blocks, and the file's offset in the first block."""
@@ -51,8 +46,6 @@ class Listing:
         is_packed = len(file.chunks) == DIGEST_BYTES and file.chunks != file.digest
         if not is_packed:
             return file.chunks, 0
-        if not self._joins_files:
-            return file.digest, 0
         name, offset = self._open_blocks.get(file.chunks, (b"", 0))
         if not name or offset + file.size > CHUNK_BYTES:  # equal files can repeat one range of a pack
             self._block_count += 1
@@ -73,9 +66,9 @@ class Block(NamedTuple):
         return b"".join(whole[start:end] for start, end in zip(self.bounds[::2], self.bounds[1::2], strict=True))
 
 
-def blocks_of(entries: Iterable[Entry], *, joins_files: bool) -> dict[bytes, Block]:
+def blocks_of(entries: Iterable[Entry]) -> dict[bytes, Block]:
     """All that a reader may fetch, by the names in the `Listing` of these entries. Raises: BadRequest."""
-    listing = Listing(joins_files=joins_files)
+    listing = Listing()
     blocks: dict[bytes, Block] = {}
     for stored in entries:
         shown = listing.show(stored)

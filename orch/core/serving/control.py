@@ -298,9 +298,7 @@ class Control:
         """The replicas that this endpoint can do without now."""
         loads = self.loads(path_of(job), now=now)
         has_waiting = any(load.waiting for load in loads)
-        # An ingress of an earlier release does not say which replicas have its requests.
-        has_unplaced_requests = any(load.open and not load.busy_replicas for load in loads)
-        if job.stop or has_waiting or has_unplaced_requests:
+        if job.stop or has_waiting:
             return []
         loading_since = self._history(path_of(job)).loading_since
         if any(loading_since.get(alloc.id, now) is not None for alloc in live_replicas(state, job)):

@@ -2,7 +2,7 @@
 
 The node matches a task's exit code, and gives the rule as the reason not to restart the task. The servers read that
 reason from the task's events, so a task that was killed never matches, whatever its exit code. A node gives
-the reason `REQUEUE` for the other requeues too, because the servers of earlier releases act on that reason.
+the reason `REQUEUE` for the other requeues too, because the servers act on that reason.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from orch.model.values import MINUTE, SECOND
 FAIL: Final = "The exit code is in fail_on_exit_codes"
 REQUEUE: Final = "The exit code is in requeue_on_exit_codes"
 UNPUBLISHED: Final = "An error of publishing is not retried"
-"""Shown to users. The event has the reason `FAIL`, on which the servers of earlier releases act."""
+"""Shown to users. The event has the reason `FAIL`, on which the servers act."""
 REBOOTED: Final = "Host Rebooted"
 HOST_FAULT: Final = "Host Fault"
 OUT_OF_TIME: Final = "Requeued"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-_ISOLATED_UP_TO_0_4: Final = ("docker", "exec", "mock_driver", "podman", "qemu")
-"""Nodes of these releases report the attribute only for `python`. No new driver belongs in this list."""
+_ALWAYS_ISOLATED: Final = ("docker", "exec", "mock_driver", "podman", "qemu")
+"""The built-in drivers that isolate on every node, for decisions that have no node at hand."""
 
 
 def isolation_attribute(driver: str) -> str:
@@ -18,4 +18,4 @@ def is_isolated(driver: str, attributes: Mapping[str, str]) -> bool:
     """On the node with these attributes. A driver of which nothing is known counts as unisolated."""
     if (declared := attributes.get(isolation_attribute(driver))) is not None:
         return declared == "1"
-    return driver in _ISOLATED_UP_TO_0_4 or (driver == "java" and attributes.get("kernel.name") == "linux")
+    return driver in _ALWAYS_ISOLATED

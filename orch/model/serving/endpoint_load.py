@@ -29,7 +29,7 @@ class Load(Record):
     """By bucket of `LATENCY_BOUNDS`: the requests whose response began after this time."""
     latency_seconds: float = 0.0
     busy_replicas: tuple[str, ...] = ()
-    """The allocations that have the open requests. An ingress of 0.5.0 names none."""
+    """The allocations that have the open requests."""
 
 
 class LoadReport(Record):

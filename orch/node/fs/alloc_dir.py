@@ -24,7 +24,6 @@ from orch.node.fs.confined import Confined
 OPEN: Final = 0o777
 PRIVATE: Final = 0o700
 SHARED_DIRECTORIES: Final = ("data", "logs", "tmp")
-TASK_DIRECTORIES: Final = ("local", "secrets", "private", "tmp")
 
 
 @cache

@@ -1,7 +1,6 @@
 """On a node agent: gets the host's free resources and the cluster's demand from a server (`readings.py`).
 
-While no server delivers a reading, because the servers are down or have an older release, the host lists Ray's nodes
-itself, and the less often the more nodes there are.
+While no server delivers a reading, the host lists Ray's nodes itself, and the less often the more nodes there are.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ from orch.common.protocols.watch_messages import (
 from orch.common.rpc.server_pool import Servers
 from orch.common.tasks import drop_tasks, end_tasks
 from orch.common.workers import fault
-from orch.model.errors import NotFound, OrchError
+from orch.model.errors import OrchError
 
 T = TypeVar("T")
 Read = FindServices | ReadVariables
@@ -37,7 +37,6 @@ UNUSED_SECONDS: Final = 20.0
 RESPONSE_GRACE: Final = 3.0
 GATHER_SECONDS: Final = 1.0
 """The least time between two queries that only add reads."""
-OLD_SERVER_SECONDS: Final = 60.0
 
 
 @dataclass(slots=True, eq=False)
@@ -127,10 +126,8 @@ class CatalogCache:
         try:
             if query.done():
                 query.result()
-        except OrchError as error:
+        except OrchError:
             self._entries.clear()
-            if type(error) is NotFound:  # a server of an earlier release
-                await self._servers.pause(OLD_SERVER_SECONDS)
 
     async def _await_additions(self) -> None:
         await asyncio.sleep(GATHER_SECONDS)

@@ -82,7 +82,7 @@ def spawn(spec: Command, stdio: Sequence[int], *, is_command: bool = False) -> i
     `is_command`: the process joins a task that is already running. Raises: LaunchError, and leaves no process.
     """
     groups = spec.get("cgroups", ())
-    homes = spec.get("home_cgroups") or ([spec["home_cgroup"]] if spec.get("home_cgroup") else [])
+    homes = spec.get("home_cgroups", ())
     with _inside_network(spec.get("netns", "")), _with_limits(spec):
         if is_command or spec.get("tty") or spec.get("joined_cgroups"):
             return _fork(spec, stdio)

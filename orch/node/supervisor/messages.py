@@ -30,8 +30,6 @@ class Confinement(TypedDict, total=False):
     """Cgroups of the host."""
     home_cgroups: list[str]
     """Where the supervisor returns to from each of `cgroups`."""
-    home_cgroup: str
-    """The same from an older node, whose tasks have one cgroup."""
 
 
 class Command(Confinement):

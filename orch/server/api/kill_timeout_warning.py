@@ -23,7 +23,7 @@ def kill_timeout_warning(document: object, snapshot: Snapshot) -> str:
     pool = field_of(document, "nodepool") or (pools.default if pools else "") or DEFAULT_NODE_POOL
     granted = longest
     for limit in {node.attributes.get(KILL_LIMIT_ATTRIBUTE, "") for node in snapshot.nodes_by_pool(pool)}:
-        with suppress(ValueError):  # a node of an earlier release reports no limit
+        with suppress(ValueError):  # a fake node reports no limit
             granted = min(granted, parse_duration(limit))
     if granted == longest:
         return ""

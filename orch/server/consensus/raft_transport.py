@@ -34,7 +34,7 @@ from orch.core.raft.messages import (
     decode_message,
     encode_message,
 )
-from orch.model.errors import NotFound, OrchError, StorageError
+from orch.model.errors import OrchError, StorageError
 
 log: Final = logging.getLogger("orch.links")
 
@@ -233,8 +233,8 @@ class RaftTransport:
             while clock() < end:
                 call = send(self._peers, self._address(leader), to_server.PULL_RAFT, own_id, timeout=CALL_SECONDS)
                 self._receive(await call)
-        except OrchError as error:  # NotFound is the response of an earlier release
-            peer.pull_at = clock() + (PULL_SECONDS if isinstance(error, NotFound) else PULL_WAIT_SECONDS)
+        except OrchError:
+            peer.pull_at = clock() + PULL_WAIT_SECONDS
         finally:
             peer.is_source = False
 

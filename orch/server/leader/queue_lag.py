@@ -19,7 +19,7 @@ from typing import Final, final
 
 from orch.common.protocols import to_server
 from orch.common.rpc.transport import Peers, send
-from orch.model.errors import NotFound, OrchError
+from orch.model.errors import OrchError
 
 log: Final = logging.getLogger("orch.leader")
 
@@ -84,8 +84,6 @@ class QueueLag:
     async def _probe(self, server: int, sent: float) -> None:
         try:
             await send(self._peers, f"server-{server}", to_server.ECHO, None, timeout=LOST_SECONDS)
-        except NotFound:  # the response of an earlier release has also waited in that server's queue
-            pass
         except OrchError:
             return
         self._overtake(server, sent)

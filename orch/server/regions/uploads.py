@@ -1,7 +1,6 @@
 """Copies the upload of a run to the region that is offered its job.
 
-Large chunks travel over a chunk connection to the API port of that region's server, between threads. A region of
-release 0.3.0 gets blobs in messages, so that regions can be upgraded one at a time.
+Large chunks travel over a chunk connection to the API port of that region's server, between threads.
 """
 
 from __future__ import annotations
@@ -49,12 +48,11 @@ async def copy_upload(
     parts = [record for record in records if record.name.startswith("part-")]
     with closing(_ChunkSender(store, sizes, send, ports)) as chunks:
         if parts:
-            details = (await send(BLOB_NAMES, "", b"")).details
-            known = set(details["Names"])
+            known = set((await send(BLOB_NAMES, "", b"")).details["Names"])
             for record in parts:
                 if record.name in known:
                     continue
-                if details.get("TakesChunks") and record.content.size > SMALL_BYTES:
+                if record.content.size > SMALL_BYTES:
                     await chunks.send([record])
                     await send(BLOB_COMMIT, record.name, pack(record.content))
                 else:
@@ -103,6 +101,7 @@ async def receive_upload(store: RunDataStore, operation: str, message: Message) 
     job = (message.namespace, message.job_id)
     scope = protocol.Scope(namespace=message.namespace)
     if operation == BLOB_NAMES:
+        # Without `TakesChunks`, a region of release 0.6.0 sends large blobs in messages.
         return Report(details={"Names": await store.names(await store.owner(job)), "TakesChunks": True})
     if operation == ACCESS:
         access = await store.ask(protocol.ACCESS, protocol.AskAccess(scope=scope))

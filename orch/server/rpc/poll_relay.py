@@ -10,7 +10,6 @@ meanwhile.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import partial
@@ -31,11 +30,9 @@ from orch.common.protocols.to_server import (
 from orch.common.protocols.watch_messages import NodeChanges, WatchNodes
 from orch.common.rpc.wakeups import Wakeups
 from orch.common.tasks import end_tasks
-from orch.model.errors import NotFound, OrchError
+from orch.model.errors import OrchError
 from orch.server.consensus.replica import Replica
 from orch.server.rpc.router import Router
-
-log: Final = logging.getLogger("orch.server")
 
 SHORTEST_WAIT_MS: Final = 2_500
 """A shorter poll is forwarded: its node is looking for a server, or has a short `stop_on_client_after`."""
@@ -256,15 +253,13 @@ class PollRelay:
                     connected_at = clock()
                 if not self._is_connected:
                     await asyncio.sleep(RETRY_SECONDS)
-        except NotFound:
-            log.debug("the leader's release has no relays, so this server forwards all polls")
         finally:
             self._is_connected = False
             self._leader = NodeChanges()
             self._give_up(tuple(self._held.values()))
 
     async def _fetch_changes(self) -> bool:
-        """Returns whether a leader responded. Raises: NotFound if the leader is of an earlier release."""
+        """Returns whether a leader responded."""
         wait_ms = WATCH_MS if self._is_connected else 0
         request = WatchNodes(
             server=self._router.id, epoch=self._leader.epoch, index=self._leader.index, wait_ms=wait_ms
@@ -272,8 +267,6 @@ class PollRelay:
         try:
             async with asyncio.timeout(WATCH_SECONDS):
                 changes = await self._router.call(WATCH_NODES, request)
-        except NotFound:
-            raise
         except (OrchError, TimeoutError):
             return False
         self._apply(changes)

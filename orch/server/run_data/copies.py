@@ -342,7 +342,7 @@ class Copies:
     async def _tell_leader(self, chunk: Chunk) -> None:
         if not self._host.leading_term():
             report = protocol.Locate(scope=protocol.Scope(space=chunk.space), digests=(chunk.digest,))
-            # The rounds repeat the report, and an older leader does not know the message.
+            # The rounds repeat the report.
             with suppress(OrchError, TimeoutError):
                 async with asyncio.timeout(SURVEY_SECONDS):  # a read or a round is waiting
                     await self._host.call_leader(protocol.SUSPECT, report)

@@ -10,7 +10,6 @@ from orch.core.operations.evals import StopAlloc
 from orch.core.serving import reasons, trials
 from orch.core.serving.autoscale import Replicas, replicas_of
 from orch.core.serving.control import HANDOVER_LIMIT, Control
-from orch.core.serving.dispatch import Dispatcher
 from orch.core.serving.releases import roomless_canary, served_releases, slow_drains
 from orch.core.serving.routes import Routes
 from orch.core.serving.yielding import live_replicas
@@ -356,21 +355,6 @@ def test_an_endpoint_that_has_yielded_does_not_take_the_room_back_during_the_han
         job = world.job(name)
         writes[name] = control.follow(world.state, job, control.replicas(world.state, job, now=now), SERVERS, now=now)
     assert (writes["holder"] is not None) == grows
-
-
-def test_no_replica_yields_while_an_earlier_releases_ingress_has_requests_for_its_endpoint(monkeypatch):
-    take_load = Dispatcher.take_load
-
-    def without_replicas(dispatcher, now):
-        load = take_load(dispatcher, now)
-        return load and replace(load, busy_replicas=())
-
-    monkeypatch.setattr(Dispatcher, "take_load", without_replicas)
-    world = sleeper_beside_holder()
-    world.call("holder", work=1000)
-    world.call("chat")
-    world.run(8)
-    assert live(world, "holder") == ["0"]
 
 
 # --- the status ------------------------------------------------------------------------------------------------------

@@ -48,7 +48,7 @@ def test_a_task_is_in_its_cgroup_from_its_first_instruction(root: Path, tmp_path
                 "env": {},
                 "cwd": "/",
                 "cgroups": groups,
-                "home_cgroup": str(home),
+                "home_cgroups": [str(home)],
                 "logs": {"folder": str(tmp_path), "name": "t", "max_files": 1, "max_bytes": 1 << 20},
             },
         )

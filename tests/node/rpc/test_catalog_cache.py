@@ -94,17 +94,6 @@ async def test_unchanged_data_is_read_on_the_node_and_every_change_arrives(tmp_p
                 await asyncio.to_thread(task.servers.variable, "default", "nomad/jobs/other", *task.owner)
 
 
-async def test_a_server_of_an_earlier_release_gets_every_read(tmp_path, monkeypatch):
-    async with running_task(tmp_path, monkeypatch) as task:
-        del task.api.cluster.server.rpc.dispatcher.bindings[to_server.WATCH_CATALOG.name]
-        services = partial(task.servers.services, "default", "db")
-        for _ in range(2):
-            await task.read(services)
-        await until(lambda: task.calls[to_server.WATCH_CATALOG.name] and not task.agent._catalog._entries)
-        assert [await task.read(services) for _ in range(4)] == [((), False)] * 4
-        assert task.calls[to_server.WATCH_CATALOG.name] == 1
-
-
 @pytest.mark.parametrize("size", [3, 300])
 async def test_a_write_costs_the_same_for_any_number_of_watching_nodes(tmp_path, monkeypatch, size):
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:

@@ -7,9 +7,8 @@ import pytest
 
 from orch.common.protocols import to_server
 from orch.core.raft.messages import Message, MessageKind, decode_message, encode_message
-from orch.model.errors import NotFound, Timeout
-from orch.server.consensus.raft_transport import PULL_SECONDS, PULL_WAIT_SECONDS, RECENT_SECONDS, RaftTransport
-from tests.support.cases import cases
+from orch.model.errors import Timeout
+from orch.server.consensus.raft_transport import PULL_WAIT_SECONDS, RECENT_SECONDS, RaftTransport
 from tests.support.stepped_clock import SteppedClock
 
 HEARTBEAT = Message(MessageKind.HEARTBEAT, to=2, sender=1)
@@ -47,14 +46,10 @@ async def test_one_pull_begins_once_the_leader_is_silent(world):
     assert world.links.heard_recently() == []
 
 
-@cases(
-    "error, pause",
-    lost_call=(Timeout("no response"), PULL_WAIT_SECONDS),
-    leader_of_an_earlier_release=(NotFound("unknown method"), PULL_SECONDS),
-)
-async def test_pause_before_the_next_pull_after_a(world, error, pause):
+async def test_the_next_pull_waits_after_a_lost_call(world):
+    pause = PULL_WAIT_SECONDS
     await pulls_after(world, 0)
-    world.response.set_exception(error)
+    world.response.set_exception(Timeout("no response"))
     assert [await pulls_after(world, seconds) for seconds in (0.75 * pause, 0.25 * pause)] == [1, 2]
 
 

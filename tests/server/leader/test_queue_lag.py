@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from orch.common.protocols import to_server
-from orch.model.errors import NotFound, Timeout
+from orch.model.errors import Timeout
 from orch.server.leader.queue_lag import LOST_SECONDS, QueueLag
 from tests.support.cases import cases
 from tests.support.stepped_clock import SteppedClock
@@ -44,7 +44,6 @@ def echo(probe):
 @cases(
     "respond, expected",
     responds=(echo, "....."),
-    does_not_know_the_probe=(lambda probe: probe.set_exception(NotFound("unknown method")), "....."),
     cannot_forward_the_probe=(lambda probe: probe.set_exception(Timeout("no response")), "...BB"),
     is_silent=(lambda probe: None, "...BB"),
 )

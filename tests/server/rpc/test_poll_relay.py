@@ -7,7 +7,6 @@ from dataclasses import replace
 from random import Random
 
 import pytest
-from msgspec import structs
 
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import ReportCaches
@@ -144,28 +143,6 @@ def test_the_leader_decides_about_deregistered_and_replaced_agents(caplog):
         run(cluster, 31.0)
         assert cluster.leader().state().node(host.node_id).is_ready
         assert caplog.text.count("this agent is stopping") == 1
-
-
-def test_followers_forward_the_polls_to_a_leader_of_an_earlier_release():
-    with relayed(6) as cluster:
-        for method in (to_server.WATCH_NODES, to_server.RELAY_HEARTBEATS):
-            del cluster.leader().rpc.dispatcher.bindings[method.name]
-        run(cluster, 31.0)
-        assert not any(held(cluster).values())
-        assert seconds_to_deliver(cluster, "a") < 0.2 and not disturbed_nodes(cluster)
-
-
-def test_nodes_of_an_earlier_release_stay_with_their_servers(monkeypatch):
-    decode = type(to_server.POLL_NODE).decode_response
-
-    def without_new_fields(method, payload):
-        response = decode(method, payload)
-        return structs.replace(response, relays=(), leader_epoch="") if method is to_server.POLL_NODE else response
-
-    monkeypatch.setattr(type(to_server.POLL_NODE), "decode_response", without_new_fields)
-    with relayed(12) as cluster:
-        assert 0 < sum(held(cluster).values()) < 12
-        assert seconds_to_deliver(cluster, "a") < 0.2 and not disturbed_nodes(cluster)
 
 
 @pytest.mark.parametrize("size", [2, 8])

@@ -71,13 +71,13 @@ def test_a_read_reports_no_loss_because_of_what_has_changed_meanwhile(single, mo
     assert get([replace(chunk, is_in_bucket=True), chunk]) == b"1", "a twin is in a bucket that this cluster lacks"
 
 
-def test_a_follower_reports_a_loss_although_an_older_leader_does_not_know_the_report(single, monkeypatch):
+def test_a_follower_reports_a_loss_although_the_leader_does_not_get_the_report(single, monkeypatch):
     monkeypatch.setattr("orch.core.run_data.folds.MIN_ROWS", 4)
     store(single, SIZED)
     (member, *_), parts = found(single), parts_of(single)
     parts.copies.disk.delete(member.name)
     monkeypatch.setattr(parts.host, "leading_term", lambda: 0)
-    monkeypatch.setattr(parts.host, "call_leader", raising(NotFound("no such method")))
+    monkeypatch.setattr(parts.host, "call_leader", raising(NotFound("no such actor")))
     with pytest.raises(DataLost):
         single.do(parts.copies.get(member.key))
     parts.copies.suspects.add(member.name)

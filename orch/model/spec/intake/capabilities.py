@@ -33,7 +33,6 @@ def _isolation_constraint(driver: str, rules: NamespaceCapabilities) -> Constrai
         return ISOLATED_PYTHON
     if is_isolated(driver, {}) or driver in (rules.enabled_task_drivers or ()):
         return None
-    # Nodes of release 0.4.0 lack the attribute, and must keep their tasks during an upgrade.
     target = f"${{attr.{isolation_attribute(driver)}}}"
     return Constraint.model_construct(left_target=target, operand="!=", right_target="0")
 

@@ -187,7 +187,7 @@ class Declarer:
         if not pending.is_complete:
             return f"only {len(pending.requests)} of this node's {pending.expected} processes have declared it"
         if not order.is_declared:
-            return "the servers run an earlier release of orch"
+            return "the servers have not confirmed the declaration"
         return f"rank {order.awaited_rank} has not declared it, or is still storing an earlier save"
 
     def _wait_for(self, reason: str) -> None:

@@ -46,8 +46,7 @@ def packed_files(client: Client, name: str) -> PackedFiles:
 class SharedVersion:
     """Another team's version, and a `Source` for the blocks of its `manifest`. Raises: OrchError.
 
-    A server of release 0.5.0 ignores `joined`, and lists each small file as a block under its own digest. Servers of
-    both releases serve those blocks to a request without `joined`.
+    The parameter `joined` is for servers of release 0.6.0, which otherwise list each small file as a block.
     """
 
     def __init__(self, client: Client, ref: str) -> None:
@@ -69,7 +68,7 @@ class SharedVersion:
         """The server locates each block."""
 
     def get(self, digest: bytes) -> bytes:
-        path, query = f"/v1/run-data/shared/{self._ref}", {"digest": digest.hex(), "joined": bool(self._files) or None}
+        path, query = f"/v1/run-data/shared/{self._ref}", {"digest": digest.hex(), "joined": True}
         content = patiently(lambda: b"".join(self._client.read(path, **query)))
         if not is_intact(digest, content, self._files.get(digest, ())):
             raise StorageError(f"block {digest.hex()[-16:]} does not match its manifest")

@@ -110,7 +110,7 @@ def _offers(nodes: Iterable[Mapping[str, Any]], pool: str | None) -> list[Offer]
         attributes = ((node.get("Drivers") or {}).get("python") or {}).get("Attributes") or {}
         own = attributes.get("driver.python.version")
         if own and node.get("Status") != "down" and pool in (None, "all", node.get("NodePool")):
-            versions = attributes.get("driver.python.versions", own).split(",")
+            versions = attributes["driver.python.versions"].split(",")
             listed.append(Offer(own, versions, attributes.get("driver.python.downloads") == "1"))
     return listed
 
@@ -157,7 +157,5 @@ def _constraint(request: PythonRequest, nodes: Sequence[Offer], downloads: Seque
     versions = {version for versions in matching for version in versions}
     if not versions:
         return {"LTarget": "${attr.driver.python.downloads}", "Operand": "=", "RTarget": "1"}
-    # A node of an earlier release reports only its own version.
-    attribute = "version" if versions <= {node.own for node in nodes} else "versions"
-    target = f"${{attr.driver.python.{attribute}}}"
+    target = "${attr.driver.python.versions}"
     return {"LTarget": target, "Operand": "set_contains_any", "RTarget": ",".join(sorted(versions))}

@@ -52,7 +52,7 @@ def node_measures(state: Snapshot, node: Node, measured: Mapping[str, Any] | Non
     for alloc in allocs:
         if alloc.id in measured["allocs"]:
             yield from _alloc(node, alloc, measured["allocs"][alloc.id])
-    for (namespace, job, group, task), counts in measured.get("counters", ()):  # an older agent sends none
+    for (namespace, job, group, task), counts in measured.get("counters", ()):
         place = {"host": node.name, "node_id": node.id, "namespace": namespace, "job": job, "task_group": group}
         for event, count in zip(EVENTS, counts, strict=False):
             yield Measure(f"nomad.client.allocs.{event}", count, {**place, "task": task}, "counter")

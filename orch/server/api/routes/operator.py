@@ -148,8 +148,7 @@ async def collect_garbage(server: Server, query: Query) -> None:
     with suppress(OrchError):
         await server.rpc.call(to_server.FLUSH_HISTORY, "")
     await call_leader(server, "gc")
-    with suppress(NotFound):  # a leader of release 0.4.0
-        await server.run_data.ask(protocol.DROP_UNFINISHED, protocol.Done())
+    await server.run_data.ask(protocol.DROP_UNFINISHED, protocol.Done())
 
 
 @call("/v1/system/reconcile/summaries", methods=("PUT",), needs=MANAGEMENT, gives=None, work=WorkClass.OPERATOR)

@@ -45,7 +45,7 @@ async def version_manifests(server: Server, query: Query, request: web.Request) 
     version, records = await find_records(server, query)
     if version.namespace == query.namespace:
         return web.Response(body=msgspec.json.encode([record.content for record in records]), headers=_JSON)
-    lines = _listing_lines(stored_pages(server, version, records), Listing(joins_files=query.flag("joined")))
+    lines = _listing_lines(stored_pages(server, version, records), Listing())
 
     async def parts() -> AsyncGenerator[Part]:
         while line := await on_thread(lambda: next(lines, b"")):
@@ -60,7 +60,7 @@ async def shared_block(server: Server, query: Query, request: web.Request) -> we
     """The content of a block of the listing that another team gets."""
     version, records = await find_records(server, query)
     pages = stored_pages(server, version, records)
-    blocks = await server.api_state.of(_RecentBlocks).of(version, pages, joins_files=query.flag("joined"))
+    blocks = await server.api_state.of(_RecentBlocks).of(version, pages)
     try:
         block = blocks[bytes.fromhex(query.text("digest"))]
     except (KeyError, ValueError):
@@ -108,20 +108,18 @@ class _RecentBlocks:
     """The blocks of the versions that other teams download, the least recently used first."""
 
     def __init__(self) -> None:
-        self._tables: dict[tuple[Owner, bool], Mapping[bytes, Block]] = {}
+        self._tables: dict[Owner, Mapping[bytes, Block]] = {}
         self._turn = asyncio.Lock()
         """The parallel requests of a download wait for one reading of the manifest."""
 
-    async def of(
-        self, version: DataVersion, pages: Iterator[Sequence[Entry]], *, joins_files: bool
-    ) -> Mapping[bytes, Block]:
-        key = version.records_owner, joins_files
+    async def of(self, version: DataVersion, pages: Iterator[Sequence[Entry]]) -> Mapping[bytes, Block]:
+        key = version.records_owner
         if key not in self._tables:
             async with self._turn:
                 if key not in self._tables:
                     while sum(map(len, self._tables.values())) > CACHED_BLOCKS:
                         del self._tables[next(iter(self._tables))]
                     entries = chain.from_iterable(pages)
-                    self._tables[key] = await on_thread(lambda: blocks_of(entries, joins_files=joins_files))
+                    self._tables[key] = await on_thread(lambda: blocks_of(entries))
         self._tables[key] = self._tables.pop(key)
         return self._tables[key]

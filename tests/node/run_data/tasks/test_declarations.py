@@ -148,7 +148,7 @@ def test_the_next_save_has_its_own_time_and_its_own_notice(program):
 @cases(
     "processes, order, answers",
     missing_process=(2, AWAITS_RANK_1, {"captured": "skipped only 1 of this node's 2 processes have declared it"}),
-    earlier_servers=(1, CutOrder(), {"captured": "skipped the servers run an earlier release of orch"}),
+    no_order_yet=(1, CutOrder(), {"captured": "skipped the servers have not confirmed the declaration"}),
     round_that_begins=(1, CutOrder(number=5, is_declared=True), {}),
 )
 def test_the_answer_after_two_minutes_with(program, processes, order, answers):

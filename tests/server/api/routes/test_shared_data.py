@@ -87,16 +87,16 @@ async def test_a_version_of_an_unknown_upload_is_not_found(server):
         await call(named_data.create_data_version, server, path={"ref": "model"}, body={"Upload": "0" * 32})
 
 
-async def test_blocks_are_cached_for_each_version_and_form_and_the_least_recently_used_go_first(server, monkeypatch):
-    def blocks_of(entries, *, joins_files):
-        read.append(f"{next(entries)}{'+' * joins_files}")
+async def test_blocks_are_cached_for_each_version_and_the_least_recently_used_go_first(server, monkeypatch):
+    def blocks_of(entries):
+        read.append(next(entries))
         return {b"digest": read[-1]}
 
     monkeypatch.setattr(version_files, "blocks_of", blocks_of)
     monkeypatch.setattr(version_files, "CACHED_BLOCKS", 2)
     enter_request(server)
     cache, read = version_files._RecentBlocks(), []
-    for name in ("a", "a+", "b", "a", "c", "a", "a+"):
-        version = SimpleNamespace(records_owner=name[0])
-        assert await cache.of(version, iter([name[0]]), joins_files="+" in name) == {b"digest": name}
-    assert read == ["a", "a+", "b", "c", "a+"]
+    for name in "adbacad":
+        version = SimpleNamespace(records_owner=name)
+        assert await cache.of(version, iter([name])) == {b"digest": name}
+    assert read == list("adbcd")

@@ -16,7 +16,7 @@ export class ApiError extends Error {
   constructor(status, message, code) {
     super(message);
     this.status = status; // 0: no response
-    this.code = code; // absent from a proxy, and from a region of a release up to 0.3.0
+    this.code = code; // absent from a proxy
   }
 
   get isTransient() {

@@ -25,10 +25,8 @@ tabs.onmessage = ({ data }) => {
   else if (token()) tabs.postMessage({ secret: token() });
 };
 
-/** Find a token for a new tab: in another tab, or in localStorage, where earlier releases kept it. */
+/** Ask the other tabs for a new tab's token. */
 export async function restoreToken() {
-  store(token() || (localStorage.getItem(KEY) ?? ""));
-  localStorage.removeItem(KEY);
   if (token()) return;
   tabs.postMessage({});
   await new Promise((resolve) => setTimeout(resolve, HANDOVER_MS));

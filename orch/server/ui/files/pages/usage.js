@@ -49,13 +49,9 @@ function limitRows(quotas, usages) {
   });
 }
 
-/** A region of a release up to 0.3.0 sends only the message. */
-const exhausts = (job, term) =>
-  "QuotaDimensions" in job ? job.QuotaDimensions?.includes(term) : job.Message.includes(` ${term} exhausted`);
-
 /** The queued jobs that the row's limit keeps waiting. */
 const blockedBy = (row, queue) =>
-  queue.filter((one) => row.namespaces.includes(one.Namespace) && exhausts(one, row.term));
+  queue.filter((job) => row.namespaces.includes(job.Namespace) && job.QuotaDimensions?.includes(row.term));
 
 function standing({ name, limit, used, Borrow }, blocked) {
   if (!name) return "";
