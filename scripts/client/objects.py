@@ -22,7 +22,7 @@ NAMES: Final = {view.model: name for name, view in VIEWS.items() if not view.sub
 IMPORTS: Final = (
     "from typing import Any, NotRequired, TypedDict",
     "from orch.model.responses import blocks",
-    "from orch.model.responses.shape import Extra, Sent",
+    "from orch.model.responses.shape import Sent",
 )
 
 
@@ -71,16 +71,16 @@ class Types:
     def _fields(self, name: str) -> dict[str, str]:
         view = self.views[name]
         model = dict(_model_fields(view.model))
-        released = view.fields.split() or [field for field in model if field not in view.extra.split()]
-        others = view.extra.split() if view.subset else model
+        names = view.fields.split() if view.subset else model
+        optional = view.optional.split()
         fields = {}
-        for field in dict.fromkeys((*released, *others, *view.types)):
+        for field in dict.fromkeys((*names, *optional, *view.types)):
             form = wire.FORMS.get((view.model, field))
             derived = self.annotation(model[field]) if field in model else ""
             text = view.types.get(field) or FORMS.get(form) or derived
             if field in view.sent.split() or ("*" in view.sent and text in SCALARS and field not in view.types):
                 text = f"Sent[{text.removesuffix(' | None')}]"
-            fields[field] = text if field in released else f"NotRequired[Extra[{text}]]"
+            fields[field] = f"NotRequired[{text}]" if field in optional else text
         return fields
 
     def _needed(self, names: Iterable[str], *, into: list[str]) -> None:
@@ -94,7 +94,7 @@ class Types:
     def _source(self, name: str, *, is_lazy: bool) -> str:
         view, lines = self.views[name], []
         for field, text in self._fields(name).items():
-            outer, inner = re.fullmatch(r"((?:NotRequired\[|Extra\[)*)(.*)", text).groups()
+            outer, inner = re.fullmatch(r"((?:NotRequired\[)?)(.*)", text).groups()
             inner, end = inner[: len(inner) - outer.count("[")], "]" * outer.count("[")
             lazy = re.sub(r"\w+", lambda word: "blocks." * self._is_block(word[0]) + word[0], inner)
             if is_lazy and lazy != inner:
@@ -110,7 +110,7 @@ class Types:
         return name in self.views and name not in VIEWS
 
     def modules(self, responses: Iterable[type]) -> dict[str, str]:
-        """The source of each module, with the released types and the types of these responses."""
+        """The source of each module, with the listed types and the types of these responses."""
         every: list[str] = []
         self._needed([*map(self._name, (*MORE, *responses)), *VIEWS], into=every)
         of_blocks: list[str] = []

@@ -1,8 +1,7 @@
 """How the types of the API differ from the server's model.
 
-The types that are listed here are released: the typed methods give a response each of their fields, and `-json` prints
-those fields in this order. Any other model type is a block: it has its own name and all its fields, and is passed on
-as the server sent it.
+The typed methods and `-json` give a response of a listed type each of its fields, as Nomad's templates expect.
+Any other model type is a block: it has its own name and all its fields, and is passed on as the server sent it.
 """
 
 from collections.abc import Mapping
@@ -20,15 +19,15 @@ from orch.server.api.routes import queue
 
 
 class View(NamedTuple):
-    """A released type. Lists of fields are separated by white space."""
+    """A type of the API. Lists of fields are separated by white space."""
 
     model: type
     fields: str = ""
-    """The released fields in their order; by default those of the model. The model's other fields are `Extra`."""
-    extra: str = ""
-    """Fields of the model that are `Extra`."""
+    """The fields of a `subset`. Any other type has all fields of its model."""
     subset: str = ""
     """The description of a type that has only the fields that the view names."""
+    optional: str = ""
+    """The fields that get no zero value when the server omits them."""
     sent: str = ""
     """The fields that are `Sent`; `*` stands for every string, number and boolean."""
     types: Mapping[str, str] = {}
@@ -44,43 +43,22 @@ _TIMES: Final = {"CreateTime": "str", "ModifyTime": "str"}
 _TOKEN_TIMES: Final = {"CreateTime": "str", "ExpirationTime": "str | None"}
 
 VIEWS: Final[Mapping[str, View]] = {
-    "LogConfig": View(
-        service.LogConfig, "MaxFiles MaxFileSizeMB Enabled Disabled", sent="*", types={"Enabled": "bool | None"}
-    ),
-    "ScalingPolicy": View(
-        policies.ScalingPolicy,
-        "Min Max Policy Enabled Type ID Namespace Target CreateIndex ModifyIndex",
-        sent="Min Max Enabled",
-        types={"Namespace": "str"},
-    ),
+    "LogConfig": View(service.LogConfig, sent="*", types={"Enabled": "bool | None"}),
+    "ScalingPolicy": View(policies.ScalingPolicy, sent="Min Max Enabled", types={"Namespace": "str"}),
     "WorkloadIdentity": View(service.Identity),
     "Action": View(task.Action),
     "Task": View(
         job.Task,
-        """Name Driver User Lifecycle Config Constraints Affinities Env Services Resources RestartPolicy Meta
-        KillTimeout LogConfig Artifacts Vault Consul Templates DispatchPayload VolumeMounts Leader ShutdownDelay
-        KillSignal Kind ScalingPolicies Secrets Identity Identities Actions Schedule CSIPluginConfig Orch""",
         sent="KillTimeout",
         types={"CSIPluginConfig": "NotRequired[CSIPluginConfig | None]", "Orch": "NotRequired[TaskOptions]"},
     ),
     "Port": View(resources.Port),
-    "NetworkResource": View(
-        resources.NetworkResource, "Mode Device CIDR IP DNS ReservedPorts DynamicPorts Hostname MBits CNI", sent="MBits"
-    ),
-    "TaskGroup": View(
-        job.TaskGroup,
-        """Name Count Constraints Affinities Tasks Spreads Volumes RestartPolicy Disconnect ReschedulePolicy
-        EphemeralDisk Update Migrate Networks Meta Services ShutdownDelay MaxRunDuration StopAfterClientDisconnect
-        MaxClientDisconnect Scaling Consul PreventRescheduleOnLost""",
-        sent="* Tasks",
-    ),
+    "NetworkResource": View(resources.NetworkResource, sent="MBits"),
+    "TaskGroup": View(job.TaskGroup, optional="Orch", sent="* Tasks"),
     "JobVersionTag": View(job.JobVersionTag),
     "Job": View(
         job.Job,
-        """Region Namespace ID Name Type Priority AllAtOnce Datacenters NodePool Constraints Affinities TaskGroups
-        Update Multiregion Spreads Periodic ParameterizedJob Reschedule Migrate Meta UI Stop ParentID Dispatched
-        DispatchIdempotencyToken Payload ConsulNamespace VaultNamespace NomadTokenID Status StatusDescription Stable
-        Version SubmitTime CreateIndex ModifyIndex JobModifyIndex VersionTag Orch""",
+        optional="RejectedGroups RolloutTime Owner",
         sent="* TaskGroups Update",
         types={
             "Reschedule": "ReschedulePolicy | None",
@@ -99,10 +77,10 @@ VIEWS: Final[Mapping[str, View]] = {
     "JobSummary": View(history.JobSummary, sent="Children"),
     "JobListStub": View(
         job.Job,
-        """ID ParentID Name Namespace Datacenters Type Priority Periodic ParameterizedJob Stop Status StatusDescription
-        JobSummary CreateIndex ModifyIndex JobModifyIndex SubmitTime""",
+        """ID ParentID Name Namespace Datacenters Type Priority Periodic ParameterizedJob Stop Status
+        StatusDescription JobSummary CreateIndex ModifyIndex JobModifyIndex SubmitTime""",
+        optional="NodePool Multiregion Meta Owner Outcome OverflowRegion",
         subset="The list stub of a job.",
-        extra="NodePool Multiregion Meta Owner",
         types={
             "Periodic": "bool",
             "ParameterizedJob": "bool",
@@ -112,39 +90,30 @@ VIEWS: Final[Mapping[str, View]] = {
         },
     ),
     "JobSource": View(history.JobSubmission),
-    "ScalingEvent": View(history.ScalingEvent, "Count PreviousCount Error Message Meta EvalID Time CreateIndex"),
+    "ScalingEvent": View(history.ScalingEvent),
     "ScalingPolicyListStub": View(
         policies.ScalingPolicy,
         "ID Enabled Type Target CreateIndex ModifyIndex",
         subset="The list stub of a scaling policy.",
     ),
-    "AllocatedCpuResources": View(resources.CPUShare, extra="ReservedCores"),
+    "AllocatedCpuResources": View(resources.CPUShare, optional="ReservedCores"),
     "AllocatedMemoryResources": View(resources.MemoryShare),
     "AllocatedTaskResources": View(resources.TaskResources),
-    "PortMapping": View(resources.PortMapping, extra="IgnoreCollision"),
-    "AllocatedSharedResources": View(resources.SharedResources, "DiskMB Networks Ports"),
-    "AllocatedResources": View(resources.AllocatedResources, extra="TaskLifecycles"),
+    "PortMapping": View(resources.PortMapping, optional="IgnoreCollision"),
+    "AllocatedSharedResources": View(resources.SharedResources),
+    "AllocatedResources": View(resources.AllocatedResources, optional="TaskLifecycles"),
     "NodeScoreMeta": View(alloc.NodeScore),
     "AllocationMetric": View(alloc.AllocMetric, types={"ResourcesExhausted": "dict[str, Resources] | None"}),
     "DesiredTransition": View(alloc.DesiredTransition),
-    "TaskEvent": View(
-        alloc.TaskEvent,
-        """Type Time DisplayMessage Details Message FailsTask RestartReason SetupError DriverError DriverMessage
-        ExitCode Signal KillReason KillTimeout KillError StartDelay DownloadError ValidationError DiskLimit DiskSize
-        FailedSibling VaultError TaskSignalReason TaskSignal GenericSource""",
-        types={"DiskSize": "int"},
-    ),
-    "TaskState": View(alloc.TaskState, extra="Paused"),
+    "TaskEvent": View(alloc.TaskEvent, types={"DiskSize": "int"}),
+    "TaskState": View(alloc.TaskState, optional="Paused"),
     "AllocDeploymentStatus": View(alloc.AllocDeploymentStatus),
-    "RescheduleEvent": View(alloc.RescheduleEvent, extra="Delay"),
+    "RescheduleEvent": View(alloc.RescheduleEvent, optional="Delay"),
     "RescheduleTracker": View(alloc.RescheduleTracker),
     "AllocNetworkStatus": View(alloc.NetworkStatus),
     "Allocation": View(
         alloc.Allocation,
-        """ID Namespace EvalID Name NodeID NodeName JobID Job TaskGroup Resources TaskResources AllocatedResources
-        Services Metrics DesiredStatus DesiredDescription DesiredTransition ClientStatus ClientDescription TaskStates
-        DeploymentID DeploymentStatus FollowupEvalID PreviousAllocation NextAllocation RescheduleTracker NetworkStatus
-        PreemptedAllocations PreemptedByAllocation CreateIndex ModifyIndex AllocModifyIndex CreateTime ModifyTime""",
+        optional="AllocStates AwaitsQuota Requeues Gang Checks HeldFor Termination",
         types={
             "Job": "Job | None",
             "Resources": "Resources | None",
@@ -155,58 +124,46 @@ VIEWS: Final[Mapping[str, View]] = {
     ),
     "AllocationListStub": View(
         alloc.Allocation,
-        """ID EvalID Name Namespace NodeID NodeName JobID JobType JobVersion TaskGroup DesiredStatus DesiredDescription
-        ClientStatus ClientDescription TaskStates DeploymentStatus FollowupEvalID NextAllocation RescheduleTracker
-        PreemptedAllocations PreemptedByAllocation CreateIndex ModifyIndex CreateTime ModifyTime""",
+        """ID EvalID Name Namespace NodeID NodeName JobID JobType JobVersion TaskGroup DesiredStatus
+        DesiredDescription ClientStatus ClientDescription TaskStates DeploymentStatus FollowupEvalID
+        NextAllocation RescheduleTracker PreemptedAllocations PreemptedByAllocation CreateIndex ModifyIndex
+        CreateTime ModifyTime""",
+        optional="DesiredTransition Checks AllocatedResources Termination",
         subset="The list stub of an allocation.",
-        extra="DesiredTransition Checks AllocatedResources",
         types={"JobType": "str", "JobVersion": "int", "Termination": "Termination"},
     ),
-    "DeploymentState": View(
-        deployment.GroupDeployment,
-        """PlacedCanaries AutoRevert ProgressDeadline RequireProgressBy Promoted DesiredCanaries DesiredTotal
-        PlacedAllocs HealthyAllocs UnhealthyAllocs""",
-        sent="RequireProgressBy",
-    ),
-    "Deployment": View(deployment.Deployment, extra="EvalPriority LacksCapacity"),
+    "DeploymentState": View(deployment.GroupDeployment, optional="AutoPromote", sent="RequireProgressBy"),
+    "Deployment": View(deployment.Deployment, optional="EvalPriority LacksCapacity"),
     "EvaluationStub": View(
         evaluation.Evaluation,
-        """ID Priority Type TriggeredBy Namespace JobID NodeID DeploymentID Status StatusDescription WaitUntil NextEval
-        PreviousEval BlockedEval CreateIndex ModifyIndex CreateTime ModifyTime""",
+        """ID Priority Type TriggeredBy Namespace JobID NodeID DeploymentID Status StatusDescription WaitUntil
+        NextEval PreviousEval BlockedEval CreateIndex ModifyIndex CreateTime ModifyTime""",
         subset="A related evaluation.",
     ),
     "DesiredUpdates": View(evaluation.DesiredUpdates),
     "PlanAnnotations": View(evaluation.PlanAnnotations, types={"PreemptedAllocs": _ALLOCS}),
     "Evaluation": View(
-        evaluation.Evaluation,
-        """ID Priority Type TriggeredBy Namespace JobID JobModifyIndex NodeID NodeModifyIndex DeploymentID Status
-        StatusDescription Wait WaitUntil NextEval PreviousEval BlockedEval RelatedEvals FailedTGAllocs PlanAnnotations
-        ClassEligibility EscapedComputedClass QuotaLimitReached MissingNonNodeResources AnnotatePlan QueuedAllocations
-        SnapshotIndex CreateIndex ModifyIndex CreateTime ModifyTime""",
-        types={"RelatedEvals": "list[EvaluationStub] | None"},
+        evaluation.Evaluation, optional="LeaderACL", types={"RelatedEvals": "list[EvaluationStub] | None"}
     ),
     "DriverInfo": View(node.DriverInfo, sent="UpdateTime"),
     "NodeListStub": View(
         node.Node,
         """Address ID Attributes Datacenter Name NodeClass NodePool Version Drain SchedulingEligibility Status
         StatusDescription Drivers LastDrain Quarantine FailingChecks CreateIndex ModifyIndex""",
+        optional="HostVolumes NodeResources ReservedResources",
         subset="The list stub of a node.",
-        extra="HostVolumes NodeResources ReservedResources",
         types={"Address": "str", "Version": "str", "Drain": "bool", **_FAULTS},
     ),
     "NodeCpuResources": View(node.NodeCPU),
     "NodeMemoryResources": View(node.NodeMemory),
     "NodeDiskResources": View(node.NodeDisk),
-    "NodeResources": View(node.NodeResources, extra="NodeNetworks Processors"),
+    "NodeResources": View(node.NodeResources, optional="NodeNetworks Processors"),
     "DrainStrategy": View(node.DrainStrategy, sent="ForceDeadline StartedAt"),
     "NodeEvent": View(node.NodeEvent, sent="Timestamp"),
-    "HostVolumeInfo": View(volume.ClientHostVolume, extra="Name"),
+    "HostVolumeInfo": View(volume.ClientHostVolume, optional="Name"),
     "Node": View(
         node.Node,
-        """ID Datacenter Name HTTPAddr TLSEnabled Attributes Resources Reserved NodeResources ReservedResources
-        RaftTransport Meta NodeClass NodePool CgroupParent Drain DrainStrategy SchedulingEligibility Status
-        StatusDescription StatusUpdatedAt Events Drivers HostVolumes GCVolumesOnNodeGC HostNetworks CSIControllerPlugins
-        CSINodePlugins LastDrain Quarantine FailingChecks CreateIndex ModifyIndex NodeMaxAllocs""",
+        optional="SecretID Links ComputedClass LastMissedHeartbeatIndex LastAllocUpdateIndex IdentitySigningKeyID",
         sent="NodeResources ReservedResources",
         types={
             "Resources": "Resources | None",
@@ -218,13 +175,7 @@ VIEWS: Final[Mapping[str, View]] = {
         },
     ),
     "NodePool": View(node.NodePool),
-    "HostVolume": View(
-        volume.HostVolume,
-        """Namespace ID Name PluginID NodePool NodeID RequestedCapacityMinBytes RequestedCapacityMaxBytes CapacityBytes
-        RequestedCapabilities HostPath State CreateIndex CreateTime ModifyIndex ModifyTime Constraints Parameters
-        Allocations""",
-        types={"Allocations": _ALLOCS, "Constraints": "list[Constraint] | None"},
-    ),
+    "HostVolume": View(volume.HostVolume, types={"Allocations": _ALLOCS, "Constraints": "list[Constraint] | None"}),
     "HostVolumeStub": View(
         volume.HostVolume,
         """Namespace ID Name PluginID NodePool NodeID CapacityBytes State CreateIndex CreateTime ModifyIndex
@@ -234,19 +185,14 @@ VIEWS: Final[Mapping[str, View]] = {
     "TaskGroupHostVolumeClaim": View(volume.HostVolumeClaim),
     "CSIVolumeListStub": View(
         volume.CSIVolume,
-        """ID Namespace Name ExternalID Topologies AccessMode AttachmentMode CurrentReaders CurrentWriters Schedulable
-        PluginID Provider ControllerRequired ControllersHealthy ControllersExpected NodesHealthy NodesExpected
-        ResourceExhausted CreateIndex ModifyIndex CreateTime ModifyTime""",
+        """ID Namespace Name ExternalID Topologies AccessMode AttachmentMode CurrentReaders CurrentWriters
+        Schedulable PluginID Provider ControllerRequired ControllersHealthy ControllersExpected NodesHealthy
+        NodesExpected ResourceExhausted CreateIndex ModifyIndex CreateTime ModifyTime""",
         subset="The list stub of a CSI volume.",
         types={"CurrentReaders": "int", "CurrentWriters": "int", **_PLUGIN_COUNTS},
     ),
     "CSIVolume": View(
         volume.CSIVolume,
-        """ID Name ExternalID Namespace RequestedTopologies Topologies AccessMode AttachmentMode MountOptions Secrets
-        Parameters Context Capacity RequestedCapacityMin RequestedCapacityMax RequestedCapabilities CloneID SnapshotID
-        ReadAllocs WriteAllocs Allocations Schedulable PluginID Provider ProviderVersion ControllerRequired
-        ControllersHealthy ControllersExpected NodesHealthy NodesExpected ResourceExhausted CreateIndex ModifyIndex
-        CreateTime ModifyTime""",
         types={
             "Allocations": _ALLOCS,
             "ProviderVersion": "str",
@@ -255,20 +201,10 @@ VIEWS: Final[Mapping[str, View]] = {
             **_PLUGIN_COUNTS,
         },
     ),
-    "CSIPlugin": View(
-        volume.CSIPlugin,
-        """ID Provider Version ControllerRequired Controllers Nodes Allocations ControllersHealthy ControllersExpected
-        NodesHealthy NodesExpected CreateIndex ModifyIndex""",
-        types={"Allocations": _ALLOCS, **_PLUGIN_COUNTS},
-    ),
-    "ServiceRegistration": View(service.ServiceRegistration, extra="Health"),
+    "CSIPlugin": View(volume.CSIPlugin, types={"Allocations": _ALLOCS, **_PLUGIN_COUNTS}),
+    "ServiceRegistration": View(service.ServiceRegistration, optional="Health"),
     "NamespaceCapabilities": View(security.NamespaceCapabilities),
-    "Namespace": View(
-        security.Namespace,
-        """Name Description Quota Capabilities NodePoolConfiguration VaultConfiguration ConsulConfiguration Meta
-        CreateIndex ModifyIndex RequiredExtraClaims OptionalExtraClaims FairShareWeight""",
-        types={"FairShareWeight": "NotRequired[float]"},
-    ),
+    "Namespace": View(security.Namespace, optional="Hash Policy", types={"FairShareWeight": "NotRequired[float]"}),
     "PreemptionConfig": View(evaluation.PreemptionConfig),
     "SchedulerConfiguration": View(evaluation.SchedulerConfig),
     "RootKeyMeta": View(
@@ -299,13 +235,7 @@ VIEWS: Final[Mapping[str, View]] = {
         sent="Hash",
         types=_TOKEN_TIMES,
     ),
-    "ACLToken": View(
-        security.ACLToken,
-        """AccessorID Name Type Policies Roles Global Hash CreateTime ExpirationTime CreateIndex ModifyIndex SecretID
-        ExpirationTTL""",
-        sent="Hash",
-        types={**_TOKEN_TIMES, "ExpirationTTL": "str"},
-    ),
+    "ACLToken": View(security.ACLToken, sent="Hash", types={**_TOKEN_TIMES, "ExpirationTTL": "str"}),
     "OneTimeToken": View(security.OneTimeToken, types={"ExpiresAt": "str"}),
     "ACLPolicyListStub": View(
         security.ACLPolicy,
@@ -313,9 +243,7 @@ VIEWS: Final[Mapping[str, View]] = {
         subset="A policy without its rules.",
         sent="Hash",
     ),
-    "ACLPolicy": View(
-        security.ACLPolicy, "Name Description JobACL Hash CreateIndex ModifyIndex Rules RulesJSON", sent="Hash"
-    ),
+    "ACLPolicy": View(security.ACLPolicy, optional="DeletedNamespaces", sent="Hash"),
     "ACLRole": View(security.ACLRole, sent="Hash"),
     "ACLAuthMethodListStub": View(
         security.ACLAuthMethod,
@@ -323,25 +251,14 @@ VIEWS: Final[Mapping[str, View]] = {
         subset="The public fields of an auth method.",
         sent="Hash",
     ),
-    "ACLAuthMethod": View(
-        security.ACLAuthMethod,
-        """Name Type Default Hash CreateIndex ModifyIndex TokenLocality TokenNameFormat MaxTokenTTL Config CreateTime
-        ModifyTime""",
-        sent="Hash",
-        types={**_TIMES, "MaxTokenTTL": "str"},
-    ),
+    "ACLAuthMethod": View(security.ACLAuthMethod, sent="Hash", types={**_TIMES, "MaxTokenTTL": "str"}),
     "ACLBindingRuleListStub": View(
         security.ACLBindingRule,
         "ID Description AuthMethod Hash CreateIndex ModifyIndex",
         subset="The list stub of a binding rule.",
         sent="Hash",
     ),
-    "ACLBindingRule": View(
-        security.ACLBindingRule,
-        "ID Description AuthMethod Hash CreateIndex ModifyIndex Selector BindType BindName CreateTime ModifyTime",
-        sent="Hash",
-        types=_TIMES,
-    ),
+    "ACLBindingRule": View(security.ACLBindingRule, sent="Hash", types=_TIMES),
     "QueuedJob": View(queue.QueueEntry),
     "QuotaDevice": View(
         quota.QuotaDevice,
@@ -349,7 +266,7 @@ VIEWS: Final[Mapping[str, View]] = {
         subset="A number of devices. `Count` is `ExactCount` rounded up: Nomad's clients read a whole number.",
         types={"Count": "int", "ExactCount": "float"},
     ),
-    "QuotaResources": View(quota.QuotaResources, "CPU Cores MemoryMB MemoryMaxMB Devices"),
+    "QuotaResources": View(quota.QuotaResources, optional="DiskMB"),
     "QuotaLimit": View(quota.QuotaLimit),
     "QuotaSpec": View(
         quota.QuotaSpec, "Name Description Limits Hash CreateIndex ModifyIndex", subset="A quota specification."
@@ -369,7 +286,7 @@ MODULES: Final[Mapping[str, str]] = {
     "storage": "HostVolume HostVolumeStub TaskGroupHostVolumeClaim CSIVolume CSIVolumeListStub CSIPlugin",
     "cluster": "",
 }
-"""The modules of the released types. A type is in the first module whose types need it; the last has the rest."""
+"""The modules of the listed types. A type is in the first module whose types need it; the last has the rest."""
 BLOCK_MODULES: Final[Mapping[str, str]] = {
     "service_blocks": "Service",
     "job_blocks": "Job",
@@ -379,4 +296,4 @@ BLOCK_MODULES: Final[Mapping[str, str]] = {
     "node_blocks": "Node NodeListStub NodePool",
     "other_blocks": "",
 }
-"""The same for the other types. Released types name these lazily, so that a client does not import them."""
+"""The same for the other types. Listed types name these lazily, so that a client does not import them."""

@@ -6,7 +6,6 @@ from orch.model.responses import blocks
 from orch.model.responses.jobs import (
     Job,
 )
-from orch.model.responses.shape import Extra
 from orch.model.responses.shared import (
     NetworkResource,
 )
@@ -16,7 +15,7 @@ class AllocatedCpuResources(TypedDict):
     """CPU in MHz, and the IDs of exclusively reserved cores."""
 
     CpuShares: int
-    ReservedCores: NotRequired[Extra[list[int] | None]]
+    ReservedCores: NotRequired[list[int] | None]
 
 
 class AllocatedMemoryResources(TypedDict):
@@ -42,14 +41,14 @@ class PortMapping(TypedDict):
     Value: int
     To: int
     HostIP: str
-    IgnoreCollision: NotRequired[Extra[bool]]
+    IgnoreCollision: NotRequired[bool]
 
 
 class AllocatedSharedResources(TypedDict):
     """The resources that the tasks of an allocation share."""
 
-    DiskMB: int
     Networks: list[NetworkResource] | None
+    DiskMB: int
     Ports: list[PortMapping] | None
 
 
@@ -57,8 +56,8 @@ class AllocatedResources(TypedDict):
     """All resources that one allocation holds on its node. Allocations of one plan and group may share this object."""
 
     Tasks: dict[str, AllocatedTaskResources] | None
+    TaskLifecycles: NotRequired["dict[str, blocks.TaskLifecycle | None] | None"]
     Shared: AllocatedSharedResources
-    TaskLifecycles: NotRequired[Extra["dict[str, blocks.TaskLifecycle | None] | None"]]
 
 
 class NodeScoreMeta(TypedDict):
@@ -105,29 +104,29 @@ class TaskEvent(TypedDict):
 
     Type: str
     Time: int
+    Message: str
     DisplayMessage: str
     Details: dict[str, str] | None
-    Message: str
     FailsTask: bool
     RestartReason: str
     SetupError: str
     DriverError: str
-    DriverMessage: str
     ExitCode: int
     Signal: int
-    KillReason: str
     KillTimeout: int
     KillError: str
+    KillReason: str
     StartDelay: int
     DownloadError: str
     ValidationError: str
     DiskLimit: int
-    DiskSize: int
     FailedSibling: str
     VaultError: str
     TaskSignalReason: str
     TaskSignal: str
+    DriverMessage: str
     GenericSource: str
+    DiskSize: int
 
 
 class TaskState(TypedDict):
@@ -139,8 +138,8 @@ class TaskState(TypedDict):
     LastRestart: str | None
     StartedAt: str | None
     FinishedAt: str | None
+    Paused: NotRequired[str]
     Events: list[TaskEvent] | None
-    Paused: NotRequired[Extra[str]]
 
 
 class AllocDeploymentStatus(TypedDict):
@@ -158,7 +157,7 @@ class RescheduleEvent(TypedDict):
     RescheduleTime: int
     PrevAllocID: str
     PrevNodeID: str
-    Delay: NotRequired[Extra[int]]
+    Delay: NotRequired[int]
 
 
 class RescheduleTracker(TypedDict):
@@ -187,12 +186,8 @@ class Allocation(TypedDict):
     NodeID: str
     NodeName: str
     JobID: str
-    Job: Job | None
     TaskGroup: str
-    Resources: "blocks.Resources | None"
-    TaskResources: "dict[str, blocks.Resources] | None"
     AllocatedResources: AllocatedResources | None
-    Services: dict[str, str] | None
     Metrics: AllocationMetric | None
     DesiredStatus: str
     DesiredDescription: str
@@ -200,13 +195,14 @@ class Allocation(TypedDict):
     ClientStatus: str
     ClientDescription: str
     TaskStates: dict[str, TaskState] | None
-    DeploymentID: str
-    DeploymentStatus: AllocDeploymentStatus | None
-    FollowupEvalID: str
+    AllocStates: NotRequired["list[blocks.AllocState] | None"]
     PreviousAllocation: str
     NextAllocation: str
+    DeploymentID: str
+    DeploymentStatus: AllocDeploymentStatus | None
     RescheduleTracker: RescheduleTracker | None
     NetworkStatus: AllocNetworkStatus | None
+    FollowupEvalID: str
     PreemptedAllocations: list[str] | None
     PreemptedByAllocation: str
     CreateIndex: int
@@ -214,13 +210,16 @@ class Allocation(TypedDict):
     AllocModifyIndex: int
     CreateTime: int
     ModifyTime: int
-    AllocStates: NotRequired[Extra["list[blocks.AllocState] | None"]]
-    AwaitsQuota: NotRequired[Extra[bool]]
-    Requeues: NotRequired[Extra[int]]
-    Gang: NotRequired[Extra["blocks.GangAttempt | None"]]
-    Checks: NotRequired[Extra["list[blocks.CheckState] | None"]]
-    HeldFor: NotRequired[Extra[list[str] | None]]
-    Termination: NotRequired[Extra["blocks.Termination"]]
+    AwaitsQuota: NotRequired[bool]
+    Requeues: NotRequired[int]
+    Gang: NotRequired["blocks.GangAttempt | None"]
+    Checks: NotRequired["list[blocks.CheckState] | None"]
+    HeldFor: NotRequired[list[str] | None]
+    Termination: NotRequired["blocks.Termination"]
+    Job: Job | None
+    Resources: "blocks.Resources | None"
+    TaskResources: "dict[str, blocks.Resources] | None"
+    Services: dict[str, str] | None
 
 
 class AllocationListStub(TypedDict):
@@ -251,7 +250,7 @@ class AllocationListStub(TypedDict):
     ModifyIndex: int
     CreateTime: int
     ModifyTime: int
-    DesiredTransition: NotRequired[Extra[DesiredTransition]]
-    Checks: NotRequired[Extra["list[blocks.CheckState] | None"]]
-    AllocatedResources: NotRequired[Extra[AllocatedResources | None]]
-    Termination: NotRequired[Extra["blocks.Termination"]]
+    DesiredTransition: NotRequired[DesiredTransition]
+    Checks: NotRequired["list[blocks.CheckState] | None"]
+    AllocatedResources: NotRequired[AllocatedResources | None]
+    Termination: NotRequired["blocks.Termination"]

@@ -3,7 +3,7 @@
 from typing import Any, NotRequired, TypedDict
 
 from orch.model.responses import blocks
-from orch.model.responses.shape import Extra, Sent
+from orch.model.responses.shape import Sent
 
 
 class ServiceRegistration(TypedDict):
@@ -19,9 +19,9 @@ class ServiceRegistration(TypedDict):
     Tags: list[str] | None
     Address: str
     Port: int
+    Health: NotRequired[str]
     CreateIndex: int
     ModifyIndex: int
-    Health: NotRequired[Extra[str]]
 
 
 class NamespaceCapabilities(TypedDict):
@@ -44,13 +44,13 @@ class Namespace(TypedDict):
     VaultConfiguration: dict[str, Any] | None
     ConsulConfiguration: dict[str, Any] | None
     Meta: dict[str, str] | None
+    Hash: NotRequired[str]
     CreateIndex: int
     ModifyIndex: int
+    FairShareWeight: NotRequired[float]
+    Policy: NotRequired["blocks.NamespacePolicy"]
     RequiredExtraClaims: dict[str, str] | None
     OptionalExtraClaims: dict[str, str] | None
-    FairShareWeight: NotRequired[float]
-    Hash: NotRequired[Extra[str]]
-    Policy: NotRequired[Extra["blocks.NamespacePolicy"]]
 
 
 class PreemptionConfig(TypedDict):
@@ -155,6 +155,7 @@ class ACLToken(TypedDict):
     """An ACL token: `accessor_id` is its public ID and `secret_id` its credential. The type is client or management."""
 
     AccessorID: str
+    SecretID: str
     Name: str
     Type: str
     Policies: list[str] | None
@@ -163,10 +164,9 @@ class ACLToken(TypedDict):
     Hash: Sent[str]
     CreateTime: str
     ExpirationTime: str | None
+    ExpirationTTL: str
     CreateIndex: int
     ModifyIndex: int
-    SecretID: str
-    ExpirationTTL: str
 
 
 class OneTimeToken(TypedDict):
@@ -195,13 +195,13 @@ class ACLPolicy(TypedDict):
 
     Name: str
     Description: str
+    Rules: str
+    RulesJSON: dict[str, Any] | None
     JobACL: dict[str, str] | None
     Hash: Sent[str]
     CreateIndex: int
     ModifyIndex: int
-    Rules: str
-    RulesJSON: dict[str, Any] | None
-    DeletedNamespaces: NotRequired[Extra[list[str] | None]]
+    DeletedNamespaces: NotRequired[list[str] | None]
 
 
 class ACLRole(TypedDict):
@@ -232,16 +232,16 @@ class ACLAuthMethod(TypedDict):
 
     Name: str
     Type: str
-    Default: bool
-    Hash: Sent[str]
-    CreateIndex: int
-    ModifyIndex: int
     TokenLocality: str
     TokenNameFormat: str
     MaxTokenTTL: str
+    Default: bool
     Config: dict[str, Any] | None
+    Hash: Sent[str]
     CreateTime: str
     ModifyTime: str
+    CreateIndex: int
+    ModifyIndex: int
 
 
 class ACLBindingRuleListStub(TypedDict):
@@ -261,14 +261,14 @@ class ACLBindingRule(TypedDict):
     ID: str
     Description: str
     AuthMethod: str
-    Hash: Sent[str]
-    CreateIndex: int
-    ModifyIndex: int
     Selector: str
     BindType: str
     BindName: str
+    Hash: Sent[str]
     CreateTime: str
     ModifyTime: str
+    CreateIndex: int
+    ModifyIndex: int
 
 
 class QuotaDevice(TypedDict):
@@ -287,7 +287,7 @@ class QuotaResources(TypedDict):
     MemoryMB: int
     MemoryMaxMB: int
     Devices: list[QuotaDevice] | None
-    DiskMB: NotRequired[Extra[int]]
+    DiskMB: NotRequired[int]
 
 
 class QuotaLimit(TypedDict):

@@ -6,7 +6,7 @@ from orch.model.responses.allocations import (
     AllocationListStub,
     AllocationMetric,
 )
-from orch.model.responses.shape import Extra, Sent
+from orch.model.responses.shape import Sent
 
 
 class EvaluationStub(TypedDict):
@@ -60,10 +60,10 @@ class Evaluation(TypedDict):
     """A request for a scheduler to reconcile one job."""
 
     ID: str
+    Namespace: str
     Priority: int
     Type: str
     TriggeredBy: str
-    Namespace: str
     JobID: str
     JobModifyIndex: int
     NodeID: str
@@ -80,33 +80,33 @@ class Evaluation(TypedDict):
     FailedTGAllocs: dict[str, AllocationMetric] | None
     PlanAnnotations: PlanAnnotations | None
     ClassEligibility: dict[str, bool] | None
-    EscapedComputedClass: bool
     QuotaLimitReached: str
     MissingNonNodeResources: list[str] | None
+    EscapedComputedClass: bool
     AnnotatePlan: bool
     QueuedAllocations: dict[str, int] | None
+    LeaderACL: NotRequired[str]
     SnapshotIndex: int
     CreateIndex: int
     ModifyIndex: int
     CreateTime: int
     ModifyTime: int
-    LeaderACL: NotRequired[Extra[str]]
 
 
 class DeploymentState(TypedDict):
     """Progress of one task group (Nomad: DeploymentState)."""
 
-    PlacedCanaries: list[str] | None
     AutoRevert: bool
+    AutoPromote: NotRequired[bool]
     ProgressDeadline: int
     RequireProgressBy: Sent[str]
     Promoted: bool
+    PlacedCanaries: list[str] | None
     DesiredCanaries: int
     DesiredTotal: int
     PlacedAllocs: int
     HealthyAllocs: int
     UnhealthyAllocs: int
-    AutoPromote: NotRequired[Extra[bool]]
 
 
 class Deployment(TypedDict):
@@ -123,12 +123,12 @@ class Deployment(TypedDict):
     TaskGroups: dict[str, DeploymentState] | None
     Status: str
     StatusDescription: str
+    EvalPriority: NotRequired[int]
     CreateIndex: int
     ModifyIndex: int
     CreateTime: int
     ModifyTime: int
-    EvalPriority: NotRequired[Extra[int]]
-    LacksCapacity: NotRequired[Extra[bool]]
+    LacksCapacity: NotRequired[bool]
 
 
 class QueuedJob(TypedDict):

@@ -5,11 +5,42 @@ from typing import Any, TypedDict
 from orch.model.responses.shape import Sent
 
 
-class Lifecycle(TypedDict, total=False):
-    """When a task runs relative to the main tasks: prestart, poststart or poststop. A sidecar keeps running."""
+class SpreadTarget(TypedDict, total=False):
+    """The percentage of allocations to place on nodes that have this attribute value."""
 
-    Hook: Sent[str]
-    Sidecar: Sent[bool]
+    Value: Sent[str]
+    Percent: Sent[int]
+
+
+class Spread(TypedDict, total=False):
+    """Spreads allocations over the values of a node attribute: by target percentages, or evenly without targets."""
+
+    Attribute: Sent[str]
+    Weight: Sent[int]
+    SpreadTarget: list[SpreadTarget] | None
+
+
+class UpdateStrategy(TypedDict, total=False):
+    """The rolling update strategy. `max_parallel` 0 updates all at once, without a deployment. Times are in ns."""
+
+    Stagger: Sent[int]
+    MaxParallel: Sent[int]
+    HealthCheck: Sent[str]
+    MinHealthyTime: Sent[int]
+    HealthyDeadline: Sent[int]
+    ProgressDeadline: Sent[int]
+    AutoRevert: Sent[bool]
+    AutoPromote: Sent[bool]
+    Canary: Sent[int]
+
+
+class MigrateStrategy(TypedDict, total=False):
+    """How allocations migrate off a draining node."""
+
+    MaxParallel: Sent[int]
+    HealthCheck: Sent[str]
+    MinHealthyTime: Sent[int]
+    HealthyDeadline: Sent[int]
 
 
 class RestartPolicy(TypedDict, total=False):
@@ -22,16 +53,13 @@ class RestartPolicy(TypedDict, total=False):
     RenderTemplates: Sent[bool]
 
 
-class Artifact(TypedDict, total=False):
-    """A file, archive or repository fetched before a task starts."""
+class DisconnectStrategy(TypedDict, total=False):
+    """What happens to the allocations of a node that misses its heartbeats (R-120)."""
 
-    GetterSource: Sent[str]
-    GetterOptions: dict[str, str] | None
-    GetterHeaders: dict[str, str] | None
-    GetterMode: Sent[str]
-    GetterInsecure: Sent[bool]
-    RelativeDest: Sent[str]
-    Chown: Sent[bool]
+    LostAfter: Sent[int]
+    StopOnClientAfter: int | None
+    Replace: bool | None
+    Reconcile: Sent[str]
 
 
 class VaultConfig(TypedDict, total=False):
@@ -100,6 +128,25 @@ class DispatchPayload(TypedDict, total=False):
     File: Sent[str]
 
 
+class Lifecycle(TypedDict, total=False):
+    """When a task runs relative to the main tasks: prestart, poststart or poststop. A sidecar keeps running."""
+
+    Hook: Sent[str]
+    Sidecar: Sent[bool]
+
+
+class Artifact(TypedDict, total=False):
+    """A file, archive or repository fetched before a task starts."""
+
+    GetterSource: Sent[str]
+    GetterOptions: dict[str, str] | None
+    GetterHeaders: dict[str, str] | None
+    GetterMode: Sent[str]
+    GetterInsecure: Sent[bool]
+    RelativeDest: Sent[str]
+    Chown: Sent[bool]
+
+
 class VolumeMount(TypedDict, total=False):
     """Mounts one of the group's volumes in a task."""
 
@@ -110,14 +157,14 @@ class VolumeMount(TypedDict, total=False):
     SELinuxLabel: Sent[str]
 
 
-class Secret(TypedDict, total=False):
-    """A secret that is fetched from a provider for the task's templates and environment."""
+class CSIPluginConfig(TypedDict, total=False):
+    """Marks a task as a CSI plugin."""
 
-    Name: Sent[str]
-    Provider: Sent[str]
-    Path: Sent[str]
-    Config: dict[str, Any] | None
-    Env: dict[str, str] | None
+    ID: Sent[str]
+    Type: Sent[str]
+    MountDir: Sent[str]
+    StagePublishBaseDir: Sent[str]
+    HealthTimeout: Sent[int]
 
 
 class ScheduleCron(TypedDict, total=False):
@@ -134,14 +181,14 @@ class Schedule(TypedDict, total=False):
     Cron: ScheduleCron | None
 
 
-class CSIPluginConfig(TypedDict, total=False):
-    """Marks a task as a CSI plugin."""
+class Secret(TypedDict, total=False):
+    """A secret that is fetched from a provider for the task's templates and environment."""
 
-    ID: Sent[str]
-    Type: Sent[str]
-    MountDir: Sent[str]
-    StagePublishBaseDir: Sent[str]
-    HealthTimeout: Sent[int]
+    Name: Sent[str]
+    Provider: Sent[str]
+    Path: Sent[str]
+    Config: dict[str, Any] | None
+    Env: dict[str, str] | None
 
 
 class IdleGPU(TypedDict, total=False):
@@ -168,19 +215,23 @@ class TaskOptions(TypedDict, total=False):
     Fresh: list[str] | None
 
 
-class SpreadTarget(TypedDict, total=False):
-    """The percentage of allocations to place on nodes that have this attribute value."""
+class EphemeralDisk(TypedDict, total=False):
+    """The allocation's shared directory. sticky: keep its node and data; migrate: copy the data to a new node."""
 
-    Value: Sent[str]
-    Percent: Sent[int]
+    Sticky: Sent[bool]
+    SizeMB: Sent[int]
+    Migrate: Sent[bool]
 
 
-class Spread(TypedDict, total=False):
-    """Spreads allocations over the values of a node attribute: by target percentages, or evenly without targets."""
+class ReschedulePolicy(TypedDict, total=False):
+    """When a failed allocation is replaced, possibly on another node. Delays are constant, exponential or fibonacci."""
 
-    Attribute: Sent[str]
-    Weight: Sent[int]
-    SpreadTarget: list[SpreadTarget] | None
+    Attempts: Sent[int]
+    Interval: Sent[int]
+    Delay: Sent[int]
+    DelayFunction: Sent[str]
+    MaxDelay: Sent[int]
+    Unlimited: Sent[bool]
 
 
 class MountOptions(TypedDict, total=False):
@@ -202,57 +253,6 @@ class VolumeRequest(TypedDict, total=False):
     AttachmentMode: Sent[str]
     MountOptions: MountOptions | None
     PerAlloc: Sent[bool]
-
-
-class DisconnectStrategy(TypedDict, total=False):
-    """What happens to the allocations of a node that misses its heartbeats (R-120)."""
-
-    LostAfter: Sent[int]
-    StopOnClientAfter: int | None
-    Replace: bool | None
-    Reconcile: Sent[str]
-
-
-class ReschedulePolicy(TypedDict, total=False):
-    """When a failed allocation is replaced, possibly on another node. Delays are constant, exponential or fibonacci."""
-
-    Attempts: Sent[int]
-    Interval: Sent[int]
-    Delay: Sent[int]
-    DelayFunction: Sent[str]
-    MaxDelay: Sent[int]
-    Unlimited: Sent[bool]
-
-
-class EphemeralDisk(TypedDict, total=False):
-    """The allocation's shared directory. sticky: keep its node and data; migrate: copy the data to a new node."""
-
-    Sticky: Sent[bool]
-    SizeMB: Sent[int]
-    Migrate: Sent[bool]
-
-
-class UpdateStrategy(TypedDict, total=False):
-    """The rolling update strategy. `max_parallel` 0 updates all at once, without a deployment. Times are in ns."""
-
-    Stagger: Sent[int]
-    MaxParallel: Sent[int]
-    HealthCheck: Sent[str]
-    MinHealthyTime: Sent[int]
-    HealthyDeadline: Sent[int]
-    ProgressDeadline: Sent[int]
-    AutoRevert: Sent[bool]
-    AutoPromote: Sent[bool]
-    Canary: Sent[int]
-
-
-class MigrateStrategy(TypedDict, total=False):
-    """How allocations migrate off a draining node."""
-
-    MaxParallel: Sent[int]
-    HealthCheck: Sent[str]
-    MinHealthyTime: Sent[int]
-    HealthyDeadline: Sent[int]
 
 
 class GroupOptions(TypedDict, total=False):

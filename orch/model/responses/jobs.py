@@ -3,7 +3,7 @@
 from typing import Any, NotRequired, TypedDict
 
 from orch.model.responses import blocks
-from orch.model.responses.shape import Extra, Sent
+from orch.model.responses.shape import Sent
 from orch.model.responses.shared import (
     LogConfig,
     NetworkResource,
@@ -14,16 +14,16 @@ from orch.model.responses.shared import (
 class ScalingPolicy(TypedDict):
     """Bounds and rules for an autoscaler. The policy document is interpreted only by the autoscaler."""
 
+    ID: str
+    Type: str
+    Target: dict[str, str] | None
+    Policy: dict[str, Any] | None
     Min: Sent[int]
     Max: Sent[int]
-    Policy: dict[str, Any] | None
     Enabled: Sent[bool]
-    Type: str
-    ID: str
-    Namespace: str
-    Target: dict[str, str] | None
     CreateIndex: int
     ModifyIndex: int
+    Namespace: str
 
 
 class Action(TypedDict):
@@ -40,34 +40,34 @@ class Task(TypedDict):
     Name: str
     Driver: str
     User: str
-    Lifecycle: "blocks.Lifecycle | None"
     Config: dict[str, Any] | None
-    Constraints: "list[blocks.Constraint] | None"
-    Affinities: "list[blocks.Affinity] | None"
     Env: dict[str, str] | None
     Services: "list[blocks.Service] | None"
+    Vault: "blocks.VaultConfig | None"
+    Consul: "blocks.ConsulConfig | None"
+    Templates: "list[blocks.Template] | None"
+    Constraints: "list[blocks.Constraint] | None"
+    Affinities: "list[blocks.Affinity] | None"
     Resources: "blocks.Resources | None"
     RestartPolicy: "blocks.RestartPolicy | None"
+    DispatchPayload: "blocks.DispatchPayload | None"
+    Lifecycle: "blocks.Lifecycle | None"
     Meta: dict[str, str] | None
     KillTimeout: Sent[int]
     LogConfig: LogConfig | None
     Artifacts: "list[blocks.Artifact] | None"
-    Vault: "blocks.VaultConfig | None"
-    Consul: "blocks.ConsulConfig | None"
-    Templates: "list[blocks.Template] | None"
-    DispatchPayload: "blocks.DispatchPayload | None"
-    VolumeMounts: "list[blocks.VolumeMount] | None"
     Leader: bool
     ShutdownDelay: int
+    VolumeMounts: "list[blocks.VolumeMount] | None"
+    ScalingPolicies: list[ScalingPolicy] | None
     KillSignal: str
     Kind: str
-    ScalingPolicies: list[ScalingPolicy] | None
-    Secrets: "list[blocks.Secret] | None"
+    CSIPluginConfig: NotRequired["blocks.CSIPluginConfig | None"]
     Identity: WorkloadIdentity | None
     Identities: list[WorkloadIdentity] | None
     Actions: list[Action] | None
     Schedule: "blocks.Schedule | None"
-    CSIPluginConfig: NotRequired["blocks.CSIPluginConfig | None"]
+    Secrets: "list[blocks.Secret] | None"
     Orch: NotRequired["blocks.TaskOptions"]
 
 
@@ -76,28 +76,28 @@ class TaskGroup(TypedDict):
 
     Name: Sent[str]
     Count: Sent[int]
-    Constraints: "list[blocks.Constraint] | None"
-    Affinities: "list[blocks.Affinity] | None"
-    Tasks: Sent[list[Task]]
-    Spreads: "list[blocks.Spread] | None"
-    Volumes: "dict[str, blocks.VolumeRequest] | None"
-    RestartPolicy: "blocks.RestartPolicy | None"
-    Disconnect: "blocks.DisconnectStrategy | None"
-    ReschedulePolicy: "blocks.ReschedulePolicy | None"
-    EphemeralDisk: "blocks.EphemeralDisk | None"
     Update: "blocks.UpdateStrategy | None"
     Migrate: "blocks.MigrateStrategy | None"
-    Networks: list[NetworkResource] | None
+    Constraints: "list[blocks.Constraint] | None"
+    Scaling: ScalingPolicy | None
+    RestartPolicy: "blocks.RestartPolicy | None"
+    Disconnect: "blocks.DisconnectStrategy | None"
+    Tasks: Sent[list[Task]]
+    EphemeralDisk: "blocks.EphemeralDisk | None"
     Meta: dict[str, str] | None
+    ReschedulePolicy: "blocks.ReschedulePolicy | None"
+    Affinities: "list[blocks.Affinity] | None"
+    Spreads: "list[blocks.Spread] | None"
+    Networks: list[NetworkResource] | None
+    Consul: "blocks.ConsulConfig | None"
     Services: "list[blocks.Service] | None"
+    Volumes: "dict[str, blocks.VolumeRequest] | None"
     ShutdownDelay: int | None
-    MaxRunDuration: int | None
     StopAfterClientDisconnect: int | None
     MaxClientDisconnect: int | None
-    Scaling: ScalingPolicy | None
-    Consul: "blocks.ConsulConfig | None"
     PreventRescheduleOnLost: Sent[bool]
-    Orch: NotRequired[Extra["blocks.GroupOptions | None"]]
+    MaxRunDuration: int | None
+    Orch: NotRequired["blocks.GroupOptions | None"]
 
 
 class JobVersionTag(TypedDict):
@@ -111,9 +111,11 @@ class JobVersionTag(TypedDict):
 class Job(TypedDict):
     """A job specification. (namespace, id) is its identity; `version` grows with each change."""
 
+    Stop: Sent[bool]
     Region: Sent[str]
     Namespace: Sent[str]
     ID: Sent[str]
+    ParentID: Sent[str]
     Name: Sent[str]
     Type: Sent[str]
     Priority: Sent[int]
@@ -122,21 +124,16 @@ class Job(TypedDict):
     NodePool: Sent[str]
     Constraints: "list[blocks.Constraint] | None"
     Affinities: "list[blocks.Affinity] | None"
+    Spreads: "list[blocks.Spread] | None"
     TaskGroups: Sent[list[TaskGroup]]
     Update: "Sent[blocks.UpdateStrategy]"
     Multiregion: "blocks.Multiregion | None"
-    Spreads: "list[blocks.Spread] | None"
     Periodic: "blocks.PeriodicConfig | None"
     ParameterizedJob: "blocks.ParameterizedJobConfig | None"
-    Reschedule: "blocks.ReschedulePolicy | None"
-    Migrate: "blocks.MigrateStrategy | None"
-    Meta: dict[str, str] | None
-    UI: "blocks.JobUI | None"
-    Stop: Sent[bool]
-    ParentID: Sent[str]
     Dispatched: bool
     DispatchIdempotencyToken: Sent[str]
     Payload: str | None
+    Meta: dict[str, str] | None
     ConsulNamespace: Sent[str]
     VaultNamespace: Sent[str]
     NomadTokenID: Sent[str]
@@ -148,11 +145,14 @@ class Job(TypedDict):
     CreateIndex: Sent[int]
     ModifyIndex: Sent[int]
     JobModifyIndex: Sent[int]
+    UI: "blocks.JobUI | None"
     VersionTag: JobVersionTag | None
     Orch: NotRequired["blocks.JobOptions"]
-    RejectedGroups: NotRequired[Extra[list[str] | None]]
-    RolloutTime: NotRequired[Extra[Sent[int]]]
-    Owner: NotRequired[Extra[Sent[str]]]
+    RejectedGroups: NotRequired[list[str] | None]
+    RolloutTime: NotRequired[Sent[int]]
+    Owner: NotRequired[Sent[str]]
+    Reschedule: "blocks.ReschedulePolicy | None"
+    Migrate: "blocks.MigrateStrategy | None"
 
 
 class TaskGroupSummary(TypedDict):
@@ -206,12 +206,12 @@ class JobListStub(TypedDict):
     ModifyIndex: int
     JobModifyIndex: int
     SubmitTime: int
-    NodePool: NotRequired[Extra[str]]
-    Multiregion: NotRequired[Extra["blocks.Multiregion | None"]]
-    Meta: NotRequired[Extra[dict[str, str] | None]]
-    Owner: NotRequired[Extra[str]]
-    Outcome: NotRequired[Extra[str]]
-    OverflowRegion: NotRequired[Extra[str]]
+    NodePool: NotRequired[str]
+    Multiregion: NotRequired["blocks.Multiregion | None"]
+    Meta: NotRequired[dict[str, str] | None]
+    Owner: NotRequired[str]
+    Outcome: NotRequired[str]
+    OverflowRegion: NotRequired[str]
 
 
 class FieldDiff(TypedDict):
@@ -276,13 +276,13 @@ class JobSource(TypedDict):
 class ScalingEvent(TypedDict):
     """A change to a group's count, or an autoscaler's report about the group."""
 
+    Time: int
     Count: int | None
     PreviousCount: int
-    Error: bool
     Message: str
+    Error: bool
     Meta: dict[str, Any] | None
     EvalID: str | None
-    Time: int
     CreateIndex: int
 
 

@@ -9,6 +9,26 @@ from orch.model.responses.shared import (
 )
 
 
+class NodeNetworkAddress(TypedDict, total=False):
+    """An address of a host network; `alias` is the name that a port's `host_network` refers to."""
+
+    Family: str
+    Alias: str
+    Address: str
+    ReservedPorts: str
+    Gateway: str
+
+
+class NodeNetwork(TypedDict, total=False):
+    """A network interface of the node with its addresses."""
+
+    Mode: str
+    Device: str
+    MacAddress: str
+    Speed: int
+    Addresses: list[NodeNetworkAddress] | None
+
+
 class DeviceInstance(TypedDict, total=False):
     """One device of a group."""
 
@@ -36,26 +56,6 @@ class DeviceGroup(TypedDict, total=False):
     Name: str
     Instances: list[DeviceInstance] | None
     Attributes: dict[str, DeviceAttribute] | None
-
-
-class NodeNetworkAddress(TypedDict, total=False):
-    """An address of a host network; `alias` is the name that a port's `host_network` refers to."""
-
-    Family: str
-    Alias: str
-    Address: str
-    ReservedPorts: str
-    Gateway: str
-
-
-class NodeNetwork(TypedDict, total=False):
-    """A network interface of the node with its addresses."""
-
-    Mode: str
-    Device: str
-    MacAddress: str
-    Speed: int
-    Addresses: list[NodeNetworkAddress] | None
 
 
 class Core(TypedDict, total=False):
@@ -114,15 +114,6 @@ class NodeReserved(TypedDict, total=False):
     Ray: RayUsage | None
 
 
-class HostNetwork(TypedDict, total=False):
-    """A named host network, from a `host_network` block in the agent's configuration."""
-
-    Name: str
-    CIDR: str
-    Interface: str
-    ReservedPorts: str
-
-
 class CSIControllerInfo(TypedDict, total=False):
     """The capabilities of a CSI controller plugin."""
 
@@ -172,6 +163,15 @@ class CSIInfo(TypedDict, total=False):
     RequiresTopologies: bool
     ControllerInfo: CSIControllerInfo | None
     NodeInfo: CSINodeInfo | None
+
+
+class HostNetwork(TypedDict, total=False):
+    """A named host network, from a `host_network` block in the agent's configuration."""
+
+    Name: str
+    CIDR: str
+    Interface: str
+    ReservedPorts: str
 
 
 class DrainMetadata(TypedDict, total=False):

@@ -3,7 +3,7 @@
 from typing import NotRequired, TypedDict
 
 from orch.model.responses import blocks
-from orch.model.responses.shape import Extra, Sent
+from orch.model.responses.shape import Sent
 from orch.model.responses.shared import (
     NetworkResource,
     NodeCpuResources,
@@ -19,11 +19,11 @@ class NodeResources(TypedDict):
     Memory: NodeMemoryResources
     Disk: NodeDiskResources
     Networks: list[NetworkResource] | None
+    NodeNetworks: NotRequired["list[blocks.NodeNetwork] | None"]
     Devices: "list[blocks.DeviceGroup] | None"
     MinDynamicPort: int
     MaxDynamicPort: int
-    NodeNetworks: NotRequired[Extra["list[blocks.NodeNetwork] | None"]]
-    Processors: NotRequired[Extra["blocks.Processors"]]
+    Processors: NotRequired["blocks.Processors"]
 
 
 class DrainStrategy(TypedDict):
@@ -58,31 +58,31 @@ class DriverInfo(TypedDict):
 class HostVolumeInfo(TypedDict):
     """A host volume that a node offers: from its configuration, or (with an ID) created dynamically."""
 
+    Name: NotRequired[str]
     Path: str
     ReadOnly: bool
     ID: str
-    Name: NotRequired[Extra[str]]
 
 
 class Node(TypedDict):
     """The servers' record of a machine that runs allocations."""
 
     ID: str
+    SecretID: NotRequired[str]
     Datacenter: str
     Name: str
+    CgroupParent: str
     HTTPAddr: str
     TLSEnabled: bool
     Attributes: dict[str, str] | None
-    Resources: "blocks.Resources | None"
-    Reserved: "blocks.Resources | None"
     NodeResources: Sent[NodeResources]
     ReservedResources: "Sent[blocks.NodeReserved]"
-    RaftTransport: dict[str, str] | None
+    NodeMaxAllocs: int
+    Links: NotRequired[dict[str, str] | None]
     Meta: dict[str, str] | None
     NodeClass: str
     NodePool: str
-    CgroupParent: str
-    Drain: bool
+    ComputedClass: NotRequired[str]
     DrainStrategy: DrainStrategy | None
     SchedulingEligibility: str
     Status: str
@@ -90,23 +90,23 @@ class Node(TypedDict):
     StatusUpdatedAt: int
     Events: list[NodeEvent] | None
     Drivers: dict[str, DriverInfo] | None
-    HostVolumes: dict[str, HostVolumeInfo] | None
-    GCVolumesOnNodeGC: bool
-    HostNetworks: "dict[str, blocks.HostNetwork] | None"
     CSIControllerPlugins: "dict[str, blocks.CSIInfo] | None"
     CSINodePlugins: "dict[str, blocks.CSIInfo] | None"
+    HostVolumes: dict[str, HostVolumeInfo] | None
+    HostNetworks: "dict[str, blocks.HostNetwork] | None"
     LastDrain: "blocks.DrainMetadata | None"
-    Quarantine: NotRequired["list[blocks.NodeFault]"]
-    FailingChecks: NotRequired[dict[str, str]]
+    LastMissedHeartbeatIndex: NotRequired[int]
+    LastAllocUpdateIndex: NotRequired[int]
     CreateIndex: int
     ModifyIndex: int
-    NodeMaxAllocs: int
-    SecretID: NotRequired[Extra[str]]
-    Links: NotRequired[Extra[dict[str, str] | None]]
-    ComputedClass: NotRequired[Extra[str]]
-    LastMissedHeartbeatIndex: NotRequired[Extra[int]]
-    LastAllocUpdateIndex: NotRequired[Extra[int]]
-    IdentitySigningKeyID: NotRequired[Extra[str]]
+    IdentitySigningKeyID: NotRequired[str]
+    Quarantine: NotRequired["list[blocks.NodeFault]"]
+    FailingChecks: NotRequired[dict[str, str]]
+    Resources: "blocks.Resources | None"
+    Reserved: "blocks.Resources | None"
+    RaftTransport: dict[str, str] | None
+    Drain: bool
+    GCVolumesOnNodeGC: bool
 
 
 class NodeListStub(TypedDict):
@@ -130,9 +130,9 @@ class NodeListStub(TypedDict):
     FailingChecks: NotRequired[dict[str, str]]
     CreateIndex: int
     ModifyIndex: int
-    HostVolumes: NotRequired[Extra[dict[str, HostVolumeInfo] | None]]
-    NodeResources: NotRequired[Extra[NodeResources]]
-    ReservedResources: NotRequired[Extra["blocks.NodeReserved"]]
+    HostVolumes: NotRequired[dict[str, HostVolumeInfo] | None]
+    NodeResources: NotRequired[NodeResources]
+    ReservedResources: NotRequired["blocks.NodeReserved"]
 
 
 class NodePool(TypedDict):

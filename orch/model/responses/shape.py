@@ -9,11 +9,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, Optional, TypeAlias, TypeVar, cast
 
 T = TypeVar("T")
-Keeps: TypeAlias = Callable[[str, object], bool]
-"""Whether to keep a field that the type lacks, by its name and value."""
 
-Extra: TypeAlias = Annotated[T, "extra"]
-"""A field that is not released. Shaping treats it like a field that the type lacks."""
 if TYPE_CHECKING:
     Sent: TypeAlias = Annotated[T, "sent"]
     """A field that is set in every stored object, although the API allows null, as in a job that was only parsed."""
@@ -36,30 +32,25 @@ class _Blocks:
         return dict
 
 
-def keeps_everything(name: str, value: object) -> bool:
-    """The `Keeps` of the typed methods."""
-    return True
-
-
-def shaped(kind: type[T], data: Any, keeps: Keeps = keeps_everything) -> T:
+def shaped(kind: type[T], data: Any) -> T:
     """Response data as a value of a type of `objects`, or a list or map of such; null stays null.
 
     An object whose type has `total=False` stays as it is. Without the fields of a newer server, an object that is read
     and written back would lose them.
     """
-    shape = _shape_of(cast(Any, kind), keeps)
+    shape = _shape_of(cast(Any, kind))
     return cast(T, data if data is None or shape is None else shape(data))
 
 
 @cache
-def _shape_of(kind: Any, keeps: Keeps) -> Callable[[Any], Any] | None:
+def _shape_of(kind: Any) -> Callable[[Any], Any] | None:
     """The converter for a type; None if its values need no conversion."""
     origin, inner = typing.get_origin(kind), typing.get_args(kind)
     if typing.is_typeddict(kind):
-        return (lambda value: _object(kind, value, keeps)) if kind.__total__ else None
+        return (lambda value: _object(kind, value)) if kind.__total__ else None
     if origin in (types.UnionType, typing.Union):
-        return _shape_of(inner[0], keeps)
-    shape = _shape_of(inner[-1], keeps) if origin in (list, dict) else None
+        return _shape_of(inner[0])
+    shape = _shape_of(inner[-1]) if origin in (list, dict) else None
     if shape is None:
         return None
     if origin is list:
@@ -67,38 +58,27 @@ def _shape_of(kind: Any, keeps: Keeps) -> Callable[[Any], Any] | None:
     return lambda value: {key: shape(one) for key, one in value.items()}
 
 
-def _object(kind: Any, value: Any, keeps: Keeps) -> Any:
+def _object(kind: Any, value: Any) -> Any:
     if not isinstance(value, dict):
         return value
     result = {}
-    for name, empty, shape in _fields(kind, keeps):
+    for name, empty, shape in _fields(kind):
         found = value.get(name)
-        if found is None and name in kind.__optional_keys__:
-            continue
-        result[name] = empty() if found is None else found if shape is None else shape(found)
-    known = _hints(kind)
-    return result | {name: found for name, found in value.items() if name not in known and keeps(name, found)}
+        if found is not None:
+            result[name] = found if shape is None else shape(found)
+        elif name not in kind.__optional_keys__:
+            result[name] = empty()
+    return result | {name: found for name, found in value.items() if name not in result}
 
 
 @cache
-def _hints(kind: Any) -> dict[str, object]:
-    """The types of the fields that are not `Extra`."""
+def _fields(kind: Any) -> tuple[_Field, ...]:
     hints = typing.get_type_hints(kind, localns={"blocks": _Blocks()})
-    extra = {name for name, hint in kind.__annotations__.items() if _is_extra(hint)}
-    return {name: hint for name, hint in hints.items() if name not in extra}
-
-
-def _is_extra(hint: object) -> bool:
-    return any(getattr(inner, "__metadata__", ()) == ("extra",) for inner in typing.get_args(hint))
-
-
-@cache
-def _fields(kind: Any, keeps: Keeps) -> tuple[_Field, ...]:
-    return tuple(_Field(name, _empty_of(hint), _shape_of(hint, keeps)) for name, hint in _hints(kind).items())
+    return tuple(_Field(name, _empty_of(hint), _shape_of(hint)) for name, hint in hints.items())
 
 
 def _empty_of(hint: Any) -> Callable[[], Any]:
     """The value for an absent field; an object that is never null gets all its fields."""
     if typing.is_typeddict(hint):
-        return lambda: _object(hint, {}, keeps_everything)
+        return lambda: _object(hint, {})
     return lambda: _EMPTY.get(hint)

@@ -36,11 +36,11 @@ class NetworkResource(TypedDict):
     Device: str
     CIDR: str
     IP: str
+    Hostname: str
+    MBits: Sent[int]
     DNS: DNSConfig | None
     ReservedPorts: list[Port] | None
     DynamicPorts: list[Port] | None
-    Hostname: str
-    MBits: Sent[int]
     CNI: CNIConfig | None
 
 
@@ -49,8 +49,8 @@ class LogConfig(TypedDict):
 
     MaxFiles: Sent[int]
     MaxFileSizeMB: Sent[int]
-    Enabled: bool | None
     Disabled: Sent[bool]
+    Enabled: bool | None
 
 
 class WorkloadIdentity(TypedDict):

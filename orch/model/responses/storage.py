@@ -17,18 +17,18 @@ class HostVolume(TypedDict):
     PluginID: str
     NodePool: str
     NodeID: str
+    Constraints: "list[blocks.Constraint] | None"
+    CapacityBytes: int
     RequestedCapacityMinBytes: int
     RequestedCapacityMaxBytes: int
-    CapacityBytes: int
     RequestedCapabilities: "list[blocks.VolumeCapability] | None"
+    Parameters: dict[str, str] | None
     HostPath: str
     State: str
     CreateIndex: int
     CreateTime: int
     ModifyIndex: int
     ModifyTime: int
-    Constraints: "list[blocks.Constraint] | None"
-    Parameters: dict[str, str] | None
     Allocations: list[AllocationListStub] | None
 
 
@@ -66,41 +66,41 @@ class TaskGroupHostVolumeClaim(TypedDict):
 class CSIVolume(TypedDict):
     """A CSI volume. The plugin's health fields are filled in on read."""
 
+    Namespace: str
     ID: str
     Name: str
     ExternalID: str
-    Namespace: str
-    RequestedTopologies: "blocks.TopologyRequest | None"
-    Topologies: "list[blocks.Topology] | None"
+    PluginID: str
     AccessMode: str
     AttachmentMode: str
+    RequestedCapabilities: "list[blocks.VolumeCapability] | None"
+    RequestedTopologies: "blocks.TopologyRequest | None"
+    Topologies: "list[blocks.Topology] | None"
     MountOptions: dict[str, Any] | None
-    Secrets: dict[str, str] | None
-    Parameters: dict[str, str] | None
+    Schedulable: bool
+    NodesHealthy: int
+    ControllerRequired: bool
+    ControllersHealthy: int
+    ResourceExhausted: str
+    ReadAllocs: dict[str, None] | None
+    WriteAllocs: dict[str, None] | None
+    Provider: str
     Context: dict[str, str] | None
+    Parameters: dict[str, str] | None
+    Secrets: dict[str, str] | None
     Capacity: int
     RequestedCapacityMin: int
     RequestedCapacityMax: int
-    RequestedCapabilities: "list[blocks.VolumeCapability] | None"
     CloneID: str
     SnapshotID: str
-    ReadAllocs: dict[str, None] | None
-    WriteAllocs: dict[str, None] | None
-    Allocations: list[AllocationListStub] | None
-    Schedulable: bool
-    PluginID: str
-    Provider: str
-    ProviderVersion: str
-    ControllerRequired: bool
-    ControllersHealthy: int
-    ControllersExpected: int
-    NodesHealthy: int
-    NodesExpected: int
-    ResourceExhausted: str
     CreateIndex: int
     ModifyIndex: int
     CreateTime: int
     ModifyTime: int
+    Allocations: list[AllocationListStub] | None
+    ProviderVersion: str
+    ControllersExpected: int
+    NodesExpected: int
 
 
 class CSIVolumeListStub(TypedDict):
@@ -139,10 +139,10 @@ class CSIPlugin(TypedDict):
     ControllerRequired: bool
     Controllers: "dict[str, blocks.CSIInfo] | None"
     Nodes: "dict[str, blocks.CSIInfo] | None"
+    CreateIndex: int
+    ModifyIndex: int
     Allocations: list[AllocationListStub] | None
     ControllersHealthy: int
     ControllersExpected: int
     NodesHealthy: int
     NodesExpected: int
-    CreateIndex: int
-    ModifyIndex: int

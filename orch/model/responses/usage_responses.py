@@ -5,7 +5,7 @@ from typing import NotRequired, TypedDict
 from orch.model.responses.cluster import (
     QuotaLimit,
 )
-from orch.model.responses.shape import Extra, Sent
+from orch.model.responses.shape import Sent
 
 
 class DeviceValue(TypedDict, total=False):
@@ -120,7 +120,7 @@ class HostCPUStats(TypedDict):
     User: float
     System: float
     Idle: float
-    TotalPercent: NotRequired[Extra[float]]
+    TotalPercent: NotRequired[float]
 
 
 class HostDiskStats(TypedDict):

@@ -6,7 +6,7 @@ from orch.model.responses import blocks
 from orch.model.responses.allocations import AllocationMetric
 from orch.model.responses.evaluations import Evaluation, PlanAnnotations
 from orch.model.responses.jobs import Job, JobDiff, ScalingEvent
-from orch.model.responses.shape import Extra, Sent
+from orch.model.responses.shape import Sent
 from orch.model.responses.storage import CSIVolume, HostVolume
 
 
@@ -84,7 +84,7 @@ class JobPlanResponse(TypedDict):
     FailedTGAllocs: dict[str, AllocationMetric] | None
     NextPeriodicLaunch: str | None
     Warnings: str
-    Explanations: NotRequired[Extra["list[blocks.Explanation] | None"]]
+    Explanations: NotRequired["list[blocks.Explanation] | None"]
 
 
 class EvalCountResponse(TypedDict):

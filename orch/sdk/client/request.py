@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Generic, Protocol, TypedDict, TypeVar, cast
 from orch.model.encoding.path_segments import encoded, segment
 
 if TYPE_CHECKING:
-    from orch.model.responses.shape import Keeps
     from orch.sdk.client.base import Meta, Reply
 
 T = TypeVar("T", covariant=True)
@@ -72,14 +71,12 @@ class Request(Generic[T]):
             yield data
             index = meta.index
 
-    def complete(self, data: object, keeps: Keeps | None = None) -> T:
+    def complete(self, data: object) -> T:
         """A response with every field of its type; see `shaped`."""
         from orch.model import responses
-        from orch.model.responses.shape import keeps_everything, shaped
+        from orch.model.responses.shape import shaped
 
         if not self.kind:
             return cast(T, data)
-        kind, keeps = getattr(responses, self.kind), keeps or keeps_everything
-        return cast(
-            T, [shaped(kind, one, keeps) for one in data] if isinstance(data, list) else shaped(kind, data, keeps)
-        )
+        kind = getattr(responses, self.kind)
+        return cast(T, [shaped(kind, item) for item in data] if isinstance(data, list) else shaped(kind, data))

@@ -37,7 +37,7 @@ def test_the_default_disk_is_what_the_live_nodes_offer(member, team, monkeypatch
 @cases(
     "is_detected, details, disabled",
     a_node_that_does_not_isolate=(True, {"Attributes": None}, ["java", "raw_exec"]),
-    an_older_node_that_isolates=(True, {"Attributes": {"kernel.name": "linux"}}, ["raw_exec"]),
+    a_node_that_isolates=(True, {"Attributes": {"driver.java.isolated": "1"}}, ["raw_exec"]),
     a_node_that_has_just_been_removed=(True, orch.NotFound("no such node"), ["raw_exec"]),
     a_node_without_the_driver=(False, {"Attributes": None}, ["raw_exec"]),
 )

@@ -1,4 +1,4 @@
-"""API objects normalized to exactly the fields that clients know."""
+"""API objects as commands print them."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from orch.cli.display.shapes import shown
 from orch.sdk.client import api
 
 
-def test_absent_fields_are_filled_and_unknown_ones_dropped() -> None:
+def test_absent_fields_are_filled_and_unknown_ones_kept() -> None:
     found = shown(api.get_deployment("d"), {"ID": "d", "TaskGroups": {"g": {"DesiredTotal": 2}}, "New": 1})
     assert found["ID"] == "d"
     assert found["Status"] == ""
     assert found["TaskGroups"]["g"]["DesiredTotal"] == 2
     assert found["TaskGroups"]["g"]["Promoted"] is False
-    assert "New" not in found
+    assert found["New"] == 1
 
 
 def test_non_nullable_objects_are_created_with_defaults() -> None:
@@ -26,11 +26,11 @@ def test_evaluations_are_sorted_newest_first_and_jobs_keep_their_order() -> None
     assert [one["CreateIndex"] for one in shown(api.get_jobs(), found)] == [1, 3, 2]
 
 
-def test_fields_that_are_not_released_are_kept_by_the_client_and_not_printed() -> None:
+def test_an_optional_field_is_printed_only_if_the_server_sent_it() -> None:
     request = api.get_allocation("a")
     sent = {"Termination": {"Reason": "OOM"}, "NetworkStatus": {"DNS": {"New": None}}}
-    assert request.complete(sent)["Termination"] == {"Reason": "OOM"}
-    assert "Termination" not in shown(request, sent)
+    assert shown(request, sent)["Termination"] == {"Reason": "OOM"}
+    assert "Termination" not in shown(request, {})
     assert shown(request, sent)["NetworkStatus"]["DNS"] == {"New": None}, "a block without a view stays as it was sent"
 
 

@@ -127,7 +127,7 @@ def _text(what: str) -> Json:
 def _plain_names(shown: Any, schemas: Json) -> tuple[Any, Json]:
     """When a request record and a response type share a name, msgspec prefixes both with their modules.
 
-    Generated clients have the released names: the record gives way to a response type, and a block to the record.
+    Generated clients need plain names: the record gives way to a response type, and a block to the record.
     """
     blocks = {name.rpartition(".")[2] for name in schemas if "_blocks." in name}
     text = msgspec.json.encode((shown, schemas)).decode()

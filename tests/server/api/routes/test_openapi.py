@@ -136,7 +136,7 @@ def test_every_route_is_documented_or_listed_as_undocumented(spec: dict[str, Any
 
 
 @pytest.mark.parametrize(("name", "field"), [("VolumeRequest", "PolicyOverride"), ("TopologyRequest", "Required")])
-def test_a_request_keeps_its_released_name(spec: dict[str, Any], name: str, field: str) -> None:
+def test_a_request_that_shares_its_name_has_its_own_schema(spec: dict[str, Any], name: str, field: str) -> None:
     assert field in spec["components"]["schemas"][name]["properties"]
 
 
