@@ -31,11 +31,6 @@ def program_of(context: click.Context) -> str:
     return context.find_root().info_name or "orch"
 
 
-def _may_be_brief(ctx: click.Context) -> bool:
-    """A pipe gets the whole help, since `orch run -h | grep FLAG` must find every flag."""
-    return program_of(ctx) != "nomad" and sys.stdout.isatty()
-
-
 def _show_help(context: click.Context, code: int = 0) -> None:
     Output(sys.stdout).write(context.get_help() + "\n")
     context.exit(code)
@@ -82,7 +77,7 @@ class Group(click.Group):
     def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         from orch.cli.help import write_first_screen, write_group
 
-        if self.path or ctx.meta.get(WANTS_ALL) or not _may_be_brief(ctx):
+        if self.path or ctx.meta.get(WANTS_ALL) or program_of(ctx) == "nomad":
             write_group(formatter, self.path, program_of(ctx))
         else:
             write_first_screen(formatter, program_of(ctx))
@@ -104,7 +99,7 @@ class Leaf(FlagCommand):
         try:
             return super().parse_args(ctx, args)
         except HelpRequested:
-            if self.command.brief_help and "-h" in args and _may_be_brief(ctx):
+            if self.command.brief_help and "-h" in args:
                 Output(sys.stdout).write(self.command.brief_help(program_of(ctx)))
                 ctx.exit()
             _show_help(ctx)

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from orch.cli import tree
 from orch.cli.display.terminal import Output, control
 from orch.cli.failure import Failure, said
-from orch.cli.flags import TRUE, Flag, Parsed, Rewrite
+from orch.cli.flags import TRUE, Flag, Forwards, Parsed, Rewrite, never
 from orch.model.errors import OrchError
 from orch.sdk.client.environment import variable
 
@@ -62,7 +62,7 @@ class Command:
     usage: str
     flags: tuple[Flag, ...]
     takes: tuple[int, int]
-    forwards: bool
+    forwards: Forwards
     rewrite: Rewrite = list
     brief_help: Callable[[str], str] | None = None
     """The text for `-h`, given the program's name, if the whole help is long."""
@@ -72,15 +72,15 @@ def command(
     usage: str = "[options]",
     *flags: Flag,
     takes: tuple[int, int] = (0, 0),
-    forwards: bool = False,
+    forwards: Forwards = never,
     is_remote: bool = True,
     rewrite: Rewrite = list,
     brief_help: Callable[[str], str] | None = None,
 ) -> Callable[[Callable[[Call], int | None]], Command]:
     """Declare a command.
 
-    `takes` is the minimum and maximum number of arguments. With `forwards`, everything after the first argument is
-    an argument. `is_remote` adds the general options.
+    `takes` is the minimum and maximum number of arguments. `forwards` says where the flags end, if the command runs
+    a program. `is_remote` adds the general options.
     """
 
     def make(function: Callable[[Call], int | None]) -> Command:

@@ -42,8 +42,10 @@ def write_group(out: HelpFormatter, group: str, program: str) -> None:
             "More of orch": [name for name in tree.OWN if name in names and name not in tree.COMMON],
             "Other commands": [name for name in names if name not in (*tree.OWN, *tree.COMMON)],
         }
+    aliases = tree.NOMAD_ALIASES if program == "nomad" else {}
     for title, listed in sections.items():
-        _write_list(out, title, [(name, tree.COMMANDS[start + name].line) for name in listed])
+        lines = [tree.COMMANDS[aliases.get(start + name, start + name)].line for name in listed]
+        _write_list(out, title, list(zip(listed, lines, strict=True)))
     out.write(f"\nRun `{program} {start}<command> -h` for a command's options.\n")
 
 

@@ -427,7 +427,7 @@ ALIASES: Final = {
     "server-force-leave": "server force-leave",
 }
 """Alternative names, which help omits."""
-NOMAD_ALIASES: Final = {**ALIASES, "logs": "alloc logs"}
+NOMAD_ALIASES: Final = {**ALIASES, "run": "job run", "logs": "alloc logs"}
 """The alternative names when the program is invoked as `nomad`."""
 
 SYNONYMS: Final = {

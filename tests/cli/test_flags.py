@@ -7,17 +7,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orch.cli.failure import Failure
-from orch.cli.flags import Flag, Parsed, parse
+from orch.cli.flags import Flag, Parsed, from_first, never, parse
 
 KNOWN = (Flag("short", ""), Flag("diff", "", True), Flag("n", "", 0), Flag("t", "", ""), Flag("var", "", ()))
 
 
 def read(*words: str, forwards: bool = False) -> Parsed:
-    return parse(KNOWN, words, forwards=forwards)
+    return parse(KNOWN, words, forwards=from_first if forwards else never)
 
 
 def test_single_and_double_dash_flags_are_equivalent() -> None:
-    assert read("-short", "-n", "3") == read("--short", "--n=3")
+    assert read("-short", "-n", "3").flags == read("--short", "--n=3").flags
 
 
 def test_a_boolean_flag_takes_a_value_only_after_an_equals_sign() -> None:

@@ -134,13 +134,6 @@ def test_unsupported_commands_are_hidden_and_fail(run: Run, name: str) -> None:
         assert ran.err.startswith(f"orch does not support `{name}`: ")
 
 
-@pytest.mark.parametrize(("words", "rare"), [((), "operator"), (("run",), "-gang-within")])
-def test_a_pipe_gets_the_whole_help(run: Run, words, rare) -> None:
-    piped = run(*words, "-h")
-    assert rare in piped.out
-    assert piped == run(*words, "--help")
-
-
 def test_every_command_has_help(run: Run) -> None:
     for name in tree.COMMANDS:
         ran = run(*name.split(), "-h")

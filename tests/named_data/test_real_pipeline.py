@@ -47,7 +47,7 @@ def laptop_bytes(hosts):
 
 def submit(hosts, step, flags):
     variables = " ".join(f"-env {name}={value}" for name, value in base_model.ENVIRONMENT.items())
-    hosts.run("laptop", f"cd project; orch run -detach -memory 4GiB {variables} {flags} pipeline.py -- {step} > ../id")
+    hosts.run("laptop", f"cd project; orch run -detach -memory 4GiB {variables} {flags} pipeline.py {step} > ../id")
     return (home(hosts, "laptop") / "id").read_text().strip()
 
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from orch.cli import tree
 from orch.cli.command import load
-from orch.cli.flags import HelpRequested, normalize
+from orch.cli.flags import HelpRequested, divide
 
 Pair = tuple[str, str]
 """A command and one of its flags."""
@@ -32,16 +32,16 @@ def declared_name(name: str) -> str:
 
 def pairs_of(words: Sequence[str]) -> set[Pair]:
     """The pairs in one command line."""
-    name, rest = tree.find(tuple(words), "nomad")  # the scripts give `logs` an allocation
+    name, rest = tree.find(tuple(words))
     if name not in tree.COMMANDS or tree.is_group(name):
         return set()
     command = load(name)
     known = {flag.name: flag for flag in command.flags}
     try:
-        line = normalize(known, command.rewrite(rest), forwards=command.forwards)
+        line = divide(known, command.rewrite(rest), command.forwards)
     except HelpRequested:
         return set()
-    given = (word[2:].partition("=")[0] for word in line[: line.index("--") if "--" in line else -1])
+    given = (word[2:].partition("=")[0] for word in line.flags)
     return {(declared_name(name), flag) for flag in given if flag in known}
 
 

@@ -50,13 +50,19 @@ quiet run -detach plugin.hcl; eventually is 1/1 plugin/csi/$J '"\(.ControllersHe
 
 COMMANDS: Final = {
     "run_from_stdin": ("code job run -detach - <job.hcl; " + _VERSION, "0 0"),
-    "run_output_registers_nothing": ("n run -output job.hcl >a; code status $J; code run -detach -json a", "1 0"),
+    "run_output_registers_nothing": (
+        "n job run -output job.hcl >a; code status $J; code job run -json -detach a",
+        "1 0",
+    ),
     "run_check_index": ("for i in 5 0 0; do code job run -detach -check-index $i job.hcl; done", "1 0 1"),
     "run_variable_precedence": (
         "echo 'count = 2' >a.hcl; NOMAD_VAR_count=3 code run -detach -var-file a.hcl -var count=0 job.hcl; " + _COUNT,
         "0 0",
     ),
-    "run_unknown_variable": ("code run -output -var x=1 job.hcl; code run -output -hcl2-strict=false job.hcl", "1 0"),
+    "run_unknown_variable": (
+        "code job run -output -var x=1 job.hcl; code job run -output -hcl2-strict=false job.hcl",
+        "1 0",
+    ),
     "run_that_cannot_be_placed": (
         "sed '/^type/s/service/batch/; /^update/,/}/d' job.hcl >a; code job run -var dc=none a",
         "2",
@@ -128,10 +134,10 @@ COMMANDS: Final = {
         "hello 1",
     ),
     "logs": (
-        "up; eventually logged; n logs $A main; n logs -stderr -task main $A; n logs -job $J main",
+        "up; eventually logged; n alloc logs $A main; n alloc logs -stderr -task main $A; n alloc logs -job $J main",
         "1 2 3 error 1 2 3",
     ),
-    "logs_tail": ("up; eventually logged; n logs -tail -n 1 $A main; n logs -tail -c 4 $A main", "3 2 3"),
+    "logs_tail": ("up; eventually logged; n alloc logs -tail -n 1 $A main; n alloc logs -tail -c 4 $A main", "3 2 3"),
     "fs": (
         "up; eventually logged; n fs $A alloc/logs/main.stdout.0; code fs $A nothing; code fs $A main/secrets/a",
         "1 2 3 1 1",
@@ -261,7 +267,7 @@ COMMANDS: Final = {
         "do code job restart -yes -task side $f $J; done",
         "1 1 1 1",
     ),
-    "task_flag_beats_the_argument": ("up; eventually logged; n logs -task main $A side", "1 2 3"),
+    "task_flag_beats_the_argument": ("up; eventually logged; n alloc logs -task main $A side", "1 2 3"),
     "exec_by_group": ("up; n alloc exec -i -t=false -job -group g -task main $J echo a", "a"),
     "alloc_checks": ("up; code alloc checks $A; code alloc checks -json $A; code alloc checks ffffffff", "0 0 1"),
     "deployment_promote": (

@@ -61,7 +61,6 @@ def _job_file(command: str, result: str) -> dict[str, Effect | str]:
         f"n {command} -detach [-var-file two.hcl] job.hcl; {result}": "count=2",
         f"code {command} -detach -var-file x.hcl [-hcl2-strict=false] job.hcl": "(^| )0$",
         f"code {command} -detach [-check-index 1] job.hcl": "(^| )1$",
-        f"n {command} [-output] job.hcl": "TaskGroups",
         f"n {command} -detach [-vault-namespace own] job.hcl; stored .VaultNamespace": "own$",
         f"n {command} -detach [-consul-namespace own] job.hcl; stored .ConsulNamespace": own("own$"),
         f"E=$(n {command} -detach [-eval-priority 70] job.hcl | grep -oE '{UUID}.*');"
@@ -76,7 +75,7 @@ def _job_file(command: str, result: str) -> dict[str, Effect | str]:
 
 _COUNT: Final = """stored '"count=\\(.TaskGroups[0].Count)"'"""
 OPTIONS: Final = {
-    "job_run": (_FILES, _job_file("job run", _COUNT)),
+    "job_run": (_FILES, _job_file("job run", _COUNT) | {"n job run [-output] job.hcl": "TaskGroups"}),
     "run": (_FILES, _job_file("run", _COUNT)),
     "job_files": (_FILES + "quiet run -detach job.hcl;", {
         "code job plan [-json] - <<<'job \"a\" {}'": "JSON|json",

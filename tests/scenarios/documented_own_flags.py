@@ -51,7 +51,7 @@ _ONLY_RUN: Final = {
     "-stall-timeout 11m": ".Orch.StallTimeout == 660e9",
     "-retries 7": ".TaskGroups[0].RestartPolicy.Attempts == 7",
     "-fail-on-exit-code 71": "any(.. | numbers; . == 71)",
-    "-output-path own": '.TaskGroups[0].Tasks[0].Orch.Outputs[0] | endswith("/own")',
+    "-output own": '.TaskGroups[0].Tasks[0].Orch.Outputs[0] | endswith("/own")',
 }
 _POOL: Final = {"-node-pool $J": ".NodePool == env.J"}
 _NAMESPACE: Final = """

@@ -280,7 +280,7 @@ def test_run_forwards_its_port(running: Running, tmp_path: Path, is_number: bool
     (tmp_path / "echo.py").write_text(ECHO)
     label = str(free_port()) if is_number else "web"
     port = label if is_number else "$NOMAD_PORT_web"
-    with cli(running, tmp_path, "run", "-port", label, "echo.py", "--", "localhost", port) as process:
+    with cli(running, tmp_path, "run", "-port", label, "echo.py", "localhost", port) as process:
         assert exchange(forwarded(process, "listening"))
 
 

@@ -104,7 +104,7 @@ def test_orch_run_uploads_the_directory_and_returns_the_exit_code(running, tmp_p
     script = "import os, sys, helper\nprint(helper.NAME, sys.argv[1:], os.path.exists('data.bin'))\nsys.exit(3)"
     (tmp_path / "train.py").write_text(script)
     done = subprocess.run(
-        [Path(sys.executable).with_name("orch"), "run", "-memory=100MiB", "train.py", "--", "-gpus", "${a}"],
+        [Path(sys.executable).with_name("orch"), "run", "-memory=100MiB", "--", "train.py", "-gpus", "${a}"],
         cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT,
         env={**os.environ, "ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token},
     )  # fmt: skip

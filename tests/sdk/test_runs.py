@@ -127,7 +127,7 @@ def test_orch_run_mounts_a_volume_and_returns_outputs_that_outlive_the_node(runn
     """
     write(tmp_path, {"train.py": code})
     flags = ["-memory=200MiB", "-volume", "data:/data:ro", "-output", "out/", "-output=score.txt"]
-    done = cli(running, tmp_path, "run", *flags, "train.py", "--output", "x", "-nodes", "3")
+    done = cli(running, tmp_path, "run", *flags, "--", "train.py", "--output", "x", "-nodes", "3")
     assert done.returncode == 0, done.stderr
     assert "out/escape links to /etc/passwd" in done.stderr
     assert (tmp_path / "score.txt").read_text() == "(['--output', 'x', '-nodes', '3'], False)"
@@ -168,11 +168,10 @@ def test_a_signal_ends_a_script_as_it_does_in_a_shell(running, tmp_path, name, c
 
 
 @needs_isolation
-def test_orch_run_says_which_flags_it_took_and_what_to_do_after_an_oom_kill(running, tmp_path):
+def test_orch_run_says_what_to_do_after_an_oom_kill(running, tmp_path):
     write(tmp_path, {"m.py": "import sys; print(sys.argv[1:]); data = b'x' * (400 << 20)"})
-    done = cli(running, tmp_path, "run", "m.py", "--lr", "1", "--memory", "128MiB")
+    done = cli(running, tmp_path, "run", "-memory", "128MiB", "m.py", "--lr", "1")
     assert done.stdout == "['--lr', '1']\n"
-    assert "orch takes -memory as its own; put -- before" in done.stderr
     assert "more than its 128MiB memory: raise -memory" in done.stderr
 
 
@@ -212,7 +211,7 @@ def test_a_job_file_has_the_same_settings(running, tmp_path):
     job = running.cluster.submit(tmp_path / "job.hcl").wait("complete", TIMEOUT)
     assert [(path.name, path.read_text()) for path in job.download(tmp_path / "got")] == [("rank0", "7")]
     assert len({one["NodeID"] for one in job.allocations()}) == 2
-    assert json.loads(cli(running, tmp_path, "run", "-output", "job.hcl").stdout)["Job"]["Orch"]["Nodes"] == 2
+    assert json.loads(cli(running, tmp_path, "job", "run", "-output", "job.hcl").stdout)["Job"]["Orch"]["Nodes"] == 2
 
 
 @pytest.mark.parametrize(

@@ -85,7 +85,7 @@ def check_other_team(team):
     (process,) = team.running(RELAY)
     assert json.loads(team.operator(f"nsenter -t {process.pid} --net python {probe} {replica}")) == ["HTTP/1.1 200"]
     team.join("speech")
-    outcomes = json.loads(team.member(f"orch run probe.py -- {replica} {port['HostIP']}:8000 {relay}"))
+    outcomes = json.loads(team.member(f"orch run probe.py {replica} {port['HostIP']}:8000 {relay}"))
     assert outcomes == ["no connection", "no connection", "closed"]
     assert process.is_running()
 

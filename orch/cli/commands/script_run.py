@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import math
-import os
-import re
-import sys
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
@@ -14,34 +11,32 @@ from pathlib import Path
 from threading import Event, Thread
 from typing import TYPE_CHECKING, Final
 
-import click
-
-from orch.cli.command import Call, command
+from orch.cli.command import COMMON, Call, command
 from orch.cli.commands.alloc.port_forward import forward_run
 from orch.cli.commands.job import outputs
 from orch.cli.commands.job import run as job_run
 from orch.cli.commands.named_data import name_published
-from orch.cli.display.terminal import Output
 from orch.cli.failure import Failure
-from orch.cli.runs import run_help
+from orch.cli.late_flags import reject_late_flags
+from orch.cli.runs import run_help, run_line
 from orch.cli.runs.run_flags import settings_of
 from orch.cli.runs.run_hints import hint_for
-from orch.cli.runs.run_line import BOTH, FLAGS, JOB_FILES, JOB_FLAGS, OUTPUT_PATH, is_script, rewrite
+from orch.cli.runs.run_line import FLAGS, JOB_FLAGS, SHARED_FLAGS
 from orch.cli.runs.run_placement import announce, warn_if_unfit
 from orch.model import responses
 from orch.model.errors import Forbidden, OrchError
 from orch.sdk.client import api
 
 if TYPE_CHECKING:
+    from orch.model.spec.python.run_settings import ProgramSettings
     from orch.sdk.jobs.handle import JobHandle
     from orch.sdk.launch.downloads.outputs import Stored
     from orch.sdk.script.piped_input import PipedInput
 
-_SCRIPT_FLAGS: Final = (*(flag for flag in FLAGS if flag.name != "output"), OUTPUT_PATH)
 _LISTED_FLAGS: Final = (
-    *run_help.by_purpose(_SCRIPT_FLAGS),
-    *(flag._replace(section="Options for both") for flag in JOB_FLAGS if flag.name in BOTH),
-    *(flag._replace(section="Options for a job file") for flag in JOB_FLAGS if flag.name not in BOTH),
+    *run_help.by_purpose(FLAGS),
+    *(flag._replace(section="Options for both") for flag in SHARED_FLAGS),
+    *(flag._replace(section="Options for a job file") for flag in JOB_FLAGS),
 )
 STOPPED: Final = 130
 REQUEUE_POLL_SECONDS: Final = 0.5
@@ -49,17 +44,12 @@ STOP_POLL_SECONDS: Final = 0.2
 QUIET_STOP_SECONDS: Final = 2.0
 
 
-def _rewrite(words: Sequence[str]) -> list[str]:
-    context = click.get_current_context(silent=True)
-    is_nomad = context is not None and context.find_root().info_name == "nomad"
-    return rewrite(words, lambda text: Output(sys.stderr).write(f"{text}\n"), is_nomad=is_nomad)
-
-
 @command(
     "[options] <program> [<args>] | <job file>",
     *_LISTED_FLAGS,
     takes=(1, 10_000),
-    rewrite=_rewrite,
+    forwards=run_line.starts_with_program,
+    rewrite=run_line.without_habits,
     brief_help=run_help.brief,
 )
 def run(call: Call) -> int:
@@ -68,55 +58,54 @@ def run(call: Call) -> int:
     For a script or a command, the current directory is uploaded without the files that git ignores. The output is
     streamed, and the exit code is returned. Ctrl-C stops the run; with -detach the job ID is printed instead.
 
-    orch's flags end at the first argument, and the rest is the program's. After a first argument that ends in .py, orch
-    still takes -help, the general options and this frozen list, unless -- comes first: -cpus, -detach, -env name=value,
-    -gpus, -image, -logs, -memory, -node-pool, -pip, -priority, -retries, -time-limit and -wait.
+    All words after the program are the program's. One of orch's flags there, written with a single dash, is an error,
+    unless -- comes before the program.
+
+    A job file is -, a URL, or a name that ends in .hcl, .nomad or .json.
 
     With -array or -each, the program runs once for each item. An item's output is printed when the item has finished,
     and the exit code is the highest of all items.
     """
-    is_program = is_script(call.args[0]) or call.on("command")
-    wrong = [
-        flag.name
-        for flag in (JOB_FLAGS if is_program else _SCRIPT_FLAGS)
-        if call.has(flag.name) and flag.name not in BOTH
-    ]
-    if not is_program and call.program != "nomad":
-        _check_job_file(call, has_run_flags=bool(wrong))
-    if wrong:
-        hint = "" if is_program or call.args[0].endswith(JOB_FILES) else "; put -- before a command"
-        raise Failure(f"-{wrong[0]} applies only to {'job files' if is_program else 'Python scripts'}{hint}")
-    if is_program:
-        call.parsed.flags["output"] = call.texts(OUTPUT_PATH.name)
-        return _run_script(call)
+    line = call.parsed.line
+    if line.arguments:
+        return _run_job_file(call)
+    if wrong := [flag.name for flag in JOB_FLAGS if call.has(flag.name)]:
+        raise Failure(f"-{wrong[0]} applies only to job files. {run_line.OTHER_JOB_FILES}")
+    if not line.has_separator:
+        run_line.check_program(call.args)
+    reject_late_flags(call, (*FLAGS, *SHARED_FLAGS, *COMMON))
+    return _run_program(call)
+
+
+def _run_job_file(call: Call) -> int:
+    if wrong := [flag.name for flag in FLAGS if call.has(flag.name)]:
+        raise Failure(f"-{wrong[0]} applies only to programs, and {call.args[0]} is a job file")
     if len(call.args) > 1:
         raise call.usage_error("Pass one job file; for a command, write `orch run -- COMMAND`")
     return job_run.run.run(call) or 0
 
 
-def _check_job_file(call: Call, *, has_run_flags: bool) -> None:
-    """Explain an argument that was probably meant as a program, instead of parsing that argument as HCL."""
-    path = call.args[0]
-    if path.endswith(JOB_FILES) or path == "-" or "://" in path:
-        return
-    if has_run_flags and not os.path.lexists(path):
-        raise Failure(f"Error: there is no file {path}; put -- before a program that only the run has")
-    with suppress(OSError):
-        if Path(path).is_file() and not re.search(rb"(?i)job|TaskGroups", Path(path).read_bytes().replace(b"\0", b"")):
-            raise Failure(
-                f"Error: {path} is neither a job file nor executable. Name its interpreter first, as in "
-                f"`{call.program} run Rscript train.R`, or give the file a #! line"
-            )
+def _command_settings(words: Sequence[str], settings: ProgramSettings) -> ProgramSettings:
+    """The settings, with the name and the upload that follow from a command's words."""
+    completed = settings.copy()
+    if name := run_line.launched_name(words):
+        completed.setdefault("name", name)
+    if run_line.needs_upload(words[0]):
+        completed["include"] = (*settings.get("include", ()), words[0])
+    return completed
 
 
-def _run_script(call: Call) -> int:
+def _run_program(call: Call) -> int:
     from orch.cli.runs.run_streams import start_with_streams
     from orch.sdk.runs import start_command, start_script
 
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
-    start = start_command if call.on("command") else start_script
+    is_script = run_line.is_script(call.args[0])
+    start = start_script if is_script else start_command
     settings = settings_of(call)
-    settings["outputs"] = call.texts("output")
+    if not is_script:
+        settings = _command_settings(call.args, settings)
+        call.parsed = call.parsed._replace(arguments=run_line.as_command(call.args))
     piped = None
     try:
         if call.has("array") or call.has("each"):

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Final, cast
 from orch.cli.command import JSON, TEMPLATE, Call, command, switch
 from orch.cli.display.render import moment, pairs, table
 from orch.cli.failure import Failure
+from orch.cli.flags import from_first
+from orch.cli.late_flags import reject_late_flags
 from orch.cli.runs.run_flags import RDMA, flags_of, settings_of
 from orch.model import responses
 from orch.model.errors import OrchError
@@ -25,12 +27,12 @@ _SETTINGS: Final = flags_of(ServeSettings, "endpoint")
 
 
 @command(
-    "-name <name> [options] <script.py> [<args>] | -- <command> [<args>]",
+    "-name <name> [options] <program> [<args>]",
     *(flag for flag, _ in _SETTINGS.values()),
     RDMA,
     switch("detach", "Print the URL without waiting until the release is ready."),
     takes=(1, 10_000),
-    forwards=True,
+    forwards=from_first,
 )
 def serve(call: Call) -> int:
     """Serve a program that listens for HTTP, and print its lasting URL.
@@ -38,16 +40,17 @@ def serve(call: Call) -> int:
     The current directory is uploaded, as for `run`. Repeating the command rolls out a new release. If the release does
     not become ready, the job returns to the previous release, and the command fails with the end of the log.
 
+    All words after the program are the program's, as for `run`.
+
     Example:
       $ orch serve -name chat -gpus 1 -pip vllm -port 8000 -check /health -input model:weights -- vllm serve weights
     """
     from orch.sdk.endpoint.serving import follow_release, submit_release
 
+    reject_late_flags(call, serve.flags)
     if not call.text("name"):
         raise call.usage_error("Name the endpoint with -name, before the program")
     program, *args = call.args
-    if program.lower().endswith(".py") and args[:1] == ["--"]:
-        del args[0]
     try:
         endpoint, release = submit_release(cast(ServeSettings, settings_of(call, _SETTINGS)), program, args)
     except TypeError as error:

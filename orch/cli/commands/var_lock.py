@@ -7,7 +7,7 @@ import sys
 import threading
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from itertools import count
 from typing import Final
@@ -17,6 +17,7 @@ from orch.cli.commands.node.drain import duration_of
 from orch.cli.commands.variables import variable_of
 from orch.cli.display.terminal import is_terminal
 from orch.cli.failure import Failure, said
+from orch.cli.late_flags import reject_late_flags
 from orch.cli.locked_program import Lease, Program
 from orch.model import responses
 from orch.model.errors import Conflict, Forbidden, NotFound, OrchError, UserError
@@ -31,6 +32,11 @@ OUTAGE: Final = 60.0
 SIGNALS: Final = tuple(getattr(signal, name) for name in ("SIGTERM", "SIGINT", "SIGHUP") if hasattr(signal, name))
 
 
+def _is_at_program(arguments: Sequence[str]) -> bool:
+    """The program comes after the variable's path and file."""
+    return len(arguments) > 1 and not arguments[-1].startswith("@")
+
+
 @command(
     "[options] <path> [@<file>] <command> [arguments]",
     option("ttl", "Time after the last renewal at which the lock expires, from 10s to 24h.", "15s", "time"),
@@ -41,18 +47,23 @@ SIGNALS: Final = tuple(getattr(signal, name) for name in ("SIGTERM", "SIGINT", "
     switch("shell", "Run the command through /bin/sh, or cmd.exe on Windows."),
     switch("verbose", "Report acquiring, renewing and releasing the lock on standard error."),
     takes=(2, 1000),
+    forwards=_is_at_program,
 )
 def lock(call: Call) -> int:
     """Run a program while holding a distributed lock.
 
     Waits for the lock on the variable, runs the program and exits with its exit code. A variable file, as for `var
-    put`, gives the variable's items, and may give its path.
+    put`, gives the variable's items, and may give its path. All words after the program are the program's.
 
     SIGTERM, SIGINT and SIGHUP go to the program and its descendants, and the lock is held until they have exited; a
     second signal kills them. If the lock cannot be renewed they get SIGTERM, and are killed before the lock expires.
     The exit code is then not 0.
     """
+    if call.program != "nomad":
+        reject_late_flags(call, lock.flags)
     variable, words = variable_of(call, call.args, reads_stdin=False)
+    if words and words[0] == "--":  # in `@file path -- program`, the flags have ended at the path
+        words = words[1:]
     if not words:
         raise call.usage_error("The command to run is missing")
     call.client.namespace = call.text("namespace") or variable.get("Namespace") or call.namespace

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import textwrap
 from typing import Final, get_args
 
 from orch.cli.flags import Flag
-from orch.cli.runs.run_line import AFTER_SCRIPT
 from orch.model.jobs.setting import Section
 
 _OTHERS: Final = "Other options for a script or a command"
-_FROZEN: Final = " ".join(f"-{name}" for name in AFTER_SCRIPT)
 _BRIEF: Final = """\
 Usage: {program} run [options] <program> [<args>]
        {program} run [options] <job file>
@@ -28,19 +25,13 @@ Results    -output PATH    download this file or directory at the end
 Scale      -nodes 2        run on several nodes   -array 0-99  once per index
 Control    -detach         print the run's ID and exit   -name NAME  -retries N
 
-{frozen}
-
 `{program} run -help` describes all flags, also those for job files.
 """
 
 
 def brief(program: str) -> str:
     """The help that fits 24 lines of 80 columns."""
-    frozen = (
-        "After a first argument that ends in .py, orch still takes -help, general options such as -namespace and "
-        f"-token, and these, unless -- comes first: {_FROZEN}"
-    )
-    return _BRIEF.format(program=program, frozen=textwrap.fill(frozen, 79, break_on_hyphens=False))
+    return _BRIEF.format(program=program)
 
 
 def by_purpose(flags: tuple[Flag, ...]) -> list[Flag]:

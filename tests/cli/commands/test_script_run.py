@@ -126,20 +126,21 @@ def test_an_array_without_a_failure_publishes_and_names_its_other_files(member):
 @cases(
     ("line", "error"),
     a_flag_of_job_files=("-check-index 1 t.py", "-check-index applies only to job files"),
-    a_flag_of_runs=("-gpus 1 web.hcl", "-gpus applies only to Python scripts\n"),
-    a_missing_program=("-gpus 1 bin/tool", "there is no file bin/tool; put -- before"),
-    a_file_without_interpreter=("train.R", "train.R is neither a job file nor executable"),
-    a_job_file_with_another_name=("web.txt", "web.txt:1"),
-    a_flag_of_runs_for_a_file=("-gpus 1 web.txt", "-gpus applies only to Python scripts; put -- before a command"),
-    a_flag_of_runs_for_the_standard_input=("-gpus 1 -", "-gpus applies only to Python scripts"),
-    a_flag_of_runs_for_a_url=("-gpus 1 file://web", "-gpus applies only to Python scripts"),
+    a_flag_of_runs=("-gpus 1 web.hcl", "-gpus applies only to programs, and web.hcl is a job file"),
+    a_late_flag=("t.py -gpus 1", "orch run -gpus 1 t.py"),
     a_module=("-m lab.fit", "write `python -m MODULE`"),
     an_unknown_earlier_run=("-after absent true", "cannot wait for job 'absent'"),
 )
 def test_a_wrong_line_starts_nothing(member, line, error):
-    write(Path.cwd(), {"train.R": "print(1)", "t.py": "", "web.txt": "job {"})
+    write(Path.cwd(), {"t.py": ""})
     assert error in member(f"run {line}", code=1).err
     assert not member.cluster.jobs()
+
+
+def test_a_script_gets_the_words_after_it_that_are_also_orchs(member):
+    write(Path.cwd(), {"t.py": "import sys; print(*sys.argv[1:])"})
+    words = "--gpus 2 --token X --region eu --detach -h -- -gpus 1"
+    assert member(f"run {SMALL} t.py {words}").out == f"{words}\n"
 
 
 def test_a_shell_has_the_exit_code_of_its_session_and_names_new_files(member, tmp_path, monkeypatch):
@@ -157,6 +158,7 @@ def test_under_the_name_nomad_any_file_is_a_job_file(member):
     write(Path.cwd(), {"train.R": "print(1)"})
     assert "train.R:1" in member("run train.R", code=1, program="nomad").err
     member("run true", code=1, program="nomad")
+    member("run -- true", code=1, program="nomad")
     assert not member.cluster.jobs()
 
 

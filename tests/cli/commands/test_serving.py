@@ -138,10 +138,11 @@ def submitted(monkeypatch, tokens=(), **status):
 
 @cases(
     "line, program",
-    after_a_script=("App.PY -- -v -- x", ("App.PY", ["-v", "--", "x"])),
+    after_a_script=("App.PY -- -v -- x", ("App.PY", ["--", "-v", "--", "x"])),
+    that_are_orchs_with_two_dashes=("app.py --port 80 --token X", ("app.py", ["--port", "80", "--token", "X"])),
     after_a_command=("-- npm -- start", ("npm", ["--", "start"])),
 )
-def test_two_dashes_are_dropped_only(run, monkeypatch, line, program):
+def test_the_program_gets_all_words(run, monkeypatch, line, program):
     programs = submitted(monkeypatch)
     assert (run("serve", "-name", "chat", *line.split()).code, programs) == (0, [program])
 

@@ -112,19 +112,10 @@ def test_a_run_that_waits_says_why_until_it_runs(terminal):
     terminal.type(f"orch stop -detach {first}")
 
 
-def test_flags_after_a_script_are_explained(terminal):
-    seen = terminal.type("orch run train.py --cpus 0.1 --nodes 1 -output out -checkpoint saved")
-    assert "orch takes -cpus as its own" in seen
-    assert "the script gets -output, -checkpoint" in seen
-    assert seen.endswith("argv ['--nodes', '1', '-output', 'out', '-checkpoint', 'saved']\n")
-
-
-def test_gpus_after_a_script_are_still_orchs(terminal):
-    terminal.press("orch run train.py --gpus 1 --nodes 1\n")
-    seen = terminal.until("stops it\nQueued as job ")
-    assert "orch takes -gpus as its own" in seen and "needs 1 GPU;" in seen
-    terminal.press("\x03")
-    terminal.until(PROMPT)
+def test_the_corrected_command_of_a_late_flag_can_be_typed(terminal):
+    _, corrected, _, passed = terminal.type("orch run train.py --gpus 1 'a b' -cpus 0.1").splitlines()[:4]
+    assert terminal.type(corrected.strip()).endswith("argv ['--gpus', '1', 'a b']\n")
+    assert terminal.type(passed.strip()).endswith("argv ['--gpus', '1', 'a b', '-cpus', '0.1']\n")
 
 
 def test_mistakes_get_advice_and_start_no_run(terminal):

@@ -12,6 +12,7 @@ from contextlib import AbstractContextManager, closing, nullcontext, suppress
 from orch.cli.command import Call, command, option, switch
 from orch.cli.display.terminal import is_terminal
 from orch.cli.failure import Failure, said
+from orch.cli.flags import from_first
 from orch.cli.task_choice import GROUP, JOB, TASK, chosen_alloc, only_task
 from orch.cli.websocket import WebSocket
 from orch.common.platform import terminal
@@ -42,7 +43,7 @@ def has_terminal() -> bool:
     GROUP,
     TASK,
     takes=(0, 100000),
-    forwards=True,
+    forwards=from_first,
 )
 def execute(call: Call) -> int:
     """Run a command inside a running task.

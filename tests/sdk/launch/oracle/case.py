@@ -159,7 +159,7 @@ class Case:
             else:
                 for one in value if isinstance(value, list | dict) else [value]:
                     words += [flag, str(one)]
-        return [*words, *self.option("launcher", ("main.py", "--")), *self.all("arguments")]
+        return [*words, *self.option("launcher", ("--", "main.py")), *self.all("arguments")]
 
     def describe(self, files):
         sections = {

@@ -41,7 +41,7 @@ def _feature(form, format_name, label, entries=(), **fields):
     if format_name in ("requirements.txt", "environment.yml"):
         settings["requirements"] = format_name
     elif format_name == "inline":
-        options["launcher"] = ("main.py", "--")
+        options["launcher"] = ("--", "main.py")
     elif format_name != "pip":
         settings["project"] = "."
     probes = {f"package {name}": f"__import__({name!r}).ORIGIN" for name in (*PACKAGES, "tinydep")}
