@@ -204,10 +204,6 @@ def store_blocks(size: int, blocks: Callable[[], Iterable[bytes | bytearray]]) -
     return _until_accepted("the upload of results", lambda: _send("results.sock", size, blocks())).decode()
 
 
-def node_serves_items() -> bool:
-    return os.access(f"{os.environ['NOMAD_SECRETS_DIR']}/{ITEMS_SOCKET}", os.F_OK)
-
-
 def ask_node(action: str, **arguments: object) -> Any:
     """A request of `node/task_hooks/items.py`. Raises: Rejected."""
     body = json.dumps({"action": action, **arguments}).encode()

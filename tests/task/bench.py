@@ -61,7 +61,6 @@ class Bench:
         """What the worker has asked the node about checkpoints."""
         self.rejected = set()
         """The actions that the node rejects; `results` stands for all blobs."""
-        self.has_node = True
         self.environment = {}
         self.prelude = ""
         """Python code that runs before the worker."""
@@ -128,8 +127,7 @@ class Bench:
             self._write(libraries.task_package())
             self._listen("api.sock", self._serve_api)
             self._listen("results.sock", self._serve_results)
-            if self.has_node:
-                self._listen("items.sock", self._serve_items)
+            self._listen("items.sock", self._serve_items)
         names = {"TASK_DIR": self.local, "ALLOC_DIR": self.shared, "SECRETS_DIR": self.secrets, "ALLOC_ID": "worker"}
         names |= {"JOB_ID": "job", "NAMESPACE": "default", "TOKEN": "token"}
         environment = {f"NOMAD_{name}": str(value) for name, value in names.items()}

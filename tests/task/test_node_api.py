@@ -142,9 +142,7 @@ def test_a_request_about_items_is_repeated_until_its_response_is_whole(local):
     uploaded = ["a" * 100_000]
     whole = b"200 " + json.dumps(uploaded).encode()
     heard = []
-    assert not node_api.node_serves_items()
     with listening("items.sock", framed([whole[:-1], whole, b"400 over the quota"], heard)):
-        assert node_api.node_serves_items()
         assert node_api.ask_node("describe", index=3) == uploaded
         with pytest.raises(Rejected, match='the request "store outputs" failed: over the quota'):
             node_api.ask_node("store_outputs")

@@ -31,7 +31,7 @@ def cluster_problems(call: Call) -> list[str]:
 def _ray_problems(call: Call) -> list[str]:
     try:
         found = call.client.get("/v1/ui/ray").data
-    except OrchError:  # a missing permission, or a server of an earlier release
+    except OrchError:  # a missing permission
         return []
     if not isinstance(found, dict) or "Problem" not in found:
         return []
@@ -71,10 +71,7 @@ def _server_problems(call: Call) -> list[Problem]:
         return _unreachable_servers(call)
     except OrchError:
         return []
-    if findings := health.get("Findings"):
-        return [Problem(one["Message"], is_critical=one["Critical"]) for one in findings]
-    servers = health.get("Servers") or ()  # a server of an earlier release
-    return [Problem(f"server {one['ID']}: {one['Trouble']}") for one in servers if one.get("Trouble")]
+    return [Problem(finding["Message"], is_critical=finding["Critical"]) for finding in health.get("Findings", ())]
 
 
 def _unreachable_servers(call: Call) -> list[Problem]:

@@ -110,10 +110,7 @@ def follow(call: Call, job_id: str, namespace: str, *, waits: bool = False) -> i
 
 
 def _has_arrived(status: responses.JobRegions, waits: bool) -> bool:
-    is_queued = status.get("LacksCapacity")
-    if is_queued is None:  # a server up to 0.3.0
-        is_queued = status["StatusDescription"].startswith("No region has capacity")
-    return status["Status"] in ("placed", "stopped") or (is_queued and not waits)
+    return status["Status"] in ("placed", "stopped") or (status["LacksCapacity"] and not waits)
 
 
 def _progress(status: responses.JobRegions) -> str:

@@ -50,7 +50,7 @@ def report(call: Call, team: str, member: str, jobs: Sequence[responses.JobListS
 
 def report_endpoint_tokens(call: Call, team: str, member: str) -> None:
     """The team's applications may depend on these tokens, so the operator decides."""
-    with call.trying("Error: cannot list the member's endpoint tokens"), suppress(NotFound):  # 0.4.0 has no endpoints
+    with call.trying("Error: cannot list the member's endpoint tokens"), suppress(NotFound):  # deleted meanwhile
         for endpoint in call.send(api.get_endpoints(namespace=team)):
             for token in call.send(api.get_endpoint_tokens(endpoint["Name"], namespace=team)):
                 if token["Owner"] == token_name(team, member):

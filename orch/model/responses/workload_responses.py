@@ -214,7 +214,7 @@ class JobRegions(TypedDict):
     EvalID: str
     JobModifyIndex: int
     Regions: list[RegionRollout]
-    LacksCapacity: NotRequired[bool]
+    LacksCapacity: bool
 
 
 class NodeIdentity(TypedDict):

@@ -27,7 +27,7 @@ from contextlib import suppress
 
 assert sys.platform != "win32"
 
-from ..node_api import Rejected, ask_node, node_serves_items  # noqa: E402
+from ..node_api import Rejected, ask_node  # noqa: E402
 from ..processes import kernel  # noqa: E402
 from . import item_rules, leftovers  # noqa: E402
 from .file_changes import BYTECODE, Changes, is_within  # noqa: E402
@@ -65,8 +65,6 @@ class ItemSpace:
     ) -> None:
         local = os.path.realpath(local)
         self.state = f"{local}/{STATE}"
-        self.has_node = node_serves_items()
-        """False on a node of release 0.4.0, where a checkpoint lasts only for the retries on this worker."""
         self.interrupted: list[int] = []
         """The position of the item during which this task was killed, if there is such an item."""
         self._kills = 0
@@ -89,7 +87,7 @@ class ItemSpace:
         self._take_over_mark()
 
         kernel.adopt_orphans()
-        description = ask_node("describe") if self.has_node else {}
+        description = ask_node("describe")
         self._segments = leftovers.Segments(description.get("ipc_namespace", ""))
         self._packages = leftovers.ChangedPackages(local)
         self._strays = leftovers.StrayFiles(f"{self.state}/strays")
@@ -117,7 +115,7 @@ class ItemSpace:
         self._position = position
         self._index = index
         self._is_checkpoint_restored = False
-        if has_checkpoint and self.has_node:
+        if has_checkpoint:
             try:
                 self._ask_about_checkpoint("restore_checkpoint")
             except Rejected:
@@ -138,7 +136,7 @@ class ItemSpace:
             self._files.undo_part(changes, is_reset)
             self._enter_working_directory()
         has_saved = changes is not None and self._touches_checkpoint(changes)
-        if self.has_node and (self._is_checkpoint_restored or has_saved):
+        if self._is_checkpoint_restored or has_saved:
             ending = item_rules.checkpoint_ending(has_failed=True, was_killed=was_killed)
             try:  # the node decides whether the attempt starts from an earlier save
                 self._ask_about_checkpoint("retry_checkpoint", ending=ending)
@@ -229,11 +227,8 @@ class ItemSpace:
         )
         # The node may have stored a save while the item ran, even a save that the item has deleted since. Only the
         # node knows, and replaces such a generation with the final state.
-        may_have_generation = self.has_node and (is_changed or self._checkpoint in changes.opened)
+        may_have_generation = is_changed or self._checkpoint in changes.opened
         if not (is_required or may_have_generation):
-            return
-        if not self.has_node:
-            self._warn_of_checkpoint("this node runs an earlier release of orch")
             return
         ending = item_rules.checkpoint_ending(has_failed=has_failed, was_killed=was_killed)
         try:

@@ -1,4 +1,4 @@
-"""Responses that the tests' cluster cannot give: those of an earlier release, of an outage, or of rare states."""
+"""Responses that the tests' cluster cannot give: those of an outage, or of rare states."""
 
 import re
 

@@ -28,7 +28,7 @@ from tests.support.secured import job_of, shell_task
 
 pytestmark = pytest.mark.slow
 
-AUDITED = {"acl_enabled": "1", "audit.enabled": "1", "acl.keep_regions_at_bootstrap": "1"}
+AUDITED = {"acl_enabled": "1", "audit.enabled": "1"}
 SCRIPT = "echo hello; head -c 3000000 /dev/zero > local/big; touch local/done; exec sleep 600"
 
 
@@ -163,19 +163,22 @@ async def _is_served(world: World, target: str) -> bool:
 
 
 async def test_only_a_region_gets_the_privileges_of_a_server(tmp_path: Path) -> None:
-    async with local_regions(tmp_path, "eu", "us", nodes=0, server_options=AUDITED) as world:
+    async with local_regions(tmp_path) as world:
+        await asyncio.gather(*(world.start(region, nodes=0, options=AUDITED) for region in ("eu", "us")))
+        tokens = {region: (await ok(world, region, "PUT", "/v1/acl/bootstrap"))["SecretID"] for region in ("eu", "us")}
+        await world.join("eu", "us", tokens["us"])
         regions = world["eu"].server.regions
         for region in ("eu", "us"):
             assert (await regions.request(region, "GET", "/v1/acl/tokens", as_server=True, timeout=60)).status == 200
             assert (await regions.request(region, "GET", "/v1/acl/tokens", timeout=60)).status == 403
             header = {ORIGIN_HEADER: pack(("eu", True, 1, "")).hex()}
             assert (await world.http("eu", "GET", f"/v1/acl/tokens?region={region}", headers=header)).status == 403
-        await ok(world, "eu", "PUT", "/v1/acl/bootstrap?region=us")
+        await ok(world, "eu", "PUT", "/v1/system/gc?region=us", token=tokens["us"])
         for region, remote in (("eu", "127.0.0.1"), ("us", "127.0.0.1 via region eu")):
             log = world[region].server.audit
             assert log is not None
             entry = json.loads(log.path.read_text().splitlines()[-1])
-            assert (entry["route"], entry["remote"], entry["object"]["region"]) == ("/v1/acl/bootstrap", remote, "us")
+            assert (entry["route"], entry["remote"], entry["object"]["region"]) == ("/v1/system/gc", remote, "us")
 
 
 async def test_a_silent_partition_fails_only_requests_to_that_region(tmp_path: Path) -> None:

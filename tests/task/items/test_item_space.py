@@ -51,7 +51,6 @@ def node(local, monkeypatch):
     made = Node(local)
     (local / "home").mkdir()
     monkeypatch.setattr(item_space, "ask_node", made.ask)
-    monkeypatch.setattr(item_space, "node_serves_items", lambda: True)
     monkeypatch.setattr(item_space, "SHARED_MEMORY", str(local.parent / "shm"))
     monkeypatch.setattr(kernel, "adopt_orphans", lambda: made.cleanups.append("adoption"))
     monkeypatch.setattr(leftovers, "end_descendants", lambda: made.cleanups.append("processes"))
@@ -120,17 +119,6 @@ def test_a_retry_goes_on_if_the_node_rejects_its_checkpoint(node, local, capsys)
     space.begin(0, 7, has_checkpoint=True)
     space.prepare_retry(was_killed=False)
     assert "the checkpoint of item 7 is not stored: over the quota" in capsys.readouterr().err
-
-
-def test_a_node_of_an_earlier_release_is_asked_nothing(node, local, monkeypatch, capsys):
-    monkeypatch.setattr(item_space, "node_serves_items", lambda: False)
-    monkeypatch.setattr(item_space, "ask_node", None)
-    space = ItemSpace(str(local))
-    space.begin(0, 0, has_checkpoint=True)
-    write(local, {"items/checkpoint/step": ""})
-    space.prepare_retry(was_killed=False)
-    finish(space)
-    assert capsys.readouterr().err == "", "a checkpoint that is no result needs no warning"
 
 
 @pytest.mark.parametrize(("state", "interrupted"), [(b"R", [3]), (b"K", [3]), (b"-", [])])

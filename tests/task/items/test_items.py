@@ -168,9 +168,7 @@ def test_an_item_whose_checkpoint_cannot_be_restored_fails_and_leaves_nothing(be
     assert "over the quota" in bench.item().error
 
 
-@pytest.mark.parametrize("has_node", [True, False])
-def test_a_checkpoint_that_is_not_stored_is_a_warning(bench, has_node):
-    bench.has_node = has_node
+def test_a_checkpoint_that_is_not_stored_is_a_warning(bench):
     bench.rejected = {"store_checkpoint"}
     assert bench.start_array(SAVE, checkpoint="ckpt").finish() == 0
     assert "warning: the checkpoint of item 0 is not stored" in bench.stderr

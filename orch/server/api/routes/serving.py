@@ -27,7 +27,7 @@ READ: Final = permissions.READ_JOB
 WRITE: Final = permissions.spaces("submit-job")
 SYNC_SECONDS: Final = 6.0
 REPORT_LAG_SECONDS = 2.0
-"""The time in which an ingress reports on new routes. An ingress of release 0.5.0 reports only once a second."""
+"""The time in which an ingress reports on new routes."""
 POLL_SECONDS: Final = 0.02
 
 
