@@ -32,7 +32,8 @@ from typing import Final
 from benchmarks.support import argument_parser, note, report
 
 THIS: Final = Path(__file__).resolve().parents[1]
-LOAD: Final = Path(__file__).with_name("instruction_load.py")
+LOAD: Final = "benchmarks/instruction_load.py"
+"""Each checkout has its own copy, since the work reaches into internal modules."""
 BASELINES: Final = Path(__file__).with_name("instructions.json")
 PYTHON: Final = f"Python {platform.python_version()}, {platform.python_compiler()}, {platform.machine()}"
 RELEASE: Final = "0.5.0"
@@ -50,7 +51,7 @@ def run_load(checkout: Path, directory: Path, wrapper: list[str], *flags: str) -
         "PYTHONHASHSEED": "0",
         "ORCH_CLOUD_METADATA_URL": "off",
     }
-    command = [*wrapper, sys.executable, "-P", str(LOAD), *flags]  # with -P, `http.py` here shadows nothing
+    command = [*wrapper, sys.executable, "-P", str(checkout / LOAD), *flags]  # with -P, `http.py` shadows nothing
     done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     printed = json.loads(done.stdout)
@@ -90,8 +91,8 @@ def main() -> None:
         parser.error("valgrind is not installed: install the package valgrind, which has callgrind and vgdb")
     checkouts = [THIS]
     if options.release:
-        if not (options.release / "orch/__init__.py").is_file():
-            parser.error(f"{options.release} is no checkout of orch: it has no orch/__init__.py")
+        if not (options.release / LOAD).is_file():
+            parser.error(f"{options.release} is no checkout of orch: it has no {LOAD}")
         checkouts.append(options.release.resolve())
     baselines: dict[str, dict[str, Counts]] = json.loads(BASELINES.read_text())
     baseline = baselines.setdefault(PYTHON, {})
