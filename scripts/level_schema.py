@@ -1,7 +1,8 @@
 """Pin the schemas of the newest feature level in `tests/compat/levels/`: `python -m scripts.generate`.
 
 A pin lists what two releases must agree on. `stored` is the log and the snapshots, and `sent` is what actors and agents
-send each other. The pin of a released level names its release, and is never written again.
+send each other. The pin of a released level names its release, and is never written again. Once no release
+runs at a level, its pin loses `sent`.
 """
 
 from __future__ import annotations

@@ -21,8 +21,8 @@ from orch.config.settings.records import ServerSettings
 from orch.core.raft.config import RaftConfig, StorageState
 from orch.core.raft.core import RaftCore
 from orch.core.raft.messages import Snapshot
-from orch.core.state.snapshots.archive import load
-from orch.core.state.store import StateStore
+from orch.core.state.snapshots.archive import before_log, load
+from orch.formats.unowned_stores import UnownedStores
 from orch.model.options.server import KEYRING_FILE
 from orch.server.consensus.replica import Replica
 from orch.server.consensus.server_status import tick_seconds
@@ -171,7 +171,7 @@ def _serve_from(
     snapshots = SnapshotStore(directory / "snapshots")
     saved = log.recovered
     newest = sources.release.newest
-    store = load(snapshots.load(saved.snapshot.index), newest) if saved.snapshot.index > 1 else StateStore()
+    store = load(snapshots.load(saved.snapshot.index), newest) if saved.snapshot.index > 1 else before_log()
     state = StorageState(hard_state=saved.hard_state, snapshot=Snapshot(saved.snapshot), entries=saved.entries)
     core = RaftCore(RaftConfig(id=settings.id, election_ticks=ELECTION_TICKS), state, sources.rng.randrange)
     cluster_id = identity.cluster_id or settings.cluster_id
@@ -193,6 +193,7 @@ def _serve_from(
         on_role=server.on_role,
         on_fatal=sources.give_up,
         release=sources.release,
+        unowned_stores=UnownedStores(directory),
         tick_seconds=tick_seconds(settings.options),
     )
     server.start(replica)

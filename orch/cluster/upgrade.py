@@ -21,7 +21,7 @@ from orch.common.protocols.messages import MembershipChange, Nothing
 from orch.common.protocols.status import GroupHealth
 from orch.common.protocols.to_any import Description
 from orch.model.errors import OrchError, SystemFailure, UserError
-from orch.model.levels import FINALIZE, Release
+from orch.model.levels import FINALIZE, Release, UpgradeStatus
 from orch.model.method import Method, Q, R
 from orch.server.broker import broker_name
 
@@ -127,14 +127,21 @@ def _check_release(host: Host, installed: Release, actors: dict[str, Description
     if status is None:
         warn("no leader responds, so the feature level and the other servers are not checked")
     elif not installed.supports(status.level):
-        is_older = installed.newest < status.level
-        stepwise = f"upgrade one release at a time, and run `{FINALIZE}` after each"
-        advice = "there is no way back after finalization" if is_older else stepwise
         raise UserError(
             f"host {host.label} has orch {installed.version}, which supports feature level {installed.levels}, but the "
-            f"cluster is at level {status.level}: {advice}. Nothing was restarted; install a version that supports "
-            f"level {status.level} before an actor restarts by itself"
+            f"cluster is at level {status.level}: {_level_advice(status, installed)}. Nothing was restarted; install a "
+            f"version that supports level {status.level} before an actor restarts by itself"
         )
+
+
+def _level_advice(status: UpgradeStatus, installed: Release) -> str:
+    """What to do about a cluster whose level the installed release does not support."""
+    if installed.newest < status.level:
+        return "there is no way back after finalization"
+    together = "upgrade all hosts together, as docs/upgrades.md describes"
+    if installed.supports(status.newest_level):
+        return f"finish the last upgrade with `{FINALIZE}` and repeat this command, or {together}"
+    return together
 
 
 def _ask_leader(method: Method[Q, R], request: Q) -> R | None:

@@ -324,17 +324,19 @@ class AutopilotConfigUpdate(Command):
 
 
 class NamespaceUpsert(Command):
-    """Create or update namespaces. With `purges`, a new namespace inherits nothing from a deleted namesake."""
+    """Create or update namespaces. A new namespace inherits nothing from a deleted namesake."""
 
     namespaces: tuple[Namespace, ...] = ()
     purges: bool = True
+    """False only in old log entries (`formats/state/replay.py`)."""
 
 
 class NamespaceDelete(Command):
-    """Delete namespaces. With `purges`, their finished jobs go too; the log entries of release 0.3.0 keep them."""
+    """Delete namespaces with their finished jobs."""
 
     namespaces: tuple[str, ...] = ()
     purges: bool = True
+    """False only in old log entries (`formats/state/replay.py`)."""
 
 
 class ServiceRegistrationUpsert(Command):

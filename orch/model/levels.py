@@ -3,8 +3,7 @@
 A level is a format version of the Raft log and of snapshots. The state holds the active level. Every release writes at
 that level until an operator raises the level, so the previous release can still read everything.
 
-A cluster that has skipped a release, or a `finalize`, is below the levels that this release shares with other releases.
-That cluster also keeps its level until an operator raises the level, because a server of its old release may remain.
+Data below the levels of this release opens too: the first leader raises the level before it does anything else.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from orch.model.record import Record
 FORMAT_VERSION: Final = 7
 """The newest level. Each format added only commands and optional fields, so earlier formats are read unchanged."""
 FIRST_LEVEL: Final = 4
-"""The level of a state that names no level. Releases with earlier formats run only beside themselves."""
+"""The level of a stored state that names no level."""
 ADDED: Final[frozenset[str]] = frozenset()
 """What the newest level adds to the level before: commands as `Class`, and stored fields as `Class.attribute`."""
 FINALIZE: Final = "orch operator upgrade finalize"
@@ -47,7 +46,7 @@ class Release(Record):
 
     def runs_beside(self, other: Release) -> bool:
         """Whether the two releases share a level."""
-        return max(self.oldest, other.oldest, FIRST_LEVEL) <= min(self.newest, other.newest)
+        return 0 < max(self.oldest, other.oldest) <= min(self.newest, other.newest)
 
     def attributes(self) -> dict[str, str]:
         """The node attributes that report the release."""
@@ -79,7 +78,7 @@ class UpgradeStatus(Record):
 
 def this_release(version: str) -> Release:
     """The release of this code: it supports the newest level and the level before."""
-    return Release(version=version, oldest=max(FIRST_LEVEL, FORMAT_VERSION - 1), newest=FORMAT_VERSION, added=ADDED)
+    return Release(version=version, oldest=FORMAT_VERSION - 1, newest=FORMAT_VERSION, added=ADDED)
 
 
 def reported_release(attributes: Mapping[str, str]) -> Release | None:

@@ -146,7 +146,7 @@ class Server:
         self._delegation = job_intake.Delegation(self.rpc)
         self._upgrades = Upgrades(replica, self.facts_of, self.context)
         self.rpc.dispatcher.add(self._bindings())
-        replica.start()
+        replica.start(self._upgrades.opening_commands)
         self.run_data.start()
         self._tasks.append(asyncio.create_task(self._find_place()))
 
@@ -421,6 +421,9 @@ class Server:
                 bootstrap(self.state(), now=self.clock.now(), ids=self.ids, release=self.replica.release)
             ):
                 self.replica.offer(command)
+            if self.replica.store.restored == self.replica.store.index:  # the snapshot may be of any release
+                for command in self._upgrades.repairs():
+                    self.replica.offer(command)
             if active_key(self.state()) is None:
                 self._tasks.append(asyncio.create_task(self._make_first_key()))
 

@@ -194,11 +194,11 @@ async def test_a_restore_never_changes_the_level(start):
         assert old.cluster.server.state().level == LEVEL
 
 
-async def test_data_of_any_earlier_level_keeps_its_level_until_finalize(start, upgrade):
+async def test_data_of_a_skipped_release_gets_the_newest_level_only_by_finalize(start, upgrade):
     async with start(OLD) as hosts:
         await hosts.server(1, THIRD)
         await hosts.put("/v1/namespace/team", {"Name": "team"})
-        assert hosts.cluster.server.state().level == LEVEL
+        assert hosts.cluster.server.state().level == THIRD.oldest
         assert ADVICE in (await upgrade("status")).out
         await upgrade("finalize")
         assert hosts.cluster.server.state().level == THIRD.newest

@@ -3,15 +3,15 @@
 import msgspec
 import pytest
 
-from orch.core.operations.bootstrap import bootstrap
 from orch.core.state.snapshots.pieces import ROWS
-from orch.core.state.store import StateStore
-from orch.core.watchers.upgrade import check_node
-from orch.model.command import CODES, ClusterMetadata
+from orch.model.command import CODES
 from orch.model.encoding.schemas import records_in
-from orch.model.levels import ADDED, FIRST_LEVEL, FORMAT_VERSION, this_release
-from orch.model.nodes.node import Node
+from orch.model.levels import ADDED, FIRST_LEVEL, FORMAT_VERSION
 from scripts.level_schema import REQUIRED, read_pin, release_in_progress, sent, sent_at, stored
+
+DROPPED_MESSAGES = set()
+"""The messages and fields of the previous release's pin that this release lacks. Each needs a reason why the previous
+release neither sends nor needs it. Empty this set when `FORMAT_VERSION` rises."""
 
 
 def owner(name):
@@ -38,23 +38,13 @@ def test_what_a_level_stores_is_still_read(level):
 
 
 def test_a_released_level_gains_nothing_and_keeps_its_messages():
-    for level in range(max(FIRST_LEVEL, FORMAT_VERSION - 1), FORMAT_VERSION + 1):
+    for level in (FORMAT_VERSION - 1, FORMAT_VERSION):
         pin = read_pin(level)
         assert pin["release"] or not release_in_progress(), "run `python -m scripts.generate` to freeze the level"
         if pin["release"]:
-            assert broken(sent_at(level), sent()) == []
+            assert set(broken(sent_at(level), sent())) == DROPPED_MESSAGES
             allowed = ADDED if level < FORMAT_VERSION else set()
             assert additions(pin["stored"], stored()) == allowed, "raise FORMAT_VERSION, and list these in ADDED"
-
-
-@pytest.mark.parametrize("level", range(FIRST_LEVEL, FORMAT_VERSION + 1))
-def test_a_cluster_of_any_level_keeps_its_level_and_accepts_the_nodes_of_this_release(level):
-    store = StateStore()
-    store.apply(1, ClusterMetadata(cluster_id="c", level=level))
-    for index, command in enumerate(list(bootstrap(store.snapshot(), now=1, ids=lambda: "other")), 2):
-        store.apply(index, command)
-    assert store.snapshot().level == level
-    check_node(Node(id="n", attributes=this_release("new").attributes()), store.snapshot())
 
 
 def with_written_defaults(names):

@@ -59,7 +59,7 @@ def test_a_wrong_request_starts_no_run(team):
 
 
 @pytest.mark.slow
-def test_an_anonymous_import_sends_no_login_and_takes_its_disk(tmp_path, bucket, monkeypatch):
+def test_an_anonymous_import_sends_no_login(tmp_path, bucket, monkeypatch):
     log_in(monkeypatch, bucket.options["archive.endpoint"])
     bucket.objects["a"] = b"1"
     with world_of(tmp_path / "cluster", {"acl_enabled": "true"}) as world:

@@ -121,7 +121,7 @@ NAMED: Final = {
         "job stop -global, job status -region"
     ),
     "named_data/test_later_changes.py::test_files_are_added_to_a_version_that_is_not_here": "data put -base",
-    "named_data/test_imports.py::test_the_level_before_imports_but_rejects_a_base_at_once": "data put -anonymous -disk",
+    "named_data/test_imports.py::test_an_anonymous_import_sends_no_login": "data put -anonymous -disk",
     "named_data/test_later_changes.py::test_a_version_has_a_note_and_metadata": "data note -meta",
     "named_data/test_runs.py::test_the_commands": (
         "run -input -publish -after, shell -input -after, data show -files, data tag -delete, data share -revoke, "

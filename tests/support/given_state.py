@@ -13,6 +13,7 @@ from tests.support.state_commands import make_job
 
 _INDEX = 100
 _TABLE_OF = {
+    "StoredVariable": "variables",
     "ACLPolicy": "acl_policy",
     "ACLToken": "acl_token",
     "Allocation": "allocs",

@@ -17,6 +17,7 @@ from orch.core.state.store import StateStore
 from orch.model.allocs.alloc import Allocation
 from orch.model.command import ClusterMetadata
 from orch.model.jobs.job import BATCH, SERVICE, TaskGroup
+from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import DeviceGroup, DeviceInstance, Node, NodeCPU, NodeMemory
 from orch.model.scheduling.evaluation import PlanResult
 from orch.model.values import SECOND
@@ -74,7 +75,7 @@ class VirtualCluster(VirtualTime):
         self.started: dict[str, float] = {}
         """When each job got its first allocation, in seconds, in that order."""
         self.on_start: Callable[[Allocation, float], None] = lambda alloc, seconds: None
-        self.write((ClusterMetadata(cluster_id="virtual", accounting_start=self.now),))
+        self.write((ClusterMetadata(cluster_id="virtual", level=FORMAT_VERSION, accounting_start=self.now),))
         for node in machines:
             self.add_node(node)
 

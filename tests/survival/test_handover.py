@@ -10,7 +10,7 @@ import pytest
 from orch.cluster.agent.election import Vote
 from orch.cluster.agent.handover import RUN_FILE, restart_agent
 from orch.cluster.agent.status import Status
-from orch.model.levels import FIRST_LEVEL, Release
+from orch.model.levels import FORMAT_VERSION, Release
 from orch.model.record import Record
 
 INSTALLATION = Path(__file__).parents[2] / "orch/common/installation.py"
@@ -32,12 +32,12 @@ def status(version, oldest, newest, runtime="Ray 2, Python 3"):
 
 
 def test_agents_join_if_they_share_a_level_and_the_runtime():
-    own = status("2", FIRST_LEVEL, FIRST_LEVEL + 1)
-    assert own.runs_beside(status("1", FIRST_LEVEL, FIRST_LEVEL))
-    assert own.runs_beside(status("3", FIRST_LEVEL + 1, FIRST_LEVEL + 2))
-    assert not own.runs_beside(status("4", FIRST_LEVEL + 2, FIRST_LEVEL + 3))
+    own = status("2", FORMAT_VERSION, FORMAT_VERSION + 1)
+    assert own.runs_beside(status("1", FORMAT_VERSION, FORMAT_VERSION))
+    assert own.runs_beside(status("3", FORMAT_VERSION + 1, FORMAT_VERSION + 2))
+    assert not own.runs_beside(status("4", FORMAT_VERSION + 2, FORMAT_VERSION + 3))
     assert not own.runs_beside(status("0.3.0", 0, 0))
-    assert not own.runs_beside(status("2", FIRST_LEVEL, FIRST_LEVEL + 1, "Ray 3, Python 3"))
+    assert not own.runs_beside(status("2", FORMAT_VERSION, FORMAT_VERSION + 1, "Ray 3, Python 3"))
 
 
 def test_an_older_host_unpickles_a_record_unless_a_new_field_is_set(monkeypatch):

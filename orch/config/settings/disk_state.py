@@ -9,8 +9,7 @@ from orch.common.storage.snapshots import SnapshotStore
 from orch.common.storage.wal import WriteAheadLog
 from orch.core.raft.messages import EntryKind
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.snapshots.archive import load
-from orch.core.state.store import StateStore
+from orch.core.state.snapshots.archive import before_log, load
 from orch.model.command import StateRestore
 from orch.model.encoding.codec import decode_command
 from orch.model.errors import UserError
@@ -21,7 +20,7 @@ def read_state(directory: Path) -> Snapshot:
     with WriteAheadLog(directory / "log") as log:
         saved = log.recovered
     index = saved.snapshot.index
-    store = load(SnapshotStore(directory / "snapshots").load(index)) if index > 1 else StateStore()
+    store = load(SnapshotStore(directory / "snapshots").load(index)) if index > 1 else before_log()
     for entry in saved.entries:
         if entry.kind is not EntryKind.NORMAL or not entry.data:
             continue

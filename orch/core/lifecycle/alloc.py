@@ -32,6 +32,7 @@ from orch.model.allocs.alloc import (
 )
 from orch.model.allocs.exit_rules import MAX_REQUEUES
 from orch.model.allocs.stopping import DEFAULT_STOP_LIMITS, Notice, StopLimits
+from orch.model.allocs.termination import OUT_OF_TIME
 from orch.model.jobs.job import JobOptions, TaskGroup
 from orch.model.options.node import MAX_KILL_TIMEOUT
 from orch.model.runs.usage import Usage
@@ -368,7 +369,7 @@ class AllocMachine:
             return effects + self._end_poststop(now) + self._cut_delays(now) + self._clean_up()
         reason = None if self._is_stopping else self._reason_to_stop(living)
         if is_timed_out and not self._is_stopping:
-            self._forced_status = (COMPLETE, "allocation exceeded max_run_duration")
+            self._forced_status = (COMPLETE, OUT_OF_TIME)
             reason = events.run_duration_exceeded(self._group.max_run_duration or 0)
             self._out_of_time = {task.name for task in living}
             self._skip_poststop(now)

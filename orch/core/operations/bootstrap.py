@@ -31,7 +31,7 @@ def bootstrap(
 ) -> Iterator[Command]:
     """Commands for the missing records. Built-in objects go through the log so that they have an index.
 
-    A new cluster starts at the newest level of the leader's release. Only `finalize` raises the level later.
+    A new cluster starts at the newest level of the leader's release. Any other cluster keeps its level here.
     """
     release = release or this_release("")
     level = snapshot.level if snapshot.cluster_id else release.newest

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final, NoReturn
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Final, NoReturn, TypeVar, cast
 
 from msgspec.structs import replace
 
-from orch.core.state.rows.tables import Tables
+from orch.core.state.rows.tables import Rules, Tables
 from orch.core.state.workloads.job_changes import ChangedJobs
 from orch.core.state.workloads.progress import JobProgress
 from orch.model.allocs.alloc import Allocation
@@ -18,7 +18,6 @@ from orch.model.jobs.job import Job
 from orch.model.jobs.job_history import JobHistory
 from orch.model.jobs.policies import ScalingPolicy
 from orch.model.jobs.service import ServiceRegistration
-from orch.model.levels import FIRST_LEVEL
 from orch.model.nodes.node import Node, NodePool
 from orch.model.run_data.named_data import DataName, DataVersion
 from orch.model.run_data.segments import Segment
@@ -41,6 +40,8 @@ from orch.model.tenants.security import (
 from orch.model.tenants.usage import DailyUsage, NamespaceUsage
 from orch.model.values import HOUR
 from orch.model.volumes.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
+
+F = TypeVar("F", bound=Callable[..., Any])
 
 
 class _Outdated:
@@ -501,7 +502,16 @@ class Snapshot:
     def level(self) -> int:
         """The active feature level."""
         identity = self._tables.cluster_meta.rows.get("cluster")
-        return FIRST_LEVEL if identity is None else identity.level
+        return self._tables.unnamed_level if identity is None else identity.level
+
+    @property
+    def old_rules(self) -> Rules:
+        """What `rule` replaces."""
+        return self._tables.old_rules
+
+    def rule(self, function: F) -> F:
+        """The function, or its old form while the log of an old feature level is replayed."""
+        return cast("F", self._tables.old_rules.get(function, function))
 
     def namespace(self, name: str) -> Namespace | None:
         return self._tables.namespaces.rows.get(name)

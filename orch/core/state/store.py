@@ -41,11 +41,13 @@ from orch.core.state.tenants.accounting import account
 from orch.core.state.tenants.quota_starts import release_starts
 from orch.core.state.workloads import endpoints, job_history
 from orch.core.state.workloads.purged_allocs import release_purged
+from orch.formats.state.replay import rules_at
 from orch.model import command as commands
 from orch.model.command import Event
 from orch.model.command_base import Command, Together
 from orch.model.encoding.codec import parts_of
 from orch.model.errors import UserError
+from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import NodePool
 from orch.model.regions import federation, multiregion
 from orch.model.run_data import named_data, segments, stored
@@ -164,10 +166,13 @@ class Held:
 
 @final
 class StateStore:
-    """The cluster's state. A new store has the namespace `default` and the node pools `all` and `default`."""
+    """The cluster's state. A new store has the namespace `default` and the node pools `all` and `default`.
 
-    def __init__(self) -> None:
-        self._tables = Tables()
+    `level` is the feature level until a command gives the cluster its identity.
+    """
+
+    def __init__(self, level: int = FORMAT_VERSION) -> None:
+        self._tables = Tables(level)
         self._view = Snapshot(self._tables, 0)
         self._changes = ChangeLog(since=0)
         self.offset = 0
@@ -175,6 +180,7 @@ class StateStore:
         self.restored = 0
         """Index of the latest snapshot restore. Anything read before that index is stale."""
         _write_defaults(into=self._tables)
+        self._select_rules()
 
     @property
     def index(self) -> int:
@@ -216,6 +222,7 @@ class StateStore:
             self._tables.undo(marks, everything=True)
             raise
         finally:
+            self._select_rules()
             self._changes.record(index, self._tables.journal.changes)
         return events
 
@@ -224,6 +231,7 @@ class StateStore:
         parts = []
         for part in parts_of(command):
             before = len(changes)
+            self._select_rules(part)
             HANDLERS[type(part)](part, self._view, into=self._tables)
             apply_named.follow_jobs(part, self._view, before, into=self._tables)
             holds.settle(self._view, before, into=self._tables)
@@ -235,6 +243,9 @@ class StateStore:
             notifications.notify(self._view, before, into=self._tables)
             parts.append((type(part), changes[before:]))
         return Events(index, parts)
+
+    def _select_rules(self, command: Command | None = None) -> None:
+        self._tables.old_rules = rules_at(self._view.level, command)
 
     def after_restore(self, index: int, command: commands.StateRestore) -> StateStore:
         """The store that replaces this store when the uploaded snapshot is restored at `index`. Changes nothing.
@@ -292,7 +303,9 @@ class StateStore:
         """An independent copy, for reading while this store is written."""
         index, marks, tables = self.export()
         written = {name: rows for name, rows in tables.items() if rows or marks[name]}
-        return StateStore.restore(index, marks, written, offset=self.offset, restored=self.restored)
+        return StateStore.restore(
+            index, marks, written, offset=self.offset, restored=self.restored, level=self._view.level
+        )
 
     def export(self) -> tuple[int, dict[str, int], dict[str, list[Any]]]:
         """The index, the index of each table's last write, and the rows of each table as they are now."""
@@ -312,10 +325,11 @@ class StateStore:
         *,
         offset: int = 0,
         restored: int = 0,
+        level: int = FORMAT_VERSION,
     ) -> StateStore:
         """Rebuild a store from the result of `export`."""
         store = cls.__new__(cls)
-        store._tables = Tables()
+        store._tables = Tables(level)
         store._tables.journal.index = index
         store._view = Snapshot(store._tables, index)
         store.offset, store.restored = offset, restored
@@ -323,6 +337,7 @@ class StateStore:
             store._tables.all[name].fill(rows, marks.get(name, 0))
         for name, mark in marks.items():
             store._tables.all[name].modified = mark
+        store._select_rules()
         store._changes = store._begin_changes()
         return store
 

@@ -40,11 +40,9 @@ from orch.model.command import (
 )
 from orch.model.command_base import Command
 from orch.model.errors import Forbidden, NotFound, UserError
-from orch.model.jobs import job as jobs
 from orch.model.nodes import node as states
 from orch.model.nodes.node import DrainStrategy, Node, NodeEvent
 from orch.model.nodes.node_class import computed_class
-from orch.model.scheduling.deployment import SUCCESSFUL, Deployment
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import ALL_NODE_POOLS, DEFAULT_NODE_POOL, SECOND
 
@@ -318,8 +316,7 @@ def _known(snapshot: Snapshot, node_id: str) -> Node:
 def after_election(snapshot: Snapshot, *, now: int, ids: Ids) -> tuple[Command, ...]:
     """Create the evaluations that the previous leader may not have written before it failed.
 
-    These cover system jobs, and jobs with running allocations on nodes that are down or disconnected. They also cover
-    services that lack allocations during an unfinished rollout, which releases up to 0.3.0 did not repair.
+    These cover system jobs, and jobs with running allocations on nodes that are down or disconnected.
     """
     concerned = {(job.namespace, job.id): job for job in snapshot.system_jobs()}
     for node in snapshot.nodes():
@@ -329,17 +326,5 @@ def after_election(snapshot: Snapshot, *, now: int, ids: Ids) -> tuple[Command, 
             job = snapshot.job(alloc.namespace, alloc.job_id)
             if job is not None and not alloc.is_terminal and alloc.client_status != UNKNOWN:
                 concerned[job.namespace, job.id] = job
-    for deployment in snapshot.deployments():
-        job = snapshot.job(deployment.namespace, deployment.job_id)
-        if job is not None and _is_left_short(snapshot, job, deployment):
-            concerned[job.namespace, job.id] = job
     missed = tuple(node_eval(job, now=now, ids=ids, node=None) for job in concerned.values())
     return (EvalUpdate(evals=missed),) if missed else ()
-
-
-def _is_left_short(snapshot: Snapshot, job: jobs.Job, deployment: Deployment) -> bool:
-    key = (job.namespace, job.id)
-    if deployment.status == SUCCESSFUL or deployment.job_version != job.version or snapshot.live_eval_count(*key):
-        return False
-    live = sum(not alloc.is_terminal and not alloc.is_canary for alloc in snapshot.allocs_by_job(*key))
-    return live < sum(group.count for group in job.task_groups)

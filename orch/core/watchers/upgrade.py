@@ -9,7 +9,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.command import ClusterMetadata
 from orch.model.errors import BadRequest, Conflict
 from orch.model.jobs.job_history import FAKE_ATTRIBUTE
-from orch.model.levels import FINALIZE, Member, Release, UpgradeStatus, reported_release, this_release
+from orch.model.levels import FINALIZE, Member, Release, UpgradeStatus, reported_release
 from orch.model.nodes.node import AGENT_ATTRIBUTE, READY, Node
 
 SERVER: Final = "server"
@@ -64,14 +64,27 @@ def finalize(status: UpgradeStatus, state: Snapshot) -> ClusterMetadata | None:
     return ClusterMetadata(cluster_id=state.cluster_id, level=status.newest_level)
 
 
+def first_raise(state: Snapshot, release: Release, servers: Iterable[Member]) -> ClusterMetadata:
+    """The command that raises an outdated state to the oldest level of the leader's release.
+
+    Raises: Conflict if a running server would stop at that command, after which its release could not come back.
+    """
+    if older := [server for server in servers if server.is_up and server.release.newest < release.oldest]:
+        raise Conflict(
+            f"the cluster is at feature level {state.level}, and orch {release.version} needs level {release.oldest}, "
+            f"which the server on {_hosts(older)} does not support: upgrade all hosts together, or install the earlier "
+            "version on this host again"
+        )
+    return ClusterMetadata(cluster_id=state.cluster_id, level=release.oldest)
+
+
 def check_node(node: Node, state: Snapshot) -> None:
     """Raises: BadRequest if the node's release cannot run at the active level."""
     release = reported_release(node.attributes)
     level = state.level
     if release is None or not state.cluster_id:
         return
-    shared_level = max(level, this_release("").oldest)  # a cluster that has skipped a release is below this level
-    if not (release.supports(level) or release.supports(shared_level)):
+    if not release.supports(level):
         raise BadRequest(
             f"node {node.name} runs orch {release.version}, which supports feature level {release.levels}, but the "
             f"cluster is at level {level}: install the servers' version, which `orch operator upgrade status` shows"

@@ -272,7 +272,7 @@ class Allocation(Record, gc=False):
     gang: GangAttempt | None = None
     checks: tuple[CheckState, ...] = ()
     termination_reason: str = ""
-    """Empty in the records of earlier releases: read it with `termination.reason_of`."""
+    """Empty until the state store has recorded it: read it with `termination.reason_of`."""
     held_for: tuple[str, ...] = ()
     """The slot's earlier allocations that allow no second copy. No node gets this allocation until they have ended."""
 

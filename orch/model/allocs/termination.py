@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from orch.model.allocs.alloc import COMPLETE, EVICT, FAILED, LOST, Allocation, TaskEvent, TaskState
-from orch.model.encoding import legacy
 from orch.model.record import Record
 
 
@@ -79,6 +78,8 @@ EVENT_REASONS: Final[Mapping[str, Reason]] = {
 
 LIMITS: Final = (Reason.TIME_LIMIT, Reason.IDLE_GPU)
 """The reasons for which a node stops an allocation whose client status may then be `complete`."""
+OUT_OF_TIME: Final = "allocation exceeded max_run_duration"
+"""The client description of an allocation that its node stopped at the time limit. Stored, and so never reworded."""
 TIMED_OUT: Final = 124
 """The exit code for an exceeded time limit, as with timeout(1)."""
 
@@ -99,7 +100,7 @@ class _Cause(NamedTuple):
 
 
 def reason_of(alloc: Allocation) -> Reason | None:
-    """The recorded reason, or a derived reason for a record of an earlier release; None unless terminal."""
+    """The recorded reason, or a derived reason if the state store has recorded none; None unless terminal."""
     if not alloc.is_terminal:
         return None
     return Reason(alloc.termination_reason) if alloc.termination_reason else _derive(alloc, Reason.STOPPED)
@@ -148,7 +149,7 @@ def _derive(alloc: Allocation, unexplained_stop: Reason) -> Reason:
         return Reason.TASK_FAILURE if cause is None else cause.reason
     if (cause := _cause(alloc)) is not None:
         return cause.reason
-    if legacy.has_exceeded_time_limit(alloc):
+    if alloc.client_description == OUT_OF_TIME:
         return Reason.TIME_LIMIT
     states = alloc.task_states.values()
     if alloc.client_status == COMPLETE and not any(map(_was_cut_short, states)):

@@ -14,6 +14,8 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from orch.formats.state.commands import upgraded_command
+from orch.formats.state.rows import has_fingerprint
 from orch.model.allocs.blocks import from_blocks, to_blocks
 from orch.model.allocs.packed_metric import PackedMetric
 from orch.model.allocs.task_states import PackedStates
@@ -21,18 +23,13 @@ from orch.model.command import (
     CODES,
     ApplyPlanResults,
     ClusterMetadata,
-    EvalUpdate,
     JobRegister,
-    NamespaceDelete,
-    NamespaceUpsert,
 )
 from orch.model.command_base import Command, Together
 from orch.model.document import Document
-from orch.model.encoding.legacy import upgraded_evaluation
 from orch.model.encoding.schemas import NewerData, check_fields, fingerprint
 from orch.model.jobs.job import Job, Task, TaskGroup
-from orch.model.levels import FIRST_LEVEL, FORMAT_VERSION
-from orch.model.regions.federation import ObjectsReplicate
+from orch.model.levels import FORMAT_VERSION
 
 T = TypeVar("T")
 
@@ -213,16 +210,12 @@ def _decode(data: bytes, whole: bytes) -> Command:
             f"the log holds a command of kind {data[1]}: run the orch version that wrote it, or a newer one"
         )
     command = unpack(data[2:], kind)
-    if command.writer_schema != fingerprint(kind) and version >= FIRST_LEVEL:
+    if command.writer_schema != fingerprint(kind) and has_fingerprint(version):
         check_fields(whole[2:], kind, f"a {kind.__name__} command in the log")
     command = replace(command, writer_schema=0)
     if isinstance(command, ApplyPlanResults) and command.placed:
         return replace(command, allocs_updated=tuple(from_blocks(command.placed)), placed=())
-    if version <= 3 and isinstance(command, EvalUpdate):
-        return replace(command, evals=tuple(map(upgraded_evaluation, command.evals)))
-    if version <= 3 and isinstance(command, NamespaceUpsert | NamespaceDelete | ObjectsReplicate):
-        return replace(command, purges=False)
-    return command
+    return upgraded_command(command, version)
 
 
 def together(commands: Sequence[Command], level: int = FORMAT_VERSION) -> Command:

@@ -118,6 +118,7 @@ class ObjectsReplicate(Command):
     source_index: int = 0
     changes: tuple[TableChange, ...] = ()
     purges: bool = True
+    """False only in old log entries (`formats/state/replay.py`)."""
     """As in `NamespaceUpsert` and `NamespaceDelete`."""
 
 

@@ -30,15 +30,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.model.errors import NotFound
-from orch.model.levels import FORMAT_VERSION
 from orch.model.record import Record
 from orch.model.run_data.stored import Generation, Origin, Part, is_restorable
 from orch.model.values import HOUR, MINUTE
 
-FROM_LEVEL: Final = 5
-"""The feature level from which a part records its origin and its suspicion."""
-EARLY_FAILURES_FROM_LEVEL: Final = 6
-"""The feature level from which retries do not displace the files of a run's first failures."""
 KEPT_AGES: Final = (10 * MINUTE, HOUR, 24 * HOUR)
 """The oldest good generation within each of these times before the newest good generation stays."""
 FIRST_FAILURE_AGE: Final = 24 * HOUR
@@ -55,9 +50,13 @@ class Room(IntEnum):
     LEAST = 0
     """Only the generations of `_needed` stay, because the run's next generation would not fit otherwise."""
     SOME = 1
-    """Those of `_fallbacks` stay too. The namespace or the store is short of space."""
+    """Those of `fallbacks` stay too. The namespace or the store is short of space."""
     PLENTY = 2
-    """Those of `_past` and `_first_failure`, and those of earlier versions of the task, stay too."""
+    """Those of `past` and `_first_failure`, and those of earlier versions of the task, stay too."""
+
+
+Extras = Sequence[tuple[Room, Callable[[Sequence[Generation]], list[Generation]]]]
+"""Selections of generations that stay besides the needed generations, each with the room that it takes."""
 
 
 class StoredGeneration(Record):
@@ -132,7 +131,7 @@ def time_of(generation: Generation) -> int:
 
 def origin_of(generation: Generation) -> Origin:
     """When the generation's files were taken, for all ranks together."""
-    origins = {part.origin or _earlier_origin(part) for part in parts_of(generation)}
+    origins = {part.origin for part in parts_of(generation)}
     # One failed rank makes a failure. `exit` comes last, because a rank that has exited contributes its last files to
     # each generation that the running ranks still take.
     precedence: tuple[Origin, ...] = ("failure", "running", "declared")
@@ -140,13 +139,6 @@ def origin_of(generation: Generation) -> Origin:
         if origin in origins:
             return origin
     return "exit"
-
-
-def _earlier_origin(part: Part) -> Origin:
-    """The origin of a part of release 0.4.0, which recorded a failure only if it had cut off a save."""
-    if part.is_torn:
-        return "failure"
-    return "exit" if part.is_final else "running"
 
 
 def suspicion_of(generation: Generation) -> str:
@@ -186,7 +178,7 @@ def is_unsafe_to_restore(generation: Generation) -> bool:
     return not is_restorable(generation) or any(map(_ranks_may_differ, parts_of(generation)))
 
 
-def _has_failed_again(generation: Generation) -> bool:
+def has_failed_again(generation: Generation) -> bool:
     """Whether the generation records a start from suspect files that failed without a new save."""
     return any(part.has_failed_again for part in parts_of(generation))
 
@@ -217,7 +209,7 @@ def by_preference(generations: Sequence[Generation], inherited: Generation = ())
     unsafe: list[Generation] = []
     has_later_start_failed = False
     for committed in generations:
-        if _has_failed_again(committed):
+        if has_failed_again(committed):
             has_later_start_failed = True
         generation = with_same_files(committed, generations)
         if generation in (*preferred, *failed_to_load, *unsafe):
@@ -252,7 +244,7 @@ def torn_first_save(generations: Sequence[Generation], inherited: Generation = (
 
 
 def _is_known_to_be_torn(generation: Generation) -> bool:
-    # Below `FROM_LEVEL`, a part has no suspicion, and `is_torn` also marks the whole files of a failed gang.
+    # Without a suspicion, `is_torn` may mark the whole files of a failed gang.
     return any(part.is_torn and part.suspicion for part in parts_of(generation))
 
 
@@ -293,7 +285,7 @@ def reason_to_avoid(generation: Generation, generations: Sequence[Generation]) -
     if is_unsafe_to_restore(generation):
         return "a rank did not exit cleanly, so the ranks' files may be of different steps"
     suspicion = suspicion_of(generation)
-    if suspicion and any(map(_has_failed_again, generations)):
+    if suspicion and any(map(has_failed_again, generations)):
         return f"{suspicion}, and the next start failed without a new save"
     return ""
 
@@ -330,10 +322,10 @@ def with_same_files(generation: Generation, generations: Sequence[Generation]) -
     return next((other for other in generations if generation_id(other) == repeated), generation)
 
 
-def kept(generations: Sequence[Generation], room: Room, level: int = FORMAT_VERSION) -> list[Generation]:
+def kept(generations: Sequence[Generation], room: Room, extras: Extras | None = None) -> list[Generation]:
     """The generations that stay when there is this much room. More room only adds generations.
 
-    The rules depend on the cluster's feature `level`, because servers of two releases must keep the same generations.
+    `extras` takes the place of `EXTRAS`. The state machine calls this function as a rule (`Snapshot.rule`).
     """
     if not generations:
         return []
@@ -345,12 +337,10 @@ def kept(generations: Sequence[Generation], room: Room, level: int = FORMAT_VERS
     present_work, *earlier_works = by_work.values()
 
     staying = _needed(present_work)
-    if room >= Room.SOME:
-        staying += _fallbacks(present_work, level)
+    for least_room, select in extras or EXTRAS:
+        if room >= least_room:
+            staying += select(present_work)
     if room >= Room.PLENTY:
-        staying += _past(present_work)
-        if level >= EARLY_FAILURES_FROM_LEVEL:
-            staying += _first_failure(present_work)
         for earlier_work in earlier_works[:KEPT_WORKS]:
             staying += _needed(earlier_work)
     staying_ids = set(map(generation_id, staying))
@@ -372,15 +362,14 @@ def _needed(generations: Sequence[Generation]) -> list[Generation]:
     return [newest, with_same_files(newest, generations), default, *_good(generations)[:1]]
 
 
-def _fallbacks(generations: Sequence[Generation], level: int) -> list[Generation]:
+def fallbacks(generations: Sequence[Generation]) -> list[Generation]:
     """What a user can go back to if the last good generation only looks good."""
     good = _good(generations)
     if not good:
         # A gang may fail twice before its ranks take a generation together. The second start has continued from the
         # files of the first failure, so those files are a whole save, and must outlast the second failure.
         # A generation of a running task is no candidate here: that generation would be good if it had a new save.
-        candidates = _failures(generations) if level >= EARLY_FAILURES_FROM_LEVEL else distinct(generations)
-        with_new_save = [generation for generation in candidates if not _has_failed_again(generation)]
+        with_new_save = [generation for generation in _failures(generations) if not has_failed_again(generation)]
         return with_new_save[:2]
     declared = [generation for generation in good if origin_of(generation) == "declared"]
     with_all_files = [generation for generation in good if not warning_of(generation)]
@@ -390,7 +379,7 @@ def _fallbacks(generations: Sequence[Generation], level: int) -> list[Generation
     return last_two + newest_of_each_kind
 
 
-def _past(generations: Sequence[Generation]) -> list[Generation]:
+def past(generations: Sequence[Generation]) -> list[Generation]:
     """What stays only while there is plenty of room: the last failure, earlier starts, and a few by their age."""
     good = _good(generations)
     failures = _failures(generations)
@@ -439,3 +428,6 @@ def _by_age(good: Sequence[Generation]) -> list[Generation]:
         within_age = [generation for generation in good if newest_time - time_of(generation) <= age]
         oldest.append(within_age[-1])
     return oldest
+
+
+EXTRAS: Final[Extras] = ((Room.SOME, fallbacks), (Room.PLENTY, past), (Room.PLENTY, _first_failure))

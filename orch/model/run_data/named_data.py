@@ -19,9 +19,6 @@ PUBLICATIONS: Final = "data_publications"
 READING_JOBS: Final = "data_reading_jobs"
 INPUT_WAITS: Final = "data_input_waits"
 
-NAMES_FROM_LEVEL: Final = 5
-ORIGINS_FROM_LEVEL: Final = 6
-"""From this level on, the state records where pins, resumed checkpoints and published files come from."""
 OWNER_PREFIX: Final = "data "
 UPLOAD_PREFIX: Final = "upload "
 """Starts the job ID under which a client commits the files of a new version."""

@@ -44,7 +44,6 @@ INPUT_KEY: Final = "orch_input"
 
 The value is "manifest" for a run, and the ID of the release for a service.
 """
-RELEASES_FROM_LEVEL: Final = 5
 PACKAGES_PREFIX: Final = f"{PRIVATE_PREFIX}packages-"
 """With a release's ID, the blob that has the versions of its packages (`task/packages/release_packages.py`)."""
 SHELL_KEY: Final = "orch_shell"

@@ -34,6 +34,7 @@ from orch.core.raft.messages import (
 )
 from orch.core.state.snapshots.archive import load
 from orch.core.state.store import StateStore
+from orch.formats.unowned_stores import UnownedStores
 from orch.model.command import AllocClientUpdate, ApplyPlanResults, EvalUpdate, Event, JobRegister, StateRestore
 from orch.model.command_base import Command
 from orch.model.encoding.codec import encode_command
@@ -44,6 +45,7 @@ from orch.model.levels import Release
 from orch.server.consensus.large_entries import read_command
 from orch.server.consensus.log_disk import LogDisk
 from orch.server.consensus.lost_entries import LostEntries
+from orch.server.consensus.opening import Opening, OpeningCommands
 from orch.server.consensus.raft_metrics import RaftMetrics
 from orch.server.consensus.raft_transport import RaftTransport
 from orch.server.consensus.read_index import READ_RETRY_SECONDS, ReadIndex
@@ -101,6 +103,7 @@ class Replica:
         on_role: Callable[[bool], None],
         on_fatal: Callable[[str], None],
         release: Release,
+        unowned_stores: UnownedStores,
         tick_seconds: float = TICK_SECONDS,
     ) -> None:
         self.release = release
@@ -135,12 +138,20 @@ class Replica:
         self._other_leader = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
         self._leads = False
+        self.opening = Opening(
+            release.oldest,
+            unowned_stores,
+            state=lambda: self.store.snapshot(),
+            write=self._append,
+            need_snapshot=self.need_snapshot,
+        )
         self._heard_leader = time.monotonic()
 
     # --- lifecycle ----------------------------------------------------------------------------------------------
 
-    def start(self) -> None:
+    def start(self, opening_commands: OpeningCommands) -> None:
         """Start the background tasks that tick, persist and apply."""
+        self._opening_commands = opening_commands
         if self.core.status().conf.voters == (self.core.config.id,):
             self.core.campaign()  # a single voter needs no election timeout
         self._read_index.start()
@@ -150,6 +161,7 @@ class Replica:
     async def close(self) -> None:
         """Stop the replica, and keep its data on disk."""
         await end_tasks(self._tasks)
+        await self.opening.close()
         await self._saver.close()
         await self.links.close()
         await self.disk.close()
@@ -159,7 +171,11 @@ class Replica:
 
     @property
     def is_leader(self) -> bool:
-        """Whether this server is the leader, as far as it knows."""
+        """Whether this server is the leader, as far as it knows, and has no outdated state to open first."""
+        return self._is_elected and not self.opening.is_pending
+
+    @property
+    def _is_elected(self) -> bool:
         return self.core.member.role is Role.LEADER
 
     @property
@@ -185,7 +201,7 @@ class Replica:
     @property
     def last_contact_ms(self) -> int:
         """How long ago this server last heard from a leader; 0 on the leader."""
-        return 0 if self.is_leader else int((time.monotonic() - self._heard_leader) * 1000)
+        return 0 if self._is_elected else int((time.monotonic() - self._heard_leader) * 1000)
 
     async def changed(self, timeout: float) -> bool:
         """Wait until something was applied or the leader changed; False after `timeout` seconds.
@@ -211,7 +227,7 @@ class Replica:
         """
         deadline = asyncio.get_running_loop().time() + timeout
         index = await self._read_index.confirmed(deadline)
-        while self.core.member.log.applied < index:
+        while self.core.member.log.applied < index or self.opening.is_pending:
             if asyncio.get_running_loop().time() > deadline:
                 raise NoLeader
             await self.changed(READ_RETRY_SECONDS)
@@ -238,6 +254,13 @@ class Replica:
 
     def offer(self, command: Command) -> asyncio.Future[Applied]:
         """Like `propose`, but the order of calls is the order in the log, and the result is a future."""
+        if not self.opening.is_pending:
+            return self._append(command)
+        rejected: asyncio.Future[Applied] = asyncio.get_running_loop().create_future()
+        rejected.set_exception(NoLeader())
+        return rejected
+
+    def _append(self, command: Command) -> asyncio.Future[Applied]:
         waiter: asyncio.Future[Applied] = asyncio.get_running_loop().create_future()
         if self.writes_refused:
             waiter.set_exception(DiskFull(self.writes_refused))
@@ -277,9 +300,9 @@ class Replica:
         for message in messages:
             if self.lost_entries.admits(message):
                 self.core.step(message)
-        if messages and self.is_leader:
+        if messages and self._is_elected:
             self._metrics.heard(messages[-1].sender)
-        if messages and (self.is_leader or messages[-1].sender == self.leader):
+        if messages and (self._is_elected or messages[-1].sender == self.leader):
             self._heard_leader = time.monotonic()
         self._work.set()
 
@@ -309,7 +332,7 @@ class Replica:
             self.core.member.min_backoff = min(1 + nodes // NODES_PER_TIMEOUT, MAX_TIMEOUTS)
             for _ in range(min(due, MAX_TICKS_AT_ONCE)):
                 self.core.tick()
-            if nodes >= self.large_fleet and self.leader and not self.is_leader:
+            if nodes >= self.large_fleet and self.leader and not self._is_elected:
                 self.links.pull_if_silent(self.core.config.id, self.leader, SILENT_TICKS * self.tick_seconds)
             if self.disk.saving_since is None or clock() - self.disk.saving_since < SLOW_DISK_SECONDS:
                 self.links.send(self.core.urgent())
@@ -343,6 +366,7 @@ class Replica:
             _notify(self._other_leader)
             _notify(self._changed)
         if ready.soft_state is not None and ready.soft_state.role is not Role.LEADER:
+            self.opening.cancel()
             if self._leads:
                 self._leads = False
                 self._on_role(False)
@@ -356,7 +380,7 @@ class Replica:
         if ready.must_sync:
             await self.disk.sync()
         if ready.entries:
-            self._metrics.saved(len(ready.entries), began, is_leader=self.is_leader)
+            self._metrics.saved(len(ready.entries), began, is_leader=self._is_elected)
         self.links.send(message for message in ready.messages if message.kind in PROMISES)
         for state in ready.read_states:
             self._read_index.resolve(state)
@@ -366,14 +390,21 @@ class Replica:
             began = clock()
             for entry in ready.committed:
                 await self._apply(entry)
+                self.opening.follow_state()
                 self._saver.applied(len(entry.data))
                 if clock() - began > APPLY_SECONDS:
                     await asyncio.sleep(0)
                     began = clock()
             _notify(self._changed)
-            if not self._leads and self.is_leader and ready.committed[-1].term == self.core.member.term:
-                self._leads = True  # all entries of earlier terms are now applied
-                self._on_role(True)
+            if not self._leads and self._is_elected and ready.committed[-1].term == self.core.member.term:
+                self._take_over()  # all entries of earlier terms are now applied
+
+    def _take_over(self) -> None:
+        if self.opening.is_pending:
+            self.opening.begin(self._opening_commands, then=self._take_over)
+        elif self._is_elected:
+            self._leads = True
+            self._on_role(True)
 
     async def _apply(self, entry: Entry) -> None:
         term, waiter, command, offered = self._pending.pop(entry.index, (0, None, None, 0.0))
@@ -446,6 +477,7 @@ class Replica:
         await self.disk.run(lambda: self._snapshots.receive((snapshot.data,)))
         meta = snapshot.meta
         self.store = await asyncio.to_thread(lambda: load(self._snapshots.load(meta.index), self.release.newest))
+        self.opening.follow_state()
         self._log.mark_snapshot(meta)
         await self.disk.sync()
         self._saver.received(meta)

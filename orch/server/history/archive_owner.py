@@ -40,7 +40,7 @@ class ArchiveOwner:
     async def confirm(self, will_write: bool = False) -> None:
         """Raises: Unavailable unless the directory is this cluster's, or is still unused. See `confirm_owner`."""
         backend, directory = self._backend, self._directory()
-        if await confirm_owner(directory, backend.state, backend.replica.read_barrier, will_write=will_write):
+        if await confirm_owner(directory, backend.replica.read_barrier, will_write=will_write):
             self._owned_directory = directory.name
 
     async def take_over(self) -> None:
@@ -70,11 +70,14 @@ class _Directory:
         return marker.owner_in(await self.archive.get(f"{self.name}/{MARKER}") or b"") or None
 
     async def has_unmarked_data(self) -> bool:
-        return await self.archive.has_below(self.name)  # release 0.4.0 wrote no marker here
+        return await self.archive.has_below(self.name)
 
     def expects_marker(self) -> bool:
         rows = histories(self.backend.state()).values()
         return self.has_owned() or any(piece.is_archived for row in rows for piece in row.pieces)
+
+    def is_inherited(self) -> bool:
+        return self.backend.replica.opening.may_claim_unowned_stores()
 
     async def claim(self) -> None:
         await self._write_marker(overwrites=True)

@@ -13,6 +13,8 @@ from orch.core.operations import Context, Operation
 from orch.core.operations.jobs import RegisterJob
 from orch.core.raft.membership import members
 from orch.core.watchers import upgrade
+from orch.formats.state.repairs import repairs
+from orch.model.command_base import Command
 from orch.model.encoding.level_gate import check_level
 from orch.model.errors import BadRequest, NoLeader
 from orch.model.levels import Member, UpgradeStatus
@@ -66,9 +68,23 @@ class Upgrades:
             if not await self._replica.changed(deadline - loop.time()):
                 raise NoLeader
 
+    async def opening_commands(self) -> tuple[Command, ...]:
+        """What a leader writes first to an outdated state. The last command raises the level. Raises: Conflict."""
+        servers = await self._servers()
+        return (*self.repairs(), upgrade.first_raise(self._replica.store.snapshot(), self._replica.release, servers))
+
+    def repairs(self) -> tuple[Command, ...]:
+        """The commands for the work that the state's release may have left undone."""
+        context = self._context()
+        return repairs(self._replica.store.snapshot(), now=context.now, ids=context.ids)
+
+    async def _servers(self) -> list[Member]:
+        facts = await asyncio.gather(*map(self._facts_of, members(self._replica.core.status().conf)))
+        return list(map(_member, facts))
+
     async def _status(self) -> UpgradeStatus:
-        servers = await asyncio.gather(*map(self._facts_of, members(self._replica.core.status().conf)))
-        return upgrade.status_of(self._replica.store.snapshot(), map(_member, servers))
+        servers = await self._servers()
+        return upgrade.status_of(self._replica.store.snapshot(), servers)
 
     async def _finalize(self) -> int:
         status = await self._status()

@@ -7,33 +7,32 @@ name, so a cluster that was restored from another cluster's backup keeps a name 
 |---|---|
 | has no marker, and the cluster expects none | becomes the owner with its first write, unless another is faster |
 | lacks the marker that the cluster expects | changes nothing, because the mount or the prefix may be wrong |
-| is of release 0.4.0, which named no owner | becomes the owner, but only below `OWNED_FROM_LEVEL` |
+| names no owner | becomes the owner only if it is as old as the store (`formats/unowned_stores.py`) |
 | names another cluster | changes nothing |
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Final, Protocol
+from typing import Protocol
 
-from orch.core.state.snapshot import Snapshot
 from orch.model.errors import Unavailable
-
-OWNED_FROM_LEVEL: Final = 5
-"""A cluster below this level was created by a release whose marker names no owner. A restore keeps the level."""
 
 
 class MarkedStore(Protocol):
-    """What the rule needs of a store. An owner is None without a marker, and empty for a store of release 0.4.0."""
+    """What the rule needs of a store. An owner is None without a marker, and empty for a store that names none."""
 
     async def owner(self) -> str | None:
         """The owner that the marker names now."""
 
     async def has_unmarked_data(self) -> bool:
-        """Whether the store, if it has no marker, counts as written by release 0.4.0."""
+        """Whether the store, if it has no marker, counts as a used store without an owner."""
 
     def expects_marker(self) -> bool:
         """Whether this cluster has used such a store before."""
+
+    def is_inherited(self) -> bool:
+        """Whether the store is this cluster's if it names no owner."""
 
     async def claim(self) -> None:
         """Write this cluster's name into the marker."""
@@ -45,18 +44,7 @@ class MarkedStore(Protocol):
         """Why this cluster must not change a store that has this owner; empty for the owner itself."""
 
 
-def is_inherited(owner: str | None, state: Snapshot) -> bool:
-    """Whether the store is of release 0.4.0, and this cluster has not yet finalized its upgrade from that release."""
-    return owner == "" and state.level < OWNED_FROM_LEVEL
-
-
-async def confirm_owner(
-    store: MarkedStore,
-    state: Callable[[], Snapshot],
-    read_barrier: Callable[[], Awaitable[object]],
-    *,
-    will_write: bool,
-) -> bool:
+async def confirm_owner(store: MarkedStore, read_barrier: Callable[[], Awaitable[object]], *, will_write: bool) -> bool:
     """Check the store's owner, and claim the store if the rule allows. False means that the store stays unused.
 
     An unused store is claimed only if the cluster `will_write`, because a directory may not be mounted yet.
@@ -77,7 +65,7 @@ async def confirm_owner(
             await store.claim_unless_owned()
             owner = await store.owner()  # of two new clusters, only one has created the marker
         has_damaged_marker = is_unused and not owner  # such as an empty object
-        if has_damaged_marker or is_inherited(owner, state()):
+        if has_damaged_marker or (owner == "" and store.is_inherited()):
             await store.claim()
             return True
     if problem := store.rejection(owner):

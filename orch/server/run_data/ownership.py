@@ -12,7 +12,7 @@ from orch.model.errors import BadRequest
 from orch.model.run_data.stored import GARBAGE
 from orch.server.run_data.copies import Copies
 from orch.server.run_data.host import Host
-from orch.server.run_data.owner_rule import confirm_owner, is_inherited
+from orch.server.run_data.owner_rule import confirm_owner
 
 log: Final = logging.getLogger("orch.rundata")
 
@@ -33,7 +33,7 @@ class Ownership:
         """Raises: Unavailable unless the store is this cluster's, or is still unused. See `confirm_owner`."""
         if not self._copies.has_bucket:
             return
-        if await confirm_owner(self, self._host.state, self._host.read_barrier, will_write=will_write):
+        if await confirm_owner(self, self._host.read_barrier, will_write=will_write):
             self.has_owned = True
 
     async def problem(self, *, expects_marker: bool) -> str:
@@ -41,7 +41,7 @@ class Ownership:
         if not self._copies.has_bucket:
             return ""
         owner = await self.owner()
-        if is_inherited(owner, self._host.state()) or (owner is None and not expects_marker):
+        if (owner == "" and self.is_inherited()) or (owner is None and not expects_marker):
             return ""
         return self.rejection(owner)
 
@@ -67,13 +67,16 @@ class Ownership:
         return await self._copies.in_bucket(Bucket.owner)
 
     async def has_unmarked_data(self) -> bool:
-        return False  # release 0.4.0 wrote a marker here, although without an owner
+        return False  # every used store has a marker
 
     def expects_marker(self) -> bool:
         state = self._host.state()
         if self.has_owned or state.rows(GARBAGE):
             return True
         return stored.uses_bucket(state)
+
+    def is_inherited(self) -> bool:
+        return self._host.may_claim_unowned_stores()
 
     async def claim(self) -> None:
         await self._copies.in_bucket(Bucket.claim)

@@ -44,6 +44,9 @@ class StoreHost:
         is_proposed = any(isinstance(command, StateRestore) for command in replica.unapplied.values())
         return is_proposed or replica.store.restored > index
 
+    def may_claim_unowned_stores(self) -> bool:
+        return self._replica.opening.may_claim_unowned_stores()
+
     def now(self) -> int:
         return self._clock.now()
 

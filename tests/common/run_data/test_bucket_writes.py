@@ -131,7 +131,7 @@ async def test_a_cluster_yields_to_a_marker_that_appears_before_its_claim(bucket
         claim_unless_owned=lambda: asyncio.to_thread(claim_late),
         rejection=lambda found: marker.rejection("s3://ml", found, "first"),
     )
-    confirming = confirm_owner(store, lambda: SimpleNamespace(level=6), lambda: asyncio.sleep(0), will_write=True)
+    confirming = confirm_owner(store, lambda: asyncio.sleep(0), will_write=True)
     if owner == "first":
         assert await confirming
     else:

@@ -8,6 +8,7 @@ from orch.core.broker.order import standing_of
 from orch.model.allocs.alloc import AllocMetric, DesiredTransition
 from orch.model.command import ClusterMetadata
 from orch.model.jobs.resources import AllocatedDevice
+from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import DeviceGroup, DeviceInstance
 from orch.model.runs.calls import ARRAY_KEY
 from orch.model.scheduling.waiting import QUOTA_KEY, WORKER_KEY, Claim, QueueTerms, Reservation, Waiting
@@ -109,7 +110,7 @@ def test_a_worker_gives_up_its_card_when(held, claimed, gives_way):
 def test_a_team_with_a_smaller_share_gets_the_place_for(head, age, gives_way):
     worker = replace(WORKER, create_time=NOW - age)
     store = store_of(array(), NODE, worker, Namespace(name="team"), head, replace(FULL, namespace="team"))
-    state = after(store, ClusterMetadata(cluster_id="c", accounting_start=1))
+    state = after(store, ClusterMetadata(cluster_id="c", level=FORMAT_VERSION, accounting_start=1))
     assert should_give_way(state, array(), worker, now=NOW) == gives_way
 
 

@@ -1,4 +1,4 @@
-"""What a registration, a plan and a higher count take from the stored job, its namespace and the feature level."""
+"""What a registration, a plan and a higher count take from the stored job and its namespace."""
 
 import pytest
 

@@ -129,9 +129,9 @@ def test_rename_of_a(request_fields, old, new, is_rejected):
 
 
 def test_only_a_new_cluster_starts_at_the_newest_level():
-    new, old = StateStore(), store_of(level=4)
+    new, old = StateStore(), store_of(level=FORMAT_VERSION - 1)
     levels = [after(store, *bootstrap(store.snapshot(), now=1, ids=lambda: "c")).level for store in (new, old)]
-    assert levels == [FORMAT_VERSION, 4]
+    assert levels == [FORMAT_VERSION, FORMAT_VERSION - 1]
 
 
 def test_the_revocations_of_another_region_delete_the_token():

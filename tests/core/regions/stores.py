@@ -8,6 +8,7 @@ from orch.core.state.store import StateStore
 from orch.model import command as commands
 from orch.model.command_base import Command
 from orch.model.encoding.codec import decode_command, encode_command
+from orch.model.levels import FORMAT_VERSION
 from orch.model.tenants.security import ACLToken
 
 
@@ -18,7 +19,7 @@ def write(store: StateStore, *written: Command) -> StateStore:
 
 
 def cluster(name: str, *written: Command) -> StateStore:
-    return write(StateStore(), commands.ClusterMetadata(cluster_id=f"id-{name}"), *written)
+    return write(StateStore(), commands.ClusterMetadata(cluster_id=f"id-{name}", level=FORMAT_VERSION), *written)
 
 
 def token(name: str, **fields: Any) -> Command:

@@ -17,8 +17,7 @@ from orch.core.state.rows.tables import Tables
 from orch.core.state.run_data import named_data
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.tenants.revocations import commands_to_store, revocations
-from orch.model.command import ClusterMetadata, RestorePartUpload, StateRestore
-from orch.model.levels import FORMAT_VERSION
+from orch.model.command import RestorePartUpload, StateRestore
 from orch.model.serving.endpoints import EndpointToken
 from orch.model.values import DAY
 from orch.sdk.client.sync_client import Client
@@ -36,30 +35,26 @@ OPTIONS = {"acl_enabled": "1", "authoritative_region": "eu"}
 GLOBAL = {"Type": "management", "Global": True}
 
 
-def current(*commands):
-    return cluster("eu", ClusterMetadata(cluster_id="id-eu", level=FORMAT_VERSION), *commands)
-
-
 def revoke(store, accessor, now=0):
     return write(store, *DeleteToken(accessor_id=accessor).decide(store.snapshot(), Context(now=now, ids=str)).commands)
 
 
 def test_only_a_global_token_leaves_a_record():
-    assert not revocations(revoke(current(token("a", is_global=False)), "a").snapshot())
-    assert [one.accessor_id for one in revocations(revoke(current(token("a")), "a").snapshot())] == ["a"]
+    assert not revocations(revoke(cluster("eu", token("a", is_global=False)), "a").snapshot())
+    assert [one.accessor_id for one in revocations(revoke(cluster("eu", token("a")), "a").snapshot())] == ["a"]
 
 
 def test_a_record_spares_a_later_upload_and_ends_after_the_expiry():
-    store = revoke(current(token("a", create_time=1, expiration_time=DAY), token("b")), "a")
+    store = revoke(cluster("eu", token("a", create_time=1, expiration_time=DAY), token("b")), "a")
     records = revocations(store.snapshot())
-    other = current(token("a", create_time=2))
+    other = cluster("eu", token("a", create_time=2))
     assert write(other, *commands_to_store(other.snapshot(), records, now=0)).snapshot().acl_token("a")
     assert [one.accessor_id for one in revocations(revoke(store, "b", now=3 * DAY).snapshot())] == ["b"]
     assert not commands_to_store(store.snapshot(), records, now=3 * DAY)
 
 
 def test_a_cluster_that_never_federated_gets_the_tokens_of_its_snapshot():
-    store = current(token("a"))
+    store = cluster("eu", token("a"))
     upload = RestorePartUpload(upload_id="u", number=0, data=saved(store))
     write(revoke(store, "a"), upload)
     assert store.after_restore(store.index + 1, StateRestore(upload_id="u", parts=1)).snapshot().acl_token("a")
@@ -69,8 +64,8 @@ def test_a_restore_names_the_deleted_tokens_that_have_no_record():
     def effects(state, earlier):
         return list(restore_effects(state, earlier, "eu", is_authoritative=False, now=2 * DAY))
 
-    earlier = current(token("member", is_global=False), token("expired", expiration_time=DAY), token("kept"))
-    [line] = effects(current(token("kept")).snapshot(), earlier.snapshot())
+    earlier = cluster("eu", token("member", is_global=False), token("expired", expiration_time=DAY), token("kept"))
+    [line] = effects(cluster("eu", token("kept")).snapshot(), earlier.snapshot())
     assert "member" in line and "works again" in line
     assert not effects(cluster("other").snapshot(), earlier.snapshot())
     tables = Tables()

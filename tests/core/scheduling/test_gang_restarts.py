@@ -14,7 +14,6 @@ from orch.core.state.workloads.outcome import job_outcome
 from orch.core.watchers import clients, nodes
 from orch.model.allocs.alloc import COMPLETE, FAILED, Allocation, TaskEvent, TaskState
 from orch.model.allocs.exit_rules import REQUEUE
-from orch.model.command import ClusterMetadata
 from orch.model.nodes.node import READY
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import SECOND
@@ -33,7 +32,6 @@ def restarts(attempts: int = 3, delay: int = 20) -> dict:
 def with_gang(size: int, members: int = 2, policy: dict | None = None, priority: int = 50, **options) -> World:
     world = World(size)
     world.write(bootstrap(world.store.snapshot(), now=world.now, ids=world.ids))
-    world.write((ClusterMetadata(cluster_id="c", level=5),))
     members = group(members, cpu=WHOLE_NODE, more=policy or restarts(), kill_after="3s", **LONG)
     world.submit("gang", members, more={"Priority": priority}, Gang=True, **options)
     world.wait(3)

@@ -19,6 +19,7 @@ from orch.model.command import ClusterMetadata
 from orch.model.command_base import Command, IdempotencyRecord
 from orch.model.encoding.codec import decode_command, encode_command
 from orch.model.errors import UserError
+from orch.model.levels import FORMAT_VERSION
 from tests.support.state_commands import FOUNDATION, any_command
 
 # A failing sequence is short enough to read as it is; shrinking it takes minutes.
@@ -80,7 +81,7 @@ def test_old_idempotency_records_are_evicted(monkeypatch: pytest.MonkeyPatch) ->
     store = StateStore()
     for index in range(1, 100):
         record = IdempotencyRecord(request_id=f"r{index}", answer=b"")
-        store.apply(index, ClusterMetadata(cluster_id="c", receipt=record))
+        store.apply(index, ClusterMetadata(cluster_id="c", level=FORMAT_VERSION, receipt=record))
         store.validate()
     kept = {row.request_id for row in store.snapshot().rows("receipts").values()}
     assert kept == {f"r{index}" for index in range(90, 100)}
@@ -91,7 +92,7 @@ def test_commands_without_a_record_also_evict_old_idempotency_records(monkeypatc
     store = StateStore()
     for index in range(1, 100):
         record = None if index % 3 else IdempotencyRecord(request_id=f"r{index}", answer=b"")
-        store.apply(index, ClusterMetadata(cluster_id="c", receipt=record))
+        store.apply(index, ClusterMetadata(cluster_id="c", level=FORMAT_VERSION, receipt=record))
         store.validate()
     assert {row.index for row in store.snapshot().rows("receipts").values()} == {90, 93, 96, 99}
 

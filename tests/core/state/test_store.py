@@ -301,7 +301,7 @@ def test_flapping_health_never_makes_the_healthy_count_negative() -> None:
     """A recovery is not counted (R-174), so a second failure must not decrement the healthy count."""
     store = founded()
     for healthy in (False, True, False):
-        report = replace(make_alloc("alloc0", "a"), deployment_status=AllocDeploymentStatus(healthy=healthy))
+        report = make_alloc("alloc0", "a", deployment_id="d1", deployment_status=AllocDeploymentStatus(healthy=healthy))
         store.apply(store.snapshot().index + 1, commands.AllocClientUpdate(alloc=(report,)))
         store.validate()
     found = store.snapshot().deployment("d1")

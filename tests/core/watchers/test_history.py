@@ -15,7 +15,9 @@ def test_gigabytes_stay_for_the_retention_and_small_outputs_longer():
     small, trained, large = rows = [job("a", 1, MIB), job("a", 2, MIB, 8000 * MIB), job("a", 3, 5000 * MIB)]
     assert decide(rows, days=6) == decide(rows, max_mb=1024, has_bucket=True) == HistoryUpdate()
     expected = HistoryUpdate(evicted_checkpoints=(trained.key,), evicted_outputs=(large.key,))
-    assert decide(rows, days=8) == decide(rows, max_mb=1024) == expected
+    update = decide(rows, days=8)
+    assert replace(update, reasons=()) == replace(decide(rows, max_mb=1024), reasons=()) == expected
+    assert [key for key, _ in update.reasons] == [trained.key, large.key]
     assert decide([small], days=1000, is_low=True) == HistoryUpdate()
 
 
@@ -28,8 +30,8 @@ def test_a_store_that_is_low_on_space_evicts_gradually_and_says_so():
 
 def test_the_largest_namespace_gives_way():
     rows = [job("b", 1, 10_000), *(job("a", number, 400 * MIB) for number in (2, 3, 4))]
-    assert decide(rows, days=8) == HistoryUpdate(evicted_outputs=(rows[1].key,))
-    assert decide(rows, max_jobs=3) == HistoryUpdate(purged=(rows[1].key,))
+    assert replace(decide(rows, days=8), reasons=()) == HistoryUpdate(evicted_outputs=(rows[1].key,))
+    assert replace(decide(rows, max_jobs=3), reasons=()) == HistoryUpdate(purged=(rows[1].key,))
 
 
 @pytest.mark.parametrize("piece", ["is_archived", "awaits_archive"])

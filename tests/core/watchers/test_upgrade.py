@@ -24,8 +24,6 @@ def node_of(age):
     previous_release=(node_of(1), FORMAT_VERSION - 1, True),
     previous_release_after_the_finalization=(node_of(1), FORMAT_VERSION, False),
     later_release=(node_of(-1), FORMAT_VERSION - 1, False),
-    this_release_after_a_skipped_release=(node_of(0), FORMAT_VERSION - 2, True),
-    old_release_after_a_skipped_release=(node_of(2), FORMAT_VERSION - 2, True),
     node_that_reports_no_levels=(make_node(), FORMAT_VERSION, True),
 )
 def test_registration_of(node, level, is_accepted):

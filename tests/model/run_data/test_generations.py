@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from orch.formats.state.replay import rules_at
 from orch.model.errors import NotFound
 from orch.model.run_data import generations as module
 from orch.model.run_data.generations import (
@@ -102,12 +103,12 @@ def test_without_a_good_generation_the_failure_that_a_start_has_loaded_stays():
     assert numbers(staying) == [5, 2, 1]
 
 
-def committed(text, room, **options):
+def committed(text, room, keep=kept):
     """The numbers of what stays after each generation of the text was committed in turn. `|` begins an attempt."""
     steps = [(attempt, kinds) for attempt, words in enumerate(text.split("|")) for kinds in words.split()]
     staying = []
     for number, (attempt, kinds) in enumerate(steps):
-        staying = kept([generation(number, kinds, attempt=attempt), *staying], room, **options)
+        staying = keep([generation(number, kinds, attempt=attempt), *staying], room)
     return numbers(staying)
 
 
@@ -124,7 +125,7 @@ def committed(text, room, **options):
     ),
 )
 def test_the_first_failure_may_have_the_only_whole_save_and_outlasts_a(text, room, staying, staying_at_level_5):
-    assert (committed(text, room), committed(text, room, level=5)) == (staying, staying_at_level_5)
+    assert (committed(text, room), committed(text, room, rules_at(5)[kept])) == (staying, staying_at_level_5)
 
 
 @cases("hours, staying", within_a_day=(8, [3, 2, 1, 0]), after_a_day=(9, [3, 2, 1]))
@@ -189,9 +190,12 @@ def test_users_learn_of_every_choice_but_that_of_a_good_newest_generation():
     declaration_after_an_exit=([KINDS["exit"], KINDS["declared"]], "declared", "", False),
     inherited_suspicion=([KINDS["inherited"]] * 2, "running", "changed", False),
     new_save_of_one_rank=([KINDS["inherited"], KINDS["running"]], "running", "", False),
-    running_in_release_0_4=([{}], "running", "", False),
-    exit_in_release_0_4=([{"is_final": True}], "exit", "", False),
-    cut_off_in_release_0_4=([{"is_final": True, "is_torn": True}], "failure", "the task ended during a save", True),
+    torn_without_a_reason=(
+        [{"origin": "failure", "is_torn": True}],
+        "failure",
+        "the task ended during a save",
+        True,
+    ),
 )
 def test_generation_with(parts, origin, suspicion, is_unsafe):
     records = tuple(DataRecord(name="", part=Part(ranks=len(parts), **fields)) for fields in parts)

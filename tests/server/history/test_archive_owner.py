@@ -67,7 +67,7 @@ def test_an_archive_of_an_earlier_release_is_inherited_only_before_the_upgrade_i
         path.unlink()
         with pytest.raises(Unavailable, match=r"release 0\.4\.0"):
             world.do(world.parts.server.history.archive_owner.confirm())
-        monkeypatch.setattr("orch.server.run_data.owner_rule.OWNED_FROM_LEVEL", 100)
+        monkeypatch.setattr("orch.formats.unowned_stores.UnownedStores.may_claim", lambda *_: True)
         world.client.put("/v1/operator/upgrade/finalize")
         assert path.exists()
 

@@ -157,13 +157,12 @@ def raft_state(call: Call) -> None:
     Applies the snapshot and the committed log entries, unless -last-index says otherwise.
     """
     from orch.common.storage.snapshots import SnapshotStore
-    from orch.core.state.snapshots.archive import load
-    from orch.core.state.store import StateStore
+    from orch.core.state.snapshots.archive import before_log, load
     from orch.model.command import StateRestore
 
     directory = Path(call.args[0])
     found = _recovered(directory)
-    store = StateStore()
+    store = before_log()
     if found.snapshot.index and (directory / "snapshots").is_dir():
         with _copied(directory, "snapshots") as copy:
             known = SnapshotStore(copy)

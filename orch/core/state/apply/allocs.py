@@ -54,13 +54,15 @@ def update_from_client(command: AllocClientUpdate, view: Snapshot, *, into: Tabl
         write_evals(command.evals, view, into=into)
 
 
-def _reported(existing: Allocation, report: Allocation, view: Snapshot) -> Allocation:
-    """The allocation with its client-reported fields updated.
+def is_for_other_deployment(report: Allocation, existing: Allocation) -> bool:
+    """Whether a plan, which was in the log when the leader checked the report, has moved the allocation."""
+    return report.deployment_id != existing.deployment_id
 
-    A plan that was in the log when the leader checked the report may have moved the allocation to another deployment.
-    """
+
+def _reported(existing: Allocation, report: Allocation, view: Snapshot) -> Allocation:
+    """The allocation with its client-reported fields updated."""
     index = view.index
-    is_outdated = report.deployment_id != existing.deployment_id and view.level >= 5
+    is_outdated = view.rule(is_for_other_deployment)(report, existing)
     health = None if is_outdated else report.deployment_status
     updated = replace(
         existing,

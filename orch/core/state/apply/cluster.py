@@ -42,8 +42,9 @@ def update_config(command: SchedulerConfigUpdate, view: Snapshot, *, into: Table
 def record_cluster(command: ClusterMetadata, view: Snapshot, *, into: Tables) -> None:
     """Give the cluster its identity, once, raise its feature level, and start usage accounting."""
     if not view.cluster_id:
-        into.cluster_meta.put(ClusterIdentity(cluster_id=command.cluster_id, create_time=command.create_time))
-    if command.level > view.level:
+        identity = ClusterIdentity(cluster_id=command.cluster_id, create_time=command.create_time, level=command.level)
+        into.cluster_meta.put(identity)
+    elif command.level > view.level:
         into.cluster_meta.put(replace(view.rows("cluster_meta")["cluster"], level=command.level))
     if command.accounting_start:
         start_accounting(command.accounting_start, into=into)
@@ -54,8 +55,7 @@ def upsert_namespaces(command: NamespaceUpsert, view: Snapshot, *, into: Tables)
     for namespace in command.namespaces:
         if namespace.quota and view.quota(namespace.quota) is None:
             raise NotFound(f'the quota "{namespace.quota}" of namespace "{namespace.name}" does not exist')
-        if command.purges:
-            purge_namesake(namespace.name, view, into=into)
+        view.rule(purge_namesake)(namespace.name, view, into=into)
         into.namespaces.put(stamped(namespace, view.namespace(namespace.name), view.index))
 
 
@@ -66,17 +66,16 @@ def delete_namespaces(command: NamespaceDelete, view: Snapshot, *, into: Tables)
             raise Conflict("the default namespace cannot be deleted")
         if view.namespace(name) is None:
             raise NotFound("namespace not found: see `orch namespace list`")
-        _check_empty(name, view, purges=command.purges)
+        _check_empty(name, view)
         into.namespaces.delete(name)
-        if command.purges:
-            purge_namespace(name, view, into=into)
+        view.rule(purge_namespace)(name, view, into=into)
 
 
-def _check_empty(name: str, view: Snapshot, *, purges: bool) -> None:
+def _check_empty(name: str, view: Snapshot) -> None:
     job = next((job.id for job in view.jobs(name) if job.status != DEAD), None)
     if job is not None:
         raise Conflict(f'namespace "{name}" has non-terminal jobs, such as "{job}": stop them first')
-    if obstacles := data_obstacles(name, view, purges=purges):
+    if obstacles := data_obstacles(name, view):
         raise Conflict("\n".join(obstacles))
 
 

@@ -97,8 +97,11 @@ def _is_endpoint_without_canaries(found: Deployment, view: Snapshot) -> bool:
     if job is None or job.endpoint is None:
         return False
     canaries = [view.alloc(alloc_id) for group in found.task_groups.values() for alloc_id in group.placed_canaries]
-    if view.level < 6:
-        return not canaries
+    return view.rule(has_no_canary_left)(canaries)
+
+
+def has_no_canary_left(canaries: list[Allocation | None]) -> bool:
+    """Whether each placed canary is stopped, or is collected and so None."""
     return all(canary is None or canary.is_server_terminal for canary in canaries)
 
 

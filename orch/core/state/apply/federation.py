@@ -77,18 +77,18 @@ def replicate(command: ObjectsReplicate, view: Snapshot, *, into: Tables) -> Non
     """Write copies of the authoritative region's objects. An object that is in use in this region is not deleted."""
     for change in command.changes:
         table = into.all[change.table]
-        purges = command.purges and table is into.namespaces
+        is_namespace = table is into.namespaces
         for key in change.deleted:
-            if not used_by(view, change.table, key, purges=purges):
+            if not used_by(view, change.table, key):
                 table.delete(key)
-                if purges:
-                    purge_namespace(key, view, into=into)
+                if is_namespace:
+                    view.rule(purge_namespace)(key, view, into=into)
         rows: tuple[Any, ...] = unpack(change.rows, ROWS[change.table]) if change.rows else ()
         for row in rows:
             if table is into.acl_token and is_revoked(view, row):
                 continue
-            if purges:
-                purge_namesake(row.name, view, into=into)
+            if is_namespace:
+                view.rule(purge_namesake)(row.name, view, into=into)
             table.put(stamped(row, table.rows.get(table.key_of(row)), view.index))
         if rows and change.table == "acl_token" and not view.acl_bootstrap_index():
             # Otherwise any caller could bootstrap this region once it stops following.
@@ -105,13 +105,13 @@ def stop_replication(command: ReplicationStop, view: Snapshot, *, into: Tables) 
     into.all["federation"].put(replace(federation_state(view), is_following=False))
 
 
-def used_by(view: Snapshot, table: str, key: str, *, purges: bool = True) -> str:
+def used_by(view: Snapshot, table: str, key: str) -> str:
     """What in this region depends on a replicated object, as a plural noun; empty if nothing does."""
     uses: dict[str, Iterable[bool]] = {}
     if table == "namespaces":
         uses = {
             "jobs": (job.status != DEAD for job in view.jobs(key)),
-            "variables": (bool(lasting_variables(key, view, purges=purges)),),
+            "variables": (bool(lasting_variables(key, view)),),
             "volumes": [one.namespace == key for one in view.csi_volumes()]
             + [one.namespace == key for one in view.host_volumes()],
             "named data": (bool(view.data_names(key)),),

@@ -41,7 +41,7 @@ def register_job(command: JobRegister, view: Snapshot, *, into: Tables) -> None:
     job = command.job
     if view.dispatched_job(job.namespace, job.parent_id, command.idempotency_token) is not None:
         return
-    check_release(view, job)
+    view.rule(check_release)(view, job)
     existing = view.job(job.namespace, job.id)
     if existing is not None and (command.preserve_counts or command.preserve_resources):
         job = preserve(job, existing, counts=command.preserve_counts, resources=command.preserve_resources)

@@ -35,7 +35,6 @@ from orch.model.jobs.holds import JobHold
 from orch.model.jobs.job import DEAD, RUNNING, Job
 from orch.model.run_data.data_refs import DataRef, OutputRef, all_inputs, published_by, sources_of, tasks_of
 from orch.model.run_data.named_data import (
-    NAMES_FROM_LEVEL,
     DataName,
     DataNoteUpdate,
     DataShareUpdate,
@@ -180,7 +179,7 @@ def follow_jobs(command: Command, view: Snapshot, start: int, *, into: Tables) -
     The command's changes begin at position `start` of the journal.
     Raises: BadRequest if a submitted job names an input that has been deleted since its request was checked.
     """
-    if into.jobs.modified != view.index or view.level < NAMES_FROM_LEVEL:
+    if into.jobs.modified != view.index:
         return
     changes = [change for change in into.journal.changes[start:] if change.table is into.jobs]
     # A job may change several times in one entry. Its first change has the job as it was before the command.

@@ -164,7 +164,7 @@ def _rewrite(allocs: Iterable[Allocation], view: Snapshot, *, into: Tables) -> l
             raise Conflict(f'allocation "{alloc.id}" belongs to job "{existing.job_id}", not to "{alloc.job_id}"')
         written = _changed(alloc, existing, view.index)
         if written.is_terminal or written.termination_reason:
-            written = with_loss(with_reason(written, existing, _why_stopped(existing, view)), view)
+            written = view.rule(with_loss)(with_reason(written, existing, _why_stopped(existing, view)))
         newest[alloc.id] = written
         changes.append((existing, written))
     count_progress(changes, view, into=into)

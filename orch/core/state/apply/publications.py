@@ -14,7 +14,9 @@ from orch.core.state.rows.tables import JobKey, Tables
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import collected_job
 from orch.model.jobs.holds import dependencies_of
-from orch.model.run_data.named_data import ORIGINS_FROM_LEVEL, Publication
+from orch.model.jobs.job import Job
+from orch.model.jobs.job_history import JobHistory
+from orch.model.run_data.named_data import Publication
 
 
 def follow_jobs(view: Snapshot, start: int, *, into: Tables) -> None:
@@ -26,19 +28,31 @@ def follow_jobs(view: Snapshot, start: int, *, into: Tables) -> None:
             continue
         if table is into.jobs and before is None:
             _meet_namesake(key, view, into=into)
-        elif view.level < ORIGINS_FROM_LEVEL:
-            if _is_gone(view, key[:2]):
-                into.data_publications.delete(key[:2])
-        elif before is not None:
-            dependencies = dependencies_of(before) if table is into.jobs else before.after
-            if view.job(*key[:2]) is None:
-                _leave_former(key[:2], dependencies, view, is_newest=table is into.jobs, into=into)
-            elif table is into.jobs and dependencies == dependencies_of(after):
-                continue
-            _forget([key[:2], *((key[0], job_id) for job_id in dependencies)], view, into=into)
+        else:
+            view.rule(follow_change)(key[:2], view, before, after, into=into)
 
 
-def _is_gone(view: Snapshot, key: JobKey) -> bool:
+def follow_change(
+    key: JobKey, view: Snapshot, before: Job | JobHistory | None, after: Job | JobHistory | None, *, into: Tables
+) -> None:
+    """Follow a change of a job's row, or of a row of its history."""
+    if before is None:
+        return
+    dependencies = dependencies_of(before) if isinstance(before, Job) else before.after
+    if view.job(*key) is None:
+        _leave_former(key, dependencies, view, is_newest=isinstance(before, Job), into=into)
+    elif isinstance(after, Job) and dependencies == dependencies_of(after):
+        return
+    _forget([key, *((key[0], job_id) for job_id in dependencies)], view, into=into)
+
+
+def outlasts_namesake(key: JobKey, tables: Tables) -> bool:
+    """Whether a job's publication stays when a new job takes its ID."""
+    return _has_dependants(key, tables)
+
+
+def is_gone(view: Snapshot, key: JobKey) -> bool:
+    """Whether neither the state nor its history has the job."""
     return view.job(*key) is None and collected_job(view, *key) is None
 
 
@@ -51,7 +65,7 @@ def _meet_namesake(key: JobKey, view: Snapshot, *, into: Tables) -> None:
     """The dependants of the earlier job keep its versions until the new job has succeeded."""
     if (row := into.data_publications.rows.get(key)) is None:
         return
-    if view.level >= ORIGINS_FROM_LEVEL and _has_dependants(key, into):
+    if view.rule(outlasts_namesake)(key, into):
         into.data_publications.put(replace(row, after=(), is_former=True))
     else:
         into.data_publications.delete(key)
@@ -61,7 +75,7 @@ def _meet_namesake(key: JobKey, view: Snapshot, *, into: Tables) -> None:
 def _leave_former(key: JobKey, after: tuple[str, ...], view: Snapshot, *, is_newest: bool, into: Tables) -> None:
     """A row of history may be that of an earlier namesake, so such a row replaces no former publication."""
     row = into.data_publications.rows.get(key) or Publication(namespace=key[0], job_id=key[1])
-    if _has_dependants(key, into) and (is_newest or (_is_gone(view, key) and not row.is_former)):
+    if _has_dependants(key, into) and (is_newest or (is_gone(view, key) and not row.is_former)):
         into.data_publications.put(replace(row, after=after, is_former=True))
 
 
@@ -71,6 +85,6 @@ def _forget(keys: Iterable[JobKey], view: Snapshot, *, into: Tables) -> None:
     while waiting:
         key = waiting.pop()
         row = into.data_publications.rows.get(key)
-        if row is not None and _is_gone(view, key) and not _has_dependants(key, into):
+        if row is not None and is_gone(view, key) and not _has_dependants(key, into):
             into.data_publications.delete(key)
             waiting += [(key[0], job_id) for job_id in row.after]

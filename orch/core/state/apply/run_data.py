@@ -20,7 +20,7 @@ from orch.model.command_base import Command
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, NotFound
 from orch.model.jobs.job import SERVICE, Job
 from orch.model.jobs.job_history import DIRECTORY, HISTORY, OUTPUT_PREFIX
-from orch.model.run_data.generations import FROM_LEVEL, Room, kept
+from orch.model.run_data.generations import Room, kept
 from orch.model.run_data.names import ARCHIVE_PREFIXES, PACKAGES_PREFIX, variable_path
 from orch.model.run_data.stored import (
     FINAL_NUMBER,
@@ -31,18 +31,16 @@ from orch.model.run_data.stored import (
     DataRecord,
     DataSweep,
     DataUsage,
-    Generation,
     Hold,
     JobKey,
     Owner,
     Part,
-    is_restorable,
     release_in,
 )
 from orch.model.runs.arrays import holds_items, is_array
 
 KEPT_GENERATIONS: Final = 2
-"""Of those that still lack a rank, and at level 4 also of the complete generations."""
+"""Of those that still lack a rank."""
 BYTES_PER_RECORD: Final = 64
 """A namespace's limit allows one record for so many bytes, because empty and equal records take the servers' memory."""
 _ADVICE: Final = "purge finished jobs with `orch job stop -purge`, or have the limit raised"
@@ -149,16 +147,12 @@ def _is_overtaken(owner: Owner, part: Part, tables: Tables) -> bool:
     return any(other and other.attempt == part.attempt and other.number > part.number for other in others)
 
 
-def _kept_at_level_4(complete: list[Generation], count: int) -> list[Generation]:
-    return [*complete[:1], *list(filter(is_restorable, complete))[:count]]
-
-
 def _prune(owner: Owner, part: Part, room: Room, view: Snapshot, *, into: Tables) -> None:
     """Keep the generations of a slot for which there is room, and what may still be completed."""
     in_slot = stored.partial_generations(into.records_by_slot.find((owner, part.slot)))
     complete = list(filter(stored.is_complete, in_slot))
     count = 1 if room is Room.LEAST else KEPT_GENERATIONS
-    staying = kept(complete, room, view.level) if view.level >= FROM_LEVEL else _kept_at_level_4(complete, count)
+    staying = view.rule(kept)(complete, room)
     for generation in complete:
         if generation not in staying:
             _drop(generation, "discarded", view, into=into)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from itertools import repeat
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeVar, final
@@ -30,6 +30,7 @@ from orch.model.jobs.job_history import HISTORY, HistoryKey, JobHistory
 from orch.model.jobs.policies import ScalingPolicy
 from orch.model.jobs.service import ServiceRegistration
 from orch.model.jobs.webhook import DEGRADED_JOBS, NOTIFICATIONS, WEBHOOKS, DegradedJob, Notification, Webhook
+from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import Node, NodePool
 from orch.model.regions.federation import FederationState, Region, RevokedToken
 from orch.model.regions.multiregion import Offer, Overflow, RegionRollout, RolloutPart
@@ -215,10 +216,17 @@ class Table(Rows[K, R]):
             follower.follow(key, current, record, self._journal.index)
 
 
+Rules = Mapping[Callable[..., Any], Callable[..., Any]]
+"""Functions of the state machine, each with the function that takes its place (`Snapshot.rule`)."""
+
+
 class Tables:
     """All tables of one cluster. Only the functions in `apply/` write to them, through their `into` parameter."""
 
-    def __init__(self) -> None:
+    def __init__(self, unnamed_level: int = FORMAT_VERSION) -> None:
+        self.unnamed_level = unnamed_level
+        """The feature level until the cluster has its identity."""
+        self.old_rules: Rules = {}
         journal = self.journal = Journal()
         self.nodes: Table[str, Node] = Table("nodes", attrgetter("id"), journal)
         self.node_pools: Table[str, NodePool] = Table("node_pools", attrgetter("name"), journal)

@@ -209,7 +209,7 @@ def _published(state: Snapshot, namespace: str, ancestor: Ancestor, name: str) -
         return 0 if is_about_to_end else dict(publication.versions).get(name, 0)
     if ancestor.job is not None:
         return 0
-    # A job that was purged below level 6 has left no row, but its versions name the job.
+    # A purged job may have left no row, but its versions name the job.
     versions = state.versions_published_by(namespace, ancestor.job_id)
     return max((version.number for version in versions if version.name == name), default=0)
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import NotFound
 from orch.model.jobs.job import DEAD, Job
-from orch.model.run_data.generations import FROM_LEVEL, Room, by_preference, by_slot, kept
+from orch.model.run_data.generations import Room, by_preference, by_slot, kept
 from orch.model.run_data.names import release_of
 from orch.model.run_data.segments import LAYOUTS, SEGMENTS, Segment
 from orch.model.run_data.spans import masks_in
@@ -28,7 +28,6 @@ from orch.model.run_data.stored import (
     JobKey,
     Owner,
     RecordKey,
-    is_restorable,
     upload_name,
 )
 from orch.model.runs.arrays import holds_items, is_array
@@ -156,11 +155,7 @@ def needed_generations(state: Snapshot, owner: Owner) -> list[Generation]:
     """The generations of a job that stay at any limit."""
     needed = []
     for in_slot in by_slot(generations(state, owner)):
-        if state.level >= FROM_LEVEL:
-            needed += kept(in_slot, Room.LEAST, state.level)
-        else:  # every server must compute the same result, so the rule of the older release holds
-            restorable = list(filter(is_restorable, in_slot))
-            needed += [in_slot[0], *restorable[:1]]
+        needed += state.rule(kept)(in_slot, Room.LEAST)
     return needed
 
 

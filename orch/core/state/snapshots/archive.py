@@ -19,7 +19,7 @@ from orch.core.state.snapshots.pieces import ROWS, Head, Piece, read_pieces, sta
 from orch.core.state.store import StateStore
 from orch.model.encoding.codec import pack
 from orch.model.jobs.resources import AllocatedResources
-from orch.model.levels import FORMAT_VERSION
+from orch.model.levels import FIRST_LEVEL, FORMAT_VERSION
 
 PIECE: Final = 250
 """Rows per snapshot part. Encoding a part blocks other threads for about half a millisecond."""
@@ -70,7 +70,13 @@ def load(parts: Iterable[bytes], newest: int = FORMAT_VERSION) -> StateStore:
     """
     head, tables = read_pieces(parts, newest)
     marks = {name: mark for name, mark in head.marks.items() if name in ROWS}  # the next release lists its empty tables
-    return StateStore.restore(head.index, marks, tables, offset=head.offset, restored=head.restored)
+    level = max(head.format, FIRST_LEVEL)
+    return StateStore.restore(head.index, marks, tables, offset=head.offset, restored=head.restored, level=level)
+
+
+def before_log() -> StateStore:
+    """The state to which a log without a snapshot is applied. Any release may have written that log."""
+    return StateStore(FIRST_LEVEL)
 
 
 def digest(store: StateStore) -> str:

@@ -10,12 +10,12 @@ import msgspec
 from msgspec.structs import replace
 
 from orch.core.state.rows.intern import interned_strings
+from orch.formats.state.rows import has_fingerprint, upgraded_rows
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.packed_metric import packed_metric
 from orch.model.allocs.task_states import packed
 from orch.model.command_base import IdempotencyRecord
 from orch.model.encoding.codec import pack, unpack
-from orch.model.encoding.legacy import upgraded_evaluation, upgraded_node
 from orch.model.encoding.schemas import check_fields, fingerprint
 from orch.model.errors import StorageError
 from orch.model.jobs.history import (
@@ -34,7 +34,7 @@ from orch.model.jobs.policies import ScalingPolicy
 from orch.model.jobs.resources import AllocatedResources
 from orch.model.jobs.service import ServiceRegistration
 from orch.model.jobs.webhook import DegradedJob, Notification, Webhook
-from orch.model.levels import FIRST_LEVEL, FORMAT_VERSION
+from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import Node, NodePool
 from orch.model.regions.federation import FederationState, Region, RevokedToken
 from orch.model.regions.multiregion import Offer, Overflow, RegionRollout, RolloutPart
@@ -153,7 +153,7 @@ def state_schema() -> int:
 
 
 def read_pieces(parts: Iterable[bytes], newest: int = FORMAT_VERSION) -> tuple[Head, dict[str, list[Any]]]:
-    """The header, and the rows of each table.
+    """The header, and the rows of each table in their present form. Every snapshot is read through this function.
 
     Raises: StorageError if the state's format is above `newest` or it is incomplete; NewerData for an unknown field.
     """
@@ -163,7 +163,7 @@ def read_pieces(parts: Iterable[bytes], newest: int = FORMAT_VERSION) -> tuple[H
         head = unpack(next(remaining, b""), Head)
         if not 1 <= head.format <= newest:
             raise StorageError(f"the snapshot has format {head.format}, and this version of orch reads up to {newest}")
-        may_be_newer = head.format >= FIRST_LEVEL and head.schema != state_schema()
+        may_be_newer = has_fingerprint(head.format) and head.schema != state_schema()
         for part in remaining:
             piece = unpack(part, Piece)
             if piece.table not in ROWS:
@@ -172,7 +172,7 @@ def read_pieces(parts: Iterable[bytes], newest: int = FORMAT_VERSION) -> tuple[H
                 what = f"the snapshot's table {piece.table!r}"
                 check_fields(part, Piece, what)
                 check_fields(piece.rows, ROWS[piece.table], what)
-            tables.setdefault(piece.table, []).extend(_rows(piece))
+            tables.setdefault(piece.table, []).extend(upgraded_rows(piece.table, _rows(piece), head.format))
     except msgspec.DecodeError as error:
         raise StorageError(f"the snapshot cannot be read: {error}") from error
     return head, tables
@@ -192,9 +192,7 @@ def without_keys(parts: Iterable[bytes]) -> Iterator[bytes]:
 def _rows(piece: Piece) -> Iterable[Any]:
     rows: tuple[Any, ...] = unpack(bytes(piece.rows), ROWS[piece.table])
     if piece.table == "nodes":
-        return [replace(upgraded_node(node), attributes=interned_strings(node.attributes)) for node in rows]
-    if piece.table == "evals":
-        return map(upgraded_evaluation, rows)
+        return [replace(node, attributes=interned_strings(node.attributes)) for node in rows]
     if not piece.uses:
         return rows
     names: dict[str, str] = {}

@@ -80,7 +80,8 @@ def read_state(command: StateRestore, view: Snapshot, index: int) -> Restored:
     except OrchError as error:
         raise UserError(str(error)) from error
     index = max(index, head.index + 1)
-    tables = Tables()
+    tables = Tables(view.level)
+    tables.old_rules = view.old_rules
     tables.journal.index = index
     rows["receipts"] = _idempotency_records(command, view, index)
     for name in ("regions", "federation"):  # a cluster restored from another's snapshot must not pose as that region

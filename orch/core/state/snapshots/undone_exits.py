@@ -39,11 +39,11 @@ def undone_exits(before: Snapshot, restored: Snapshot, rewound: Collection[Owner
         commits = {record.index for record in now}
         is_same_start = all(record.index in commits for record in then)
         if stored.owner_of(restored, owner[:2]) != owner:
-            if restored.level >= 5 and not is_same_start:  # a collected job keeps the exits that the snapshot has
-                result.dropped.extend(replace(record, is_history=True) for record in now if record not in then)
+            if not is_same_start:  # a collected job keeps the exits that the snapshot has
+                result.dropped.extend(restored.rule(exits_of_later_start)(now, then))
             continue
         # A rank of the later start that has finished by itself does not run again.
-        continues = restored.level >= 5 and owner not in rewound and all(_runs(record, restored) for record in then)
+        continues = owner not in rewound and restored.rule(continues_later_start)(then, restored)
         if continues and not is_same_start:
             lasting += [record for record in now if _runs(record, restored) and not _was_stopped(record, before)]
         for generation in (then,) if owner in rewound else (then, now):
@@ -55,6 +55,16 @@ def undone_exits(before: Snapshot, restored: Snapshot, rewound: Collection[Owner
             if undone and stored.is_complete(generation):
                 result.added.extend(_renumbered(generation))
     return result._replace(lasting=tuple(lasting))
+
+
+def exits_of_later_start(now: Generation, then: Generation) -> list[DataRecord]:
+    """The exits of a collected job that the snapshot lacks, as history stores them."""
+    return [replace(record, is_history=True) for record in now if record not in then]
+
+
+def continues_later_start(then: Generation, restored: Snapshot) -> bool:
+    """Whether the ranks with an exit in the snapshot were running again when the snapshot was taken."""
+    return all(_runs(record, restored) for record in then)
 
 
 def is_undone_exit(record: DataRecord, state: Snapshot) -> bool:

@@ -49,19 +49,23 @@ NAMESPACE_OF: Final[Mapping[str, Callable[[Any], str]]] = {
 """The tables whose rows have no field `namespace`."""
 
 
-def lasting_variables(name: str, view: Snapshot, *, purges: bool = True) -> list[str]:
-    """The variable paths that would outlast the namespace. With `purges`, a run's variable goes with its job."""
-    owners = (job for job in view.jobs(name) if purges and OWN_VARIABLE_KEY in job.meta)
-    of_runs = {variable_path(job.id, release_of(job)) for job in owners} | releases.release_variables(view, name)
-    return [variable.path for variable in view.variables(name) if variable.path not in of_runs]
+def lasting_variables(name: str, view: Snapshot) -> list[str]:
+    """The variable paths that would outlast the namespace."""
+    purged = {*view.rule(variables_of_runs)(name, view), *releases.release_variables(view, name)}
+    return [variable.path for variable in view.variables(name) if variable.path not in purged]
 
 
-def data_obstacles(name: str, view: Snapshot, *, purges: bool = True) -> list[str]:
+def variables_of_runs(name: str, view: Snapshot) -> list[str]:
+    """The paths of the variables that go with their jobs."""
+    return [variable_path(job.id, release_of(job)) for job in view.jobs(name) if OWN_VARIABLE_KEY in job.meta]
+
+
+def data_obstacles(name: str, view: Snapshot) -> list[str]:
     """A message for each kind of data that the user must delete before the namespace."""
     kinds = {
         "CSI volume": [f'"{volume.id}"' for volume in view.csi_volumes() if volume.namespace == name],
         "host volume": [f'"{volume.name}" ({volume.id})' for volume in view.host_volumes() if volume.namespace == name],
-        "variable": [f'"{path}"' for path in lasting_variables(name, view, purges=purges)],
+        "variable": [f'"{path}"' for path in lasting_variables(name, view)],
         "data name": sorted(f'"{one.name}"' for one in view.data_names(name)),
     }
     messages = []
@@ -87,7 +91,7 @@ def purge_namespace(name: str, view: Snapshot, *, into: Tables) -> None:
 
 def purge_namesake(name: str, view: Snapshot, *, into: Tables) -> None:
     """Before a namespace is created: set the usage totals of a deleted namesake aside, under a name that is invalid
-    for a namespace. Release 0.3.0 also left the namesake's jobs."""
+    for a namespace, and delete any finished jobs that the namesake has left."""
     if view.namespace(name) is not None or any(job.status != DEAD for job in view.jobs(name)):
         return
     usage = view.namespace_usage(name)

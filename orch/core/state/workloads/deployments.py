@@ -50,12 +50,12 @@ def write_status(update: DeploymentStatusUpdate, view: Snapshot, *, into: Tables
         modify_index=view.index,
         modify_time=update.updated_at,
     )
-    into.deployment.put(_with_verdicts(updated) if updated.is_verdict and view.level >= 5 else updated)
+    into.deployment.put(view.rule(with_verdicts)(updated) if updated.is_verdict else updated)
     if update.status == states.SUCCESSFUL:
         set_stable(found.namespace, found.job_id, found.job_version, True, view, into=into)
 
 
-def _with_verdicts(failed: Deployment) -> Deployment:
+def with_verdicts(failed: Deployment) -> Deployment:
     """A multi-region rollout fails as a whole, and so does a deployment without an unhealthy group to blame."""
     groups = dict(failed.task_groups)
     rejected = failed.failed_groups
@@ -89,7 +89,7 @@ def write_planned(planned: Deployment, view: Snapshot, *, into: Tables) -> None:
             planned = replace(planned, status=existing.status, status_description=existing.status_description)
         planned = replace(planned, lacks_capacity=existing.lacks_capacity)
         merged = dict(existing.task_groups)
-        is_scaled = planned.job_version > existing.job_version and view.level >= 5
+        is_scaled = view.rule(has_new_count)(planned, existing)
         for name, group in planned.task_groups.items():
             merged[name] = _merge_group(merged.get(name), group, is_scaled=is_scaled)
         into.deployment.put(
@@ -97,6 +97,11 @@ def write_planned(planned: Deployment, view: Snapshot, *, into: Tables) -> None:
         )
     if planned.status == states.SUCCESSFUL:
         set_stable(planned.namespace, planned.job_id, planned.job_version, True, view, into=into)
+
+
+def has_new_count(planned: Deployment, existing: Deployment) -> bool:
+    """Whether the deployment moves to a new version of its job, which only a new count makes it do."""
+    return planned.job_version > existing.job_version
 
 
 def _merge_group(old: GroupDeployment | None, new: GroupDeployment, *, is_scaled: bool) -> GroupDeployment:

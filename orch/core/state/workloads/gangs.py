@@ -55,9 +55,9 @@ def evicted_with(evicted: Iterable[Allocation], view: Snapshot) -> list[Allocati
     ]
 
 
-def with_loss(alloc: Allocation, view: Snapshot) -> Allocation:
+def with_loss(alloc: Allocation) -> Allocation:
     """The allocation with the reason `lost` if it is a member that never reported its exit after its gang's stop."""
-    if alloc.client_status == LOST and alloc.termination_reason == Reason.GANG and view.level >= 5:
+    if alloc.client_status == LOST and alloc.termination_reason == Reason.GANG:
         return replace(alloc, termination_reason=Reason.LOST.value)
     return alloc
 

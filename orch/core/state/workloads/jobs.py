@@ -121,12 +121,13 @@ def _first_version(job: Job, view: Snapshot, *, into: Tables) -> Job:
 
 
 def _next_version(job: Job, existing: Job, view: Snapshot, *, keep_version: bool) -> Job:
+    rejected = existing.rejected_groups if keep_version else view.rule(rejected_groups)(job, existing, view) or NIL
     new = job.changed(
         create_index=existing.create_index,
         modify_index=view.index,
         job_modify_index=existing.job_modify_index if keep_version else view.index,
         version=job.version if keep_version else max(job.version, existing.version + 1),
-        rejected_groups=existing.rejected_groups if keep_version else rejected_groups(job, existing, view) or NIL,
+        rejected_groups=rejected,
     )
     return new.changed(status=job_status(new, view))
 
@@ -146,7 +147,7 @@ def _extend_summary(job: Job, view: Snapshot, *, into: Tables) -> None:
 def _write_version(job: Job, view: Snapshot, *, into: Tables) -> None:
     others = [found for found in view.job_versions(job.namespace, job.id) if found.version != job.version]
     versions = sorted([job, *others], key=lambda version: -version.version)
-    surplus = _surplus_versions(versions, view)
+    surplus = view.rule(surplus_versions)(versions, view)
     into.job_version.put(tuple(version for version in versions if version.version not in surplus))
     for version in versions if surplus else ():
         if version.version in surplus:
@@ -167,22 +168,19 @@ def drop_kept_versions(namespace: str, job_id: str, view: Snapshot, *, into: Tab
             into.kept_version.delete((namespace, job_id, version.version))
 
 
-def _surplus_versions(versions: list[Job], view: Snapshot) -> set[int]:
+def surplus_versions(versions: list[Job], view: Snapshot) -> set[int]:
     """The versions to prune: the oldest untagged versions, except the newest stable version (R-105)."""
     untagged = [version for version in versions if version.version_tag is None]
     if len(untagged) <= TRACKED_VERSIONS:
         return set()
     stable = next((version for version in untagged if version.stable), None)
     stable_first = sorted(untagged, key=lambda version: version is not stable)
-    if view.level < 5:
-        return {untagged[TRACKED_VERSIONS - (untagged[TRACKED_VERSIONS] is stable)].version}
     surplus = {version.version for version in stable_first[TRACKED_VERSIONS:]} - _release_versions(untagged, view)
-    if view.level >= 6:
-        surplus -= set(_repair_limits(versions, surplus))
+    surplus -= set(view.rule(repair_limits)(versions, surplus))
     return surplus - set(_separators(versions, surplus))
 
 
-def _repair_limits(versions: Sequence[Job], surplus: Container[int]) -> Iterator[int]:
+def repair_limits(versions: Sequence[Job], surplus: Container[int]) -> Iterator[int]:
     """The versions without which repair would find a stable version from before a stop, or before an empty group.
 
     For example, version 0 was stable, version 1 stopped the job, and every later release has failed. The history keeps

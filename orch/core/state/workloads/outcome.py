@@ -53,7 +53,7 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     hold = view.job_hold(job.namespace, job.id)
     if hold is not None and hold.failure and not job.stop:
         return Outcome(status=FAILED, reason=Reason.DEPENDENCY, message=hold.failure, exit_code=1)
-    if job.status == DEAD and has_items(job) and view.level >= 5 and _was_scaled_to_zero(view, job):
+    if job.status == DEAD and has_items(job) and view.rule(was_scaled_to_zero)(view, job):
         return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was scaled to 0 workers", exit_code=1)
     slots = standing_allocs(view, job)
     missing = _missing(view, job, len(slots)) and not (is_array(job) and slots)
@@ -80,7 +80,7 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     return Outcome(status=UNKNOWN, reason=Reason.UNKNOWN, message=message, exit_code=1)
 
 
-def _was_scaled_to_zero(view: Snapshot, job: Job) -> bool:
+def was_scaled_to_zero(view: Snapshot, job: Job) -> bool:
     """Whether the job has count 0, and had not succeeded before. A stored version keeps its last status."""
     if any(group.count for group in job.task_groups):
         return False
@@ -92,8 +92,11 @@ def _was_scaled_to_zero(view: Snapshot, job: Job) -> bool:
 def standing_allocs(view: Snapshot, job: Job) -> list[Allocation]:
     """The allocations by which the job's latest run is judged."""
     slots = _slots(job, _allocs_of_run(view, job))
-    if not has_items(job) or view.level < 5:
-        return slots
+    return view.rule(without_surplus_workers)(slots, job) if has_items(job) else slots
+
+
+def without_surplus_workers(slots: list[Allocation], job: Job) -> list[Allocation]:
+    """The workers, except those that left a surplus slot before the newest worker was placed."""
     newest = max((alloc.create_index for alloc in slots), default=0)
     return [alloc for alloc in slots if not (_has_left_surplus_slot(alloc, job) and alloc.alloc_modify_index < newest)]
 

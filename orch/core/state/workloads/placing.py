@@ -42,8 +42,8 @@ def _place_block(block: list[Allocation], view: Snapshot, *, into: Tables) -> li
     first = block[0]
     if is_stopped(view.job(first.namespace, first.job_id)):
         return []
-    if view.level >= 5:
-        block = [_with_hold(alloc, view) for alloc in block]
+    add_hold = view.rule(with_hold)
+    block = [add_hold(alloc, view) for alloc in block]
     born = _share(block, view)
     count_placed(born, view, into=into)
     count_started(born, view, into=into)
@@ -58,7 +58,7 @@ def _place_block(block: list[Allocation], view: Snapshot, *, into: Tables) -> li
     return born
 
 
-def _with_hold(alloc: Allocation, view: Snapshot) -> Allocation:
+def with_hold(alloc: Allocation, view: Snapshot) -> Allocation:
     """The allocation with the stopping allocations of its slot that allow no second copy (R-144)."""
     slot = (alloc.namespace, alloc.job_id, alloc.name)
     if not view.has_stopping_allocs(*slot) or alloc.is_canary:

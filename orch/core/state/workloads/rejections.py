@@ -22,7 +22,7 @@ def rejected_groups(job: Job, existing: Job, view: Snapshot) -> tuple[str, ...]:
     A multi-region rollout needs a deployment in each region, so each of its submissions tries all groups.
     """
     deployment = view.latest_deployment(job.namespace, job.id)
-    if view.level < 5 or job.is_multiregion or not (existing.rejected_groups or (deployment and deployment.is_verdict)):
+    if job.is_multiregion or not (existing.rejected_groups or (deployment and deployment.is_verdict)):
         return ()
     releases = releases_of(existing, view.job_versions(job.namespace, job.id))
     names = set(existing.rejected_groups)

@@ -10,7 +10,7 @@ from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest
 from orch.model.jobs.job import Job
-from orch.model.run_data.names import PACKAGES_PREFIX, RELEASES_FROM_LEVEL, release_of, variable_path
+from orch.model.run_data.names import PACKAGES_PREFIX, release_of, variable_path
 from orch.model.run_data.stored import RELEASE, DataRecord, JobKey, release_in, upload_name
 
 
@@ -34,7 +34,7 @@ def has_upload(state: Snapshot, job: JobKey, release: str) -> bool:
 def check_release(state: Snapshot, job: Job) -> None:
     """Raises: BadRequest if the job names a release that has no upload."""
     release = release_of(job)
-    if release and state.level >= RELEASES_FROM_LEVEL and not has_upload(state, (job.namespace, job.id), release):
+    if release and not has_upload(state, (job.namespace, job.id), release):
         raise BadRequest(
             f'the servers have no upload for release {release} of job "{job.id}": make a new release with `orch serve`'
         )

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from orch.core.state.run_data import stored
+from orch.formats.state.replay import rules_at
 from orch.model.run_data.stored import FINAL_NUMBER, DataRecord, Part
 from tests.support.cases import cases
 from tests.support.state_commands import make_job
@@ -23,6 +24,9 @@ class State:
 
     def job(self, namespace, job_id):
         return self._job
+
+    def rule(self, function):
+        return rules_at(self.level).get(function, function)
 
 
 def good(number, **fields):

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from orch.core.state.snapshots.archive import digest, dump, load
 from orch.core.state.tenants.quotas import share_of, usage_by_day, usage_now
 from orch.model.command import ClusterMetadata, NodeRegister
+from orch.model.levels import FORMAT_VERSION
 from orch.model.tenants.usage import DAY, HALF_LIFE, KEPT_DAYS, Consumption, NamespaceUsage, usage_at
 from orch.model.values import SECOND
 from tests.support.broker_cluster import Cluster, make_alloc, make_node
@@ -60,7 +61,7 @@ def test_accounts_of_an_upgraded_cluster_start_with_the_running_allocations() ->
     cluster = Cluster(make_node("n1"))
     cluster.place(make_alloc("a", "n1", cpu=500))
     assert cluster.store.snapshot().namespace_usage("default") is None
-    cluster.apply(ClusterMetadata(cluster_id="c", accounting_start=DAY))
+    cluster.apply(ClusterMetadata(cluster_id="c", level=FORMAT_VERSION, accounting_start=DAY))
     assert usage_now(cluster.store.snapshot(), "default", DAY + HOUR).today.cpu == 2 * 3600
 
 

@@ -86,4 +86,4 @@ def test_a_hold_keeps_the_quota_of_the_exited_members_with(limit, borrow, kept, 
     level_4=(member("a", client_status="lost"), 4, Reason.GANG),
 )
 def test_reason_of_a_stopped_member(alloc, level, reason):
-    assert with_loss(alloc, state_of(level=level)).termination_reason == reason
+    assert state_of(level=level).rule(with_loss)(alloc).termination_reason == reason

@@ -219,7 +219,8 @@ CARRIED = two_groups(2, "bad", "b", rejected=("api",))
 )
 def test_rejected_groups_after(rows, job, level, rejected):
     store = store_of(*rows, level=level)
-    assert rejected_groups(job, store.snapshot().job("default", "web"), store.snapshot()) == rejected
+    state = store.snapshot()
+    assert state.rule(rejected_groups)(job, state.job("default", "web"), state) == rejected
     assert tuple(after(store, JobRegister(job=job)).job("default", "web").rejected_groups) == rejected
 
 

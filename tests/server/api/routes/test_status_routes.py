@@ -1,4 +1,4 @@
-"""Fields of status responses that depend on the caller, the host or the feature level."""
+"""Fields of status responses that depend on the caller or the host."""
 
 import socket
 from types import SimpleNamespace
