@@ -164,7 +164,7 @@ class Map:
         for name, content in entries.items():
             if name.startswith("lib/orch_calls/"):
                 (self._local / name).write_bytes(content)
-        self._cluster.place([{**job, "Meta": {"orch_calls": str(calls)}}])
+        self._cluster.place([{**job, "Orch": {"Run": {"Function": {"Calls": calls}, "FetchesUpload": True}}}])
         (alloc,) = self._cluster.server.state().allocs_by_job(NAMESPACE, job["ID"])
         os.environ.update(NOMAD_ALLOC_ID=alloc.id, NOMAD_JOB_ID=job["ID"], NOMAD_NAMESPACE=NAMESPACE)
         space = {"space": None} if self._package == "runs" else {}

@@ -13,6 +13,7 @@ from typing import Annotated, Any, get_args, get_origin
 from orch.model.jobs.fields import About, JobBlock
 from orch.model.jobs.job import Job
 from orch.model.jobs.options import OrchBlock
+from orch.model.jobs.run import RunBlock
 from orch.model.lang.durations import parse_duration
 from orch.model.values import FrozenMap, json_name
 
@@ -39,7 +40,8 @@ def _type(annotation: Any) -> tuple[str, str | type[JobBlock]]:
 
 def _declarations(block: type[JobBlock]) -> Iterator[tuple[str, Any, About]]:
     """The name, annotation and declaration of each field that clients send, in their order."""
-    found = {name: (get_annotations(block)[name], one) for name, one in block.ABOUT.items() if not one.is_derived}
+    annotations = {name: kind for base in reversed(block.__mro__) for name, kind in get_annotations(base).items()}
+    found = {name: (annotations[name], one) for name, one in block.ABOUT.items() if not one.is_derived}
     if more := vars(block).get("Input"):
         for name, annotation in get_annotations(more).items():
             found[name] = (annotation, vars(more)[name])
@@ -52,7 +54,7 @@ def _row(block: type[JobBlock], name: str, annotation: Any, about: About) -> dic
     shape, item = _type(annotation)
     is_block = not isinstance(item, str)
     is_value = not is_block and shape != "map" and item != "any"
-    is_omitted = issubclass(block, OrchBlock) and not about.is_always_shown
+    is_omitted = issubclass(block, OrchBlock | RunBlock) and not about.is_always_shown
     default = about.if_empty if about.default is None else about.default
     if is_omitted and default is not None:
         raise TypeError(f"{block.__name__}.{name} is left out when it is empty, so its default must be the zero value")

@@ -9,7 +9,6 @@ from benchmarks.support import job
 from orch.common.run_data.packing import Packer
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data.manifest import Entry, Manifest
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.run_data.stored import INPUT_NAME
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.sdk.client.sync_client import Client
@@ -82,8 +81,7 @@ def templates(pool: str) -> Document:
 def gang(job_id: str, pool: str, members: int, seconds: int) -> Document:
     """A gang with one member on each of its hosts. `upload` must store its input first."""
     document = _job(job_id, pool, "batch", 1, seconds, LOG_BYTES)
-    document["Orch"] = {"Nodes": members}
-    document["Meta"] = {INPUT_KEY: "manifest"}
+    document["Orch"] = {"Nodes": members, "Run": {"Script": {}}}
     return document
 
 

@@ -35,7 +35,8 @@ from orch.model.jobs.job import Job
 from orch.model.jobs.job_history import LogTail
 from orch.model.jobs.service import ServiceRegistration
 from orch.model.nodes.node import Node
-from orch.model.run_data.names import INPUT_KEY, CacheOrders, NodeCache
+from orch.model.run_data.names import CacheOrders, NodeCache
+from orch.model.runs.kinds import has_upload
 from orch.model.scheduling.bundle import NodeAllocs
 from orch.node.allocs.reporter import RETRY_DELAY, never_ran
 from orch.node.consul.records import service_id
@@ -175,7 +176,7 @@ class StubRuntime:
         is_adopted = alloc.client_status == RUNNING
         if not is_adopted:
             await self._send(_report_of(alloc, machine))
-        if INPUT_KEY in job.meta:
+        if has_upload(job):
             downloaded = await self._blocking(self._shared.downloads, self._download, alloc)
             counts["bytes downloaded"] += downloaded
         watching = None

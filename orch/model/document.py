@@ -41,6 +41,8 @@ class Document(BaseModel):
 
     OMIT_EMPTY: ClassVar[frozenset[str]] = frozenset()
     """JSON names that are left out when they are null or empty (Go's `omitempty`); `JobBlock` derives them."""
+    KEEPS_EMPTY: ClassVar[bool] = False
+    """Whether a block of this type is shown even if it is empty, despite the outer block's `OMIT_EMPTY`."""
 
     def __eq__(self, other: object) -> bool:
         """Compare by fields. pydantic's version also compares unused attributes, and is three times slower."""
@@ -157,6 +159,10 @@ def _is_document(kind: Any) -> bool:
     return isinstance(kind, type) and issubclass(kind, Document)
 
 
+def _keeps_empty(value: object) -> bool:
+    return isinstance(value, Document) and value.KEEPS_EMPTY
+
+
 def _is_flat(kind: type[Document]) -> bool:
     return all(field.kind in (str, int, bool) for field in _fields(kind))
 
@@ -221,7 +227,7 @@ def _encoder(kind: type[Document]) -> Callable[[Document], dict[str, Any]]:
             value = values[attribute]
             if write is not None and value is not None:
                 value = write(value)
-            if value or not is_omitted:
+            if value or not is_omitted or (value == {} and _keeps_empty(values[attribute])):
                 shown[name] = value
         return shown
 
@@ -248,7 +254,7 @@ def _short_encoder(kind: type[Document], without: str = "") -> Callable[[Documen
                 continue
             if write is not None and value is not None:
                 value = write(value)
-            if value or not is_omitted:
+            if value or not is_omitted or (value == {} and _keeps_empty(values[attribute])):
                 shown[name] = value
         return shown
 

@@ -17,7 +17,7 @@ from orch.common.workers import containing, faults
 from orch.model.encoding.codec import to_json
 from orch.model.errors import DriverError, Forbidden, NotFound, OrchError, SystemFailure, UserError
 from orch.model.options.drivers import NO_REMOTE_EXEC
-from orch.model.run_data.names import INPUT_KEY
+from orch.model.runs.kinds import has_upload
 from orch.model.runs.usage import LiveUsage, Usage, highest
 from orch.node.gpu.stats import SUMMARY, DeviceStats, GroupStats, InstanceStats, device_ids
 from orch.node.host.task_counters import group_key
@@ -219,7 +219,7 @@ class Operations:
             held.update(name for task in runner.tasks for name in device_ids(runner.alloc, task))
             with containing("worker", "an allocation's sample"), contextlib.suppress(NotFound):  # collected meanwhile
                 by_task = self._usages(runner.alloc.id)
-                if INPUT_KEY in runner.job.meta:
+                if has_upload(runner.job):
                     self._measure_run(runner.alloc.id, by_task)
                 usages = by_task.values()
                 used = sum(one.memory_rss for one in usages) or sum(one.memory_usage for one in usages)

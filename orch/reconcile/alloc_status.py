@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from orch.model.allocs.alloc import COMPLETE, LOST, RUN, UNKNOWN, Allocation
 from orch.model.jobs.job import is_stopped
 from orch.model.record import Record
-from orch.model.runs.arrays import has_items
+from orch.model.runs.kinds import has_items
 from orch.model.scheduling.evaluation import ALLOC_FAILURE, ALLOC_RESCHEDULE
 from orch.reconcile import descriptions
 from orch.reconcile.allocs import NOTHING, AllocSet

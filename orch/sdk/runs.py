@@ -109,10 +109,13 @@ def run_script(script: str | Path, *args: str, **settings: Unpack[ProgramSetting
     return start_script(settings, {}, script, *args)
 
 
-def start_script(settings: ProgramSettings, files: upload.Files, script: str | Path, *args: str) -> JobHandle:
-    """`run_script`, with further files in the upload."""
+def start_script(
+    settings: ProgramSettings, files: upload.Files, script: str | Path, *args: str, whole_output: bool = False
+) -> JobHandle:
+    """`run_script`, with further files in the upload. `whole_output`: a reader needs every byte of the logs."""
     path = Path(script).resolve()
     options, plan, run_files, needed = _program(settings, [str(path), *args])
+    options.whole_output = whole_output
     plan["script"] = script_words(options.root, script, args)
     return start(options, path.stem, plan, {**files, **run_files}, (path, *needed))
 
@@ -125,6 +128,7 @@ def _program(
     run = arrays.prepare(settings, words)
     options = RunOptions.in_current_directory(run.settings)
     options.is_whole = is_whole
+    options.kind = run.kind
     if not directory:
         return options, run.plan, run.files, ()
     return options, {**run.plan, "directory": directory}, run.files, (options.root / directory,)
@@ -148,7 +152,10 @@ def run_command(program: str, *args: str, **settings: Unpack[ProgramSettings]) -
     return start_command(settings, {}, program, *args)
 
 
-def start_command(settings: ProgramSettings, files: upload.Files, program: str, *args: str) -> JobHandle:
-    """`run_command`, with further files in the upload."""
+def start_command(
+    settings: ProgramSettings, files: upload.Files, program: str, *args: str, whole_output: bool = False
+) -> JobHandle:
+    """`run_command`, with further files in the upload. `whole_output`: a reader needs every byte of the logs."""
     options, plan, run_files, needed = _program(settings, [program, *args])
+    options.whole_output = whole_output
     return start(options, Path(program).stem, {**plan, "command": [program, *args]}, {**files, **run_files}, needed)

@@ -144,7 +144,7 @@ class Server:
         )
         self.endpoints = EndpointWatch(self.id, replica, self.clock, self.execute)
         self._delegation = job_intake.Delegation(self.rpc)
-        self._upgrades = Upgrades(replica, self.facts_of, self.context)
+        self.upgrades = Upgrades(replica, self.facts_of, self.context)
         self.rpc.dispatcher.add(self._bindings())
         replica.start(self._upgrades.opening_commands)
         self.run_data.start()
@@ -211,7 +211,7 @@ class Server:
         return unpack(await self._send(from_arguments(operation_type(operation), arguments), request_id), Any)
 
     async def _send(self, request: Operation[R], request_id: str) -> bytes:
-        await self._upgrades.check(request)
+        await self.upgrades.check(request)
         message = Ask(operation=request.NAME, arguments=pack(request), request_id=request_id or self.ids())
         if isinstance(request, RegisterJob):
             message = replace(message, validated=await self._validate_on_follower(request.job))
@@ -280,7 +280,7 @@ class Server:
         yield from self.secrets.bindings(self.replica)
         yield from self.tunnels.bindings()
         yield from self.run_data.bindings()
-        yield from self._upgrades.bindings()
+        yield from self.upgrades.bindings()
 
         yield to_server.EXECUTE.bind(lambda request: self._writes.decide(request, self.replica))
         yield to_server.OPERATE.bind(lambda request: self._leader_state.operate(request))

@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
     from .plan import Plan
 
+RELEASE_VARIABLE = "ORCH_RELEASE_ID"
+"""In an endpoint's replica: the ID of its release."""
 HAS_PACKAGES = "ORCH_PYTHON_PACKAGES"
 """The variable with which a run asks its node for an overlay of the cache."""
 MHZ_PER_CPU = 2000

@@ -14,9 +14,9 @@ from orch.cli.teams.plan import RULES
 from orch.core.run_data.pacing import Timing
 from orch.model.errors import Forbidden, OrchError
 from orch.model.options.drivers import MOCK_DRIVER
-from orch.model.run_data.names import OWN_VARIABLE_KEY
 from orch.sdk.client.contexts import Context
 from orch.sdk.client.sync_client import Client
+from tests.support import run_blocks
 from tests.support.cli import Run, use_terminal
 from tests.support.manual.examples import example
 from tests.support.manual.shell import cluster_shell
@@ -390,8 +390,8 @@ def test_deleting_a_namespace_names_all_obstacles(team: Run, run: Run, root: Cli
     actions(team, "ended", "-volume", "ended-data")
     operator = Client(root.address, root.token, "ended")
     task = {"Name": "t", "Driver": "exec", "Config": {"command": "true"}}
-    for name, meta in (("run", {OWN_VARIABLE_KEY: "true"}), ("web", {})):
-        operator.put("/v1/jobs", {"Job": job_of(name, task, Namespace="ended", Datacenters=["none"], Meta=meta)})
+    for name, fields in (("run", {"Type": "batch", "Orch": run_blocks.script(OwnsSecrets=True)}), ("web", {})):
+        operator.put("/v1/jobs", {"Job": job_of(name, task, Namespace="ended", Datacenters=["none"], **fields)})
         operator.put(f"/v1/var/nomad/jobs/{name}", {"Items": {"key": "value"}})
     (volume,) = operator.get("/v1/volumes", type="host").data
     data = (f'the host volume "ended-data" ({volume["ID"]}):', 'the variable "nomad/jobs/web":')

@@ -31,7 +31,7 @@ INTERNAL = {
     "ORCH_IMPORT_SECRET_KEY",
     "ORCH_IMPORT_TOKEN",
     "NOMAD_PLUGIN_MAGIC_COOKIE",
-    "NOMAD_META_orch_input",
+    "ORCH_RELEASE_ID",
     "NOMAD_envoy_version",
 }
 """orch passes these to its own helper processes or plugins, or replaces them in an image's name."""

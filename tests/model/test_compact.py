@@ -11,6 +11,7 @@ from orch.core.lifecycle import events
 from orch.core.lifecycle.restart import ExitResult
 from orch.core.state.snapshots.archive import dump, load
 from orch.core.state.store import StateStore
+from orch.formats.run_meta import migrated
 from orch.model.allocs.alloc import Allocation, AllocMetric, NodeScore, TaskState
 from orch.model.allocs.blocks import AllocBlock, from_blocks, to_blocks
 from orch.model.allocs.packed_metric import packed_metric
@@ -20,13 +21,12 @@ from orch.model.encoding.codec import decode_command, encode_command, pack, to_j
 from orch.model.errors import Forbidden
 from orch.model.jobs.constraint import Constraint
 from orch.model.jobs.job import Job, Task, TaskGroup
-from orch.model.runs.summary import ZIP_RUNNER
+from orch.model.runs.kinds import has_result
 from orch.model.spec.intake.prepare import prepare
 from orch.model.spec.intake.run_as import as_submitter
 from orch.model.tenants.security import NamespacePolicy
 from orch.server.api.encoding.wire import full
 from orch.server.api.filtering.evaluate import compile_filter
-from orch.server.api.runs.labels import is_run
 from tests.support.batch_world import World, group
 from tests.support.workload import mixed_job
 
@@ -74,7 +74,7 @@ def test_a_server_admits_and_indexes_a_job_without_decoding_a_task(monkeypatch):
     Task.lazy({})  # looks up the defaults
     monkeypatch.setattr(Task, "trusted", lambda *_: pytest.fail("a task was decoded"))
     assert as_submitter(job, NamespacePolicy(), None, is_manager=False) is job
-    assert not is_run(job)
+    assert not has_result(job)
 
 
 def job_with_encoded_task(**fields):
@@ -82,8 +82,9 @@ def job_with_encoded_task(**fields):
 
 
 def test_what_is_searched_for_is_found_in_an_encoded_task():
-    assert is_run(job_with_encoded_task(Templates=[{"DestPath": ZIP_RUNNER}]))
-    assert not is_run(job_with_encoded_task(Env={"PROGRAM": ZIP_RUNNER}))
+    runner = "local/orch_runner.py"
+    assert migrated(job_with_encoded_task(Templates=[{"DestPath": runner}]).changed(type="batch")).run
+    assert not migrated(job_with_encoded_task(Env={"PROGRAM": runner}).changed(type="batch")).run
     with pytest.raises(Forbidden, match="only a run_as block"):
         as_submitter(job_with_encoded_task(User="uid=0"), NamespacePolicy(), None, is_manager=False)
 

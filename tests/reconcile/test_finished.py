@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from orch.model.allocs.alloc import DesiredTransition
-from orch.model.runs.calls import CALLS_KEY
 from orch.reconcile import reconcile_cluster
 from tests.reconcile.service_views import make_alloc, make_view, stopped_in, with_job_fields
+from tests.support import run_blocks
 
 
 def reconciled(allocs, middle=None, **job):
@@ -31,9 +31,9 @@ def test_completed_workers_keep_only_the_slots_that_the_other_workers_leave(runn
     allocs = [make_alloc(at, "complete") for at in range(3)] + [
         make_alloc(3 + at, job_version=2) for at in range(running)
     ]
-    assert len(reconciled(allocs, meta={CALLS_KEY: "9"}).in_place_updates) == kept
+    assert len(reconciled(allocs, orch=run_blocks.decoded(run_blocks.function(9))).in_place_updates) == kept
 
 
 def test_a_dismissed_worker_of_an_older_version_gives_up_its_slot():
     allocs = [make_alloc(at, job_version=at, desired_transition=DesiredTransition(dismissed=True)) for at in (1, 2)]
-    assert list(stopped_in(reconciled(allocs, meta={CALLS_KEY: "9"}))) == ["a1"]
+    assert list(stopped_in(reconciled(allocs, orch=run_blocks.decoded(run_blocks.function(9))))) == ["a1"]

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 import orch
 from orch.common.run_data.remote import Remote
 from orch.model.errors import BadRequest, Forbidden, OrchError, Timeout, Unavailable
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, KEEP_WARM_KEY, ROUND_KEY, Outcome, OutcomePage, PrintedOutput
+from orch.model.runs.calls import Outcome, OutcomePage, PrintedOutput
 from orch.sdk.array import item_cancel
 from orch.sdk.function import call_output, call_results, sweeps
 from orch.sdk.function.results import OutcomeReader
@@ -27,6 +27,7 @@ from orch.sdk.launch import retries
 from orch.task.calls import heads
 from orch.task.items.item_record import Head
 from tests.sdk.scripted_logs import in_turn
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.wait import wait_until
 
@@ -40,7 +41,7 @@ def failure(call):
 
 
 def map_of(space, calls, **fields):
-    return space.register(Meta={CALLS_KEY: str(calls)}, **fields)
+    return space.register(**{**fields, "Orch": run_blocks.function(calls) | fields.get("Orch", {})})
 
 
 def shown(result):
@@ -179,7 +180,7 @@ async def test_a_retry_starts_a_worker_for_each_call_without_a_result(space, mem
     retried = job.describe()
     (group,) = retried["TaskGroups"]
     resources = group["Tasks"][0]["Resources"]
-    assert (retried["Stop"], retried["Meta"][ROUND_KEY], group["Count"]) == (False, "1", 2)
+    assert (retried["Stop"], retried["Orch"]["Run"]["Function"]["Round"], group["Count"]) == (False, 1, 2)
     assert (resources["MemoryMB"], resources["MemoryMaxMB"] or 0) == expected
 
 
@@ -208,14 +209,14 @@ def test_a_wrong_memory_of_a_retry_is_rejected(space, memory):
 
 
 @cases(
-    "meta, is_replaced",
-    a_map=({CALLS_KEY: "2"}, False),
+    "options, is_replaced",
+    a_map=(run_blocks.function(2), False),
     another_job=({}, True),
 )
-def test_other_resources_replace_a_submission_unless_it_is_a_map(space, meta, is_replaced):
-    job = space.register(Meta=meta)
+def test_other_resources_replace_a_submission_unless_it_is_a_map(space, options, is_replaced):
+    job = space.register(Orch=options)
     job.submitted_index = job.describe()["JobModifyIndex"]
-    space.register(Meta=meta, task={"Resources": {"CPU": 20, "MemoryMB": 32}}, group={"Count": 2})
+    space.register(Orch=options, task={"Resources": {"CPU": 20, "MemoryMB": 32}}, group={"Count": 2})
     with pytest.raises(OrchError) as caught:
         job.wait("complete", 0)
     assert ("version 1 replaced it" in str(caught.value)) == is_replaced
@@ -228,7 +229,7 @@ def test_a_map_has_no_more_workers_than_calls(space):
 
 
 def test_a_kept_call_that_its_stopped_job_left_has_ended(space):
-    job = space.register(Meta={CALLS_KEY: "0", KEEP_WARM_KEY: "60000"})
+    job = space.register(Orch=run_blocks.kept_worker())
     for key in "ab":
         space.client.put("/v1/calls/submit", {"Key": key, "Arguments": "YQ=="}, job="run", namespace=space.name)
     call = orch.Cluster(space.client).job("run", space.name, call=1)
@@ -244,7 +245,7 @@ def test_a_kept_call_that_its_stopped_job_left_has_ended(space):
 
 
 def kept_job(space, calls):
-    job = space.register(Meta={CALLS_KEY: "0", KEEP_WARM_KEY: "60000"})
+    job = space.register(Orch=run_blocks.kept_worker())
     for _ in range(calls):
         add_call(space)
     return job
@@ -431,7 +432,7 @@ def test_cancelling_items_names_the_capability_that_reads_the_upload(space, monk
     describe = Remote.describe
     monkeypatch.setattr(Remote, "describe", lambda remote: replace(describe(remote), input=None))
     with pytest.raises(Forbidden, match="needs the capability read-fs"):
-        space.register(Meta={ARRAY_KEY: "true", CALLS_KEY: "2"}).cancel_items(0)
+        space.register(Orch=run_blocks.array(2)).cancel_items(0)
 
 
 @pytest.fixture

@@ -8,11 +8,11 @@ import pytest
 
 import orch
 from orch.model.errors import BadRequest, SystemFailure
-from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY
 from orch.sdk import cluster, connection
 from orch.sdk.client.base import NEEDS_TLS, error_of
 from orch.sdk.kept_worker import kept_workers
 from orch.task.calls.standin import IN_CALL
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.ports import refusing_address
 from tests.support.web_server import Reply, serve
@@ -46,7 +46,7 @@ def test_the_environment_names_the_cluster_until_the_program_connects(space, mon
 
 
 def test_a_job_and_a_call_are_found_in_another_namespace(space):
-    space.register(Meta={CALLS_KEY: "0", KEEP_WARM_KEY: "60000"})
+    space.register(Orch=run_blocks.kept_worker())
     space.client.put("/v1/calls/submit", {"Key": "a", "Arguments": "YQ=="}, job="run", namespace=space.name)
     orch.connect(space.client.address)
     assert cluster.is_named()

@@ -7,7 +7,6 @@ import pytest
 import orch
 from orch.common.run_data.remote import Remote
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, Forbidden, JobFileError, NotFound, OrchError
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.serving.endpoints import token_digest
 from orch.model.values import SECOND
 from orch.sdk import runs
@@ -15,6 +14,7 @@ from orch.sdk.endpoint import endpoints, serving
 from orch.sdk.launch.settings.serve_options import ServeOptions, replica_range
 from orch.sdk.launch.uploads import upload
 from tests.sdk.spaces import Space, small_world
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.projects import write
 from tests.support.serving import ingresses, status_of
@@ -59,7 +59,7 @@ def test_a_release_is_a_service_with_an_upload_and_secrets_of_its_own(serve, spa
     assert (block["MinReplicas"], block["MaxReplicas"], block["Check"]) == (0, 3, "/health")
     assert block["AllowedOrigins"] == ["https://a.example"]
     assert not group["Tasks"][0].get("Orch", {}).get("Checkpoint")
-    old, new = (job["Meta"][INPUT_KEY] for job in (first, second))
+    old, new = (run_blocks.release_in(job) for job in (first, second))
     assert space.plan("chat", old)["script"] == ["--", "app.py", "--fast"]
     assert space.plan("chat", new)["command"] == ["uvicorn", "app:app"]
     assert ["code/app.py" in space.upload("chat", release) for release in (old, new)] == [True, False]
@@ -139,7 +139,7 @@ def test_serve_follows_the_release_that_it_has_submitted(space, tmp_path, monkey
     monkeypatch.setattr(serving, "follow_release", lambda endpoint, release, _: followed.append((endpoint, release)))
     settings = {"cluster": orch.Cluster(space.client), "namespace": space.name, "working_dir": tmp_path}
     endpoint = orch.serve("app", name="chat", network="host", **settings)
-    assert followed == [(endpoint, endpoint.job.describe()["Meta"][INPUT_KEY])]
+    assert followed == [(endpoint, run_blocks.release_in(endpoint.job.describe()))]
 
 
 def test_scaling_does_not_undo_a_change_that_came_between(serve, monkeypatch):
@@ -235,7 +235,7 @@ def test_the_last_try_of_an_upload_still_belongs_to_its_release(serve, space, mo
 
     errors = [ChunksMissing("collected")] * (upload.TRIES - 1)
     monkeypatch.setattr(Remote, "commit", commit)
-    assert "code/app.py" in space.upload("chat", serve().job.describe()["Meta"][INPUT_KEY])
+    assert "code/app.py" in space.upload("chat", run_blocks.release_in(serve().job.describe()))
 
 
 def test_the_logs_of_an_endpoint_include_its_ended_replicas(serve, monkeypatch):

@@ -12,18 +12,19 @@ from orch.core.run_data import manifest as manifests
 from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound
 from orch.model.run_data.stored import split_digests
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ITEM_OUTPUTS_KEY, ITEM_WORK, Outcome
+from orch.model.runs.calls import ITEM_WORK, Outcome
 from orch.model.runs.item_records import ItemFile, Span
 from orch.sdk.array import item_outputs
 from orch.sdk.array.item_listings import ListedBlocks
 from orch.sdk.jobs.handle import JobHandle
 from orch.task.items.item_record import Head
 from tests.sdk.spaces import packed, texts_below
+from tests.support import run_blocks
 from tests.support.cases import cases
 
 
-def register(space, items, outputs=("out",), **meta):
-    space.register(Meta={ARRAY_KEY: "true", CALLS_KEY: str(items), ITEM_OUTPUTS_KEY: json.dumps(outputs), **meta})
+def register(space, items, outputs=("out",), **fields):
+    space.register(Orch=run_blocks.array(items, Outputs=list(outputs), **fields))
 
 
 def finish(space, indexes, files):
@@ -73,12 +74,12 @@ def test_only_the_files_that_several_items_wrote_get_new_names(space, tmp_path):
 
 
 @cases(
-    "meta, settings",
-    chosen_by_the_run=({ITEM_DIRECTORIES_KEY: "true"}, {}),
+    "fields, settings",
+    chosen_by_the_run=({"ItemDirectories": True}, {}),
     chosen_by_the_download=({}, {"item_directories": True}),
 )
-def test_each_item_can_have_a_directory(space, tmp_path, meta, settings):
-    register(space, 2, **meta)
+def test_each_item_can_have_a_directory(space, tmp_path, fields, settings):
+    register(space, 2, **fields)
     finish(space, [0, 1], {"0/out/r": "zero", "1/out/r": "one"})
     assert download(space, tmp_path, **settings) == ({"item-0/out/r": "zero", "item-1/out/r": "one"}, [])
     sizes = item_outputs.describe(space.client, space.key, checkpoint=False, **settings).sizes()

@@ -16,7 +16,6 @@ from uv import find_uv_bin
 import orch
 from orch.drivers.processes.python_interpreters import find_interpreters
 from orch.model.errors import BadRequest
-from orch.model.run_data.names import COMMIT_KEY
 from orch.task.packages.versions import numbers
 from tests.support.paths import ROOT
 from tests.support.projects import cli, git, package, release, write
@@ -183,7 +182,7 @@ def test_a_run_knows_its_commit_and_starts_a_program_from_windows(running, tmp_p
     assert "CRLF" in done.stderr
     assert "New files" not in done.stderr
     job = orch.run_command("true", cluster=running.cluster, working_dir=tmp_path, memory=100).wait("complete", TIMEOUT)
-    assert job.describe()["Meta"][COMMIT_KEY] == git(tmp_path, "rev-parse", "HEAD")
+    assert job.describe()["Orch"]["Run"]["Commit"] == git(tmp_path, "rev-parse", "HEAD")
 
 
 @pytest.mark.extended

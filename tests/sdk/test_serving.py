@@ -9,7 +9,6 @@ from orch.core.lifecycle.alloc import AllocMachine
 from orch.model.errors import OrchError, Unavailable
 from orch.model.jobs.job import Task, TaskGroup
 from orch.model.jobs.policies import RestartPolicy
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.values import MINUTE, SECOND
 from orch.sdk.endpoint import serving
 from orch.sdk.jobs.handle import JobHandle
@@ -17,6 +16,7 @@ from orch.sdk.jobs.progress import Progress
 from orch.sdk.launch import retries
 from orch.server.api.encoding.wire import full
 from tests.sdk.scripted_logs import in_turn
+from tests.support import run_blocks
 from tests.support.cases import cases
 
 SUBMITTED = 10
@@ -36,9 +36,9 @@ def job(release="new", least=1, **fields):
         "JobModifyIndex": SUBMITTED,
         "Status": "running",
         "Stop": False,
-        "Meta": {INPUT_KEY: release},
+        "Meta": None,
         "TaskGroups": [{"Name": "main", "Count": 2}],
-        "Orch": {"Endpoint": {"MinReplicas": least, "Check": "/health", "Port": 0}},
+        "Orch": {"Endpoint": {"MinReplicas": least, "Check": "/health", "Port": 0}, **run_blocks.endpoint(release)},
         **fields,
     }
 
@@ -221,7 +221,10 @@ def test_a_failed_release_names_a_cause_that_no_task_event_has(follow):
         "Waiting for replica replica1 to start",
     ),
     a_port_without_a_check=(
-        state(allocs=[replica(None)], Orch={"Endpoint": {"MinReplicas": 1, "Check": "", "Port": 8000}}),
+        state(
+            allocs=[replica(None)],
+            Orch={"Endpoint": {"MinReplicas": 1, "Check": "", "Port": 8000}, **run_blocks.endpoint("new")},
+        ),
         "Waiting for replica replica1 to respond on port 8000; its log ends with: stderr of replica1",
     ),
     a_check=(
@@ -278,8 +281,8 @@ def test_the_wait_blocks_on_the_running_deployment_and_continues_after_an_outage
 
 
 def test_a_reverted_release_is_described_with_its_own_check(follow):
-    earlier_block = {"Endpoint": {"MinReplicas": 1, "Check": "/earlier", "Port": 0}}
-    reverted = {"release": "old", "Version": 2, "JobModifyIndex": SUBMITTED + 9, "Orch": earlier_block}
+    earlier_block = {"Endpoint": {"MinReplicas": 1, "Check": "/earlier", "Port": 0}, **run_blocks.endpoint("old")}
+    reverted = {"Version": 2, "JobModifyIndex": SUBMITTED + 9, "Orch": earlier_block}
     message, _ = follow(state(), state(deployment("failed"), allocs=[replica(False)], **reverted))
     assert "did not pass the check /health" in message
 

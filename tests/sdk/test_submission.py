@@ -6,8 +6,7 @@ import pytest
 
 import orch
 from orch.model.errors import BadRequest, JobFileError, NotFound, Unavailable
-from orch.model.run_data.names import ARGUMENTS_PREFIX, COMMIT_KEY
-from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY
+from orch.model.run_data.names import ARGUMENTS_PREFIX
 from orch.sdk import runs
 from orch.sdk.function import function_runs
 from orch.sdk.kept_worker import kept_workers
@@ -81,7 +80,7 @@ def test_a_map_has_its_calls_its_workers_and_a_stop_for_each_call(space, tmp_pat
     write(tmp_path, {"labels.json": "{}"})
     job = function(space, working_dir=tmp_path, kill_timeout="9s").map(range(5), max_parallel=2)
     document, plan = job.describe(), space.plan(job.id)
-    assert (document["Meta"][CALLS_KEY], document["TaskGroups"][0]["Count"]) == ("5", 2)
+    assert (document["Orch"]["Run"]["Function"], document["TaskGroups"][0]["Count"]) == ({"Calls": 5}, 2)
     assert (plan["calls"], plan["workers"], plan["stop"]) == (5, 2, ["SIGINT", 9])
     assert "Orch" not in document["TaskGroups"][0]["Tasks"][0]
     assert space.upload(job.id)["code/labels.json"] == b"{}"
@@ -116,8 +115,8 @@ def test_kept_calls_share_a_job_until_that_job_is_purged(space, monkeypatch):
     kept = function(space, keep_warm="90s", meta={"team": "vision"})
     first, second = kept.submit(1), kept.submit(2)
     assert (second.id, first.position, second.position) == (first.id, 0, 1)
-    meta, plan = first.describe()["Meta"], space.plan(first.id)
-    assert (meta[KEEP_WARM_KEY], meta[CALLS_KEY], meta["team"]) == ("90000", "0", "vision")
+    job, plan = first.describe(), space.plan(first.id)
+    assert (job["Orch"]["Run"], job["Meta"]) == ({"KeptWorker": {"KeepWarm": 90 * 10**9}}, {"team": "vision"})
     assert (plan["keep_warm"], plan["reuse"], plan["workers"]) == (True, True, 1)
     space.cluster.job(first.id).stop(purge=True)
     large = kept.submit(bytes(1 << 20))
@@ -171,7 +170,11 @@ def test_kept_calls_and_their_large_arguments_go_to_the_namespace_of_the_setting
     monkeypatch.setattr(kept_workers, "_jobs", {})
     kept = orch.function(len, cluster=orch.Cluster(space.client), namespace=space.name, keep_warm=0.0001)
     call = kept.submit(bytes(1 << 17))
-    assert (call.namespace, call.position, call.describe()["Meta"][KEEP_WARM_KEY]) == (space.name, 0, "1")
+    assert (call.namespace, call.position, call.describe()["Orch"]["Run"]["KeptWorker"]) == (
+        space.name,
+        0,
+        {"KeepWarm": 10**6},
+    )
     blobs = space.client.get("/v1/blobs", job=call.id, namespace=space.name).data
     assert sum(name.startswith(ARGUMENTS_PREFIX) for name in blobs) == 1
 
@@ -214,7 +217,7 @@ def test_a_function_without_a_working_directory_has_no_commit(space, tmp_path, m
     for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "first")):
         git(tmp_path, *words)
     monkeypatch.chdir(tmp_path)
-    assert COMMIT_KEY not in function(space).submit(1).describe()["Meta"]
+    assert "Commit" not in function(space).submit(1).describe()["Orch"]["Run"]
 
 
 @pytest.mark.parametrize("start", [runs.start_script, runs.start_command])

@@ -90,15 +90,18 @@ def test_the_replacement_of_a_stopped_worker_makes_only_the_unfinished_calls(run
     assert [worker == lost["ID"] for _, worker in run.results(TIMEOUT)] == [True, False, False]
 
 
-def test_only_failed_calls_are_retried(remote):
+def test_only_failed_calls_are_retried(remote, tmp_path):
+    repaired = str(tmp_path / "repaired")
+
     @remote
     def flaky(number):
         print(number)
-        return number / int(os.environ.get("NOMAD_META_orch_round", number))  # noqa: SIM112
+        return number / (1 if Path(repaired).exists() else number)
 
     run = flaky.map([0, 4], max_parallel=1)
     with pytest.raises(orch.RemoteError, match="ZeroDivisionError"):
         run.results(TIMEOUT)
+    Path(repaired).touch()
     assert run.retry_failed(TIMEOUT).results(TIMEOUT) == [0, 1]
     assert run.progress() == (2, 2, 0, 0, 0)
     assert sorted(run.wait("complete", TIMEOUT).logs()) == ["0", "0", "4"]
@@ -175,7 +178,12 @@ def test_results_in_format_version_2_are_read_and_leave_classes_alone(running):
 
     task = orch.Task("main", orch.raw_exec("/bin/true"))
     run = running.cluster.submit(
-        orch.Job("old", orch.Group("main", task, count=0), type="batch", meta={"orch_calls": "3"})
+        orch.Job(
+            "old",
+            orch.Group("main", task, count=0),
+            type="batch",
+            run={"function": {"calls": 3}, "fetches_upload": True},
+        )
     )
     blobs = {"result-0": pickle.dumps(7), "error-1": b"ValueError: no", "result-2": cloudpickle.dumps(Point())}
     for name, data in blobs.items():

@@ -4,10 +4,11 @@ import os
 import sys
 
 from orch.core.state.run_data import stored
-from orch.model.run_data.names import INPUT_KEY, OWN_VARIABLE_KEY, variable_path
+from orch.model.run_data.names import variable_path
 from orch.model.run_data.stored import release_in
 from orch.sdk.launch.uploads.project_files import survey
 from orch.sdk.launch.uploads.upload import Upload
+from tests.support import run_blocks
 from tests.support.wait import wait_until
 
 LISTENER = """
@@ -64,8 +65,10 @@ class Service:
             "Update": {"MinHealthyTime": 300_000_000},
         }
         fields = {
-            "Meta": {INPUT_KEY: release, OWN_VARIABLE_KEY: "true"},
-            "Orch": {"Endpoint": {"MinReplicas": 0, "MaxReplicas": 4}},
+            "Orch": {
+                "Endpoint": {"MinReplicas": 0, "MaxReplicas": 4},
+                **run_blocks.endpoint(release, OwnsSecrets=True),
+            },
         }
         self.world.submit({"ID": self.name, "Namespace": self.namespace, "TaskGroups": [group], **fields, **job})
 

@@ -8,12 +8,14 @@ import orch
 from orch.core.run_data.rules import UPLOAD_SECONDS
 from orch.core.state.workloads.jobs import TRACKED_VERSIONS
 from orch.model.errors import BadRequest, Conflict, Forbidden
-from orch.model.run_data.names import INPUT_KEY, PACKAGES_PREFIX, variable_path
+from orch.model.run_data.names import PACKAGES_PREFIX, variable_path
+from orch.model.runs.kinds import has_result
 from orch.model.runs.stalls import is_watched
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
-from orch.server.api.runs.labels import is_run
+from orch.task.environment import RELEASE_VARIABLE
 from tests.serving.releases import Service
+from tests.support import run_blocks
 from tests.support.history import world_of
 from tests.support.packages import launch, make_wheel, serving
 from tests.support.wait import wait_until
@@ -40,7 +42,7 @@ def test_a_replica_gets_the_code_and_secrets_of_its_own_version(service):
     first = service.roll_out(service.upload("one"))
     broken = service.upload("two", "exit 1")
     service.submit(broken)
-    wait_until(lambda: service.get("job/{}")["Meta"][INPUT_KEY] == first)
+    wait_until(lambda: run_blocks.release_in(service.get("job/{}")) == first)
     assert service.log(service.allocs()[1]) == "two TWO\n"
     service.scale(2)
     wait_until(lambda: service.outputs() == ["one ONE\n"] * 2)
@@ -67,7 +69,7 @@ def test_pruned_releases_go_but_a_submission_in_flight_stays(service):
     assert service.stored() == {in_flight, *releases[2:]}
     with pytest.raises(BadRequest, match=f"no upload for release {releases[0]}"):
         service.submit(releases[0], **NOWHERE)
-    assert service.get("job/{}")["Meta"][INPUT_KEY] == releases[-1]
+    assert run_blocks.release_in(service.get("job/{}")) == releases[-1]
     service.purge()
     assert service.stored() == {in_flight}
     service.submit(in_flight, **NOWHERE)
@@ -81,7 +83,7 @@ def test_a_kept_version_keeps_its_release_until_its_allocations_are_collected(se
     service.scale(0)
     for number in range(TRACKED_VERSIONS):
         service.submit(service.upload(f"r{number}"), **NOWHERE)
-    assert old not in {version["Meta"][INPUT_KEY] for version in service.get("job/{}/versions")["Versions"]}
+    assert old not in {run_blocks.release_in(version) for version in service.get("job/{}/versions")["Versions"]}
     assert old in service.stored()
     wait_until(lambda: service.put("system/gc") or all(alloc["JobVersion"] > 1 for alloc in service.allocs()))
     assert old not in service.stored() and PACKAGES_PREFIX + old not in service.records()
@@ -138,7 +140,7 @@ def test_an_endpoint_has_the_label_of_its_release_but_is_no_run(service, world):
         service.submit(service.upload(word), **NOWHERE)
     assert [label["Command"] for label in service.get("runs/labels")] == ["serve two"]
     job = world.cluster.read(lambda state: state.job(*service.key))
-    assert not is_run(job) and not is_watched(job)
+    assert not has_result(job) and not is_watched(job)
 
 
 POETRY = {
@@ -161,7 +163,7 @@ def test_replicas_get_the_packages_that_the_first_replica_resolved(service, tmp_
         (tmp_path / task / "code").mkdir(parents=True, exist_ok=True)
         (tmp_path / task / "code/pyproject.toml").write_text('[project]\nname="p"\nversion="1"\ndependencies=["app"]')
         variables = {
-            f"NOMAD_META_{INPUT_KEY}": release,
+            RELEASE_VARIABLE: release,
             "NOMAD_JOB_ID": service.name,
             "NOMAD_NAMESPACE": service.namespace,
             "NOMAD_SECRETS_DIR": secrets,

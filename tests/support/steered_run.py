@@ -8,10 +8,10 @@ import textwrap
 from orch.common.run_data.packing import Packer, unpack
 from orch.common.run_data.transfer import Sender, read_generation
 from orch.core.run_data.manifest import Entry, Manifest
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.run_data.stored import INPUT_NAME
 from orch.sdk.client.run_data import open_remote
 from orch.sdk.jobs.stored_files import list_generations
+from tests.support import run_blocks
 from tests.support.history import batch
 from tests.support.wait import wait_until
 
@@ -56,7 +56,7 @@ class Run:
 
     def start(self, code, upload=None, **settings):
         if upload is not None:
-            settings["Meta"] = {INPUT_KEY: "manifest"}
+            settings["Orch"] = {**run_blocks.script(), **settings.get("Orch", {})}
             with self.remote() as remote, Sender(remote) as sender:
                 packer = Packer(sender)
                 for name, content in upload.items():

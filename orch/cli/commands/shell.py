@@ -19,7 +19,6 @@ from orch.cli.websocket import WebSocket
 from orch.model.allocs.termination import TIMED_OUT, Reason
 from orch.model.errors import OrchError
 from orch.model.lang.durations import parse_duration
-from orch.model.run_data.names import SHELL_KEY
 from orch.sdk.client import api
 from orch.sdk.client.request import at
 
@@ -64,11 +63,11 @@ def shell(call: Call) -> int:
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
     settings = settings_of(call)
     settings.setdefault("time_limit", _default_limit(call))
-    settings["meta"] = {**(settings.get("meta") or {}), SHELL_KEY: "true"}
     try:
         options = RunOptions.in_current_directory(settings)
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
+    options.kind = {"shell": {}}
     job = start(options, "shell", {"command": ["sh", "-c", HOLD]}, {}, shown_as="orch shell")
     call.warn(f"Starting job {job.id}, with a time limit of {settings['time_limit']}")
     try:

@@ -13,7 +13,6 @@ from orch.cli.command import Call
 from orch.cli.failure import Failure
 from orch.cli.runs.run_hints import TAIL_BYTES
 from orch.model.errors import OrchError
-from orch.model.run_data.names import WHOLE_OUTPUT_KEY
 from orch.model.spec.python.run_settings import RunSettings
 from orch.sdk.client.interruptible import join
 from orch.sdk.jobs.handle import JobHandle
@@ -39,14 +38,13 @@ def start_with_streams(
 ) -> tuple[JobHandle, PipedInput]:
     """Start a run that gets this command's input, and whose node keeps the whole of a redirected output."""
     is_attached = not call.on("detach")
-    if is_attached and not call.stdout.isatty():
-        settings = {**settings, "meta": {**(settings.get("meta") or {}), WHOLE_OUTPUT_KEY: "true"}}
+    is_redirected = is_attached and not call.stdout.isatty()
     with ExitStack() as stack:
         try:
             piped = PipedInput(reads_all=call.on("stdin"), is_attached=is_attached, into=stack)
         except OSError as error:
             raise Failure(f"Error: cannot read the standard input: {error}. Without input, add </dev/null") from None
-        job = start(settings, piped.files, *call.args)
+        job = start(settings, piped.files, *call.args, whole_output=is_redirected)
     if piped.warning:
         call.warn(piped.warning)
     return job, piped

@@ -12,7 +12,8 @@ from orch.core.acl.policy import Rule, Rules, read_policy
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import Forbidden, UserError
 from orch.model.options.server import ACL_ENABLED
-from orch.model.run_data.names import OWN_VARIABLE_KEY, release_of, variable_path
+from orch.model.run_data.names import release_of, variable_path
+from orch.model.runs.kinds import owns_secrets
 from orch.model.tenants.security import ACLPolicy, ACLToken
 
 ANONYMOUS: Final = ACLToken(accessor_id="anonymous", name="Anonymous Token", type="client", policies=("anonymous",))
@@ -85,7 +86,7 @@ def principal_of_claims(state: Snapshot, claims: Mapping[str, object]) -> Princi
     job = state.job_of(alloc)
     parent = job.parent_id if job is not None and job.parent_id else alloc.job_id
     own = Workload(alloc.namespace, parent, alloc.task_group, str(claims.get("nomad_task", "")))
-    if job is not None and OWN_VARIABLE_KEY in job.meta and (release := release_of(job)):
+    if job is not None and owns_secrets(job) and (release := release_of(job)):
         own = own._replace(release_path=variable_path(job.id, release))
     rules = tuple(_source(policy) for policy in state.acl_policies() if _is_for(policy, own))
     return Principal(_merged(rules, own), alloc_id=alloc.id)

@@ -18,7 +18,7 @@ from orch.core.state.tenants.quotas import share_of
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import SYSBATCH, SYSTEM, Job
 from orch.model.nodes.fit import DevicesInUse, amounts_of, capacity_of
-from orch.model.runs.arrays import has_items
+from orch.model.runs.kinds import has_items
 from orch.model.scheduling.waiting import QUOTA_KEY, WORKER_KEY, Claim
 from orch.model.values import MINUTE
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from orch.core.broker.blocked_evals import JobKey
 from orch.core.broker.order import Standing, standing_of
 from orch.core.state.snapshot import Snapshot
-from orch.model.runs.arrays import has_items
+from orch.model.runs.kinds import has_items
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.scheduling.waiting import QueueTerms
 from orch.model.tenants.quota import dimension_of

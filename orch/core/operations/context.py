@@ -93,6 +93,7 @@ class Context:
             namespaces={namespace.name: namespace for namespace in snapshot.namespaces()},
             node_pools={pool.name: pool for pool in snapshot.node_pools()},
             scheduler=snapshot.scheduler_config(),
+            level=snapshot.level,
         )
 
     def prepared(self, document: object, settings: ServerSettings) -> PreparedJob | None:

@@ -23,7 +23,7 @@ from orch.model.run_data.named_data import (
     DataVersionCreate,
     DataVersionsDelete,
 )
-from orch.model.run_data.names import COMMIT_KEY
+from orch.model.runs.kinds import commit_of
 
 MAX_TAGS: Final = 1000
 """Of one name."""
@@ -65,7 +65,7 @@ class CreateDataVersion(Operation[ResultResponse]):
             generation = input_pins.final_generation(snapshot, self.namespace, self.job_id)
             job = snapshot.job(self.namespace, self.job_id)
             inputs = generation[0].inputs if job is None else named_data.lineage_of(snapshot, job)
-            commit = "" if job is None else job.meta.get(COMMIT_KEY, "")
+            commit = "" if job is None else commit_of(job)
             command = replace(command, job_id=self.job_id, commit=commit, inputs=inputs)
         if self.base:
             base = named_data.find_version(snapshot, self.namespace, _own(self.namespace, self.base))

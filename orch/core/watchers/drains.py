@@ -23,7 +23,7 @@ from orch.model.command import AllocUpdateDesiredTransition, BatchNodeUpdateDrai
 from orch.model.command_base import Command
 from orch.model.jobs.job import BATCH, SYSTEM, Job
 from orch.model.nodes.node import DrainStrategy, Node, NodeEvent, is_unreachable
-from orch.model.run_data.names import can_resume
+from orch.model.runs.kinds import can_resume
 from orch.model.scheduling import evaluation as evals
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import SECOND

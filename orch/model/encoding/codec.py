@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from orch.formats import run_meta
 from orch.formats.state.commands import upgraded_command
 from orch.formats.state.rows import has_fingerprint
 from orch.model.allocs.blocks import from_blocks, to_blocks
@@ -95,9 +96,12 @@ def encode_hook(value: Any) -> Any:
     """The MessagePack form of a document or a packed value."""
     if type(value) is PackedStates:
         return msgspec.Raw(value.encoded())
-    if type(value) is PackedMetric or not isinstance(value, Job) or not (groups := value.task_groups):
+    if type(value) is PackedMetric or not isinstance(value, Job):
         return _to_plain(value)
-    plain = value.to_short_json(without="TaskGroups")
+    job = run_meta.encodable(value)
+    if not (groups := job.task_groups):
+        return job.to_short_json()
+    plain = job.to_short_json(without="TaskGroups")
     form = groups.form if isinstance(groups, _DecodedGroups) else _forms.of(groups)
     plain["TaskGroups"] = msgspec.Raw(form)
     return plain
@@ -107,10 +111,12 @@ def decode_hook(kind: type, value: Any) -> Any:
     """Decode a document from another orch process without validation."""
     if not issubclass(kind, Document):
         return _from_plain(kind, value)
-    if kind is not Job or not value.get("TaskGroups"):
+    if kind is not Job:
         return kind.trusted(value)
+    if not value.get("TaskGroups"):
+        return run_meta.decoded(Job.trusted(value))
     groups = _read_groups(value["TaskGroups"])
-    return Job.trusted(value | {"TaskGroups": []}).changed(task_groups=groups)
+    return run_meta.decoded(Job.trusted(value | {"TaskGroups": []}).changed(task_groups=groups))
 
 
 def _read_groups(plain: list[Any]) -> _DecodedGroups:

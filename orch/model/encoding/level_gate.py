@@ -7,11 +7,13 @@ from typing import Any
 
 import msgspec
 
+from orch.formats import run_meta
 from orch.model.allocs.packed_metric import PackedMetric
 from orch.model.command_base import Together
 from orch.model.document import Document
 from orch.model.encoding.codec import parts_of
 from orch.model.errors import BadRequest
+from orch.model.jobs.job import Job
 from orch.model.levels import FINALIZE, Release
 from orch.model.record import set_fields
 
@@ -42,6 +44,8 @@ def names_used(root: object) -> Iterator[str]:
         seen[id(value)] = value
         if isinstance(value, Together):
             todo += parts_of(value)
+        if isinstance(value, Job):
+            value = run_meta.encodable(value)
         if isinstance(value, msgspec.Struct | Document):
             kind = type(value).__name__
             fields = _set_in_document(value) if isinstance(value, Document) else set_fields(value)

@@ -21,6 +21,7 @@ from orch.model.jobs.policies import (
     UpdateStrategy,
 )
 from orch.model.jobs.resources import NetworkResource
+from orch.model.jobs.run import Run
 from orch.model.jobs.service import Service
 from orch.model.jobs.setting import Setting
 from orch.model.jobs.task import ConsulConfig
@@ -248,6 +249,11 @@ class Job(JobBlock):
     def endpoint(self) -> Endpoint | None:
         """The `endpoint` block, if the job is an endpoint."""
         return None if self.orch is None else self.orch.endpoint
+
+    @property
+    def run(self) -> Run | None:
+        """The `run` block, if the job is a run."""
+        return None if self.orch is None else self.orch.run
 
     @property
     def is_gang(self) -> bool:

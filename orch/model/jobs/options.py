@@ -2,6 +2,7 @@
 
 from orch.model.document import Items
 from orch.model.jobs.fields import Duration, JobBlock, about
+from orch.model.jobs.run import Run
 from orch.model.jobs.setting import ONE_NODE, Setting
 from orch.model.util.sizes import parse_mib
 
@@ -262,3 +263,9 @@ class JobOptions(OrchBlock):
         ),
     )
     endpoint: Endpoint | None = about("Serves the job at a URL of the ingress, and scales the job by its requests.")
+    run: Run | None = about(
+        "Makes the job a run of an upload. The SDK and `orch run` write this block.", replaces_tasks=True
+    )
+    rerun: str = about(
+        "Any text. A change runs the job's tasks again; `rerun()` of the SDK sets it.", replaces_tasks=True
+    )

@@ -335,6 +335,59 @@ class Endpoint(TypedDict, total=False):
     Localhost: Sent[bool]
 
 
+class ScriptRun(TypedDict, total=False):
+    """A script or a command, which runs once on each node."""
+
+
+class ShellRun(TypedDict, total=False):
+    """A run that only waits for an interactive session."""
+
+
+class FunctionRun(TypedDict, total=False):
+    """One call of a function, or a map of several calls."""
+
+    Round: Sent[int]
+    Calls: Sent[int]
+
+
+class ArrayRun(TypedDict, total=False):
+    """A script or a command, which runs once for each item."""
+
+    Round: Sent[int]
+    Items: Sent[int]
+    Outputs: list[str] | None
+    ItemDirectories: Sent[bool]
+
+
+class KeptWorkerRun(TypedDict, total=False):
+    """A function's worker, which starts without calls and waits for those that the caller adds."""
+
+    Round: Sent[int]
+    KeepWarm: Sent[int]
+
+
+class EndpointRun(TypedDict, total=False):
+    """A service, each of whose versions runs the upload of one release."""
+
+    Release: Sent[str]
+
+
+class Run(TypedDict, total=False):
+    """What a job runs from its upload. The block has exactly one inner block, which names the run's kind."""
+
+    Script: ScriptRun | None
+    Shell: ShellRun | None
+    Function: FunctionRun | None
+    Array: ArrayRun | None
+    KeptWorker: KeptWorkerRun | None
+    Endpoint: EndpointRun | None
+    Commit: Sent[str]
+    Directory: Sent[str]
+    OwnsSecrets: Sent[bool]
+    WholeOutput: Sent[bool]
+    FetchesUpload: Sent[bool]
+
+
 class JobOptions(TypedDict, total=False):
     """A job's `orch` block. `max_parallel` 0 means no limit."""
 
@@ -353,3 +406,5 @@ class JobOptions(TypedDict, total=False):
     Notify: list[str] | None
     YieldToEndpoints: Sent[bool]
     Endpoint: Endpoint | None
+    Run: Run | None
+    Rerun: Sent[str]

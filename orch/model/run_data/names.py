@@ -15,8 +15,6 @@ import msgspec
 
 from orch.model.errors import DataLost
 from orch.model.record import Record
-from orch.model.run_data.stored import RELEASE
-from orch.model.runs.calls import CALLS_KEY
 
 if TYPE_CHECKING:  # `orch run` needs the names below, but not the job model
     from orch.model.allocs.alloc import Allocation
@@ -35,26 +33,14 @@ STDIN_PREFIX: Final = f"{PRIVATE_PREFIX}stdin-"
 """The segments of a run's standard input, which only the job's submitter sends."""
 ARGUMENTS_PREFIX: Final = f"{PRIVATE_PREFIX}arguments-"
 """The large arguments of a kept worker's calls, which only the job's submitter sends."""
-WHOLE_OUTPUT_KEY: Final = "orch_whole_output"
-"""Job metadata: a reader needs every byte of the logs, so the node keeps as much as its disk can spare."""
 LOST_OUTPUT_KEY: Final = "lost_output"
 """The detail of a task event with the bytes of output that the node could not write."""
-INPUT_KEY: Final = "orch_input"
-"""Job metadata: the job has an upload, which the node writes into the task directory.
-
-The value is "manifest" for a run, and the ID of the release for a service.
-"""
 PACKAGES_PREFIX: Final = f"{PRIVATE_PREFIX}packages-"
 """With a release's ID, the blob that has the versions of its packages (`task/packages/release_packages.py`)."""
-SHELL_KEY: Final = "orch_shell"
-"""Job metadata: the run only waits for an interactive session, so it is quiet by design."""
 PREPARING: Final = ".orch-preparing"
 """A file in `local/` while a run installs its Python and packages (`task/launch.py`)."""
-COMMIT_KEY: Final = "orch_commit"
-"""Job metadata: the full hash of the git commit that a run uploaded, with `DIRTY_SUFFIX` if tracked files differ."""
 DIRTY_SUFFIX: Final = "-dirty"
-OWN_VARIABLE_KEY: Final = "orch_secrets"
-"""Job metadata: the variable at `variable_path` was written for this run or release, and is deleted with it."""
+"""Ends the commit of a run whose tracked files differ from that commit."""
 _NAME: Final = re.compile(r"(checkpoint|output)-([0-9a-f]{8})-(\d{1,19})-(\d{1,6})-(\d{1,19})(-\d{1,6})?")
 
 
@@ -67,13 +53,7 @@ def variable_path(job_id: str, release: str = "") -> str:
 
 def release_of(job: Job) -> str:
     """The ID of the release whose upload this version of a service runs; empty for any other job."""
-    return job.meta[INPUT_KEY] if job.type == "service" and RELEASE.fullmatch(job.meta.get(INPUT_KEY, "")) else ""
-
-
-def can_resume(job: Job, group: str) -> bool:
-    """Whether a replacement continues the group's work: from a checkpoint, or with the calls that have no result."""
-    found = job.group(group)
-    return CALLS_KEY in job.meta or any(task.orch and task.orch.checkpoint for task in (found.tasks if found else ()))
+    return job.run.endpoint.release if job.run is not None and job.run.endpoint is not None else ""
 
 
 class Archive(NamedTuple):

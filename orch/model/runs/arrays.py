@@ -8,27 +8,8 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.exit_rules import FAIL, rule_of
 from orch.model.allocs.termination import Reason, reason_of
 from orch.model.jobs.job import Job
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, KEEP_WARM_KEY, LOG_PREFIX, VALUES_PREFIX
-
-
-def is_array(job: Job) -> bool:
-    return ARRAY_KEY in job.meta
-
-
-def keeps_worker(job: Job) -> bool:
-    """Whether the job is that of a function with `keep_warm`."""
-    return KEEP_WARM_KEY in job.meta
-
-
-def has_items(job: Job) -> bool:
-    """Whether the job is an array, a map of several calls, or the job of a kept worker."""
-    return is_array(job) or job.meta.get(CALLS_KEY, "1") != "1"
-
-
-def item_count(job: Job) -> int:
-    """0 unless the job `has_items`."""
-    text = job.meta.get(CALLS_KEY, "")
-    return int(text) if has_items(job) and text.isdecimal() and len(text) < 10 else 0
+from orch.model.runs.calls import LOG_PREFIX, VALUES_PREFIX
+from orch.model.runs.kinds import is_array
 
 
 def gives_way(alloc: Allocation) -> bool:

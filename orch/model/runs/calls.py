@@ -7,23 +7,13 @@ from typing import Final
 
 from orch.model.record import Record
 
-CALLS_KEY: Final = "orch_calls"
-"""Job metadata: the number of calls of a function run."""
-ROUND_KEY: Final = "orch_round"
-"""Job metadata: how often the failed calls were retried."""
-ARRAY_KEY: Final = "orch_array"
-"""Job metadata: the job's calls are the items of an array."""
-ITEM_OUTPUTS_KEY: Final = "orch_item_outputs"
-"""Job metadata: the paths that an array's items may write as outputs, as a JSON list."""
-ITEM_DIRECTORIES_KEY: Final = "orch_item_directories"
-"""Job metadata: a download puts the outputs of each item into a directory of its own."""
-KEEP_WARM_KEY: Final = "orch_keep_warm"
-"""Job metadata: the milliseconds for which the worker waits for a further call. The job starts with 0 calls."""
 INLINE_ARGUMENT_BYTES: Final = 64 << 10
 """Larger arguments of a kept worker's call are blobs, which do not pass through the leader's event loop."""
 MAX_CALLS: Final = 100_000
 """Of a map, whose caller pickles the arguments of every call, and of a kept worker, whose log a leader replays."""
 MAX_ITEMS: Final = 4_000_000
+MAX_KEEP_SECONDS: Final = 24 * 3600
+"""A worker that a forgotten notebook has left must not stay for weeks on a quiet cluster."""
 MAX_BATCH: Final = 4096
 """The most calls that a worker claims in one exchange."""
 LOG_PREFIX: Final = "calls-"
@@ -141,7 +131,7 @@ class OutcomePage(Record):
     trouble: str = ""
     """Why the last exchange could not be stored."""
     total: int = 0
-    """The calls of a kept worker's job so far. Any other job has its number of calls in its metadata."""
+    """The calls of a kept worker's job so far. Any other job has its number of calls in its `run` block."""
     is_idle: bool = False
     """The job's kept worker waits for a further call."""
     output: PrintedOutput | None = None

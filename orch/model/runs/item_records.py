@@ -7,12 +7,10 @@ from __future__ import annotations
 
 import binascii
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, Literal, NamedTuple
 
 import msgspec
-
-from orch.model.runs.calls import ITEM_OUTPUTS_KEY
 
 INLINE: Final = "="
 IN_MANIFEST: Final = "@"
@@ -95,14 +93,6 @@ def decode_head(head: bytes) -> Head:
     _, item, exit_code, stdout, stderr, place, listing, listing_place = line.split(" ")
     sizes = _natural(stdout), _natural(stderr)
     return Head(_natural(item), int(exit_code), *sizes, place, _natural(listing), listing_place, error)
-
-
-def declared_outputs(meta: Mapping[str, str]) -> list[str]:
-    """The paths that the items of a job with this metadata may write; none for a job that is no array."""
-    try:
-        return msgspec.convert(json.loads(meta.get(ITEM_OUTPUTS_KEY, "[]")), list[str])
-    except (ValueError, RecursionError, msgspec.ValidationError):
-        return []
 
 
 def listed_files(head: Head, listing: bytes, declared: Sequence[str]) -> Iterator[tuple[ItemFile, Span]]:

@@ -11,8 +11,7 @@ from typing import Final
 
 from orch.model.allocs.alloc import RUNNING, TASK_DEAD, TASK_RUNNING, Allocation, TaskState
 from orch.model.jobs.job import BATCH, Job, Task, TaskGroup
-from orch.model.run_data.names import INPUT_KEY, SHELL_KEY
-from orch.model.runs.arrays import has_items
+from orch.model.runs.kinds import has_upload, kind_of, may_be_silent
 from orch.model.values import MINUTE
 
 REPORT_AFTER = 30 * MINUTE
@@ -32,10 +31,11 @@ def stall_timeout(job: Job) -> int:
 
 
 def is_watched(job: Job) -> bool:
-    """Runs and gangs are watched, and other batch jobs on request. Workers keep their items' output to themselves."""
-    if job.type != BATCH or has_items(job) or SHELL_KEY in job.meta:
+    """Runs and gangs are watched, and other batch jobs on request."""
+    kind = kind_of(job)
+    if job.type != BATCH or (kind is not None and may_be_silent(kind)):
         return False
-    return INPUT_KEY in job.meta or job.is_gang or bool(stall_timeout(job))
+    return has_upload(job) or job.is_gang or bool(stall_timeout(job))
 
 
 def watched_tasks(group: TaskGroup) -> list[Task]:

@@ -8,8 +8,6 @@ from orch.model.record import Record
 from orch.model.runs.usage import Usage
 
 MAX_COMMAND_LENGTH: Final = 2000
-ZIP_RUNNER: Final = "local/orch_runner.py"
-"""The template by which a run of release 0.2.0 or 0.3.0 fetches its upload."""
 
 
 class RunLabel(Record):

@@ -10,7 +10,7 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import Job
 from orch.model.nodes.node import Node, NodePool
 from orch.model.record import Record
-from orch.model.runs.arrays import has_items
+from orch.model.runs.kinds import has_items
 from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.evaluation import Evaluation, SchedulerConfig
 from orch.model.scheduling.waiting import QueueTerms

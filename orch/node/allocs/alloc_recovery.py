@@ -12,7 +12,7 @@ from orch.core.lifecycle.alloc import AllocMachine
 from orch.model.allocs.alloc import TASK_DEAD, TASK_RUNNING
 from orch.model.allocs.exit_rules import ended_by_reboot
 from orch.model.jobs.job import BATCH, SYSTEM
-from orch.model.run_data.names import INPUT_KEY
+from orch.model.runs.kinds import has_upload
 from orch.node.allocs.hook_chain import HookChain
 from orch.node.allocs.task_runner import TaskRunner
 from orch.node.run_data.tasks.declared import paths_of
@@ -58,7 +58,7 @@ class AllocRecovery:
     def _must_start_from_store(self, unfinished: Iterable[str]) -> bool:
         job = self._context.job
         rebooted = (task for task in map(self._tasks.__getitem__, unfinished) if task.has_rebooted)
-        return job.type == BATCH and any(INPUT_KEY in job.meta or paths_of(one.task).roots for one in rebooted)
+        return job.type == BATCH and any(has_upload(job) or paths_of(one.task).roots for one in rebooted)
 
     def _abandon(self) -> None:
         for runner in self._runners.values():

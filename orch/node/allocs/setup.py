@@ -14,7 +14,6 @@ from orch.core.lifecycle import events
 from orch.model.allocs.alloc import Allocation, TaskEvent
 from orch.model.jobs.job import Job, Task, TaskGroup
 from orch.model.options.drivers import MAX_PROCESSES
-from orch.model.run_data.names import WHOLE_OUTPUT_KEY
 from orch.model.spec.tasks.env_ports import ports_of
 from orch.model.util.sizes import MIB
 from orch.node.config import Shared
@@ -158,7 +157,8 @@ def _log_files(context: TaskContext) -> LogFiles:
     logs = context.task.log_config
     max_files = (logs.max_files if logs else 0) or 10
     max_bytes = ((logs.max_file_size_mb if logs else 0) or 10) * MIB
-    is_whole = WHOLE_OUTPUT_KEY in context.alloc.job.meta
+    run = context.alloc.job.run
+    is_whole = run is not None and run.whole_output
     if is_whole:
         spare = shutil.disk_usage(context.alloc.directories.root).free // WHOLE_OUTPUT_SHARE
         max_bytes = max(max_bytes, spare // max_files)

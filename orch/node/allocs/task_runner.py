@@ -21,8 +21,7 @@ from orch.core.lifecycle.restart import ExitResult
 from orch.model.allocs.alloc import TaskEvent
 from orch.model.errors import DriverError, OrchError
 from orch.model.jobs.job import Task
-from orch.model.run_data.names import INPUT_KEY
-from orch.model.runs.arrays import has_items
+from orch.model.runs.kinds import has_items, has_upload
 from orch.model.values import SECOND
 from orch.node.allocs.run_files import checkpoint_time
 from orch.node.allocs.setup import TaskSetup, problem_list
@@ -147,7 +146,7 @@ class TaskRunner:
         if problems := driver.validate(config.config):
             raise SetupFailed(events.failed_validation(problem_list(problems)))
         await_paths(self._context, driver, config)
-        if INPUT_KEY in self._context.alloc.job.meta and not has_items(self._context.alloc.job):
+        if has_upload(self._context.alloc.job) and not has_items(self._context.alloc.job):
             self._state.resuming(self._name, checkpoint_time(self._context))
         if not driver.starts_quickly and isinstance(driver, TellsProgress):
             return driver.start_telling(config, lambda text: self._note(events.driver_message(text)), cancellation)

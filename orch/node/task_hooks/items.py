@@ -34,7 +34,7 @@ from orch.core.run_data.items import Item
 from orch.core.run_data.lineage import Ending
 from orch.core.run_data.manifest import Kind
 from orch.model.errors import BadRequest, DataLost, OrchError
-from orch.model.runs.arrays import has_items
+from orch.model.runs.kinds import has_items
 from orch.node.processes.freezer import Freezer
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.tasks import declarations, storer

@@ -20,7 +20,8 @@ from orch.common.workers import containing
 from orch.core.run_data.chunks import CHUNK_BYTES, digest_of
 from orch.model.errors import BadRequest, OrchError, Unavailable
 from orch.model.run_data.stored import Content, DataRecord
-from orch.model.runs.calls import CALLS_KEY, VALUES_PREFIX
+from orch.model.runs.calls import VALUES_PREFIX
+from orch.model.runs.kinds import has_calls
 from orch.node.state.context import TaskContext
 from orch.node.task_hooks.base import TaskHook
 
@@ -99,7 +100,7 @@ class ResultsHook(WorkerSocketHook):
     @property
     def is_needed(self) -> bool:
         """Whether the task is such a worker."""
-        return CALLS_KEY in self.context.alloc.job.meta
+        return has_calls(self.context.alloc.job)
 
     def respond(self, connection: socket.socket, size: int, remote: Remote) -> str:
         """Store the content, and return the blob's name."""

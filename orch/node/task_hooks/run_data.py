@@ -22,7 +22,7 @@ from orch.model.allocs.termination import Reason, reason_of
 from orch.model.errors import BadRequest, DataLost, OrchError
 from orch.model.jobs.job import SYSTEM
 from orch.model.run_data.data_refs import stored_paths
-from orch.model.run_data.names import INPUT_KEY
+from orch.model.runs.kinds import has_upload
 from orch.node.processes.freezer import Freezer
 from orch.node.run_data.tasks import declarations, storer
 from orch.node.run_data.tasks.baseline import (
@@ -111,7 +111,7 @@ class RunDataHook(TaskHook):
     @property
     def may_block(self) -> bool:
         """Whether the task has any run data."""
-        return self.works_at_exit or INPUT_KEY in self.context.alloc.job.meta
+        return self.works_at_exit or has_upload(self.context.alloc.job)
 
     def prestart(self) -> None:
         """Waits for the store: a task that started without its checkpoint would overwrite that checkpoint."""

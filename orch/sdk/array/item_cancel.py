@@ -15,7 +15,8 @@ from orch.common.run_data.packing import unpack
 from orch.common.run_data.transfer import read_manifest
 from orch.model import responses
 from orch.model.errors import BadRequest, Forbidden
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, KEEP_WARM_KEY, MAX_BATCH, MAX_ITEMS, Exchange, Outcome
+from orch.model.runs.calls import MAX_BATCH, MAX_ITEMS, Exchange, Outcome
+from orch.model.runs.run_json import calls_of, run_of
 from orch.sdk.client.sync_client import Client
 from orch.sdk.function.results import OutcomeReader
 from orch.sdk.launch.retries import RETRY_SECONDS, patiently
@@ -32,9 +33,8 @@ CANCELLED: Final = 130
 def cancel(client: Client, job: responses.Job, items: int | str | Iterable[int]) -> list[int]:
     """Returns the indexes of those items that had not finished. Raises: TypeError, OrchError."""
     wanted = _indexes(items)
-    meta = job["Meta"] or {}
-    is_array = ARRAY_KEY in meta
-    if not is_array and meta.get(CALLS_KEY, "1") == "1":
+    is_array = "Array" in run_of(job)
+    if not is_array and calls_of(job) in (None, 1):
         raise BadRequest(f"job {job['ID']!r} is neither an array nor a map of several calls: stop the job instead")
     indexes = _array_indexes(client, job) if is_array else range(_call_count(client, job))
     by_call = {call: index for call, index in enumerate(indexes) if index in wanted}
@@ -56,9 +56,8 @@ def cancel(client: Client, job: responses.Job, items: int | str | Iterable[int])
 
 
 def _call_count(client: Client, job: responses.Job) -> int:
-    meta = job["Meta"] or {}
-    if KEEP_WARM_KEY not in meta:
-        return int(meta[CALLS_KEY])
+    if function := run_of(job).get("Function"):
+        return function["Calls"]
     return patiently(OutcomeReader(client, job["Namespace"], job["ID"], math.inf).counts).total
 
 

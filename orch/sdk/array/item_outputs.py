@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, final
@@ -18,9 +18,10 @@ from orch.core.run_data.item_manifests import outputs_by_item, with_item_names
 from orch.core.run_data.manifest import Entry, Manifest
 from orch.core.run_data.tree import ancestors
 from orch.model.errors import BadRequest, Forbidden, NotFound
+from orch.model.responses.job_blocks import ArrayRun
 from orch.model.run_data.stored import JobKey
-from orch.model.runs.calls import CALLS_KEY, ITEM_DIRECTORIES_KEY
-from orch.model.runs.item_records import INTERRUPTED, declared_outputs
+from orch.model.runs.item_records import INTERRUPTED
+from orch.model.runs.run_json import run_of
 from orch.sdk.array.item_listings import ListedBlocks, sha256
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
@@ -45,15 +46,16 @@ class _Output(NamedTuple):
     is_listed: bool = False
 
 
-def _array_meta(client: Client, job: JobKey, *, checkpoint: bool, item_directories: bool) -> Mapping[str, str]:
-    """The metadata of an array with outputs; empty for any other download. Raises: BadRequest."""
+def _array_of(client: Client, job: JobKey, *, checkpoint: bool, item_directories: bool) -> ArrayRun | None:
+    """The block of an array with outputs; None for any other download. Raises: BadRequest."""
     request = api.get_job(job[1], namespace=job[0] or None, history=True)
     with suppress(Forbidden, NotFound):
-        if not checkpoint and declared_outputs(meta := patiently(lambda: request.send(client))["Meta"] or {}):
-            return {**meta, ITEM_DIRECTORIES_KEY: "true"} if item_directories else meta
+        array = None if checkpoint else run_of(patiently(lambda: request.send(client))).get("Array")
+        if array is not None and array.get("Outputs"):
+            return {**array, "ItemDirectories": True} if item_directories else array
         if item_directories:
             raise BadRequest("item directories apply only to the outputs of an array")
-    return {}
+    return None
 
 
 def describe(
@@ -61,11 +63,11 @@ def describe(
 ) -> Stored:
     """As `outputs.describe`, but also for an array."""
     if not (
-        meta := _array_meta(client, job, checkpoint=checkpoint or bool(generation), item_directories=item_directories)
+        array := _array_of(client, job, checkpoint=checkpoint or bool(generation), item_directories=item_directories)
     ):
         return stored.describe(client, job, generation=generation)
     with open_store(client, job, OUTAGE_SECONDS) as remote:
-        return Stored(manifests=_ItemOutputs(client, job, remote, meta).manifests)
+        return Stored(manifests=_ItemOutputs(client, job, remote, array).manifests)
 
 
 def download(
@@ -80,12 +82,12 @@ def download(
 ) -> Download:
     """As `outputs.download`, but also for an array."""
     if not (
-        meta := _array_meta(client, job, checkpoint=checkpoint or bool(generation), item_directories=item_directories)
+        array := _array_of(client, job, checkpoint=checkpoint or bool(generation), item_directories=item_directories)
     ):
         return stored.download(client, job, directory, checkpoint=checkpoint, warn=warn, generation=generation)
     names = []
     with open_store(client, job, OUTAGE_SECONDS) as remote:
-        outputs = _ItemOutputs(client, job, remote, meta)
+        outputs = _ItemOutputs(client, job, remote, array)
         for manifest, is_listed in zip(outputs.manifests, (False, True), strict=True):
             if written := Stored(manifests=[manifest]).changes(checkpoint=False)[0]:
                 checkout = Checkout(directory, job[1], digest_block=sha256 if is_listed else digest_of)
@@ -99,19 +101,19 @@ def download(
 class _ItemOutputs:
     """What the items wrote, under local names. The second of `manifests` has the files that `blocks` serves."""
 
-    def __init__(self, client: Client, job: JobKey, remote: Remote, meta: Mapping[str, str]) -> None:
+    def __init__(self, client: Client, job: JobKey, remote: Remote, array: ArrayRun) -> None:
         self._reader = OutcomeReader(client, *job, math.inf)
         self._remote = remote
-        self._declared = declared_outputs(meta)
+        self._declared = array.get("Outputs") or []
         self._items = self._reader.items()
         self.blocks = ListedBlocks(self._reader.contents)
         self.notes: list[str] = []
         outputs = list(self._finished())
-        if len(self._items) < int(meta[CALLS_KEY]):
+        if len(self._items) < array["Items"]:
             outputs += self._interrupted()
         paths = {output.entry.path for output in outputs}
         present = set(map(decoded, paths | ancestors(paths)))
-        named = list(_in_directories(outputs) if ITEM_DIRECTORIES_KEY in meta else self._merged(outputs))
+        named = list(_in_directories(outputs) if array.get("ItemDirectories") else self._merged(outputs))
         self.manifests = [_manifest(named, is_listed=False), _manifest(named, is_listed=True)]
         if unwritten := [name for name in self._declared if name not in present]:
             self.notes.append(f"Warning: no item has written the output {listed(unwritten)}")

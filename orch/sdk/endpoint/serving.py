@@ -13,7 +13,7 @@ from typing import Any, Final, Unpack
 from orch.model import responses
 from orch.model.allocs.stopping import DEFAULT_STOP_LIMITS
 from orch.model.errors import BadRequest, Conflict, NotFound, OrchError
-from orch.model.run_data.names import INPUT_KEY
+from orch.model.runs.run_json import run_of
 from orch.model.spec.files.durations import format_duration
 from orch.model.spec.python.serve_settings import ServeSettings
 from orch.sdk.client import api
@@ -124,7 +124,7 @@ def follow_release(endpoint: EndpointHandle, release: str, tell: Callable[[str],
         if not has_warned and any(group["Promoted"] and not group["PlacedCanaries"] for group in groups):
             log.warning(NO_ROOM)
             has_warned = True
-        is_current = (progress.job["Meta"] or {}).get(INPUT_KEY) == release
+        is_current = run_of(progress.job).get("Endpoint") == {"Release": release}
         if is_current and (any(one["Status"] == "successful" for one in own) or _lacks_only_room(progress, replicas)):
             endpoint._status(sync=True)
             return

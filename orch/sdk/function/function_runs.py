@@ -5,10 +5,10 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final
+from typing import Any
 
 from orch.model.errors import BadRequest
-from orch.model.runs.calls import KEEP_WARM_KEY, MAX_CALLS
+from orch.model.runs.calls import MAX_CALLS, MAX_KEEP_SECONDS
 from orch.model.spec.python.run_settings import FunctionSettings, rejected_by
 from orch.sdk import cluster, runs
 from orch.sdk.jobs.handle import JobHandle
@@ -21,9 +21,6 @@ from orch.sdk.launch.settings.run_inputs import Volume, secret_values
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.task.calls.standin import IN_CALL, nested_run_error
 from orch.task.plan import Plan
-
-MAX_KEEP_SECONDS: Final = 24 * 3600
-"""A worker that a forgotten notebook has left must not stay for weeks on a quiet cluster."""
 
 
 def options_of(settings: FunctionSettings) -> RunOptions:
@@ -123,6 +120,7 @@ def _start(
     setup = settings.get("setup")
     entries, paths = bundle.pickle_calls(function, calls, setup=setup, working_dir=uploaded, environment=environment)
     plan = _plan(settings, paths, len(calls), workers)
+    run.kind = {"function": {"calls": len(calls)}}
     return runs.start(run, getattr(function, "__name__", "function"), plan, entries)
 
 
@@ -140,7 +138,7 @@ def _submit_to_kept_worker(function: Callable[..., Any], settings: FunctionSetti
 
     def start() -> JobHandle:
         milliseconds = math.ceil(_keep_seconds(settings) * 1000)
-        run.job["meta"] = {**run.job.get("meta", {}), KEEP_WARM_KEY: str(milliseconds)}
+        run.kind = {"kept_worker": {"keep_warm": f"{milliseconds}ms"}}
         plan: Plan = {**_plan(settings, code.paths, calls=0, workers=1), "keep_warm": True}
         return runs.start(run, getattr(function, "__name__", "function"), plan, code.entries)
 

@@ -14,7 +14,6 @@ from typing import Any, Final
 import msgspec
 
 from orch.model.errors import DataLost, NotFound, OrchError
-from orch.model.runs.calls import CALLS_KEY as CALLS_KEY
 from orch.model.runs.calls import Outcome, OutcomePage
 from orch.sdk.array.item_results import Contents, Item
 from orch.sdk.client.sync_client import Client

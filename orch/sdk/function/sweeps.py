@@ -10,7 +10,8 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from orch.model import responses
 from orch.model.errors import BadRequest, SystemFailure, Timeout
-from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, ROUND_KEY, Outcome
+from orch.model.runs.calls import Outcome
+from orch.model.runs.run_json import calls_of, in_next_round, run_of
 from orch.sdk.array.item_results import Item
 from orch.sdk.client.sync_client import Client
 from orch.sdk.function.results import OutcomeReader, RemoteError
@@ -65,14 +66,14 @@ class Sweep:
         self._handle, self._timeout = handle, math.inf if timeout is None else timeout
         self._begun = handle._arrive("complete", self._timeout)
         self.job = self._patiently(handle._get)
-        calls = str((self.job["Meta"] or {}).get(CALLS_KEY, ""))
-        if not calls.isdecimal():
+        calls = calls_of(self.job)
+        if calls is None:
             raise BadRequest(
                 f"job {handle.id!r} does not run an @orch.function, so it has no result; use wait() and logs()"
             )
-        self.total = int(calls)
+        self.total = calls
         self._reader = OutcomeReader(handle.client, self.job["Namespace"], handle.id, self._begun + self._timeout)
-        if KEEP_WARM_KEY in (self.job["Meta"] or {}):  # the calls that the job has now
+        if "KeptWorker" in run_of(self.job):  # the calls that the job has now
             self.total = self._patiently(self._reader.counts).total
         self._first = 0
         """The job's number for the call at position 0."""
@@ -206,8 +207,6 @@ class Sweep:
             return None
         self._check_has_log("retry its calls")
         job = next(one.job for one in self._handle._watch("complete", self._timeout, self._begun) if one.is_over)
-        meta = dict(job["Meta"] or {})
-        meta[ROUND_KEY] = str(int(meta.get(ROUND_KEY, 0)) + 1)
         groups = [
             {
                 **group,
@@ -216,7 +215,12 @@ class Sweep:
             }
             for group in job["TaskGroups"]
         ]
-        return {**job, "Stop": False, "Meta": meta, "TaskGroups": groups}
+        return {
+            **job,
+            "Stop": False,
+            "Orch": {**(job.get("Orch") or {}), "Run": in_next_round(job)},
+            "TaskGroups": groups,
+        }
 
 
 def _with_memory(task: Mapping[str, Any], memory_mb: int) -> dict[str, object]:
@@ -238,9 +242,9 @@ def memory_in_mib(memory: int | str | None) -> int | None:
 
 def work_of(job: responses.Job) -> object:
     """What a version runs. Scaling and retrying failed calls make a new version of the same work."""
-    meta = job["Meta"] or {}
     groups = [{**group, "Count": 0, "Scaling": None} for group in job["TaskGroups"]]
-    if CALLS_KEY in meta:
-        for group, given in zip(groups, job["TaskGroups"], strict=True):
-            group["Tasks"] = [{**task, "Resources": None} for task in given["Tasks"]]
-    return {**meta, ROUND_KEY: ""}, groups
+    if calls_of(job) is None:
+        return job["Meta"] or {}, run_of(job), (job.get("Orch") or {}).get("Rerun"), groups
+    for group, given in zip(groups, job["TaskGroups"], strict=True):
+        group["Tasks"] = [{**task, "Resources": None} for task in given["Tasks"]]
+    return groups  # the calls are in the job's upload, and no version changes them or their results

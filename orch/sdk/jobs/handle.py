@@ -15,9 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, Self, TypedDict, TypeVar
 
 from orch.model import responses
 from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Timeout, Unavailable
-from orch.model.run_data.names import INPUT_KEY
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY
-from orch.model.runs.summary import ZIP_RUNNER
+from orch.model.runs.run_json import calls_of, run_of
 from orch.sdk.array.item_results import Item
 from orch.sdk.client import api
 from orch.sdk.client.logs import IN_ARCHIVE, previous_attempts
@@ -47,7 +45,6 @@ POLL_SECONDS: Final = 1.0
 """Longest wait for a change of the allocations; evaluations and deployments are read again after it."""
 QUIET_SECONDS: Final = 5.0
 """How long a job may wait for capacity before `wait` logs the reason."""
-RUN_KEY: Final = "orch_run"
 
 
 def register(client: Client, job: Mapping[str, Any], reported: Sequence[str] = ()) -> tuple[JobHandle, bool]:
@@ -65,12 +62,6 @@ def register(client: Client, job: Mapping[str, Any], reported: Sequence[str] = (
     home = client if has_regions(job) else None
     handle = JobHandle(client, job["ID"], namespace, eval_id, submitted_index=index, home=home)
     return handle, not eval_id or index >= response["EvalCreateIndex"]
-
-
-def _has_upload(job: responses.Job) -> bool:
-    """Whether the job is a run, whose code is stored on the servers."""
-    templates = (one for group in job["TaskGroups"] for task in group["Tasks"] for one in task.get("Templates") or ())
-    return INPUT_KEY in (job["Meta"] or {}) or any(one["DestPath"] == ZIP_RUNNER for one in templates)
 
 
 class _Seen(TypedDict, total=False):
@@ -231,7 +222,7 @@ class JobHandle(CallResults[R]):
 
     def _item_reader(self) -> results.OutcomeReader:
         job = retries.patiently(self._get)
-        if ARRAY_KEY not in (job["Meta"] or {}):
+        if "Array" not in run_of(job):
             raise BadRequest(f"job {self.id!r} is no array, so it has no items")
         return results.OutcomeReader(self.client, job["Namespace"], self.id, math.inf)
 
@@ -343,12 +334,12 @@ class JobHandle(CallResults[R]):
     def rerun(self) -> JobHandle:
         """Run the job again as a new version. Submitting an unchanged batch job that has finished runs nothing."""
         job = self._get()
-        if CALLS_KEY in (job["Meta"] or {}):
+        if calls_of(job) is not None:
             raise BadRequest(f"the results of job {self.id!r} are final: call retry_failed(), or submit again")
-        if _has_upload(job):
+        if run_of(job):
             self._check_has_code()
-        meta = {**(job["Meta"] or {}), RUN_KEY: secrets.token_hex(8)}
-        return register(self.home or self.client, {**job, "Stop": False, "Meta": meta})[0]
+        options = {**(job.get("Orch") or {}), "Rerun": secrets.token_hex(8)}
+        return register(self.home or self.client, {**job, "Stop": False, "Orch": options})[0]
 
     def _check_has_code(self) -> None:
         if not retries.patiently(self._is_stored):

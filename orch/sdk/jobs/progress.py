@@ -9,7 +9,7 @@ from typing import Final
 
 from orch.model import responses
 from orch.model.errors import OrchError
-from orch.model.runs.calls import CALLS_KEY
+from orch.model.runs.run_json import calls_of
 
 OVER: Final = ("complete", "failed", "lost")
 """The terminal client statuses of an allocation."""
@@ -143,7 +143,7 @@ class Progress:
     def is_waiting(self) -> bool:
         """Whether work waits to be placed. One worker of a map or an array is enough to do all the work."""
         has_worker = any(status_of(alloc) in ("pending", "running", "complete") for alloc in self.newest)
-        if has_worker and CALLS_KEY in (self.job.get("Meta") or {}) and not self._options.get("Gang"):
+        if has_worker and calls_of(self.job) is not None and not self._options.get("Gang"):
             return False
         return bool(self.unplaced or self.description) and not self.is_gang_stopping
 

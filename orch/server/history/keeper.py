@@ -40,7 +40,8 @@ from orch.model.jobs.job_history import (
 )
 from orch.model.jobs.webhook import subscriptions
 from orch.model.method import Binding
-from orch.model.runs.calls import CALLS_KEY, Outcome, OutcomePage
+from orch.model.runs.calls import Outcome, OutcomePage
+from orch.model.runs.kinds import has_calls
 from orch.model.tenants.shares import service_order
 from orch.server.history.batches import Addition, Batches
 from orch.server.history.checkpoints import checkpoint_bytes, drop_checkpoints
@@ -342,7 +343,7 @@ class HistoryKeeper:
 
     async def _calls(self, job: Job) -> OutcomePage | None:
         """The counts and the first failed calls of a function run. Raises: OrchError."""
-        if CALLS_KEY not in (job.meta or ()):
+        if not has_calls(job):
             return None
 
         async def read(cursor: str = "", *, counts_only: bool = False) -> OutcomePage:

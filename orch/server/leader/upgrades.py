@@ -56,9 +56,14 @@ class Upgrades:
         try:
             check_level(checked, release, self._replica.store.snapshot().level)
         except BadRequest:
-            await self._replica.read_barrier()  # the level may have just been raised
+            check_level(checked, release, await self.level())
+
+    async def level(self) -> int:
+        """The cluster's feature level, even if the leader has just raised the level. Raises: NoLeader."""
+        if self._replica.store.snapshot().level < self._replica.release.newest:
+            await self._replica.read_barrier()
             await self._wait_for_identity()
-            check_level(checked, release, self._replica.store.snapshot().level)
+        return self._replica.store.snapshot().level
 
     async def _wait_for_identity(self) -> None:
         """Wait until a new cluster has its level, which its first leader writes with its ID. Raises: NoLeader."""

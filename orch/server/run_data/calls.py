@@ -35,15 +35,12 @@ from orch.model.command import AllocUpdateDesiredTransition
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import BadRequest, DataLost, DiskFull, NoLeader, NotFound, OrchError, Unavailable
 from orch.model.jobs.job import Job
+from orch.model.jobs.run import KeptWorkerRun
 from orch.model.method import Method, R
 from orch.model.run_data.stored import JobKey, Owner
-from orch.model.runs.arrays import has_items
 from orch.model.runs.calls import (
-    CALLS_KEY,
-    KEEP_WARM_KEY,
     LOG_PREFIX,
     MAX_ITEMS,
-    ROUND_KEY,
     Exchange,
     Grant,
     LogEntry,
@@ -53,7 +50,9 @@ from orch.model.runs.calls import (
     entry_name,
     item_slot,
 )
+from orch.model.runs.kinds import call_count, has_items, kind_of, round_of
 from orch.model.scheduling.evaluation import ALLOC_STOP
+from orch.model.values import SECOND
 from orch.server.consensus.replica import Replica
 from orch.server.rpc.router import Router
 from orch.server.run_data import item_publishing
@@ -116,11 +115,6 @@ def _without_contents(entry: LogEntry) -> LogEntry:
     outcomes = tuple(replace(outcome, head=b"") for outcome in entry.outcomes)
     submission = entry.submission and replace(entry.submission, arguments=b"")
     return replace(entry, outcomes=outcomes, submission=submission, output=None)
-
-
-def _number(job: Job, key: str) -> int | None:
-    text = job.meta.get(key, "") if job.meta else ""
-    return int(text) if text.isdecimal() and len(text) < 10 else None
 
 
 @final
@@ -341,10 +335,11 @@ class CallLogs:
         owner = await self._store.owner(key)
         if (job := self._replica.store.snapshot().job(*key)) is None:
             raise NotFound("job not found")
-        if (total := _number(job, CALLS_KEY)) is None or total > MAX_ITEMS:
+        if (total := call_count(job)) is None or total > MAX_ITEMS:
             raise BadRequest(f"job {job.id!r} does not run an @orch.function, so it has no calls")
-        log = await self._loaded(owner, total, _number(job, KEEP_WARM_KEY))
-        log.queue.begin(_number(job, ROUND_KEY) or 0)
+        kind = kind_of(job)
+        log = await self._loaded(owner, total, kind.keep_warm / SECOND if isinstance(kind, KeptWorkerRun) else None)
+        log.queue.begin(round_of(job))
         return log, job
 
     async def _collected(self, key: JobKey) -> _Log | None:
@@ -357,7 +352,7 @@ class CallLogs:
             return None
         return await self._loaded(row.key, MAX_ITEMS)
 
-    async def _loaded(self, owner: Owner, total: int, keep_ms: int | None = None) -> _Log:
+    async def _loaded(self, owner: Owner, total: int, keep_seconds: float | None = None) -> _Log:
         term = self._term()
         key = owner, term, self._replica.store.restored  # a restore replaces the stored log within a term
         if (log := self._logs.get(key)) is None:
@@ -366,9 +361,9 @@ class CallLogs:
         if not log.is_loaded:
             async with log.lock:
                 if not log.is_loaded:
-                    log.reset(total if keep_ms is None else 0)
-                    if keep_ms is not None:
-                        calls = KeptCalls(log.queue, keep_ms / 1000, time.monotonic())
+                    log.reset(total if keep_seconds is None else 0)
+                    if keep_seconds is not None:
+                        calls = KeptCalls(log.queue, keep_seconds, time.monotonic())
                         log.kept = IdleWorker(self._replica, calls, self._now)
                     await self._load(log)
         return log

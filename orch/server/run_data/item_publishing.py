@@ -23,12 +23,14 @@ from orch.core.run_data.item_manifests import outputs_by_item, with_item_names
 from orch.core.run_data.manifest import Entry, Manifest
 from orch.model.errors import BadRequest, DataLost
 from orch.model.jobs.job import Job
+from orch.model.jobs.run import ArrayRun
 from orch.model.run_data.data_refs import ITEMS, Publish, published_by, tasks_of
 from orch.model.run_data.named_data import candidate_name, items_writer
 from orch.model.run_data.stored import DataRecord
-from orch.model.runs.arrays import holds_items, is_array
-from orch.model.runs.calls import ITEM_DIRECTORIES_KEY, Outcome
+from orch.model.runs.arrays import holds_items
+from orch.model.runs.calls import Outcome
 from orch.model.runs.item_records import decode_head
+from orch.model.runs.kinds import is_array, kind_of
 from orch.server.run_data.store import RunDataStore
 
 MAX_ENTRIES: Final = 1_000_000
@@ -98,7 +100,7 @@ def _joined(job: Job, publish: Publish, outputs: Sequence[tuple[int, Entry]]) ->
         for index in sorted(by_item)
         for entry in subtree(Manifest(entries=tuple(by_item[index])), root).entries
     ]
-    if ITEM_DIRECTORIES_KEY in job.meta:
+    if isinstance(kind := kind_of(job), ArrayRun) and kind.item_directories:
         entries = [replace(entry, path=b"item-%d/%s" % (index, entry.path)) for index, entry in own]
     else:
         entries, _ = with_item_names(own)

@@ -27,10 +27,11 @@ from orch.model.allocs.alloc import COMPLETE, LOST, Allocation
 from orch.model.command import AllocClientUpdate, ApplyPlanResults, JobRegister
 from orch.model.command_base import Command
 from orch.model.errors import OrchError, SystemFailure
-from orch.model.jobs.job import BATCH, Job, TaskGroup
+from orch.model.jobs.job import BATCH, Job, JobOptions, TaskGroup
+from orch.model.jobs.run import KeptWorkerRun, Run
 from orch.model.method import Method, R
-from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, Exchange, Outcome, Submission
-from orch.model.values import FrozenMap
+from orch.model.runs.calls import Exchange, Outcome, Submission
+from orch.model.values import MILLISECOND
 from orch.server.run_data import calls, idle_workers
 from orch.sim.checkers import Violation
 from orch.sim.loop import VirtualLoop
@@ -155,10 +156,11 @@ class Calls:
 
     async def _register(self, keep_seconds: float) -> _KeptJob:
         job_id = f"{KEPT_PREFIX}{next(self._serials)}"
-        meta = FrozenMap({CALLS_KEY: "0", KEEP_WARM_KEY: str(round(keep_seconds * 1000))})
+        options = JobOptions(run=Run(kept_worker=KeptWorkerRun(keep_warm=round(keep_seconds * 1000) * MILLISECOND)))
         groups = (TaskGroup(name="g", count=1),)
         while (registered := self._state().job(NAMESPACE, job_id)) is None:
-            self._offer(JobRegister(job=Job(id=job_id, namespace=NAMESPACE, type=BATCH, task_groups=groups, meta=meta)))
+            job = Job(id=job_id, namespace=NAMESPACE, type=BATCH, task_groups=groups, orch=options)
+            self._offer(JobRegister(job=job))
             await asyncio.sleep(STEP_SECONDS)
         self._jobs.append(_KeptJob(job_id, registered.create_index))
         return self._jobs[-1]

@@ -14,11 +14,11 @@ from orch.core.state.run_data import stored
 from orch.model.command import JobDeregister, JobRegister, VarApplyState
 from orch.model.command_base import Command
 from orch.model.errors import SystemFailure, UserError
-from orch.model.jobs.job import SERVICE, Job, Task, TaskGroup
-from orch.model.run_data.names import INPUT_KEY, variable_path
+from orch.model.jobs.job import SERVICE, Job, JobOptions, Task, TaskGroup
+from orch.model.jobs.run import EndpointRun, Run
+from orch.model.run_data.names import release_of, variable_path
 from orch.model.run_data.stored import DataRecord, release_in, upload_name
 from orch.model.tenants.security import StoredVariable
-from orch.model.values import FrozenMap
 from orch.sim.checkers import Violation
 from orch.sim.run_data.checkers import NAMESPACE
 from orch.sim.run_data.client import Client
@@ -82,8 +82,8 @@ class Releases:
 
     def _register(self, release: str) -> None:
         group = TaskGroup(name="g", count=self._rng.randrange(3), tasks=(Task(name="t"),))
-        meta = FrozenMap({INPUT_KEY: release})
-        job = Job(id=SERVICE_ID, namespace=NAMESPACE, type=SERVICE, task_groups=(group,), meta=meta)
+        options = JobOptions(run=Run(endpoint=EndpointRun(release=release)))
+        job = Job(id=SERVICE_ID, namespace=NAMESPACE, type=SERVICE, task_groups=(group,), orch=options)
         self._offer(JobRegister(job=job))
 
     def check(self, *, is_restore: bool) -> None:
@@ -91,7 +91,7 @@ class Releases:
         state = self._state()
         records = (*state.data_records((*JOB, 0)), *state.data_records(stored.owner_of(state, JOB)))
         uploads = {release_in(record.name): record for record in records}
-        named = {version.meta[INPUT_KEY] for version in state.job_versions(*JOB)}
+        named = {release_of(version) for version in state.job_versions(*JOB)}
         owned = {release for release, record in uploads.items() if record.job_index}
         if named != owned:
             raise Violation("releases", f"the versions name {sorted(named)}, but the job has {sorted(owned)}")

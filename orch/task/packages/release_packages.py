@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import json
 import os
-import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from ..environment import RELEASE_VARIABLE
 from . import layers
 from .environment_cache import COMPLETE, cached, path_of
 from .installer import InstallFailed, warn
@@ -24,8 +24,7 @@ COPY = ".orch-resolution"
 
 def release() -> str:
     """The ID of this task's release; empty in a run."""
-    value = os.environ.get("NOMAD_META_orch_input", "")  # noqa: SIM112
-    return value if re.fullmatch(r"[0-9a-f]{16}", value) else ""
+    return os.environ.get(RELEASE_VARIABLE, "")
 
 
 def agreed_environment(

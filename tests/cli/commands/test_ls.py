@@ -6,9 +6,9 @@ import re
 import orch
 from orch.cli.commands import ls
 from orch.cli.display import job_listing
-from orch.model.runs.calls import KEEP_WARM_KEY
 from tests.cli.commands.members import fields, rows
 from tests.cli.commands.responses import record_requests, respond, with_fields
+from tests.support import run_blocks
 from tests.support.cli import use_terminal
 from tests.support.wait import wait_until
 
@@ -141,7 +141,7 @@ def test_a_token_that_may_not_read_nodes_gets_the_schedulers_cause(member, monke
 
 def test_a_kept_worker_without_a_call_is_idle(member, monkeypatch):
     member.submit("worker", Type="batch", NodePool="empty")
-    respond(monkeypatch, "/v1/job/worker", with_fields(Status="running", Meta={KEEP_WARM_KEY: "60"}))
+    respond(monkeypatch, "/v1/job/worker", with_fields(Status="running", Orch=run_blocks.kept_worker()))
     respond(monkeypatch, "/v1/jobs", with_fields(Status="running"))
     respond(monkeypatch, "/v1/ui/activity", with_fields(IdleJobs=[[member.namespace, "worker"]]))
     respond(monkeypatch, "/v1/runs/list", lambda listing: {"Jobs": with_fields(State="idle")(listing["Jobs"])})

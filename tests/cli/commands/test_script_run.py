@@ -7,7 +7,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from orch.cli.commands import script_run, shell
-from orch.cli.commands.shell import SHELL_KEY
 from orch.model.allocs import exit_rules
 from orch.sdk.jobs.handle import JobHandle
 from tests.cli.commands.members import SMALL, fields, rows
@@ -151,7 +150,7 @@ def test_a_shell_has_the_exit_code_of_its_session_and_names_new_files(member, tm
     job = only_job(member)
     assert "42" in ran.out and "names them: made" in ran.err
     member.await_end(job)
-    assert {"own": "1", SHELL_KEY: "true"}.items() <= job.describe()["Meta"].items()
+    assert job.describe()["Meta"] == {"own": "1"} and "Shell" in job.describe()["Orch"]["Run"]
 
 
 def test_under_the_name_nomad_any_file_is_a_job_file(member):

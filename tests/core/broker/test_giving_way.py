@@ -7,11 +7,11 @@ from orch.core.broker.giving_way import is_wanted, should_give_way
 from orch.model.allocs.alloc import DesiredTransition
 from orch.model.allocs.termination import Reason
 from orch.model.command import AllocUpdateDesiredTransition
-from orch.model.runs.calls import CALLS_KEY
+from tests.support import run_blocks
 from tests.support.quota_world import QuotaWorld, gpu_node
 
 TASK = {"Driver": "mock_driver", "Config": {"run_for": "10h"}}
-ITEMS = {CALLS_KEY: "1000"}
+ITEMS = run_blocks.function(1000)
 
 
 def submit(world, name, count=1, gpus=1, namespace="ml", **job):
@@ -19,10 +19,10 @@ def submit(world, name, count=1, gpus=1, namespace="ml", **job):
     world.submit(namespace, name, count, task=TASK, job={"Type": "batch", **job}, Devices=devices, CPU=100)
 
 
-def filled(*nodes, count=4, borrow=False, meta=ITEMS):
+def filled(*nodes, count=4, borrow=False, options=ITEMS):
     world = QuotaWorld(*(nodes or [gpu_node(1, count=8)]))
     world.limit("ml", borrow=borrow, device={"name": "gpu", "count": 4})
-    submit(world, "array", count, Priority=30, Meta=meta)
+    submit(world, "array", count, Priority=30, Orch=options)
     return world
 
 
@@ -41,7 +41,7 @@ def finish_items(world, most=10):
 
 @pytest.mark.parametrize("workers", [4, 20])
 @pytest.mark.parametrize(
-    ("count", "gpus", "job"), [(1, 1, {}), (1, 4, {}), (3, 1, {"Meta": ITEMS}), (3, 1, {"Orch": {"Gang": True}})]
+    ("count", "gpus", "job"), [(1, 1, {}), (1, 4, {}), (3, 1, {"Orch": ITEMS}), (3, 1, {"Orch": {"Gang": True}})]
 )
 def test_only_the_needed_workers_leave_and_they_return(workers, count, gpus, job):
     world = filled(count=workers)
@@ -68,7 +68,7 @@ def test_no_worker_leaves_for_a_job_that_cannot_run_or_is_behind(job):
 
 
 def test_a_job_without_items_keeps_its_quota():
-    world = filled(meta={})
+    world = filled(options={})
     submit(world, "run")
     assert world.blocked("run").waiting.keys == ("quota:ml",)
 
@@ -90,7 +90,7 @@ def test_quota_is_kept_across_an_election_until_the_job_is_stopped(purge):
     submit(world, "run", gpus=3)
     finish_items(world, 1)
     world.elect()
-    submit(world, "without-gpus", gpus=0, Priority=30, Meta=ITEMS)
+    submit(world, "without-gpus", gpus=0, Priority=30, Orch=ITEMS)
     assert world.live("without-gpus")
     assert world.reasons("array") == ("device gpu exhausted (kept for a job ahead in the queue)",)
     world.stop("ml", "run", purge=purge)

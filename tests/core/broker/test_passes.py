@@ -9,11 +9,11 @@ from orch.core.broker.kept_quota import KeptQuota
 from orch.core.broker.order import standing_of
 from orch.model.allocs.alloc import AllocMetric
 from orch.model.command import NamespaceUpsert, NodeRegister, QuotaSpecUpsert
-from orch.model.runs.calls import CALLS_KEY
 from orch.model.scheduling.waiting import QUOTA, RESERVED, RESOURCES, Claim, Headroom, Reservation
 from orch.model.tenants.quota import QuotaSpec
 from orch.model.tenants.security import Namespace
 from tests.core.broker.states import State, group
+from tests.support import run_blocks
 from tests.support.broker_cluster import make_eval, make_node
 
 ON_N1 = Reservation(claims=(Claim(node_id="n1"),), start=1000)
@@ -209,12 +209,12 @@ def test_kept_quota_binds_the_lower_arrays_of_that_quota_until_the_job_leaves():
     kept.add(*entry)
 
     def terms(name, **fields):
-        job = line.register(name, **{"Meta": {CALLS_KEY: "9"}, **fields})
+        job = line.register(name, **{"Orch": run_blocks.function(9), **fields})
         found = kept.restrict(None, line.snapshot, (job.namespace, name))
         return found and (found.kept_quota, found.may_await_workers)
 
     assert [terms("a", Priority=priority) for priority in (49, 50, 51)] == [(("cpu",), False), ((), False), ((), True)]
-    assert terms("z", Priority=49, Meta={}) == ((), False)
+    assert terms("z", Priority=49, Orch=None) == ((), False)
     assert terms("m") is terms("z", Namespace="a") is terms("z", Namespace="c") is None
     kept.remove(key)
     kept.add(*entry)

@@ -8,10 +8,10 @@ from orch.core.broker.vacancy import free_on, is_current
 from orch.model.allocs.alloc import DesiredTransition
 from orch.model.command import NamespaceUpsert
 from orch.model.jobs.resources import AllocatedDevice
-from orch.model.runs.calls import CALLS_KEY
 from orch.model.scheduling.waiting import Claim, Reservation
 from orch.model.tenants.security import Namespace
 from tests.core.broker.states import State, group
+from tests.support import run_blocks
 
 
 def gpus(ids, name="x"):
@@ -71,8 +71,8 @@ def test_a_worker_stays_while_it_is_protected_or_would_be_backfilled(more):
         ({}, 2, 0, False),
         ({}, 3, 0, False),
         ({"Priority": 49}, 1, 0, False),
-        ({"Meta": {CALLS_KEY: "9"}}, 1, MIN_TURN - 1, False),
-        ({"Meta": {CALLS_KEY: "9"}}, 1, MIN_TURN, True),
+        ({"Orch": run_blocks.function(9)}, 1, MIN_TURN - 1, False),
+        ({"Orch": run_blocks.function(9)}, 1, MIN_TURN, True),
     ],
 )
 def test_at_equal_priority_the_lower_share_gets_a_turn(head, share, age, leaves, monkeypatch):

@@ -10,16 +10,16 @@ from orch.model.command import ClusterMetadata
 from orch.model.jobs.resources import AllocatedDevice
 from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import DeviceGroup, DeviceInstance
-from orch.model.runs.calls import ARRAY_KEY
 from orch.model.scheduling.waiting import QUOTA_KEY, WORKER_KEY, Claim, QueueTerms, Reservation, Waiting
 from orch.model.tenants.quota import QuotaStatus, exceeded
 from orch.model.tenants.security import Namespace
+from tests.support import run_blocks
 from tests.support.broker_cluster import make_alloc, make_eval, make_job, make_node
 from tests.support.cases import cases
 from tests.support.given_state import after, state_of, store_of
 
 NOW = 10 * MIN_TURN
-ITEMS = {"Meta": {ARRAY_KEY: "9"}}
+ITEMS = {"Orch": run_blocks.array(9)}
 CARDS = DeviceGroup(
     vendor="v", type="gpu", name="x", instances=tuple(DeviceInstance(id=name, healthy=True) for name in "12")
 )
@@ -81,8 +81,8 @@ def test_a_worker_gives_way_when(rows, gives_way):
     "job, gives_way",
     ends_before_the_reservation=(array(limit=5), False),
     ends_after_the_start=(array(limit=6), True),
-    protected=(array(Orch={"MinRunDuration": NOW + 1}), False),
-    protection_has_ended=(array(Orch={"MinRunDuration": NOW}), True),
+    protected=(array(Orch={**ITEMS["Orch"], "MinRunDuration": NOW + 1}), False),
+    protection_has_ended=(array(Orch={**ITEMS["Orch"], "MinRunDuration": NOW}), True),
 )
 def test_a_worker_with_a_time_of_its_own(job, gives_way):
     assert should_give_way(state_of(job, NODE, WORKER, HEAD, FULL), job, WORKER, now=NOW) == gives_way
@@ -156,7 +156,7 @@ def keeping(state, *dimensions, quota="q"):
     array_of_lower_priority=(array(Priority=40), "q", ("cpu", "memory"), False),
     array_between_the_jobs=(array(Priority=55), "q", ("cpu",), False),
     earlier_array_of_equal_priority=(array(Priority=60), "q", (), True),
-    job_without_items=(array(Priority=40, Meta={}), "q", (), False),
+    job_without_items=(array(Priority=40, Orch=None), "q", (), False),
     array_under_another_quota=(array(Priority=40), "other", (), True),
 )
 def test_terms_of(job, quota, kept_quota, may_await_workers):

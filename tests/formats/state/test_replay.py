@@ -9,8 +9,9 @@ from orch.model.command import ClusterMetadata, JobDeregister, JobRegister, Name
 from orch.model.encoding.codec import decode_command, encode_command
 from orch.model.errors import Conflict
 from orch.model.levels import FORMAT_VERSION, this_release
-from orch.model.run_data.names import OWN_VARIABLE_KEY, variable_path
+from orch.model.run_data.names import variable_path
 from orch.model.tenants.security import Namespace, StoredVariable
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.given_state import after, store_of
 from tests.support.state_commands import make_job
@@ -53,7 +54,7 @@ def logged(command, version):
 
 def team_with_a_finished_run(*rows):
     store = store_of(Namespace(name="team"), *rows, level=4)
-    job = make_job("run", kind="batch", Namespace="team", Meta={OWN_VARIABLE_KEY: "true"})
+    job = make_job("run", kind="batch", Namespace="team", Orch=run_blocks.script(OwnsSecrets=True))
     after(store, JobRegister(job=job, namespace="team"), JobDeregister(namespace="team", job_id="run"))
     return store
 

@@ -1,26 +1,27 @@
-"""What a job's metadata and its ID say about the kind of a run."""
+"""What a job's block and its ID say about the kind of a run."""
 
-from orch.model.run_data.names import INPUT_KEY
-from orch.model.runs import arrays, listing, stalls
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, KEEP_WARM_KEY
+from orch.model.runs import kinds, listing, run_json, stalls
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.state_commands import make_job
 
 
 @cases(
-    "meta, has_items, count, keeps_worker",
-    script=({}, False, 0, False),
-    single_call=({CALLS_KEY: "1"}, False, 0, False),
-    map=({CALLS_KEY: "2"}, True, 2, False),
-    array_of_one_item=({ARRAY_KEY: "7", CALLS_KEY: "1"}, True, 1, False),
-    kept_worker=({KEEP_WARM_KEY: "60", CALLS_KEY: "0"}, True, 0, True),
-    count_that_is_no_number=({CALLS_KEY: "-2"}, True, 0, False),
-    count_that_no_run_has=({CALLS_KEY: "1" * 10}, True, 0, False),
+    "options, calls, items, is_watched",
+    script=(run_blocks.script(), None, None, True),
+    shell=(run_blocks.shell(), None, None, False),
+    single_call=(run_blocks.function(1, FetchesUpload=False), 1, None, True),
+    map=(run_blocks.function(2, FetchesUpload=False), 2, 2, False),
+    array_of_one_item=(run_blocks.array(1), 1, 1, False),
+    kept_worker=(run_blocks.kept_worker(FetchesUpload=False), 0, 0, False),
+    job_without_a_block=({}, None, None, False),
 )
-def test_items_of_a(meta, has_items, count, keeps_worker):
-    job = make_job(kind="batch", Meta={INPUT_KEY: "1", **meta})
-    assert (arrays.has_items(job), arrays.item_count(job), arrays.keeps_worker(job)) == (has_items, count, keeps_worker)
-    assert stalls.is_watched(job) != has_items
+def test_calls_and_items_of_a(options, calls, items, is_watched):
+    job = make_job(kind="batch", Orch=options)
+    assert kinds.call_count(job) == run_json.calls_of(job.to_json()) == calls
+    assert (kinds.has_items(job), kinds.item_count(job)) == (items is not None, items or 0)
+    assert kinds.keeps_worker(job) == (calls == 0)
+    assert stalls.is_watched(job) == is_watched
 
 
 @cases(

@@ -1,8 +1,8 @@
 """Which jobs are watched for stalls, and when their allocations count as quiet."""
 
 from orch.model.allocs.alloc import TaskEvent, TaskState
-from orch.model.run_data.names import INPUT_KEY, SHELL_KEY
 from orch.model.runs import stalls
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.state_commands import make_alloc, make_job
 
@@ -18,12 +18,12 @@ def task(history, state="running"):
 
 @cases(
     "fields, is_watched",
-    run=({"Meta": {INPUT_KEY: "1"}}, True),
+    run=({"Orch": run_blocks.script()}, True),
     gang=({"Orch": {"Gang": True}}, True),
     batch_job=({}, False),
     batch_job_with_a_stall_timeout=({"Orch": {"StallTimeout": 10**11}}, True),
-    shell=({"Meta": {INPUT_KEY: "1", SHELL_KEY: "1"}}, False),
-    service=({"Meta": {INPUT_KEY: "1"}, "Type": "service"}, False),
+    shell=({"Orch": run_blocks.shell()}, False),
+    service=({"Orch": run_blocks.endpoint("a" * 16), "Type": "service"}, False),
 )
 def test_watch_of_a(fields, is_watched):
     assert stalls.is_watched(make_job(kind="batch", **fields)) == is_watched

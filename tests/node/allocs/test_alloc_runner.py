@@ -8,8 +8,6 @@ from msgspec.structs import replace
 from orch.drivers.mock import MockDriver
 from orch.model.allocs.alloc import EVICT, STOP, AllocDeploymentStatus
 from orch.model.allocs.exit_rules import MAX_REQUEUES, REQUEUE, rule_of
-from orch.model.run_data.names import INPUT_KEY
-from orch.model.runs.calls import CALLS_KEY
 from orch.model.values import HOUR, MILLISECOND
 from orch.node.alloc_hooks.network import NetworkHook
 from orch.node.alloc_hooks.services import ServicesHook
@@ -18,6 +16,7 @@ from orch.node.state.run_state import stored_allocs
 from orch.node.task_hooks.base import TaskHook
 from tests.node.mock_node import exit_task, mock_job, outcome, start
 from tests.node.mock_node import node as node
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.node import TestNode
 from tests.support.wait import wait_until
@@ -108,12 +107,12 @@ def test_the_time_limit_requeues_by_the_jobs_rule_and_the_allocations_count(node
 
 
 @cases(
-    "meta, resumed_from",
-    run=({INPUT_KEY: "manifest"}, 5000),
+    "options, resumed_from",
+    run=(run_blocks.script(), 5000),
     job_file=({}, None),
-    map_of_calls=({INPUT_KEY: "manifest", CALLS_KEY: "2"}, None),
+    map_of_calls=(run_blocks.function(2, FetchesUpload=False), None),
 )
-def test_only_a_run_notes_the_checkpoint_that_was_restored_for_its_start(node, monkeypatch, meta, resumed_from):
+def test_only_a_run_notes_the_checkpoint_that_was_restored_for_its_start(node, monkeypatch, options, resumed_from):
     class Restorer(TaskHook):
         def prestart(self):
             self.context.directory.mkdir(parents=True, exist_ok=True)
@@ -121,7 +120,7 @@ def test_only_a_run_notes_the_checkpoint_that_was_restored_for_its_start(node, m
             os.utime(path, ns=(0, 5000))
 
     monkeypatch.setattr(setup, "TASK_HOOKS", (Restorer,))
-    runner = start(node, mock_job({"Orch": {"Checkpoint": "model"}}).changed(meta=meta))
+    runner = start(node, mock_job({"Orch": {"Checkpoint": "model"}}).changed(orch=run_blocks.decoded(options)))
     history = runner.report().task_states["main"].history
     assert (history and history.resumed_from) == resumed_from
 

@@ -10,7 +10,6 @@ from orch.core.lifecycle.alloc import AllocMachine
 from orch.drivers.mock import MockDriver
 from orch.model.allocs.alloc import TaskState
 from orch.model.allocs.exit_rules import REBOOTED, REQUEUE, rule_of
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.scheduling.bundle import NodeAllocs
 from orch.model.values import HOUR
 from orch.node.allocs import alloc_recovery, setup
@@ -18,6 +17,7 @@ from orch.node.allocs.alloc_runner import AllocRunner
 from orch.node.state.run_state import RunState
 from orch.node.task_hooks.base import TaskHook
 from tests.node.mock_node import event_types, exit_task, mock_job, mock_node, outcome, start
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.wait import wait_until
 
@@ -176,7 +176,7 @@ def test_a_reboot_requeues_a_run_that_has_only_an_upload_and_releases_what_its_h
             released.append(self.context.name)
 
     monkeypatch.setattr(setup, "TASK_HOOKS", (Holder,))
-    alloc = start(host.node, mock_job(RESTARTS).changed(meta={INPUT_KEY: "manifest"})).alloc
+    alloc = start(host.node, mock_job(RESTARTS).changed(orch=run_blocks.decoded(run_blocks.script()))).alloc
     host.lose_processes()
     runner = host.restart(alloc, reboots=True)
     host.confirm(alloc)

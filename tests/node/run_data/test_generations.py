@@ -8,11 +8,11 @@ import pytest
 
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data.chunks import digest_of
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.tenants.shares import Pool
 from orch.node.fs.disk_space import Disk
 from orch.sdk.client.run_data import resume
 from orch.sdk.launch.downloads.outputs import download
+from tests.support import run_blocks
 from tests.support.history import batch, cli
 from tests.support.steered_run import GANG, PINNED
 from tests.support.wait import wait_until
@@ -157,7 +157,7 @@ def test_an_uploaded_file_is_not_the_runs_output(run):
 
 
 def test_a_task_without_its_upload_fails(run):
-    run.start("", Meta={INPUT_KEY: "manifest"})
+    run.start("", Orch=run_blocks.script())
     assert "no upload for this job" in run.end("failed")
 
 

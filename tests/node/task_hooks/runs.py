@@ -15,7 +15,6 @@ from orch.core.run_data import protocol
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.model.allocs.alloc import Allocation, GangAttempt
 from orch.model.command import AllocClientUpdate, ApplyPlanResults
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.run_data.stored import INPUT_NAME
 from orch.model.values import SECOND
 from orch.node.config import ClientConfig
@@ -28,6 +27,7 @@ from orch.node.state.context import AllocContext, TaskContext
 from orch.node.task_hooks.run_data import RunDataHook
 from orch.sdk.client.sync_client import Client
 from tests.node.run_data.clock import Clock, Timers
+from tests.support import run_blocks
 from tests.support.history import batch
 from tests.support.state_commands import make_alloc, make_node
 from tests.support.wait import wait_until
@@ -120,7 +120,8 @@ class Runs:
     def submit(self, options=CHECKPOINT, upload=None, *, name="run", task=None, **fields):
         """Register a job. `options` are the task's run data, and the paths of `upload` start at `local/code`."""
         if upload is not None:
-            fields["Meta"] = {INPUT_KEY: "manifest", **fields.get("Meta", {})}
+            block = {**run_blocks.script(), **fields.get("Orch", {})}
+            fields["Orch"] = {**block, "Run": {**block["Run"], "FetchesUpload": False}}
             with self.remote(name) as remote, Sender(remote) as sender:
                 packer = Packer(sender)
                 for path, text in upload.items():

@@ -14,14 +14,14 @@ from orch.core.run_data import protocol
 from orch.core.run_data.lineage import UNDECLARED
 from orch.model.errors import Unavailable
 from orch.model.run_data.generations import id_of
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY
 from orch.model.values import SECOND
 from orch.node.task_hooks import items
 from orch.node.task_hooks.items import ItemsHook
 from orch.node.task_hooks.results import ResultsHook
+from tests.support import run_blocks
 from tests.support.cases import cases
 
-ARRAY = {CALLS_KEY: "9", ARRAY_KEY: "true"}
+ARRAY = run_blocks.array(9)
 SAVED = "local/checkpoint/item-7/step"
 
 
@@ -29,8 +29,8 @@ SAVED = "local/checkpoint/item-7/step"
 def start(runs):
     tasks = []
 
-    def start(hook=ItemsHook, meta=ARRAY, options=None, upload=()):
-        tasks.append(runs.start(options, {"main.py": "code", **dict(upload)}, hook=hook, Meta=meta))
+    def start(hook=ItemsHook, block=ARRAY, options=None, upload=()):
+        tasks.append(runs.start(options, {"main.py": "code", **dict(upload)}, hook=hook, Orch=block))
         return tasks[-1]
 
     yield start
@@ -57,14 +57,14 @@ def run_item(task, position=2):
 
 
 @cases(
-    "hook, meta, listens",
-    results_of_a_function=(ResultsHook, {CALLS_KEY: "1"}, True),
+    "hook, block, listens",
+    results_of_a_function=(ResultsHook, run_blocks.function(1), True),
     results_of_a_command=(ResultsHook, {}, False),
     items_of_an_array=(ItemsHook, ARRAY, True),
-    items_of_a_single_call=(ItemsHook, {CALLS_KEY: "1"}, False),
+    items_of_a_single_call=(ItemsHook, run_blocks.function(1), False),
 )
-def test_only_a_worker_gets_a_socket(start, hook, meta, listens):
-    task = start(hook, meta)
+def test_only_a_worker_gets_a_socket(start, hook, block, listens):
+    task = start(hook, block)
     has_items = listens and hook is ItemsHook
     assert (task.context.directory / hook.SOCKET).exists() == listens
     assert (bool(task.context.hook_env), task.requests.exists(), task.watch is not None) == (has_items,) * 3
@@ -340,7 +340,7 @@ def test_the_retry_of_a_short_item_needs_no_server(runs, start, act):
 
 
 def test_a_mark_does_not_hinder_the_stop_of_a_task_that_is_no_worker(start):
-    task = start(meta={})
+    task = start(block={})
     run_item(task)
     task.hook.stopping(30)
     assert task.timers.pending == {}

@@ -18,10 +18,11 @@ from urllib.parse import quote
 import pytest
 from docker import APIClient
 
-from orch.model.runs.calls import CALLS_KEY, MAX_BATCH, MAX_CALLS
+from orch.model.runs.calls import MAX_BATCH, MAX_CALLS
 from orch.model.volumes.volume import ClientHostVolume
 from orch.server.api.http.routes import ROUTES
 from tests.server.api.followers import OPTIONS, WRITER, on_a_follower
+from tests.support import run_blocks
 from tests.support.cluster import until
 from tests.support.docker import IMAGE, make_image, private_daemon
 from tests.support.secured import job_of, shell_task
@@ -98,7 +99,7 @@ async def test_the_largest_map_is_handed_out_in_bounded_steps_also_by_a_new_lead
     async with on_a_follower(tmp_path, nodes=1) as (api, _):
         saved = tmp_path / "token"
         task = shell_task(f"echo $NOMAD_TOKEN >{saved}; exec sleep 600", Identity={"Env": True})
-        await api.ok("PUT", "/v1/jobs", {"Job": job_of("map", task, Type="batch", Meta={CALLS_KEY: str(MAX_CALLS)})})
+        await api.ok("PUT", "/v1/jobs", {"Job": job_of("map", task, Type="batch", Orch=run_blocks.function(MAX_CALLS))})
         worker = (await api.alloc("map")).id
         await until(lambda: saved.exists() and saved.read_text().endswith("\n"))
 

@@ -6,7 +6,6 @@ from orch.core.acl.principals import Principal
 from orch.core.state.rows.steps import finish
 from orch.model.allocs.alloc import COMPLETE, FAILED, RUNNING, TaskEvent
 from orch.model.runs import stalls
-from orch.model.runs.summary import ZIP_RUNNER
 from orch.model.tenants.security import ACLToken
 from orch.model.values import MINUTE, SECOND
 from orch.server.api.http.query import Query
@@ -16,6 +15,7 @@ from orch.server.api.summaries.activity import activity
 from orch.server.api.summaries.health import health_of
 from orch.server.api.summaries.jobs import job_health, plain_cause
 from tests.server.lone_replica import LoneReplica
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.virtual_cluster import job
 
@@ -26,7 +26,7 @@ def submit(world, name, user="ann", *, is_run=False, end=None, **fields):
     (group,) = document["TaskGroups"]
     group["ReschedulePolicy"] = {"Attempts": 0, "Unlimited": False}
     if is_run:
-        group["Tasks"][0]["Templates"] = [{"EmbeddedTmpl": "code", "DestPath": ZIP_RUNNER}]
+        document["Orch"] = run_blocks.script(FetchesUpload=True)
     world.submit(document, Submitter=user)
     if end:
         code = 3 if end == FAILED else 0

@@ -11,7 +11,7 @@ from orch.core.state.workloads.job_history import histories, history_of_job
 from orch.model.command import HistoryUpdate
 from orch.model.errors import DataLost, DiskFull, Unavailable
 from orch.model.jobs.job_history import HistoryPiece
-from orch.model.runs.calls import CALLS_KEY, OutcomePage
+from orch.model.runs.calls import OutcomePage
 from orch.server.history import checkpoints
 from orch.server.history import keeper as keeper_module
 from orch.server.history.archived import ArchivedJob
@@ -20,6 +20,7 @@ from orch.server.history.pieces import Pieces
 from orch.server.history.uploads import Uploader
 from tests.server.lone_server import add_history, failing, register
 from tests.server.lone_server import server as server
+from tests.support import run_blocks
 from tests.support.asking import ask
 from tests.support.cases import cases
 
@@ -127,7 +128,7 @@ async def test_the_webhooks_to_warn_of_an_eviction_are_recorded(server, monkeypa
 
 
 async def test_the_record_of_a_kept_worker_has_its_counts_and_is_not_idle(server, monkeypatch):
-    job = await register(server, "kept", status="complete", Meta={CALLS_KEY: "0"})
+    job = await register(server, "kept", status="complete", Orch=run_blocks.kept_worker())
     page = OutcomePage(total=2, succeeded=2, claimed=1, is_idle=True, trouble="no quorum", cursor="9")
     monkeypatch.setattr(server.rpc, "call", lambda *_: asyncio.sleep(0, page))
     assert await HistoryKeeper(server.history)._calls(job) == OutcomePage(total=2, succeeded=2)

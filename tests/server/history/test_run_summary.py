@@ -11,7 +11,9 @@ from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.model.command import HistoryUpdate
 from orch.model.errors import Forbidden, NotFound
 from orch.server.api.runs import nodes
+from tests.support import run_blocks
 from tests.support.history import batch, world_of
+from tests.support.projects import git
 from tests.support.wait import wait_until
 
 TRAIN = f"""
@@ -60,7 +62,9 @@ def holder(world, *capabilities):
 
 
 def check_status(text):
-    assert re.search(rf"^Name += lr=0.1\n(.*\n){{2,3}}Command += {COMMAND}\nCommit += {'ab' * 20}\n", text, re.M), text
+    assert re.search(rf"^Name += lr=0.1\n(.*\n){{2,3}}Command += {COMMAND}\nCommit += [0-9a-f]{{40}}\n", text, re.M), (
+        text
+    )
     assert re.search(r"^Exception += RuntimeError: the loss is nan\nCheckpoint += \w+ ago, 6 B in 1 file$", text, re.M)
     assert 60 <= int(re.search(r"^Memory += (\d+) MiB at peak, of 256 MiB reserved$", text, re.M)[1]) <= 256
     assert "  step 3 \\x1b]0;title\\x07\n" in text and "  out/b.txt\n" in text and "To download 3 files" in text
@@ -85,12 +89,14 @@ def check_permissions(world, job_id):
 
 def test_a_run_is_summarized_while_it_runs_after_it_failed_and_in_history(world, cli, tmp_path, monkeypatch):
     (tmp_path / "train.py").write_text(TRAIN)
+    for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "first")):
+        git(tmp_path, *words)
+    commit = git(tmp_path, "rev-parse", "HEAD")
     settings = {
         "working_dir": tmp_path,
         "cpu": 50,
         "memory": 256,
         "outputs": ["out"],
-        "meta": {"orch_commit": "ab" * 20},
     }
     cluster = orch.Cluster(world.client)
     job = orch.run_script(tmp_path / "train.py", "--key", "a secret", name="lr=0.1", cluster=cluster, **settings)
@@ -106,7 +112,7 @@ def test_a_run_is_summarized_while_it_runs_after_it_failed_and_in_history(world,
     assert COMMAND not in cli() + cli("-json", job.id)
     with monkeypatch.context() as patch:
         patch.setattr(Call, "is_terminal", True)
-        assert f"{COMMAND} @abababab" in cli()
+        assert f"{COMMAND} @{commit[:8]}" in cli()
     job.download(tmp_path)
     assert output(world.client, job.id, "out/model") == (tmp_path / "out/model").read_bytes()
     with pytest.raises(NotFound, match="no output file"):
@@ -138,8 +144,7 @@ def test_a_map_groups_its_failures_also_in_history(world, cli):
 
 
 def test_a_run_of_an_earlier_release_has_its_log_but_no_command(world, cli):
-    template = {"DestPath": "local/orch_runner.py", "EmbeddedTmpl": "pass"}
-    world.finish(batch("earlier", "echo hello", task={"Templates": [template]}))
+    world.finish(batch("earlier", "echo hello", Orch=run_blocks.script(FetchesUpload=True)))
     text = cli("earlier")
     assert "  hello\n" in text and "of 16 MiB reserved" in text and "Command" not in text
 

@@ -15,9 +15,10 @@ from orch.model.allocs.alloc import Allocation, DesiredTransition
 from orch.model.command import AllocClientUpdate, AllocUpdateDesiredTransition, ApplyPlanResults
 from orch.model.errors import BadRequest, DataLost, NoLeader, Unavailable
 from orch.model.run_data.stored import Part
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ROUND_KEY, Exchange, Grant, Outcome
+from orch.model.runs.calls import Exchange, Grant, Outcome
 from orch.server.run_data import calls, item_publishing
 from tests.server.run_data.parts import raising
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.cluster import until
 from tests.support.state_commands import make_alloc
@@ -35,9 +36,9 @@ def world(tmp_path_factory):
 class Array:
     """A job with the running workers `a` and `b`."""
 
-    def __init__(self, world, total, meta=None, publish=()):
+    def __init__(self, world, total, fields=None, publish=()):
         self.world, self.name = world, f"array-{os.urandom(4).hex()}"
-        self.meta = {CALLS_KEY: str(total), **({ARRAY_KEY: "true"} if total > 1 else {}), **(meta or {})}
+        self.options = run_blocks.array(total, **fields or {}) if total > 1 else run_blocks.function(total)
         self.task = {"Orch": {"Publish": list(publish)}} if publish else {}
         self.scale(2)
         fields = {"task_group": "g", "client_status": "running"}
@@ -45,7 +46,7 @@ class Array:
         self.propose(ApplyPlanResults(job=self.job, allocs_updated=workers))
 
     def scale(self, count):
-        self.world.register(self.name, Meta=self.meta, task=self.task, group={"Count": count})
+        self.world.register(self.name, Orch=self.options, task=self.task, group={"Count": count})
         self.job = self.world.cluster.read(lambda state: state.job("default", self.name))
 
     def id_of(self, worker):
@@ -220,23 +221,23 @@ OUTPUTS = {"5/out/same": b"5", "5/out/own": b"own", "5/logs/log": b"log", "6/out
 
 
 @cases(
-    "meta, model, logs",
+    "fields, model, logs",
     one_directory=({}, {"same.item-5": b"5", "same.item-6": b"6", "own": b"own"}, {"log": b"log"}),
     directory_for_each_item=(
-        {ITEM_DIRECTORIES_KEY: "true"},
+        {"ItemDirectories": True},
         {"item-5/same": b"5", "item-6/same": b"6", "item-5/own": b"own"},
         {"item-5/log": b"log"},
     ),
 )
-def test_the_last_outcome_commits_the_outputs_of_the_attempts_that_count(world, meta, model, logs):
-    array = Array(world, 3, meta, ["model:items/out", "logs:items/logs"])
+def test_the_last_outcome_commits_the_outputs_of_the_attempts_that_count(world, fields, model, logs):
+    array = Array(world, 3, fields, ["model:items/out", "logs:items/logs"])
     array.store_outputs("values-first", OUTPUTS)
     array.store_outputs("values-second", {"6/out/same": b"6"})
     array.exchange("a", 0, head=head_of(5, "values-first"))
     array.exchange("a", 1, head=head_of(6, "values-first"), is_error=True)
     array.exchange("a", 2, head=head_of(7))
     assert array.candidates() == {}
-    array.meta[ROUND_KEY] = "1"
+    array.options["Run"]["Array"]["Round"] = 1
     array.scale(2)
     array.exchange("a", 1, head=head_of(6, "values-second"))
     assert array.candidates() == {"publish.model/items-1/0": model, "publish.logs/items-1/0": logs}

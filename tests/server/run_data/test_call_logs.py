@@ -6,8 +6,9 @@ from orch.common.protocols.messages import CallRequest
 from orch.core.watchers.calls import standing
 from orch.model.allocs.alloc import Allocation
 from orch.model.errors import BadRequest, DiskFull, NoLeader, Timeout
-from orch.model.runs.calls import CALLS_KEY, Exchange, Outcome
+from orch.model.runs.calls import Exchange, Outcome
 from orch.server.run_data.calls import CallLogs
+from tests.support import run_blocks
 from tests.support.cluster import until
 from tests.support.store_world import flip, noise
 
@@ -17,7 +18,7 @@ JOB = ("default", "run")
 class Run:
     def __init__(self, world):
         self.world = world
-        world.register(Meta={CALLS_KEY: "4"}, group={"Count": 2})
+        world.register(Orch=run_blocks.function(4), group={"Count": 2})
 
     def serve(self, **request):
         return self.world.do(self.world.parts.server.call_logs.serve(CallRequest(job=JOB, **request)))
@@ -96,6 +97,6 @@ def test_a_full_disk_is_shown_to_the_reader(single, monkeypatch):
 
 def test_only_a_function_run_has_calls(single):
     run = Run(single)
-    single.register(Meta={CALLS_KEY: "many"})
+    single.register(Orch=run_blocks.script())
     with pytest.raises(BadRequest, match="has no calls"):
         run.page()

@@ -12,11 +12,11 @@ from orch.core.state.run_data import stored
 from orch.model.allocs.alloc import TaskState
 from orch.model.command import ApplyPlanResults
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, NoLeader, PreconditionFailed, Unavailable
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.run_data.stored import DataRecord, Part, upload_name
 from orch.server.run_data.unfinished import IDLE_SECONDS, Unfinished
 from tests.server.run_data.parts import SIZED, bucket_world, found, mark, parts_of, reserved
 from tests.server.run_data.segments import store
+from tests.support import run_blocks
 from tests.support.bucket import bucket as bucket
 from tests.support.state_commands import make_alloc
 from tests.support.store_world import world_of
@@ -177,7 +177,7 @@ def test_a_registered_service_keeps_only_the_uploads_that_its_versions_name(sing
     named, unnamed = "a" * 16, "b" * 16
     with single.node("web") as remote:
         remote.commit(*(DataRecord(name=upload_name(release), kind="input") for release in (named, unnamed)))
-        single.register("web", Type="service", Meta={INPUT_KEY: named})
+        single.register("web", Type="service", Orch=run_blocks.endpoint(named))
         with pytest.raises(Conflict, match="'web' is registered"):
             remote.call(protocol.DISCARD, protocol.Describe(job=("default", "web"), release=named))
         remote.call(protocol.DISCARD, protocol.Describe(job=("default", "web"), release=unnamed))

@@ -10,8 +10,8 @@ import pytest
 from orch.cli.main import main
 from orch.core.run_data.chunks import CHUNK_BYTES, digest_of
 from orch.model.errors import DataLost, Unavailable
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.work import OVERLOAD_HEADER, WorkClass
+from tests.support import run_blocks
 from tests.support.loop_bytes import LoopBytes
 from tests.support.overload import taken
 from tests.support.store_world import MIB, noise
@@ -24,7 +24,7 @@ CONTROL_BYTES = 32 << 10
 
 @pytest.fixture
 def single(single):
-    single.register(Meta={INPUT_KEY: "1"})
+    single.register(Orch=run_blocks.script())
     single.store({"model": MODEL})
     return single
 

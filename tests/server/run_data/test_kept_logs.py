@@ -13,8 +13,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation
 from orch.model.command import ApplyPlanResults
 from orch.model.errors import BadRequest, DiskFull, Forbidden, NoLeader, OrchError, Timeout
-from orch.model.run_data.names import INPUT_KEY
-from orch.model.runs.calls import CALLS_KEY, KEEP_WARM_KEY, Exchange, LogEntry, Outcome, PrintedOutput, Submission
+from orch.model.runs.calls import Exchange, LogEntry, Outcome, PrintedOutput, Submission
 from orch.model.runs.listing import ListedJob
 from orch.model.values import HOUR, MINUTE
 from orch.server.api.runs import listing
@@ -23,6 +22,7 @@ from orch.server.run_data import idle_workers
 from orch.server.run_data.calls import CallLogs
 from orch.task.calls import heads
 from tests.server.run_data.parts import raising
+from tests.support import run_blocks
 from tests.support.cli import run as run
 from tests.support.cli import use_terminal
 from tests.support.history import batch
@@ -36,7 +36,7 @@ PRINTED = PrintedOutput(stdout=b"hi\n", stdout_size=3)
 class Kept:
     def __init__(self, world, milliseconds=3_600_000):
         self.world = world
-        world.register("kept", Meta={CALLS_KEY: "0", KEEP_WARM_KEY: str(milliseconds)})
+        world.register("kept", Orch=run_blocks.kept_worker(milliseconds))
 
     @property
     def logs(self):
@@ -63,7 +63,8 @@ class Kept:
     def place(self, age=0, time_limit=None):
         """Make the job a run, with a running worker `w`."""
         server = self.world.parts.server
-        document = batch("kept", "true", Meta={**server.state().job(*JOB).meta, INPUT_KEY: "1"})
+        run = server.state().job(*JOB).run.changed(fetches_upload=False)
+        document = batch("kept", "true", Orch={"Run": run.to_json()})
         document["TaskGroups"][0]["MaxRunDuration"] = time_limit
         self.world.client.put("/v1/jobs", {"Job": document})
         job = server.state().job(*JOB)
@@ -212,7 +213,7 @@ def test_an_earlier_leader_shows_no_outcome_that_it_has_written_too_late(three):
 
 def test_what_the_routes_reject(single):
     Kept(single)
-    single.register("map", Meta={CALLS_KEY: "2"})
+    single.register("map", Orch=run_blocks.function(2))
     call = {"Key": "k", "Arguments": "YQ=="}
     put = single.client.put
     assert [put("/v1/calls/submit", call, job=job).data["Call"] for job in ("kept", "gone", "")] == [0, None, None]
@@ -302,7 +303,7 @@ def test_only_the_submitter_sends_calls_and_arguments(single, monkeypatch, path)
         single.client.put(path, {"Key": "k", "Arguments": "YQ=="}, job="kept")
 
 
-@pytest.mark.parametrize("milliseconds", [0, 3_600_000])
+@pytest.mark.parametrize("milliseconds", [1, 3_600_000])
 def test_a_worker_that_only_reports_is_neither_held_nor_dismissed(single, milliseconds):
     kept = Kept(single, milliseconds)
     kept.submit("a")

@@ -12,8 +12,8 @@ from types import SimpleNamespace
 import pytest
 from uv import find_uv_bin
 
-from orch.model.run_data.names import INPUT_KEY
 from orch.task import environment
+from orch.task.environment import RELEASE_VARIABLE
 from orch.task.packages import installation as packages
 from orch.task.packages import layers
 from orch.task.packages.environment_cache import path_of
@@ -81,7 +81,7 @@ def printed(*command):
 
 
 def begin_release():
-    os.environ[f"NOMAD_META_{INPUT_KEY}"] = "0123456789abcdef"
+    os.environ[RELEASE_VARIABLE] = "0123456789abcdef"
 
 
 # --- the key of the cache ---------------------------------------------------------------------------------------------
@@ -197,7 +197,7 @@ def test_a_restarted_replica_does_not_take_the_releases_lock_for_an_uploaded_loc
     with pytest.raises(Chosen) as caught:
         node.start(PROJECT, is_restart=True)
     assert caught.value.args == first
-    os.environ.pop(f"NOMAD_META_{INPUT_KEY}")
+    os.environ.pop(RELEASE_VARIABLE)
     assert chosen(PROJECT)[0] != first[0], "a run's environment has no lock to offer"
 
 

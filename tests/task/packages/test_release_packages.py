@@ -5,7 +5,8 @@ import os
 
 import pytest
 
-from orch.model.run_data.names import INPUT_KEY, PACKAGES_PREFIX
+from orch.model.run_data.names import PACKAGES_PREFIX
+from orch.task.environment import RELEASE_VARIABLE
 from orch.task.node_api import Rejected
 from orch.task.packages.installer import InstallFailed
 from orch.task.packages.layers import Base
@@ -18,9 +19,9 @@ RELEASE = "0123456789abcdef"
 BLOB = PACKAGES_PREFIX + RELEASE
 
 
-@pytest.mark.parametrize(("value", "is_release"), [(RELEASE, True), ("", False), ("1", False), (RELEASE * 4, False)])
+@pytest.mark.parametrize(("value", "is_release"), [(RELEASE, True), ("", False)])
 def test_only_a_replica_has_a_release(local, value, is_release):
-    os.environ[f"NOMAD_META_{INPUT_KEY}"] = value
+    os.environ[RELEASE_VARIABLE] = value
     assert release() == value * is_release
 
 
@@ -38,7 +39,7 @@ class Node:
 
     def start(self, replica="first", release=RELEASE):
         """The resolution that the replica runs with."""
-        os.environ[f"NOMAD_META_{INPUT_KEY}"] = release
+        os.environ[RELEASE_VARIABLE] = release
         local = self.root / replica
         local.mkdir(parents=True, exist_ok=True)
 

@@ -11,6 +11,7 @@ from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
 from orch.model.errors import OrchError
+from orch.model.runs.run_json import run_of
 from orch.sdk.client import api
 
 if TYPE_CHECKING:
@@ -110,10 +111,10 @@ def _destination(call: Call, job_id: str) -> Path:
 
 def local_top(call: Call, job_id: str) -> Path:
     """The current directory, or the top of the upload for a run that has started in this subdirectory."""
-    from orch.sdk.launch.settings.run_root import DIRECTORY_KEY, top_for_download
+    from orch.sdk.launch.settings.run_root import top_for_download
 
     job = call.optional(api.get_job(job_id, namespace=call.client.namespace or None, history=True))
-    return top_for_download(((job and job["Meta"]) or {}).get(DIRECTORY_KEY, ""), Path.cwd())
+    return top_for_download(run_of(job).get("Directory", "") if job else "", Path.cwd())
 
 
 def _take_changes(call: Call, job_id: str) -> bool:

@@ -23,6 +23,7 @@ from orch.cli.display.tables import (
 from orch.cli.lookup import locate_job, read_or_none
 from orch.model import responses
 from orch.model.errors import NotFound, OrchError
+from orch.model.runs.run_json import run_of
 from orch.sdk.client import api
 
 if TYPE_CHECKING:
@@ -160,11 +161,7 @@ def show_job(call: Call, prefix: str, *, is_plain: bool = False) -> None:
 
 
 def _keeps_worker(call: Call, job: responses.Job) -> bool:
-    if call.program == "nomad" or job["Type"] != "batch" or not job["Meta"]:
-        return False
-    from orch.model.runs.calls import KEEP_WARM_KEY  # other jobs need not import the call log's records
-
-    return KEEP_WARM_KEY in job["Meta"]
+    return call.program != "nomad" and "KeptWorker" in run_of(job)
 
 
 def _listed_state(call: Call, job_id: str, namespace: str, *, details: bool) -> str:

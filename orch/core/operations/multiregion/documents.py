@@ -14,6 +14,7 @@ from orch.core.operations.jobs import DeregisterJob, RegisterJob
 from orch.core.operations.multiregion.messages import Outcome, acl_of, handles
 from orch.core.state.apply.multiregion import part_of
 from orch.core.state.snapshot import Snapshot
+from orch.formats import run_documents
 from orch.model.command_base import Command
 from orch.model.encoding.codec import unpack
 from orch.model.errors import BadRequest, Forbidden, UserError
@@ -115,7 +116,7 @@ def request_of(packed: bytes) -> RegisterJob:
 def local_request(packed: bytes, context: Context) -> RegisterJob:
     """The registration for this region, without the options that apply once, in the region that received it."""
     request = replace(request_of(packed), enforce_index=False, job_modify_index=0, idempotency_token="")
-    return replace(request, job=localize(request.job, context.settings.region))
+    return replace(request, job=localize(run_documents.with_block(request.job), context.settings.region))
 
 
 def authorized_request(snapshot: Snapshot, message: Message, context: Context) -> RegisterJob:

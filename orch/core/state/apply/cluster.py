@@ -9,6 +9,7 @@ from orch.core.state.rows.tables import Tables
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.tenants.accounting import start_accounting
 from orch.core.state.tenants.namespace_purge import data_obstacles, purge_namesake, purge_namespace
+from orch.formats import run_meta
 from orch.model.command import (
     ClusterMetadata,
     HostVolumeDelete,
@@ -45,9 +46,22 @@ def record_cluster(command: ClusterMetadata, view: Snapshot, *, into: Tables) ->
         identity = ClusterIdentity(cluster_id=command.cluster_id, create_time=command.create_time, level=command.level)
         into.cluster_meta.put(identity)
     elif command.level > view.level:
+        if view.level < run_meta.BLOCK_LEVEL <= command.level:
+            _migrate_runs(view, into=into)
         into.cluster_meta.put(replace(view.rows("cluster_meta")["cluster"], level=command.level))
     if command.accounting_start:
         start_accounting(command.accounting_start, into=into)
+
+
+def _migrate_runs(view: Snapshot, *, into: Tables) -> None:
+    """All versions change together and keep their indexes, so that no scheduler sees an update."""
+    for table in (into.jobs, into.kept_version):
+        for job in list(table.rows.values()):
+            if (migrated := run_meta.migrated(job)) is not job:
+                table.put(migrated)
+    for versions in list(view.rows("job_version").values()):
+        if (all_migrated := tuple(map(run_meta.migrated, versions))) != versions:
+            into.job_version.put(all_migrated)
 
 
 def upsert_namespaces(command: NamespaceUpsert, view: Snapshot, *, into: Tables) -> None:

@@ -49,9 +49,8 @@ from orch.model.run_data.named_data import (
     items_writer,
     size_writer,
 )
-from orch.model.run_data.names import COMMIT_KEY
 from orch.model.run_data.stored import INPUT_NAME, DataRecord
-from orch.model.runs.arrays import is_array
+from orch.model.runs.kinds import commit_of, is_array
 
 MAX_WARNINGS: Final = 3
 """How many warnings a version keeps. Each allocation of a group may add a warning."""
@@ -352,7 +351,7 @@ def _publish(job: Job, view: Snapshot, *, into: Tables) -> str:
             time=max(record.time for record in files.records),
             owner=run.owner,
             job_id=job.id,
-            commit=run.meta.get(COMMIT_KEY, ""),
+            commit=commit_of(run),
             inputs=named_data.lineage_of(view, run),
             warnings=files.warnings,
         )

@@ -37,7 +37,8 @@ from orch.model.run_data.stored import (
     Part,
     release_in,
 )
-from orch.model.runs.arrays import holds_items, is_array
+from orch.model.runs.arrays import holds_items
+from orch.model.runs.kinds import is_array
 
 KEPT_GENERATIONS: Final = 2
 """Of those that still lack a rank."""

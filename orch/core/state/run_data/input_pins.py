@@ -32,7 +32,7 @@ from orch.model.run_data.data_refs import (
     tasks_of,
 )
 from orch.model.run_data.stored import DataRecord, Generation, Owner
-from orch.model.runs.arrays import is_array
+from orch.model.runs.kinds import is_array
 
 OUTPUT_PREFIX: Final = "output."
 """Starts the names of the records in which a job keeps other jobs' outputs, so that those jobs may be collected."""

@@ -30,7 +30,8 @@ from orch.model.run_data.stored import (
     RecordKey,
     upload_name,
 )
-from orch.model.runs.arrays import holds_items, is_array
+from orch.model.runs.arrays import holds_items
+from orch.model.runs.kinds import is_array
 
 _REMAINS: Final[Mapping[str, Any]] = {
     "is_torn": True,

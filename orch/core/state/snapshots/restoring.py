@@ -25,6 +25,7 @@ from orch.core.state.rows.tables import IDEMPOTENCY_SLOTS, Tables
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.snapshots.backup import unpack_snapshot
 from orch.core.state.snapshots.pieces import read_pieces
+from orch.formats import run_meta
 from orch.model.command import RestorePartUpload, StateRestore
 from orch.model.command_base import IdempotencyRecord
 from orch.model.encoding.schemas import NewerData
@@ -89,12 +90,20 @@ def read_state(command: StateRestore, view: Snapshot, index: int) -> Restored:
     if view.rows("regions"):  # a cluster that has never federated goes back to the tokens of its snapshot
         _keep_revocations(view, into=rows)
     rows["cluster_meta"] = [replace(row, level=view.level) for row in rows.get("cluster_meta", ())]
+    if head.format < run_meta.BLOCK_LEVEL <= view.level:
+        _migrate_runs(into=rows)
     rows["nodes"] = [_awaiting_heartbeat(node, view) for node in rows.get("nodes", ())]
     for name, table in tables.all.items():
         table.fill(_renewed(name, rows.get(name, ()), index), index)
     carry_over(view, Snapshot(tables, index), command.rewound, into=tables)
     keep_numbers(view, Snapshot(tables, index), into=tables)
     return Restored(tables, index)
+
+
+def _migrate_runs(*, into: dict[str, list[Any]]) -> None:
+    for name in ("jobs", "kept_version"):
+        into[name] = list(map(run_meta.migrated, into.get(name, ())))
+    into["job_version"] = [tuple(map(run_meta.migrated, versions)) for versions in into.get("job_version", ())]
 
 
 def _keep_revocations(view: Snapshot, *, into: dict[str, list[Any]]) -> None:

@@ -21,8 +21,9 @@ from orch.model.errors import short_list
 from orch.model.jobs.job import DEAD
 from orch.model.jobs.job_history import HISTORY
 from orch.model.run_data import stored
-from orch.model.run_data.names import OWN_VARIABLE_KEY, release_of, variable_path
+from orch.model.run_data.names import release_of, variable_path
 from orch.model.run_data.segments import LAYOUTS, SEGMENTS
+from orch.model.runs.kinds import owns_secrets
 from orch.model.tenants.usage import NONE
 
 CLUSTER_WIDE: Final = frozenset(
@@ -57,7 +58,7 @@ def lasting_variables(name: str, view: Snapshot) -> list[str]:
 
 def variables_of_runs(name: str, view: Snapshot) -> list[str]:
     """The paths of the variables that go with their jobs."""
-    return [variable_path(job.id, release_of(job)) for job in view.jobs(name) if OWN_VARIABLE_KEY in job.meta]
+    return [variable_path(job.id, release_of(job)) for job in view.jobs(name) if owns_secrets(job)]
 
 
 def data_obstacles(name: str, view: Snapshot) -> list[str]:

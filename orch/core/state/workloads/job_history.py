@@ -35,7 +35,7 @@ from orch.model.jobs.job_history import (
 from orch.model.nodes.node import AGENT_ATTRIBUTE, DOWN
 from orch.model.run_data.data_refs import stored_paths, tasks_of
 from orch.model.run_data.stored import USAGE
-from orch.model.runs.calls import ITEM_OUTPUTS_KEY
+from orch.model.runs.kinds import array_outputs
 from orch.model.util.sized_cache import SizedCache
 
 MAX_EVALS: Final = 20
@@ -219,7 +219,7 @@ def has_generations(job: Job) -> bool:
 
 def has_unrecorded_result(state: Snapshot, job: Job) -> bool:
     """Whether collecting the job now would delete its outputs, because history has not yet followed the job's end."""
-    if not (has_history(job) and (has_generations(job) or ITEM_OUTPUTS_KEY in (job.meta or ()))):
+    if not (has_history(job) and (has_generations(job) or array_outputs(job))):
         return False
     key = job.namespace, job.id, job.create_index
     row = histories(state).get(key)

@@ -13,6 +13,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.rejections import rejected_groups
 from orch.core.state.workloads.status import count_child, job_status
 from orch.core.state.workloads.supersession import end_wait
+from orch.formats import run_meta
 from orch.model.errors import Conflict, NotFound
 from orch.model.jobs.history import GroupSummary, JobSubmission, JobSummary, StoredSubmission
 from orch.model.jobs.job import BATCH, SYSBATCH, Job, TaskGroup
@@ -25,7 +26,8 @@ from orch.model.jobs.releases import (
     releases_of,
     repair_candidates,
 )
-from orch.model.run_data.names import OWN_VARIABLE_KEY, release_of, variable_path
+from orch.model.run_data.names import release_of, variable_path
+from orch.model.runs.kinds import owns_secrets
 from orch.model.values import NIL, FrozenMap
 
 TRACKED_VERSIONS: Final = 6
@@ -46,6 +48,8 @@ def write_job(
     namespace or node pool does not exist.
     """
     _check_place(job, view)
+    if view.level >= run_meta.BLOCK_LEVEL:  # the write may have been decided before the level rose
+        job = run_meta.without_keys(job)
     existing = view.job(job.namespace, job.id)
     if existing is None:
         written = _first_version(job, view, into=into)
@@ -322,7 +326,7 @@ def remove_job(namespace: str, job_id: str, view: Snapshot, *, into: Tables) -> 
         into.endpoint_tokens.delete((*key, token.name))
     for claim in view.host_volume_claims(*key):
         into.task_volume.delete(claim.id)
-    if OWN_VARIABLE_KEY in job.meta:
+    if owns_secrets(job):
         into.variables.delete((namespace, variable_path(job_id, release_of(job))))
     drop_kept_versions(namespace, job_id, view, into=into)
     into.jobs.delete(key)

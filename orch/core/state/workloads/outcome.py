@@ -13,7 +13,7 @@ from orch.model.allocs.termination import Reason, Termination, reason_of, termin
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, SYSTEM, Job
 from orch.model.jobs.releases import count_of
 from orch.model.record import Record
-from orch.model.runs.arrays import has_items, is_array
+from orch.model.runs.kinds import has_items, is_array
 
 UNFINISHED: Final = "unfinished"
 COMPLETE: Final = "complete"

@@ -15,7 +15,7 @@ from orch.model.allocs.slots import is_self_stopping, slots_differ
 from orch.model.jobs.holds import array_limit
 from orch.model.jobs.job import BATCH, PENDING, RUNNING, Job, TaskGroup
 from orch.model.nodes.node import is_unreachable
-from orch.model.runs.arrays import is_array
+from orch.model.runs.kinds import is_array
 from orch.model.scheduling.bundle import SlotWindow
 from orch.model.scheduling.evaluation import JOB_REGISTER, Evaluation
 

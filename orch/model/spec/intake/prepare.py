@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from orch.formats import run_meta
 from orch.model.encoding.codec import pack
 from orch.model.errors import BadRequest, Problem, UserError
 from orch.model.jobs.job import Job
@@ -95,7 +96,7 @@ def prepare(document: Any, settings: ServerSettings | None = None) -> PreparedJo
 def prepare_job(job: Job, settings: ServerSettings, written: Mapping[str, Any] | None = None) -> PreparedJob:
     """The same for a job in the server's form. `written` is its JSON before obsolete fields were dropped."""
     stopped, found, warned = Faults(), Faults(), Faults()
-    job = mutate(job, settings, into=stopped)
+    job = mutate(run_meta.at_level(job, settings.level), settings, into=stopped)
     if faults := stopped.freeze():
         return PreparedJob(job, faults)
     validate(job, settings, into=found)

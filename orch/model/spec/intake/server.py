@@ -62,7 +62,7 @@ def _job(job: Json) -> Json:
 
 def _options(options: Json | None) -> Json | None:
     """The `orch` block without its empty fields; a block that sets nothing is the same as no block."""
-    return {name: value for name, value in (options or {}).items() if value} or None
+    return {name: value for name, value in (options or {}).items() if value or value == {}} or None
 
 
 def _ui(ui: Json) -> Json:

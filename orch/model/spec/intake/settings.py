@@ -8,6 +8,7 @@ from typing import Final
 from msgspec import Struct, field
 
 from orch.model.jobs.service import Identity
+from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import NodePool
 from orch.model.options.server import (
     JOB_DEFAULT_PRIORITY,
@@ -49,6 +50,8 @@ class ServerSettings(Struct, frozen=True, kw_only=True):
     consul_service_identity: Identity | None = None
     consul_task_identity: Identity | None = None
     vault_identity: Identity | None = None
+    level: int = FORMAT_VERSION
+    """The cluster's feature level."""
     is_known: bool = True
     """Whether the settings come from a real cluster. If not, everything that a job names is assumed to exist."""
 

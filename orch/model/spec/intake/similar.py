@@ -1,7 +1,7 @@
 """Prepares a job from the result for a similar job: one that differs only in its ID, name and plain values.
 
 Plain values are the non-empty strings without a NUL character in `meta`, `env` and the driver's `args`. No default,
-error or warning depends on such a value; a check that starts to read one must exclude the value here.
+error or warning depends on such a value; a check that starts to read one must exclude the value in `_is_plain`.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ import msgspec
 
 from orch.model.jobs.holds import dependencies_of
 from orch.model.jobs.job import Job, Task, TaskGroup
+from orch.model.levels import FORMAT_VERSION
+from orch.model.runs.run_json import RUN_PROGRAM
 from orch.model.spec.faults import Faults
 from orch.model.spec.intake.prepare import PreparedJob, prepare
 from orch.model.spec.intake.settings import ServerSettings
@@ -34,7 +36,7 @@ class _NotShared(Exception):
 def prepare_shared(document: Any, settings: ServerSettings) -> PreparedJob:
     """The result of `prepare`, sooner if a similar job was accepted recently."""
     shape = _shape_of(document)
-    if shape is None:
+    if shape is None or settings.level < FORMAT_VERSION:  # at an earlier level, intake may read or write `meta`
         return prepare(document, settings)
     cell = _accepted_with(shape, settings)
     if cell:
@@ -44,7 +46,7 @@ def prepare_shared(document: Any, settings: ServerSettings) -> PreparedJob:
         if not faults.freeze() and job.id not in dependencies_of(job):
             return replace(cell[0], job=job)
     prepared = prepare(document, settings)
-    if not cell and prepared.is_accepted:
+    if not cell and prepared.is_accepted and len(prepared.job.meta) == len(document.get("Meta") or ()):
         cell.append(prepared)
     return prepared
 
@@ -122,7 +124,7 @@ def _masked_map(values: Any) -> Json:
 
 
 def _is_plain(value: object) -> bool:
-    return type(value) is str and value != "" and "\0" not in value
+    return type(value) is str and value != "" and "\0" not in value and value != RUN_PROGRAM
 
 
 # --- what each job has of its own -----------------------------------------------------------------------------------

@@ -42,6 +42,8 @@ class JobKeywords(TypedDict, total=False):
     notify: Sequence[str] | None
     yield_to_endpoints: bool | None
     endpoint: Mapping[str, Any] | None
+    run: Mapping[str, Any] | None
+    rerun: str | None
 
 
 class GroupKeywords(TypedDict, total=False):

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PureWindowsPath
 from typing import Any, Final, NamedTuple, final
 
+from orch.formats import run_meta
 from orch.model.allocs.alloc import Allocation, NetworkStatus
 from orch.model.jobs.job import Job, Task, TaskGroup
 from orch.model.nodes.cpuset import format_cores
@@ -242,7 +243,7 @@ def _meta(load: Workload) -> dict[str, str]:
     job = load.job
     optional = job.parameterized_job.meta_optional if job.dispatched and job.parameterized_job else ()
     task = load.task.meta if load.task else _NOTHING
-    return {**dict.fromkeys(optional, ""), **job.meta, **load.group.meta, **task}
+    return {**dict.fromkeys(optional, ""), **job.meta, **load.group.meta, **task, **run_meta.task_meta(job)}
 
 
 def _clean(path: str) -> str:

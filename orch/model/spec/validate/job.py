@@ -19,6 +19,7 @@ from orch.model.spec.validate.mesh import check_mesh_use
 from orch.model.spec.validate.options import check_options
 from orch.model.spec.validate.placement import check_affinities, check_constraints, check_spreads
 from orch.model.spec.validate.regions import check_regions
+from orch.model.spec.validate.run import check_run
 from orch.model.spec.validate.work import check_work
 
 MAX_DESCRIPTION: Final = 1000
@@ -57,6 +58,7 @@ def _check_job(job: Job, *, into: Faults) -> None:
     check_spreads(job.spreads, job.type, into=into)
     _check_groups(job, into=into)
     check_options(job, into=into)
+    check_run(job, into=into)
     if job.periodic is not None and job.periodic.enabled:
         _only_batch(job, "Periodic", "periodic", into=into)
         inner = into.inside("Periodic")

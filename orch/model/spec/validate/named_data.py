@@ -10,7 +10,7 @@ from orch.model.errors import BadRequest
 from orch.model.jobs.job import BATCH, Job, Task
 from orch.model.lang.quoting import quoted
 from orch.model.run_data.data_refs import ITEMS, Input, Publish, tasks_of
-from orch.model.runs.arrays import has_items, is_array
+from orch.model.runs.kinds import has_items, is_array
 from orch.model.spec.faults import Faults
 
 MAX_ENTRIES: Final = 64

@@ -11,7 +11,7 @@ from orch.model.jobs.job import BATCH, SERVICE, Job, JobOptions, Task
 from orch.model.jobs.webhook import parse_notify
 from orch.model.lang.quoting import quoted
 from orch.model.run_data.data_refs import stored_paths, tasks_of
-from orch.model.runs.arrays import has_items
+from orch.model.runs.kinds import has_items
 from orch.model.runs.stalls import watched_tasks
 from orch.model.spec.faults import Faults
 from orch.model.spec.files.durations import format_duration

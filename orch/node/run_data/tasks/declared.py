@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 
 from orch.core.run_data.tree import Paths, is_within
+from orch.formats import run_meta
 from orch.model.allocs.gang import rank_of
 from orch.model.jobs.job import Task
 from orch.model.run_data.data_refs import ITEMS, inputs_of, published_by
@@ -74,7 +75,7 @@ def works_of(context: TaskContext) -> list[str]:
     fields = [task.get(key) for key in ("Config", "Env", "Meta", "Templates", "Artifacts")]
     if inputs := inputs_of(context.task):
         fields.append(list(map(str, inputs)))
-    described = [dict(context.alloc.job.meta), fields]
+    described = [run_meta.hashed_meta(context.alloc.job), fields]
     texts = (msgspec.json.encode([described, list(map(os.fsdecode, names))], order="sorted") for names in lists)
     return [hashlib.sha256(text).hexdigest() for text in texts]
 

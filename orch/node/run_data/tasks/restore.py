@@ -24,8 +24,9 @@ from orch.core.run_data.protocol import JobData
 from orch.model.errors import BadRequest, DataLost, NotFound
 from orch.model.jobs.mapped_user import mapped_user
 from orch.model.run_data.generations import notes_on_choice
-from orch.model.run_data.names import INPUT_KEY, release_of
+from orch.model.run_data.names import release_of
 from orch.model.run_data.stored import Generation
+from orch.model.runs.kinds import has_upload
 from orch.model.util.sizes import MIB
 from orch.node.run_data.host.cache import CachedSource
 from orch.node.run_data.host.scanner import MAX_PATH_BYTES, Cursor, walk
@@ -135,7 +136,7 @@ class Restore:
             self._notices.tell(note)
 
     def _upload(self, data: JobData, source: Source) -> Manifest:
-        if INPUT_KEY not in self._context.alloc.job.meta:
+        if not has_upload(self._context.alloc.job):
             return Manifest()
         if data.input is None:
             raise DataLost("the servers have no upload for this job: submit the run again")

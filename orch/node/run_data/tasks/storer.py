@@ -18,8 +18,8 @@ from orch.core.run_data.manifest import Kind
 from orch.core.run_data.pacing import Timing
 from orch.core.run_data.protocol import CutOrder, CutReport, Stage
 from orch.model.errors import BadRequest, ChunksMissing, OrchError, SystemFailure
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.run_data.stored import FINAL_NUMBER, DataRecord, Part
+from orch.model.runs.kinds import has_upload
 from orch.node.processes.freezer import Freezer
 from orch.node.run_data.tasks import transfers
 from orch.node.run_data.tasks.capture import Capture
@@ -336,7 +336,7 @@ class Storer:
         return [path for path in outputs if path not in written and path not in directories]
 
     def _undeclared(self) -> Undeclared:
-        if INPUT_KEY not in self._context.alloc.job.meta:
+        if not has_upload(self._context.alloc.job):
             return Undeclared()
         declared = (*self._subject.paths.roots, *input_paths(self._context.task))
         found = find_undeclared(self._context.directory, declared, self._subject.baseline)

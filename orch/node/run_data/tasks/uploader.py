@@ -17,8 +17,8 @@ from orch.core.run_data.manifest import PACKED_BYTES, Entry, Kind, Manifest, chu
 from orch.core.run_data.saves import GoodFiles
 from orch.formats.node import old_baseline
 from orch.model.run_data.generations import id_of
-from orch.model.run_data.names import INPUT_KEY
 from orch.model.run_data.stored import DataRecord, Part, split_digests
+from orch.model.runs.kinds import has_upload
 from orch.node.run_data.tasks.declared import local_directories
 from orch.node.run_data.tasks.snapshot import Snapshot
 from orch.node.run_data.tasks.transfers import Transfer
@@ -78,7 +78,7 @@ class Uploader:
         if self._subject.part.rank == 0:
             roots = set(self._subject.paths.roots)
             return {path: status for path, status in listing.items() if path in written or path not in roots}
-        if INPUT_KEY in self._context.alloc.job.meta:
+        if has_upload(self._context.alloc.job):
             return written
         return old_baseline.without_unpacked(self._context, written)
 

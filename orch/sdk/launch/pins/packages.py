@@ -18,7 +18,6 @@ from orch.sdk.launch.pins.documents import Table, inline_metadata, items, load, 
 from orch.sdk.launch.pins.python import PythonPin
 from orch.sdk.launch.pins.workspace import workspace_of
 from orch.sdk.launch.settings.run_inputs import inside
-from orch.sdk.launch.settings.run_root import DIRECTORY_KEY
 from orch.sdk.launch.transfers import listed
 from orch.sdk.launch.uploads.project_files import files_of
 from orch.task.packages.pins import SURROUNDINGS, Pins
@@ -59,8 +58,13 @@ class Packages:
     warnings: list[str] = field(default_factory=list)
 
 
-def packages_of(root: Path, settings: RunSettings, script: Path | None, env: Mapping[str, str]) -> Packages:
-    """A `pip` entry such as `-r FILE` or `FILE.txt` is a requirements file. Raises: BadRequest."""
+def packages_of(
+    root: Path, settings: RunSettings, script: Path | None, env: Mapping[str, str], directory: str = ""
+) -> Packages:
+    """A `pip` entry such as `-r FILE` or `FILE.txt` is a requirements file.
+
+    `directory` is where the program starts, from `root`. Raises: BadRequest.
+    """
     packages = Packages(root)
     given = settings.get("requirements", ())
     files = [given] if isinstance(given, str | Path) else list(given)
@@ -82,7 +86,7 @@ def packages_of(root: Path, settings: RunSettings, script: Path | None, env: Map
         _add_file(inside(root, file, "the requirements file"), into=packages)
     if script is not None:
         _add_inline(script, into=packages)
-    _add_local_sources(env, str((settings.get("meta") or {}).get(DIRECTORY_KEY, "")), into=packages)
+    _add_local_sources(env, directory, into=packages)
     return packages
 
 

@@ -29,7 +29,8 @@ class RunEnvironment:
         """Reads only local files. Raises: BadRequest."""
         self._settings = settings
         self._env = {name: str(value) for name, value in (settings.get("env") or {}).items()}
-        self.packages = packages_of(root, settings, root / plan["script"][1] if "script" in plan else None, self._env)
+        script = root / plan["script"][1] if "script" in plan else None
+        self.packages = packages_of(root, settings, script, self._env, plan.get("directory", ""))
         self.constraints: list[Mapping[str, str]] = []
         self._warnings = self.packages.warnings
         reads_directory = uploads_directory and plan.get("command", [""])[0] not in _MANAGERS

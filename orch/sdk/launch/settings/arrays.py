@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import io
 import itertools
-import json
 import logging
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
 from orch.model.errors import BadRequest
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_DIRECTORIES_KEY, ITEM_OUTPUTS_KEY
 from orch.model.spec.python.run_settings import ArraySettings, ProgramSettings, RunSettings, rejected_by
 from orch.model.values import DEFAULT_PARALLEL
 from orch.sdk.launch.settings import array_items
@@ -31,11 +29,12 @@ WORKER_RESTARTS: Final = {"attempts": 3, "mode": "fail", "delay": "1s", "interva
 
 
 class Prepared(NamedTuple):
-    """The run's settings, and what its plan and its upload gain."""
+    """The run's settings, what its plan and its upload gain, and the block of its kind."""
 
     settings: RunSettings
     plan: Plan
     files: dict[str, bytes]
+    kind: Mapping[str, Mapping[str, object]]
 
 
 def is_array(settings: ProgramSettings) -> bool:
@@ -61,7 +60,7 @@ def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
             if settings.get(name) is not None:
                 advice = "; time_limit limits a single run" if name == "timeout" else ""
                 raise TypeError(f"{name} applies only to an array, which needs array or each{advice}")
-        return Prepared(cast(RunSettings, common), {}, {})
+        return Prepared(cast(RunSettings, common), {}, {}, {"script": {}})
     _check_fit(settings)
     lines = _lines(settings["each"]) if settings.get("each") is not None else []
     indexes = array_items.Indexes([range(len(lines))]) if lines else _indexes(settings["array"])
@@ -78,19 +77,14 @@ def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
         "checkpoint": _checkpoint(root, common.pop("checkpoint", None)),
         "final_exit_codes": _exit_codes(settings.get("fail_on_exit_codes") or ()),
     }
-    meta = {**(settings.get("meta") or {}), ARRAY_KEY: "true", CALLS_KEY: str(total)}
-    if outputs:
-        meta[ITEM_OUTPUTS_KEY] = json.dumps(outputs)
-    if settings.get("item_directories"):
-        meta[ITEM_DIRECTORIES_KEY] = "true"
-    common["meta"] = meta
     common["restart"] = settings.get("restart") or WORKER_RESTARTS
     common["fail_on_exit_codes"] = list(item_plan.FINAL_WORKER_CODES)
     workers = min(_max_parallel(settings.get("max_parallel"), indexes.max_parallel), total)
     plan: Plan = {"array": array, "workers": workers, "stop": item_stop(settings)}
     if settings.get("reuse"):
         plan["reuse"] = True
-    return Prepared(cast(RunSettings, common), plan, _files(lines))
+    block = {"items": total, "outputs": outputs or None, "item_directories": settings.get("item_directories") or None}
+    return Prepared(cast(RunSettings, common), plan, _files(lines), {"array": block})
 
 
 def _check_fit(settings: ProgramSettings) -> None:

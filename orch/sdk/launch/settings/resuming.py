@@ -22,7 +22,8 @@ from orch.model.run_data.generations import (
     unknown_generation,
 )
 from orch.model.run_data.stored import Generation, JobKey
-from orch.model.runs.calls import ARRAY_KEY, ITEM_WORK
+from orch.model.runs.calls import ITEM_WORK
+from orch.model.runs.run_json import run_of
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.downloads.checkout import decoded
@@ -78,7 +79,7 @@ def _start_after(client: Client, earlier: JobKey) -> Start | None:
     if job["Status"] == "dead":
         return None
     problem = f"cannot resume from job {earlier[1]!r}"
-    if ARRAY_KEY in (job["Meta"] or {}):
+    if "Array" in run_of(job):
         raise BadRequest(f"{problem}: its checkpoints belong to its items, which `orch job retry` continues")
     options = (task.get("Orch") for group in job["TaskGroups"] for task in group["Tasks"])
     return Start(next((checkpoint for one in options if one and (checkpoint := one.get("Checkpoint"))), ""), "")

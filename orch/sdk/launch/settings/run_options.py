@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
 from orch.model.errors import BadRequest
-from orch.model.run_data.names import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY, variable_path
-from orch.model.runs.calls import CALLS_KEY
+from orch.model.run_data.names import variable_path
+from orch.model.runs.run_json import RUN_PROGRAM
 from orch.model.spec.python import builders
 from orch.model.spec.python.day_durations import in_hours
 from orch.model.spec.python.field_settings import JobFields
@@ -28,8 +28,7 @@ from orch.sdk.launch.uploads.git_directory import git_directory
 from orch.sdk.launch.uploads.libraries import SAVING, saving_module
 from orch.sdk.launch.uploads.named_copies import warn_of_named_copies
 from orch.sdk.launch.uploads.project_files import Tree, survey
-from orch.task.entry import PACKAGE
-from orch.task.environment import HAS_PACKAGES, has_packages
+from orch.task.environment import HAS_PACKAGES, RELEASE_VARIABLE, has_packages
 from orch.task.plan import Plan
 from orch.task.processes.stopping import KILL_SIGNAL
 
@@ -63,6 +62,10 @@ class RunOptions:
     """Names the upload and the secrets, if the job keeps its ID through several uploads."""
     is_whole = True
     """If not, the upload of the working directory has only the paths that the run needs or includes."""
+    kind: Mapping[str, Mapping[str, object]] = {"script": {}}
+    """The inner block of the job's `run` block, under the name of the run's kind."""
+    whole_output = False
+    """Whether a reader needs every byte of the logs."""
 
     def __init__(self, settings: RunSettings, *, declared: type = RunSettings) -> None:
         """Raises: TypeError for a wrong setting, so that it is reported where it is written."""
@@ -117,7 +120,7 @@ class RunOptions:
 
     def _kind_of_job(self) -> dict[str, Any]:
         """The keywords of `orch.Job` that tell a run from an endpoint."""
-        return {"type": "batch"}
+        return {"type": "batch", "orch": {}}
 
     def _kind_of_group(self) -> dict[str, Any]:
         """The same for `orch.Group`."""
@@ -127,11 +130,14 @@ class RunOptions:
         self,
         job_id: str,
         workers: int,
-        meta: Mapping[str, str],
+        uploaded: Mapping[str, object],
         volumes: Sequence[Mapping[str, object]] = (),
         kept: Mapping[str, object] | None = None,
     ) -> builders.Job:
-        """`volumes` has a block for each of the run's volumes; `kept` has the task's outputs and checkpoint."""
+        """`uploaded` has the `run` block's fields about the upload, and `volumes` has a block for each volume.
+
+        `kept` has the task's outputs and checkpoint.
+        """
         disk = builders.to_mib("disk", self.settings.get("disk"))
         group = builders.Group(
             "main",
@@ -145,18 +151,17 @@ class RunOptions:
             volume={f"volume{at}": block for at, block in enumerate(volumes)} or None,
             **self._kind_of_group(),
         )
-        meta = {
-            **self.job.get("meta", {}),
-            **meta,
-            **({OWN_VARIABLE_KEY: "true"} if self.settings.get("secrets", ()) else {}),
-        }
-        settings = {**self.job, "meta": meta or None, "nodes": self.gang_size or None}
+        shared = {**uploaded, "owns_secrets": bool(self.settings.get("secrets")), "whole_output": self.whole_output}
+        run = {**self.kind, **{name: value for name, value in shared.items() if value}}
+        settings = {**self.job, **self._kind_of_job(), "nodes": self.gang_size or None}
+        settings["meta"] = settings.get("meta") or None
+        settings["orch"] = {**settings["orch"], "run": run}
         if (within := settings.get("gang_within")) and "${" not in within:  # a shell would expand the braces
             settings["gang_within"] = f"${{{within}}}"
-        return builders.Job(job_id, group, **self._kind_of_job(), **settings)
+        return builders.Job(job_id, group, **settings)
 
     def _task(self, job_id: str, volumes: int, kept: Mapping[str, object]) -> builders.Task:
-        arguments = [f"${{NOMAD_TASK_DIR}}/lib/{PACKAGE}/entry.py", "run"]
+        arguments = [RUN_PROGRAM, "run"]
         run = builders.Driver("python", args=arguments)
         if image := self.settings.get("image"):
             network = {"network_mode": "host"} if self.gang_size or self.settings.get("network") == "host" else {}
@@ -169,6 +174,8 @@ class RunOptions:
         }
         secret_env = {name: f"${{secret.{SECRET_BLOCK}.{name}}}" for name in self.settings.get("secrets", ())}
         settings["env"] = {"PYTHONUNBUFFERED": "1", **(settings.get("env") or {}), **secret_env}
+        if self.release:
+            settings["env"][RELEASE_VARIABLE] = self.release
         if kill_signal := settings.get("kill_signal"):
             settings["env"][KILL_SIGNAL] = kill_signal
         secret = builders.Block(Name=SECRET_BLOCK, Provider="nomad", Path=variable_path(job_id, self.release))
@@ -297,10 +304,8 @@ class RunOptions:
         entries = {**entries, **environment.packages.outside, **repository, **saving}
         files_to_send = upload.Upload(plan, entries, tree, shown_as or command_line(plan, name))
         job_id = self._job_id(name)
-        meta = {CALLS_KEY: str(plan["calls"])} if "calls" in plan else {}
-        if git:
-            meta[COMMIT_KEY] = git.label
-        job = self._job(job_id, plan.get("workers", 1), {**meta, INPUT_KEY: self.release or "manifest"}, volumes, kept)
+        uploaded = {"commit": git.label if git else "", "directory": plan.get("directory", "")}
+        job = self._job(job_id, plan.get("workers", 1), uploaded, volumes, kept)
         document = {**job.to_json()["Job"], "Namespace": namespace, "Name": self.settings.get("name") or job_id}
         if has_packages(plan):
             document["TaskGroups"][0]["Tasks"][0]["Env"][HAS_PACKAGES] = "1"

@@ -12,8 +12,6 @@ from orch.model.run_data.data_refs import Input, Publish
 from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.launch.settings.run_checks import check_settings
 
-DIRECTORY_KEY: Final = "orch_directory"
-"""In a job's metadata: where in its upload the program starts."""
 _PATHS: Final = ("include", "exclude", "outputs", "requirements", "checkpoint", "project")
 _LOCAL_REQUIREMENT: Final = re.compile(r"(-[re]\s*|)(\.[^@]*|[^@]+\.txt)")
 
@@ -54,7 +52,6 @@ def rooted(settings: ProgramSettings) -> Rooted:
     given["pip"] = list(map(moved_requirement, given.get("pip", ())))
     given["inputs"] = [str(one._replace(path=moved(one.path))) for one in map(Input.parse, given.get("inputs", ()))]
     given["publish"] = [str(one._replace(path=moved(one.path))) for one in map(Publish.parse, given.get("publish", ()))]
-    given["meta"] = {**(given.get("meta") or {}), DIRECTORY_KEY: directory}
     return Rooted(cast(ProgramSettings, {**given, "working_dir": top}), directory, is_whole)
 
 

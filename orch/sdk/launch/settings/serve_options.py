@@ -42,6 +42,7 @@ class ServeOptions(RunOptions):
             )
         self.name = name
         self.release = token_hex(8)
+        self.kind = {"endpoint": {"release": self.release}}
         own = EndpointSettings.__annotations__
         self._block: dict[str, Any] = {
             key: value

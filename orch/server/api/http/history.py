@@ -13,6 +13,7 @@ from orch.core.state.rows.prefixes import find_by_prefix
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.store import StateStore
 from orch.core.state.workloads.job_history import collected_job, history_of_alloc, history_of_job, holds, is_in_state
+from orch.formats import run_meta
 from orch.model.jobs.job_history import FinalRecord, HistoryPiece, JobHistory
 from orch.model.tenants.security import ACLToken
 from orch.server.api.http.auth import Authorizer
@@ -82,16 +83,19 @@ async def last_state(server: Server, row: JobHistory) -> StateStore | None:
         return latest[1]
     if row.record is None or (record := await server.history.record(row)) is None:
         return None
-    past = await asyncio.to_thread(_restored, record)
+    past = await asyncio.to_thread(_restored, record, server.state().level)
     last_read.entry = row.record, past
     return past
 
 
-def _restored(record: FinalRecord) -> StateStore:
+def _restored(record: FinalRecord, level: int) -> StateStore:
+    versions, kept = record.versions, record.kept_versions
+    if level >= run_meta.BLOCK_LEVEL:
+        versions, kept = (tuple(map(run_meta.migrated, jobs)) for jobs in (versions, kept))
     tables: dict[str, tuple[object, ...]] = {
-        "jobs": record.versions[:1],
-        "job_version": (record.versions,),
-        "kept_version": record.kept_versions,
+        "jobs": versions[:1],
+        "job_version": (versions,),
+        "kept_version": kept,
         "job_summary": (record.summary,) if record.summary else (),
         "job_holds": (record.hold,) if record.hold else (),
         "job_submission": (record.submission,) if record.submission else (),

@@ -17,6 +17,7 @@ from orch.core.operations.preconditions import JOB, Precondition
 from orch.core.operations.scaling import ScaleJob
 from orch.core.operations.type_errors import first_type_error
 from orch.core.operations.versions import MarkJobStable, RevertJob, TagJobVersion
+from orch.formats import run_documents, run_meta
 from orch.model.errors import BadRequest, NotFound
 from orch.model.jobs.history import JobSubmission
 from orch.model.record import Record
@@ -132,6 +133,8 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
     request = query.read(JobRegisterRequest)
     job = await off_loop(query, partial(job_document, server, query, request.job, "register-job"))
     check_priority(request.eval_priority)
+    if run_documents.has_new_fields(job) and await server.upgrades.level() < run_meta.BLOCK_LEVEL:
+        job = await off_loop(query, partial(run_documents.with_keys, job))  # the leader may run release 0.6.0
     registration = RegisterJob(
         **asdict(request) | {"job": job},
         namespace=job["Namespace"],

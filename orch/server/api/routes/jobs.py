@@ -24,7 +24,7 @@ from orch.model.jobs.history import JobSummary
 from orch.model.jobs.job import DEAD, Job
 from orch.model.record import Record
 from orch.model.regions.multiregion import OVERFLOWS
-from orch.model.runs.arrays import has_items
+from orch.model.runs.kinds import has_items
 from orch.model.spec.diffs.diff import job_diff
 from orch.server.api.encoding.bodies import read_body
 from orch.server.api.encoding.job_status import job_status, scale_status

@@ -12,8 +12,7 @@ from orch.common.protocols.messages import CallRequest
 from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.model.jobs.job import DEAD
-from orch.model.run_data.names import INPUT_KEY
-from orch.model.runs.item_records import declared_outputs
+from orch.model.runs.kinds import array_outputs, has_upload
 from orch.model.work import WorkClass
 from orch.server.api.http.downloads import download_turn, send_blocks
 from orch.server.api.http.permissions import READ_JOB, spaces
@@ -39,7 +38,7 @@ def run_labels(state: Snapshot, query: Query) -> Found:
     def body() -> Steps[list[object]]:
         labels = []
         for batch in batches(tuple(state.jobs(query.namespaces))):
-            labels += [msgspec.to_builtins(label_of(state, query, job)) for job in batch if INPUT_KEY in job.meta]
+            labels += [msgspec.to_builtins(label_of(state, query, job)) for job in batch if has_upload(job)]
             yield
         return labels
 
@@ -79,7 +78,7 @@ async def run_summary(server: Server, query: Query) -> Any:
 async def run_output(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """The content of the output file that the summary of the `job` lists under this `name`, and `item` in an array."""
     run = await find_run(server, job_of(query))
-    if declared_outputs(run.job.meta):
+    if array_outputs(run.job):
         file = await find_item_file(server, run.job, query.text("item"), query.text("name"))
         async with download_turn(file.size):
             return await send_blocks(request, DOWNLOAD, file_blocks(server, run.job, file), file.size)

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
 from orch.model.jobs.job import Job
-from orch.model.runs.arrays import is_array
-from orch.model.runs.calls import CALLS_KEY, ROUND_KEY, Outcome, OutcomePage
+from orch.model.runs.calls import Outcome, OutcomePage
+from orch.model.runs.kinds import call_count, is_array, round_of
 from orch.model.runs.summary import Calls, FailureGroup
 from orch.server.api.http.callers import rest
 from orch.server.api.runs.recent import Recent
@@ -87,7 +87,7 @@ class _Reader:
         self.lock = asyncio.Lock()
 
 
-class _Readers(Recent[tuple[str, str, int, str], _Reader]):
+class _Readers(Recent[tuple[str, str, int, int], _Reader]):
     """A cache of the readers of failed calls, by namespace, job ID, create index and round."""
 
 
@@ -102,7 +102,7 @@ def _calls(job: Job, page: OutcomePage, groups: FailureGroups, *, is_reading: bo
     if not page.is_logged:
         return None
     return Calls(
-        total=page.total or int(job.meta[CALLS_KEY]),
+        total=page.total or call_count(job) or 0,
         succeeded=page.succeeded,
         failed=page.failed,
         groups=groups.largest(),
@@ -126,7 +126,7 @@ async def current_calls(server: Server, job: Job) -> Calls | None:
         return await server.call_logs.ask(to_server.READ_OUTCOMES, request)
 
     readers = server.api_state.of(_Readers)
-    key = (job.namespace, job.id, job.create_index, job.meta.get(ROUND_KEY, ""))
+    key = (job.namespace, job.id, job.create_index, round_of(job))
     reader = readers.setdefault(key, _Reader())
     deadline = time.monotonic() + READ_SECONDS
     async with reader.lock:

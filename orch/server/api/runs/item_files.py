@@ -17,8 +17,8 @@ from orch.model.errors import BadRequest, DataLost, NotFound
 from orch.model.jobs.job import DEAD, Job
 from orch.model.run_data.stored import Owner
 from orch.model.runs.arrays import holds_items
-from orch.model.runs.calls import ROUND_KEY
-from orch.model.runs.item_records import Head, Span, declared_outputs, decode_head, listed_files
+from orch.model.runs.item_records import Head, Span, decode_head, listed_files
+from orch.model.runs.kinds import array_outputs, round_of
 from orch.model.runs.summary import OutputFile, Outputs
 from orch.server.api.http.callers import on_thread, rest
 from orch.server.api.runs.failures import READ_SECONDS
@@ -60,7 +60,7 @@ class _Reader:
             self.files[OutputFile(name=name, size=file.content.size, is_link=file.is_link, item=item)] = file.content
 
 
-class _Readers(Recent[tuple[Owner, str], _Reader]):
+class _Readers(Recent[tuple[Owner, int], _Reader]):
     """A cache of the readers of items' files, by job and round."""
 
 
@@ -118,7 +118,7 @@ async def _files_of(server: Server, job: Job, head: Head, reader: _Reader) -> li
             manifest = manifests.decode(data)
             if not set(sizes).issuperset(manifests.chunks_of(manifest.entries)):  # a task wrote this blob
                 raise _damaged(job)
-            return outputs_by_item(manifest, declared_outputs(job.meta))
+            return outputs_by_item(manifest, array_outputs(job))
 
         reader.manifest = (head.manifest, await on_thread(parse))
     return [
@@ -132,7 +132,7 @@ async def _listed_files(server: Server, job: Job, head: Head) -> list[_File]:
     _check_size(head.listing_bytes)
 
     def parse(listing: bytes) -> list[_File]:
-        files = listed_files(head, listing, declared_outputs(job.meta))
+        files = listed_files(head, listing, array_outputs(job))
         return [_File(row.name, row.kind == "link", span) for row, span in files if row.kind != "directory"]
 
     if (inline := head.listing.inline()) is not None:
@@ -145,7 +145,7 @@ async def _listed_files(server: Server, job: Job, head: Head) -> list[_File]:
 async def _read(server: Server, job: Job) -> _Reader:
     """Read on for a limited time. Raises: OrchError."""
     readers = server.api_state.of(_Readers)
-    key = (_owner(job), job.meta.get(ROUND_KEY, ""))
+    key = (_owner(job), round_of(job))
     reader = readers.setdefault(key, _Reader())
     deadline = time.monotonic() + READ_SECONDS
     async with reader.lock:

@@ -17,14 +17,14 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.errors import OrchError
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import JobHistory
-from orch.model.runs.arrays import has_items, keeps_worker
+from orch.model.runs.kinds import has_items, has_result, keeps_worker
 from orch.model.runs.listing import FAILED, IDLE, JobListing, ListedJob, plain_state
 from orch.server.api.http.history import last_state
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.query import Query
 from orch.server.api.runs.causes import cause_of
 from orch.server.api.runs.item_counts import read_counts
-from orch.server.api.runs.labels import is_run, label_of, may_read_command
+from orch.server.api.runs.labels import label_of, may_read_command
 from orch.server.api.runs.selection import Wanted, select
 from orch.server.api.runs.summary import Run
 from orch.server.api.summaries.jobs import job_health, plain_cause
@@ -76,7 +76,7 @@ def _row(state: Snapshot, query: Query, job: Job, status: str, now: int) -> List
         name=job.name,
         type=job.type,
         owner=job.owner,
-        is_run=is_run(job),
+        is_run=has_result(job),
         is_finished=job.status == DEAD,
         submit_time=job.submit_time,
         duration=max((end or now) - start, 1) if start else 0,

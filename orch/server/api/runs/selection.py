@@ -13,10 +13,10 @@ from orch.core.state.workloads.job_history import collected_job
 from orch.model.errors import BadRequest
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import JobHistory
+from orch.model.runs.kinds import has_result
 from orch.model.runs.listing import is_named, may_be_named
 from orch.server.api.http.query import Query
 from orch.server.api.routes.multiregion import away_jobs
-from orch.server.api.runs.labels import is_run
 from orch.server.api.summaries.job_index import (
     COLLECTED,
     JobIndex,
@@ -62,7 +62,7 @@ class Wanted(NamedTuple):
             return False
         if self.is_mine and user_of(job) not in self.users(job.namespace):
             return False
-        return not self.is_runs or is_run(job)
+        return not self.is_runs or has_result(job)
 
 
 class Selection(NamedTuple):

@@ -12,14 +12,13 @@ from orch.model.errors import NotFound, OrchError
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import FinalRecord
 from orch.model.run_data.stored import JobKey, Owner
-from orch.model.runs.arrays import has_items, is_array
-from orch.model.runs.calls import CALLS_KEY, OutcomePage
-from orch.model.runs.item_records import declared_outputs
+from orch.model.runs.calls import OutcomePage
+from orch.model.runs.kinds import array_outputs, has_calls, has_items, has_result, is_array
 from orch.model.runs.summary import Calls, Checkpoint, Outputs, RunSummary, Times
 from orch.server.api.http.history import last_state
 from orch.server.api.http.query import Query
 from orch.server.api.runs import failures, files, item_files, nodes
-from orch.server.api.runs.labels import is_run, label_of, may_read_command
+from orch.server.api.runs.labels import label_of, may_read_command
 from orch.server.api.runs.times import times_of
 from orch.server.server import Server
 
@@ -51,14 +50,14 @@ async def find_run(server: Server, key: JobKey) -> Run:
     job = state().job(*key)
     if job is None:
         raise NotFound("job not found")
-    if not is_run(job):
+    if not has_result(job):
         raise NotFound("the job is no run of a script, a command or a function")
     return Run(job, state, record)
 
 
 async def calls_of(server: Server, run: Run) -> Calls | None:
     """None for a run without calls or items. Raises: OrchError."""
-    if not run.job.meta.get(CALLS_KEY, "").isdecimal() or run.job.is_gang:
+    if not has_calls(run.job) or run.job.is_gang:
         return None
     if run.record is not None:
         return await failures.collected_calls(run.job, run.record.calls or OutcomePage())
@@ -66,7 +65,7 @@ async def calls_of(server: Server, run: Run) -> Calls | None:
 
 
 async def _files(server: Server, run: Run) -> tuple[Checkpoint | None, Outputs | None]:
-    if declared_outputs(run.job.meta):
+    if array_outputs(run.job):
         return None, await item_files.item_outputs(server, run.job)
     return await files.stored_files(server, run.owner)
 
@@ -128,4 +127,4 @@ async def summarize(server: Server, query: Query, run: Run) -> RunSummary:
 
 def _declares_outputs(job: Job) -> bool:
     tasks = (task for group in job.task_groups for task in group.tasks)
-    return bool(declared_outputs(job.meta)) or any(task.orch and task.orch.outputs for task in tasks)
+    return bool(array_outputs(job)) or any(task.orch and task.orch.outputs for task in tasks)

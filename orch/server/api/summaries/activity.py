@@ -12,7 +12,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import PENDING, RUNNING, Allocation
 from orch.model.allocs.termination import termination_of
 from orch.model.jobs.job import DEAD, Job
-from orch.model.runs.arrays import keeps_worker
+from orch.model.runs.kinds import keeps_worker
 from orch.model.values import MINUTE
 from orch.server.api.routes.multiregion import away_jobs
 from orch.server.api.summaries.allocs import crash_loop

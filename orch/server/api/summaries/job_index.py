@@ -22,8 +22,8 @@ from orch.core.state.workloads.job_history import collected_job
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.termination import Reason, reason_of
 from orch.model.jobs.job import DEAD, Job
+from orch.model.runs.kinds import has_result
 from orch.model.values import MINUTE
-from orch.server.api.runs.labels import is_run
 from orch.server.api.summaries.allocs import health
 from orch.server.api.summaries.jobs import JobHealth, forget_health, job_health
 from orch.server.server import Server
@@ -146,7 +146,7 @@ class JobIndex:
         if job is None:
             forget_health(self.namespace, job_id)
         positions: list[tuple[Hashable, Position]] = []
-        if job is not None and is_run(job):
+        if job is not None and has_result(job):
             positions.append((RunsOf(user_of(job)), (job.create_index, job_id)))
         if job is not None and job.status != DEAD:
             return True, _Entry(tuple(positions))

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from orch.core.state.rows.steps import Steps, batches, finish
 from orch.core.state.snapshot import Snapshot
 from orch.model.jobs.job import DEAD, Job
-from orch.model.run_data.names import INPUT_KEY
+from orch.model.runs.kinds import has_upload
 from orch.server.api.http.query import Query
 from orch.server.api.runs.labels import label_of
 from orch.server.api.summaries.job_index import Finished, JobIndex, job_indexes, newest_of, open_healths
@@ -58,7 +58,7 @@ def _matches(state: Snapshot, query: Query, job: Job, search: str) -> bool:
     """A run is also found by its name, and by as much of its label as the caller may read."""
     if search in job.id.lower():
         return True
-    if INPUT_KEY not in job.meta:
+    if not has_upload(job):
         return False
     label = label_of(state, query, job)
     return any(search in text.lower() for text in (job.name, label.command)) or label.commit.startswith(search)

@@ -18,14 +18,13 @@ from orch.model.jobs.holds import dependencies_of
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.schedule import next_launch
 from orch.model.runs import stalls
-from orch.model.runs.calls import CALLS_KEY
+from orch.model.runs.kinds import has_calls, has_result
 from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.waiting import INFEASIBLE, Waiting
 from orch.model.spec.files.durations import format_duration
 from orch.model.values import MINUTE
 from orch.server.api.encoding.wire import full
 from orch.server.api.http.query import Query
-from orch.server.api.runs.labels import is_run
 from orch.server.api.summaries.allocs import BROKEN, CRASH_LOOP, FAILING_CHECK, FAILING_STORE, alloc_row, cause, health
 from orch.server.api.summaries.workload import gang, submitter, workload
 
@@ -150,7 +149,7 @@ def job_health(state: Snapshot, job: Job, now: int) -> Steps[JobHealth]:
         status = (
             "degraded" if any(counts[live] for live in (RUNNING, PENDING, FAILING_CHECK, FAILING_STORE)) else FAILED
         )
-    elif unplaced and not (CALLS_KEY in job.meta and (counts[RUNNING] or counts[PENDING])):  # any worker does the work
+    elif unplaced and not (has_calls(job) and (counts[RUNNING] or counts[PENDING])):  # any worker does the work
         status = INFEASIBLE if _waiting(state, job).reason == INFEASIBLE else WAITING
     elif deployment is not None and deployment.is_active:
         status = NEEDS_PROMOTION if _needs_promotion(deployment) else DEPLOYING
@@ -210,7 +209,7 @@ def job_row(state: Snapshot, one: JobHealth, now: int) -> dict[str, object]:
         "Version": job.version,
         "SubmitTime": job.submit_time,
         "Status": one.status,
-        "IsRun": is_run(job),
+        "IsRun": has_result(job),
         "Allocations": {**one.tally.counts, **({"unplaced": one.unplaced} if one.unplaced else {})},
         "Broken": alloc_row(one.tally.broken[0], now) if one.tally.broken else None,
         "Stall": describe_stall(job, one.tally.stalled[0]) if one.tally.stalled else "",

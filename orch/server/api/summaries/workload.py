@@ -10,10 +10,10 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.gang import latest_attempt, rank_of
 from orch.model.jobs.job import DEAD, Job
-from orch.model.runs.arrays import keeps_worker
+from orch.model.runs.kinds import has_result, keeps_worker
 from orch.reconcile.facts import index_of
 from orch.server.api.http.query import Query
-from orch.server.api.runs.labels import is_run, label_of
+from orch.server.api.runs.labels import label_of
 from orch.server.api.summaries.allocs import alloc_row
 
 MAX_MEMBERS: Final = 256
@@ -26,7 +26,7 @@ def workload(state: Snapshot, query: Query, job: Job) -> dict[str, str | float]:
     label = label_of(state, query, job)
     return {
         "Name": job.name,
-        "IsRun": is_run(job),
+        "IsRun": has_result(job),
         "Command": label.command,
         "Commit": label.commit,
         "ItemCount": label.item_count,

@@ -14,7 +14,6 @@ import pytest
 import orch
 from orch.actors.server import keep_history
 from orch.model.errors import OrchError
-from orch.model.run_data.names import INPUT_KEY
 from orch.sdk.client.run_data import open_remote
 from orch.sdk.client.sync_client import Client
 from orch.sdk.cluster import Cluster
@@ -23,6 +22,7 @@ from orch.sdk.launch.regions import in_region, whereabouts
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.resuming import find_start
 from tests.core.operations.multiregion.federation import Federation, Ran, found
+from tests.support import run_blocks
 from tests.support.loop_bytes import LoopBytes
 from tests.support.store_world import MIB, files_of, noise, send
 from tests.support.wait import TIMEOUT, wait_until
@@ -174,7 +174,7 @@ def test_an_upload_reaches_the_other_region_between_threads(federation: Federati
         remote.commit(send(remote, files)[0])
     monkeypatch.setattr(federation.world["eu"].server.regions.links, "route", str)  # a proxy would copy on the loop
     counter = LoopBytes(federation.loop, monkeypatch)
-    register(federation.eu, job(federation, "large", Orch={"Regions": ["us"]}, Meta={INPUT_KEY: "1"}))
+    register(federation.eu, job(federation, "large", Orch={"Regions": ["us"], **run_blocks.script()}))
     wait_until(lambda: "us" in regions_with(federation, "large"))
     assert 0 < counter.on_loop.total() < MIB, counter.on_loop
     assert b"".join(federation.us.read(f"/v1/blob/{name}", job="large")) == blob

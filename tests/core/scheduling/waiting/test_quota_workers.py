@@ -5,12 +5,12 @@ from msgspec.structs import replace
 from orch.core.scheduling.evaluate import CreateEvals
 from orch.core.scheduling.waiting.quota_workers import MAX_STEP
 from orch.model.allocs.alloc import DesiredTransition
-from orch.model.runs.calls import CALLS_KEY
 from orch.model.scheduling.evaluation import Plan
 from orch.model.scheduling.waiting import CAPACITY_KEY, WORKER_KEY, Claim, QueueTerms, Reservation, Waiting
 from orch.model.tenants.security import Namespace
 from orch.model.values import HOUR
 from tests.core.scheduling.scenes import first_request, job, node, quota_of, scene, sized
+from tests.support import run_blocks
 from tests.support.broker_cluster import make_alloc, make_eval
 from tests.support.cases import cases
 
@@ -21,7 +21,7 @@ LARGE_NODE = node(1, cpu=100_000)
 
 def worker(name, created, *, alloc=None, cpu=500, **fields):
     """An array with one worker."""
-    array = job(**{"job_id": name, "kind": "batch", "Priority": 30, "Meta": {CALLS_KEY: "9"}, **fields})
+    array = job(**{"job_id": name, "kind": "batch", "Priority": 30, "Orch": run_blocks.function(9), **fields})
     running = make_alloc(name, "n1", cpu=cpu, job_id=name, namespace=array.namespace, create_time=created)
     return array, replace(running, **alloc or {})
 
@@ -35,7 +35,7 @@ def keys_of(*rows, **fields):
     return [key.removeprefix(WORKER_KEY) for key in keys if key.startswith((WORKER_KEY, CAPACITY_KEY))]
 
 
-PROTECTED = {"Orch": {"MinRunDuration": HOUR}}
+PROTECTED = {"Orch": {"MinRunDuration": HOUR, **run_blocks.function(9)}}
 GIVES_WAY = {"alloc": {"desired_transition": DesiredTransition(reason="preempted")}}
 
 
@@ -44,7 +44,7 @@ GIVES_WAY = {"alloc": {"desired_transition": DesiredTransition(reason="preempted
     oldest=({}, {}, ["older"]),
     lowest_priority=({}, {"Priority": 20}, ["newer"]),
     protected_last=({"Priority": 20, **PROTECTED}, {}, ["newer"]),
-    protected_if_there_is_no_other=({"Meta": {}}, PROTECTED, ["newer"]),
+    protected_if_there_is_no_other=({"Orch": None}, PROTECTED, ["newer"]),
     already_giving_way=({}, GIVES_WAY, ["newer"]),
     already_stopping=({}, {"alloc": {"desired_status": "stop"}}, ["newer"]),
     on_a_reachable_node=({"alloc": {"node_id": "n2"}}, {}, ["newer"]),

@@ -5,9 +5,10 @@ from msgspec.structs import replace
 from orch.core.state.apply.run_data import carried_records
 from orch.core.state.run_data import stored
 from orch.model.command import EvalDelete, JobDeregister, JobRegister, StateRestore, VarApplyState
-from orch.model.run_data.names import INPUT_KEY, PACKAGES_PREFIX, variable_path
+from orch.model.run_data.names import PACKAGES_PREFIX, variable_path
 from orch.model.run_data.stored import FINAL_NUMBER, Content, DataCommit, DataRecord, DataSweep, Part, upload_name
 from orch.model.tenants.security import Namespace, StoredVariable
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.given_state import after, state_of, store_of, version
 from tests.support.snapshots import saved, upload
@@ -34,7 +35,7 @@ def send(store, release, namespace="default"):
 
 
 def serve(store, release, namespace="default", **fields):
-    after(store, JobRegister(job=version(0, Meta={INPUT_KEY: release}, Namespace=namespace, **fields)))
+    after(store, JobRegister(job=version(0, Orch=run_blocks.endpoint(release), Namespace=namespace, **fields)))
 
 
 def owned(store, namespace="default"):
@@ -83,7 +84,7 @@ def test_a_release_goes_with_its_last_version_and_takes_its_packages_and_its_var
 @cases("rows, left", only_upload=([], set()), copy_of_the_job=([record(upload_name(FIRST), job_index=7)], {FIRST}))
 def test_the_variable_of_an_expired_upload_with(rows, left):
     waiting = record(upload_name(FIRST), content=Content())
-    store = store_of(version(0, CreateIndex=7, Meta={INPUT_KEY: FIRST}), waiting, *rows)
+    store = store_of(version(0, CreateIndex=7, Orch=run_blocks.endpoint(FIRST)), waiting, *rows)
     after(store, VarApplyState(op="set", var=StoredVariable(namespace="default", path=variable_path("web", FIRST))))
     after(store, DataSweep(decided_index=store.index, records=(waiting.key,)))
     assert variables(store) == left
@@ -121,7 +122,7 @@ def test_servers_of_two_releases_keep_the_same_failures_at(level, left):
     its_packages=(PACKAGES_PREFIX + SECOND, False),
 )
 def test_a_restore_carries_the_record_of_a(name, is_carried):
-    job, newer = version(0, CreateIndex=7, Meta={INPUT_KEY: FIRST}), record(name, job_index=7)
+    job, newer = version(0, CreateIndex=7, Orch=run_blocks.endpoint(FIRST)), record(name, job_index=7)
     assert carried_records(state_of(job, newer), state_of(job)) == [newer] * is_carried
 
 
@@ -136,7 +137,7 @@ def test_a_restore_keeps_the_last_files_of_a_rank_that_has_finished_in_a_later_s
 
 def test_a_pruned_release_keeps_its_upload_until_its_last_replica_is_collected():
     replica = make_alloc("a", job_create_index=7)
-    store = store_of(version(0, CreateIndex=7, Meta={INPUT_KEY: FIRST}), replica)
+    store = store_of(version(0, CreateIndex=7, Orch=run_blocks.endpoint(FIRST)), replica)
     send(store, FIRST)
     send(store, SECOND)
     for priority in range(1, 8):

@@ -35,7 +35,9 @@ def job_of(name, *, inputs=(), publish=(), after=(), **fields):
     options = {"Inputs": [f"{ref}:local/{at}" for at, ref in enumerate(inputs)]}
     options["Publish"] = [f"{one}:local/out/{one}" for one in publish]
     groups = [{"Name": "api", "Count": 1, "Tasks": [{"Name": "main", "Driver": "exec", "Orch": options}]}]
-    return make_job(name, kind="batch", TaskGroups=groups, Orch={"After": list(after)} if after else None, **fields)
+    if after:
+        fields["Orch"] = {"After": list(after), **fields.get("Orch", {})}
+    return make_job(name, kind="batch", TaskGroups=groups, **fields)
 
 
 class Log:

@@ -11,10 +11,10 @@ from orch.model.run_data.named_data import DataVersionCreate
 from orch.model.run_data.segments import STRIDE
 from orch.model.run_data.spans import pack_spans
 from orch.model.run_data.stored import FINAL_NUMBER, INPUT_NAME, DataRecord, Part
-from orch.model.runs.calls import ARRAY_KEY
 from orch.model.scheduling.deployment import DeploymentStatusUpdate
 from tests.core.state.run_data.name_log import Log, job_of
 from tests.core.state.run_data.name_world import World
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.given_state import after, deployment, group, store_of, version
 
@@ -87,7 +87,7 @@ def test_a_pruned_job_version_that_still_runs_keeps_its_input():
 
 @cases(
     "steps, message",
-    array=([register("train", publish=["model"], Meta={ARRAY_KEY: "3"})], "is an array"),
+    array=([register("train", publish=["model"], Orch=run_blocks.array(3))], "is an array"),
     job_without_outputs=([register("train")], "it has no outputs"),
     collected_failure=([*STORED, ("collect", "train", {"outcome": "failed", "output_bytes": 1})], "has not succeeded"),
 )

@@ -7,9 +7,9 @@ from orch.model.command import ApplyPlanResults, HistoryUpdate, JobRegister, Sta
 from orch.model.errors import BadRequest
 from orch.model.run_data.named_data import PUBLICATIONS, DataVersionCreate, candidate_name, items_writer
 from orch.model.run_data.stored import INPUT_NAME, RESUME_AFTER, Content, Part
-from orch.model.runs.calls import ARRAY_KEY
 from tests.core.state.run_data.name_log import Log, job_of
 from tests.core.state.run_data.name_world import World
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.snapshots import saved, upload
 from tests.support.state_commands import make_alloc, make_eval
@@ -86,10 +86,10 @@ def test_a_job_without_allocations_and_a_job_without_names_publish_nothing():
 
 
 def test_an_array_publishes_the_files_of_its_items_once():
-    world = World().play(("register", "train", {"publish": ["model"], "Meta": {ARRAY_KEY: "3"}}))
+    world = World().play(("register", "train", {"publish": ["model"], "Orch": run_blocks.array(3)}))
     world.commit("train", candidate_name("model", items_writer(0), 1))
     world.run("train")
-    world.register("train", publish=["model"], Meta={ARRAY_KEY: "3"}, Priority=60)
+    world.register("train", publish=["model"], Orch=run_blocks.array(3), Priority=60)
     world.commit("train", candidate_name("model", items_writer(1), 1))
     world.run("train")
     assert (world.numbers("model"), world.outcome("train").status) == ((1, 2, 3, 4), "complete")

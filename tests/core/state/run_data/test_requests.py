@@ -13,9 +13,9 @@ from orch.core.operations.named_data import (
 )
 from orch.core.state.run_data import named_data
 from orch.model.errors import BadRequest, NotFound
-from orch.model.run_data.names import COMMIT_KEY
 from orch.model.run_data.stored import INPUT_NAME
 from tests.core.state.run_data.name_world import World
+from tests.support import run_blocks
 from tests.support.cases import cases
 
 OWN = "default"
@@ -99,7 +99,7 @@ def test_second_note_with(note, meta, expected):
     output_and_base=({"job_id": "j", "base": "model"}, "", ("j", "abc", ("model@3", "model@2"))),
 )
 def test_new_version_from_an(origin, warning, lineage):
-    job = {"inputs": ["model@2"], "Meta": {COMMIT_KEY: "abc"}}
+    job = {"inputs": ["model@2"], "Orch": run_blocks.script(Commit="abc")}
     world = World().play(("register", "j", job), ("store_files", "j"), ("run", "j"))
     world.store_record("upload 2", INPUT_NAME, file_bytes=5, warning=warning)
     request = CreateDataVersion(OWN, "model", "2", **origin)

@@ -21,11 +21,11 @@ from orch.model.run_data.named_data import (
     candidate_name,
     size_writer,
 )
-from orch.model.run_data.names import COMMIT_KEY
 from orch.model.run_data.stored import DataRecord
 from orch.model.tenants.security import Namespace
 from tests.core.state.run_data.name_log import job_of
 from tests.core.state.run_data.name_world import World
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.state_commands import make_alloc, make_eval
 
@@ -252,7 +252,7 @@ def test_wait_for_a_producer_ends_with_the_input(step):
 )
 def test_publication_of_two_allocations(offers, size, warnings):
     world = World()
-    job = job_of("train", inputs=["model@2"], publish=["model"], Meta={COMMIT_KEY: "abc"})
+    job = job_of("train", inputs=["model@2"], publish=["model"], Orch=run_blocks.script(Commit="abc"))
     job = job.changed(task_groups=(job.task_groups[0].changed(count=2),))
     world.apply(JobRegister(job=job, eval=make_eval("e", "train")))
     index = world.state.job("default", "train").create_index

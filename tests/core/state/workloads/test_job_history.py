@@ -12,8 +12,8 @@ from orch.model.jobs.job_history import LOSS_SHOWN, HistoryLoss, HistoryPiece, J
 from orch.model.jobs.webhook import NOTIFICATIONS, WEBHOOKS, Webhook
 from orch.model.nodes.node import AGENT_ATTRIBUTE
 from orch.model.run_data.stored import DataRecord, DataUsage
-from orch.model.runs.calls import ITEM_OUTPUTS_KEY
 from orch.model.values import DAY
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.given_state import after, endpoint, group, state_of, store_of, version
 from tests.support.state_commands import make_alloc, make_node
@@ -133,7 +133,11 @@ ONLY_LOGS = replace(ROW, record=None, output_bytes=0)
 @cases(
     "job, rows, is_collected",
     outputs_without_a_row=(SAVING, [OUTPUT, OTHER_ROW], False),
-    outputs_of_items=(BATCH.changed(meta={ITEM_OUTPUTS_KEY: "1"}), [OUTPUT, OTHER_ROW], False),
+    outputs_of_items=(
+        BATCH.changed(orch=run_blocks.decoded(run_blocks.array(1, Outputs=["out"]))),
+        [OUTPUT, OTHER_ROW],
+        False,
+    ),
     row_with_only_logs=(SAVING, [OUTPUT, ONLY_LOGS], False),
     row_with_a_record=(SAVING, [OUTPUT, replace(ONLY_LOGS, record=RECORD)], True),
     row_with_outputs=(SAVING, [OUTPUT, replace(ONLY_LOGS, output_bytes=9)], True),

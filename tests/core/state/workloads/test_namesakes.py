@@ -9,11 +9,11 @@ from orch.model.allocs.alloc import GangAttempt
 from orch.model.command import ApplyPlanResults, DeploymentPromote, HistoryUpdate, JobDeregister, JobRegister
 from orch.model.jobs.job_history import JobHistory
 from orch.model.jobs.webhook import NOTIFICATIONS, Webhook
-from orch.model.runs.calls import ARRAY_KEY
 from orch.model.serving.endpoints import EndpointToken, EndpointTokenDelete
 from orch.model.tenants.quota import QuotaLimit, QuotaResources, QuotaSpec
 from orch.model.tenants.security import Namespace
 from orch.model.values import DAY
+from tests.support import run_blocks
 from tests.support.broker_cluster import make_alloc, make_eval, make_job, make_node
 from tests.support.cases import cases
 from tests.support.given_state import HEALTHY, after, deployment, endpoint, group, state_of, store_of, version
@@ -109,7 +109,7 @@ def test_an_endpoint_is_promoted_without_a_canary_although_its_namesake_is_a_ser
 
 def test_a_complete_array_stays_complete_at_count_0_beside_an_unfinished_namesake():
     def array(number, count, status="dead"):
-        return version(number, group("g", count), kind="batch", Meta={ARRAY_KEY: "9"}, Status=status)
+        return version(number, group("g", count), kind="batch", Orch=run_blocks.array(9), Status=status)
 
     done = make_alloc("0", "n1", client_status="complete", termination_reason="success")
     state = state_of(array(0, 1, "running"), *in_team(array(0, 1), array(1, 0), done))

@@ -5,8 +5,9 @@ import pytest
 from orch.core.state.workloads.releases import is_of_unnamed_release, release_variables
 from orch.model.command import JobRegister
 from orch.model.errors import BadRequest
-from orch.model.run_data.names import INPUT_KEY, PACKAGES_PREFIX
+from orch.model.run_data.names import PACKAGES_PREFIX
 from orch.model.run_data.stored import DataRecord, upload_name
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.given_state import after, state_of, store_of, version
 
@@ -14,7 +15,7 @@ OLD, NEW, OTHER = "a" * 16, "b" * 16, "c" * 16
 
 
 def release(number, name):
-    return version(number, CreateIndex=7, Meta={INPUT_KEY: name})
+    return version(number, CreateIndex=7, Orch=run_blocks.endpoint(name))
 
 
 def record(name, job_index=7, namespace="default"):
@@ -29,7 +30,7 @@ def record(name, job_index=7, namespace="default"):
 )
 def test_a_release_is_accepted_with(rows, level):
     state = after(store_of(release(0, OLD), *rows, level=level), JobRegister(job=release(0, NEW)))
-    assert state.job("default", "web").meta[INPUT_KEY] == NEW
+    assert state.job("default", "web").run.endpoint.release == NEW
     assert [one.name for one in state.data_records(("default", "web", 7))] == [one.name for one in rows]
 
 

@@ -2,14 +2,16 @@
 
 from orch.core.state.workloads.outcome import job_outcome, standing_allocs
 from orch.model.allocs.termination import Reason
-from orch.model.runs.calls import ARRAY_KEY
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.given_state import group, state_of, version
 from tests.support.state_commands import make_alloc
 
 
 def array(number, count, status="dead", **fields):
-    return version(number, group(count=count), **{"kind": "batch", "Meta": {ARRAY_KEY: "9"}, **fields}, Status=status)
+    return version(
+        number, group(count=count), **{"kind": "batch", "Orch": run_blocks.array(9), **fields}, Status=status
+    )
 
 
 def worker(slot, reason, **fields):
@@ -30,7 +32,7 @@ DONE = worker(0, Reason.SUCCESS, create_index=9)
     complete_array_that_ran_again=([array(0, 1), DONE, array(1, 1, "running"), array(2, 0)], 5, "stopped"),
     pruned_history=([array(9, 0)], 5, "stopped"),
     workers_that_still_stop=([array(0, 1, "running"), array(1, 0, "running")], 5, "unfinished"),
-    job_without_items=([array(0, 0, Meta={})], 5, "complete"),
+    job_without_items=([array(0, 0, Orch=None)], 5, "complete"),
     level_4=([array(9, 0)], 4, "complete"),
 )
 def test_outcome_at_count_0_of(rows, level, status):
@@ -49,7 +51,7 @@ EVICTED = {"desired_status": "evict", "alloc_modify_index": 8}
     failed=(array(0, 1), worker(1, Reason.EXIT_CODE, **EVICTED), 5, True),
     not_stopped_by_the_servers=(array(0, 1), worker(1, Reason.LOST), 5, True),
     without_a_later_worker=(array(0, 1), worker(1, Reason.LOST, desired_status="stop", alloc_modify_index=9), 5, True),
-    job_without_items=(array(0, 1, Meta={}), worker(1, Reason.LOST, **EVICTED), 5, True),
+    job_without_items=(array(0, 1, Orch=None), worker(1, Reason.LOST, **EVICTED), 5, True),
     level_4=(array(0, 1), worker(1, Reason.LOST, **EVICTED), 4, True),
 )
 def test_the_outcome_depends_on_a_worker_that_is(job, other, level, counts):

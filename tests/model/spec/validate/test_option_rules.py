@@ -1,10 +1,10 @@
 """Which values and combinations of a job's `orch` block are accepted, one row for each rule."""
 
 from orch.model.run_data.data_refs import ITEMS
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY
 from orch.model.spec.intake.prepare import prepare
 from orch.model.spec.intake.settings import ANY_CLUSTER
 from orch.model.values import HOUR, SECOND
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.serving import endpoint_job
 
@@ -73,7 +73,7 @@ def batch(options=None, *, data=None, task=None, group=None, more_tasks=(), **fi
 
 
 PUBLISH, STALL = {"Publish": ["a:local/out"]}, {"StallTimeout": SECOND}
-ARRAY, MAP = {ARRAY_KEY: "3"}, {CALLS_KEY: "3"}
+ARRAY, MAP = run_blocks.array(3), run_blocks.function(3)
 OWN_FILES = {"Gang": True, "RestoreOwnFiles": True}
 NO_LOGS = {"LogConfig": {"Disabled": True}}
 
@@ -83,14 +83,14 @@ NO_LOGS = {"LogConfig": {"Disabled": True}}
     shortest_stall_timeout=(batch(STALL, task={"LogConfig": {"Disabled": False}}), ""),
     stall_timeout_too_short=(batch({"StallTimeout": SECOND - 1}), "must be at least 1s"),
     stall_timeout_of_a_service=(batch(STALL, Type="service"), "stall_timeout needs a batch job"),
-    stall_timeout_of_a_map=(batch(STALL, Meta=MAP), "cannot watch the items"),
+    stall_timeout_of_a_map=(batch(STALL | MAP), "cannot watch the items"),
     stall_timeout_without_logs=(batch(STALL, task=NO_LOGS), 'needs the logs of task "main"'),
     stall_timeout_without_a_sidecars_logs=(
         batch(STALL, more_tasks=[{**NO_LOGS, "Lifecycle": {"Hook": "prestart", "Sidecar": True}}]),
         "",
     ),
     fresh_path_of_an_array=(
-        batch(data={"Publish": [f"a:{ITEMS}out"], "Fresh": [f"{ITEMS}out"]}, Meta=ARRAY),
+        batch(data={"Publish": [f"a:{ITEMS}out"], "Fresh": [f"{ITEMS}out"]}, Orch=ARRAY),
         "that the task publishes",
     ),
     no_logs_without_a_stall_timeout=(batch({"Gang": True}, task=NO_LOGS), ""),
@@ -105,8 +105,8 @@ NO_LOGS = {"LogConfig": {"Disabled": True}}
     publish_with_overflow=(batch({"Regions": ["eu"]}, data=PUBLISH), "stored in one region"),
     publish_of_a_service=(batch(data=PUBLISH, Type="service"), "publish needs a batch job"),
     inputs_of_a_service=(batch(data={"Inputs": ["a:local/a"]}, Type="service"), ""),
-    publish_of_a_map=(batch(data=PUBLISH, Meta=MAP), "use an array"),
-    publish_of_an_array_outside_its_items=(batch(data=PUBLISH, Meta=ARRAY), "is not a path below"),
+    publish_of_a_map=(batch(data=PUBLISH, Orch=MAP), "use an array"),
+    publish_of_an_array_outside_its_items=(batch(data=PUBLISH, Orch=ARRAY), "is not a path below"),
     publish_of_a_sidecar=(
         batch(data=PUBLISH, task={"Lifecycle": {"Hook": "prestart", "Sidecar": True}}, more_tasks=[{}]),
         "exits by itself",

@@ -16,12 +16,14 @@ from orch.core.run_data.items import Item
 from orch.core.run_data.manifest import Kind, Manifest
 from orch.core.run_data.protocol import JobData
 from orch.model.errors import BadRequest
+from orch.model.jobs.job import Job
 from orch.node.fs.confined import Confined
 from orch.node.run_data.tasks import item_data
 from orch.node.run_data.tasks.item_data import ItemData
 from orch.node.run_data.tasks.snapshot import FileChanged
 from orch.node.task_hooks import items
 from orch.node.task_hooks.items import ItemsHook
+from tests.support import run_blocks
 from tests.support.memory_store import Memory
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
@@ -39,7 +41,7 @@ class Node(Memory):
         self.write({"ckpt/base": "uploaded", "out/old": "uploaded"})
         (root / "local/items").mkdir()
         alloc = SimpleNamespace(id="worker", namespace="default", job_id="job", create_index=1)
-        job = SimpleNamespace(version=0, meta={"orch_array": "true"})
+        job = Job.trusted({"Orch": run_blocks.array(9)})
         self.context = SimpleNamespace(
             alloc=SimpleNamespace(alloc=alloc, job=job, directories=SimpleNamespace(root=root)),
             shared=SimpleNamespace(uploads=SimpleNamespace(directory=lambda *_: root)),

@@ -9,11 +9,12 @@ from orch.common.run_data.remote import Remote
 from orch.core.run_data.manifest import Entry, Kind
 from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound
 from orch.model.run_data.generations import generation_id
-from orch.model.runs.calls import ARRAY_KEY, CALLS_KEY, ITEM_WORK
+from orch.model.runs.calls import ITEM_WORK
 from orch.sdk.launch.regions import Whereabouts
 from orch.sdk.launch.settings import resuming
 from orch.sdk.launch.settings.resuming import Start, find_start
 from tests.sdk.spaces import texts_below
+from tests.support import run_blocks
 from tests.support.cases import cases
 
 CHECKPOINT = "local/code/ckpt"
@@ -105,7 +106,7 @@ def test_a_dependency_needs_files_only_once_it_has_finished(space):
 
 
 def test_an_unfinished_array_is_rejected_as_a_dependency(space):
-    space.register(Meta={ARRAY_KEY: "true", CALLS_KEY: "2"})
+    space.register(Orch=run_blocks.array(2))
     with pytest.raises(BadRequest, match="belong to its items"):
         start(space, is_awaited=True)
 

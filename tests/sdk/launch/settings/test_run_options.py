@@ -11,8 +11,6 @@ import pytest
 import orch
 from orch.common.run_data.transfer import read_manifest
 from orch.model.errors import BadRequest, Forbidden, NotFound
-from orch.model.run_data.names import COMMIT_KEY, INPUT_KEY, OWN_VARIABLE_KEY
-from orch.model.runs.calls import ITEM_DIRECTORIES_KEY
 from orch.model.spec.python.builders import Block
 from orch.model.values import HOUR, SECOND
 from orch.sdk.launch.pins import python
@@ -21,7 +19,7 @@ from orch.sdk.launch.settings.run_checks import item_stop, timeout_seconds
 from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_inputs import output_name
 from orch.sdk.launch.settings.run_options import RunOptions
-from orch.sdk.launch.settings.run_root import DIRECTORY_KEY, rooted, top_for_download
+from orch.sdk.launch.settings.run_root import rooted, top_for_download
 from orch.sdk.launch.settings.serve_options import ServeOptions
 from orch.sdk.launch.uploads.libraries import SAVING, saving_module
 from orch.task.environment import HAS_PACKAGES
@@ -56,7 +54,8 @@ def code_of(space, job):
 
 DEFAULTS = {
     "Type": "batch",
-    "Meta": {INPUT_KEY: "manifest"},
+    "Meta": None,
+    "Orch.Run": {"Script": {}},
     "group.Count": 1,
     "group.RestartPolicy.Attempts": 0,
     "group.RestartPolicy.Mode": "fail",
@@ -95,7 +94,7 @@ DEFAULTS = {
     variables=({"env": {"PYTHONUNBUFFERED": "0", "A": "b"}}, {"task.Env": {"PYTHONUNBUFFERED": "0", "A": "b"}}),
     secrets=(
         {"secrets": {"TOKEN": "value"}, "env": {"TOKEN": "plain"}},
-        {"task.Env.TOKEN": "${secret.run.TOKEN}", f"Meta.{OWN_VARIABLE_KEY}": "true", "task.Secrets.0.Name": "run"},
+        {"task.Env.TOKEN": "${secret.run.TOKEN}", "Orch.Run.OwnsSecrets": True, "task.Secrets.0.Name": "run"},
     ),
     a_kill_signal=({"kill_signal": "SIGUSR1"}, {"task.KillSignal": "SIGUSR1", f"task.Env.{KILL_SIGNAL}": "SIGUSR1"}),
     packages=({"pip": ["six"]}, {f"task.Env.{HAS_PACKAGES}": "1", "plan.pip": ["six"]}),
@@ -139,16 +138,16 @@ DEFAULTS = {
             "plan.array.checkpoint": "state",
             "plan.stop": ["SIGINT", 5],
             "plan.reuse": None,
-            f"Meta.{ITEM_DIRECTORIES_KEY}": None,
+            "Orch.Run.Array.ItemDirectories": None,
         },
     ),
     directories_for_outputs=(
         {"array": "0-1", "outputs": ["out"], "item_directories": True},
-        {f"Meta.{ITEM_DIRECTORIES_KEY}": "true"},
+        {"Orch.Run.Array.ItemDirectories": True},
     ),
     options_of_an_array=(
         {"array": "0-1", "publish": ["model:best"], "item_directories": True, "reuse": True, "kill_timeout": "9s"},
-        {f"Meta.{ITEM_DIRECTORIES_KEY}": "true", "plan.reuse": True, "plan.stop": ["SIGINT", 9]},
+        {"Orch.Run.Array.ItemDirectories": True, "plan.reuse": True, "plan.stop": ["SIGINT", 9]},
     ),
 )
 def test_a_setting_reaches_the_job(run, settings, expected):
@@ -199,7 +198,8 @@ def test_an_item_is_stopped_as_a_node_stops_a_task(settings, stop):
 
 
 @pytest.mark.parametrize("name", ["shutdown_delay", "idle_timeout", "start_timeout", "drain_timeout"])
-def test_each_setting_that_is_declared_as_a_duration_takes_days(name):
+def test_each_setting_that_is_declared_as_a_duration_takes_days(name, monkeypatch):
+    monkeypatch.setattr("orch.sdk.launch.settings.serve_options.token_hex", lambda size: "ab" * size)
     in_days, in_hours = (ServeOptions({"name": "chat", name: text})._job("chat", 1, {}) for text in ("1d", "24h"))
     assert in_days.checked().to_json() == in_hours.checked().to_json()
 
@@ -235,7 +235,7 @@ def test_a_repository_gives_its_commit_and_says_which_files_are_the_projects(run
     write(tmp_path, {"data/local.py": "x"})
     space.cluster.data.put("corpus", tmp_path / "data")
     job = run(inputs=["corpus:data"])
-    assert job["Meta"][COMMIT_KEY] == git(tmp_path, "rev-parse", "HEAD")
+    assert job["Orch"]["Run"]["Commit"] == git(tmp_path, "rev-parse", "HEAD")
     assert any(name.endswith("/HEAD") for name in space.upload(job["ID"]))
     assert "hides these files of the project from the run: data/labels.json. " in caplog.text
 
@@ -290,7 +290,7 @@ def test_a_program_starts_in_a_subdirectory_of_its_upload(run, space, tmp_path, 
     write(tmp_path, dict.fromkeys(("src/main.py", "data/rows", "other"), "x"))
     job = run(working_dir=tmp_path / "src", outputs=["../out"], checkpoint="state", meta={"a": "b"}, **settings)
     assert code_of(space, job) == files
-    assert (job["plan"]["directory"], job["Meta"][DIRECTORY_KEY], job["Meta"]["a"]) == ("src", "src", "b")
+    assert (job["plan"]["directory"], job["Orch"]["Run"]["Directory"], job["Meta"]) == ("src", "src", {"a": "b"})
     assert job["task"]["Orch"]["Outputs"] == ["local/code/out"]
     assert job["task"]["Orch"]["Checkpoint"] == "local/code/src/state"
 

@@ -8,11 +8,12 @@ import pytest
 
 from orch.core.run_data import manifest as manifests
 from orch.model.errors import BadRequest, DataLost, NotFound
-from orch.model.runs.calls import ARRAY_KEY, ITEM_OUTPUTS_KEY, VALUES_PREFIX, Outcome, OutcomePage
+from orch.model.runs.calls import VALUES_PREFIX, Outcome, OutcomePage
 from orch.model.runs.item_records import INLINE, ItemFile
 from orch.server.api.runs import item_files
 from tests.server.lone_server import enter_request, register
 from tests.server.lone_server import server as server
+from tests.support import run_blocks
 from tests.support.cases import cases
 
 ROWS = (("out", "directory", 0), ("out/link", "link", 0), ("out/score", "file", 3))
@@ -28,7 +29,7 @@ BLOBS = {
 @pytest.fixture
 async def find(server, monkeypatch):
     """Reads a file of item 7, whose listing or manifest is at a place."""
-    job = await register(server, "array", Meta={ARRAY_KEY: "7", ITEM_OUTPUTS_KEY: '["out"]'})
+    job = await register(server, "array", Orch=run_blocks.array(7, Outputs=["out"]))
     await server.run_data.contents.write(("default", "array", job.create_index), BLOBS, inline_bytes=0)
 
     async def read(place, name="out/score"):

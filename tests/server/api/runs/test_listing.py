@@ -9,8 +9,6 @@ from orch.core.acl.principals import Principal
 from orch.core.state.rows.steps import finish
 from orch.model.errors import NoLeader
 from orch.model.jobs.job_history import HistoryPiece, JobHistory
-from orch.model.run_data.names import INPUT_KEY
-from orch.model.runs.calls import CALLS_KEY
 from orch.model.tenants.security import ACLToken
 from orch.server.api.http.query import EVERYBODY, Query
 from orch.server.api.routes.operator import collect_garbage
@@ -22,13 +20,14 @@ from orch.server.api_state import ApiState
 from orch.server.history.keeper import HistoryKeeper
 from tests.server.lone_server import add_history, call, capabilities_for, failing, holder_of, register
 from tests.server.lone_server import server as server
+from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.cluster import until
 from tests.support.given_state import state_of
 from tests.support.state_commands import make_job
 
 RECORD = HistoryPiece(name="history-1-a", size=1)
-RUN = {"Meta": {INPUT_KEY: "1"}}
+RUN = {"Orch": run_blocks.script()}
 
 
 def run(name, index, **fields):
@@ -184,7 +183,7 @@ async def test_an_unfinished_run_has_no_cause_yet(server, monkeypatch):
 @pytest.mark.parametrize("trouble", [failing(NoLeader()), lambda *_: asyncio.Event().wait()], ids=["error", "silence"])
 async def test_health_and_overview_are_readable_while_no_leader_counts_items(monkeypatch, trouble):
     monkeypatch.setattr(item_counts, "COUNT_SECONDS", 0)
-    job = run("map", 1, Meta={CALLS_KEY: "2"})
+    job = run("map", 1, Orch=run_blocks.function(2))
     server = SimpleNamespace(state=lambda: state_of(job), call_logs=SimpleNamespace(ask=trouble))
     async with asyncio.timeout(20):
         assert await item_counts.item_fields(job, server) == {}

@@ -7,9 +7,7 @@ from orch.core.acl.visible import VisibleState
 from orch.core.state.rows.steps import finish
 from orch.model.allocs.alloc import TaskEvent, TaskState
 from orch.model.command import AllocClientUpdate, JobRegister
-from orch.model.run_data.names import COMMIT_KEY, INPUT_KEY
 from orch.model.run_data.stored import INPUT_NAME, DataRecord
-from orch.model.runs.calls import KEEP_WARM_KEY
 from orch.model.tenants.security import ACLToken
 from orch.model.values import HOUR
 from orch.server.api.http.query import EVERYBODY, Query
@@ -20,7 +18,7 @@ from orch.server.api.summaries.allocs import crash_loop
 from orch.server.api.summaries.health import health_of
 from orch.server.api.summaries.job_index import job_indexes
 from tests.server.lone_server import capabilities_for, holder_of
-from tests.support import broker_cluster
+from tests.support import broker_cluster, run_blocks
 from tests.support.cases import cases
 from tests.support.given_state import after, state_of, store_of, version
 from tests.support.state_commands import make_alloc, make_eval, make_job
@@ -64,7 +62,7 @@ def test_child_jobs_are_listed(values, children):
 
 
 RUN = (
-    batch("run", Name="Sweep", Meta={INPUT_KEY: "1", COMMIT_KEY: "abc123"}),
+    batch("run", Name="Sweep", Orch=run_blocks.script(Commit="abc123")),
     batch("plain", Name="Sweep"),
     DataRecord(name=INPUT_NAME, kind="input", namespace="default", job_id="run", command="train.py --Key hunter2"),
 )
@@ -131,7 +129,7 @@ def test_a_slow_request_does_not_put_an_outdated_entry_into_the_index():
     stopping=({"client_status": "running", "desired_status": "stop"}, False),
 )
 def test_a_kept_worker_may_be_idle_only_while(fields, may_be_idle):
-    job, kept = batch(status="running", Meta={KEEP_WARM_KEY: "1"}), []
+    job, kept = batch(status="running", Orch=run_blocks.kept_worker()), []
     finish(activity(state_of(job, make_alloc("a", **fields)), 0, into=kept))
     assert kept == [job] * may_be_idle
 

@@ -12,6 +12,7 @@ import orch
 from tests.support.chromium import Page
 from tests.support.cluster import until
 from tests.support.nvml import FakeNvml
+from tests.support.projects import git
 from tests.support.secured import Secured
 from tests.support.ui_steps import JOURNEY, cells, purge, sign_in
 
@@ -53,10 +54,13 @@ async def test_a_run_leads_with_its_command_usage_log_and_files(
 ) -> None:
     for card in range(4):  # another journey leaves a card idle
         nvml.set(f"utilization.{card}", 87)
-    meta = {"orch_commit": "0123456789" * 4 + "-dirty"}
-    job_id = await start(api, tmp_path, "--fail", "--note", "<b>a b</b>", name="lr=0.1", gpus=1, meta=meta)
+    (tmp_path / "train.py").touch()
+    for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "first")):
+        git(tmp_path, *words)
+    commit = git(tmp_path, "rev-parse", "HEAD")[:8]
+    job_id = await start(api, tmp_path, "--fail", "--note", "<b>a b</b>", name="lr=0.1", gpus=1)
     await sign_in(page, api.root, f"jobs/{job_id}@default")
-    await page.see("train.py --fail --note '<b>a b</b>'", "lr=0.1", "01234567 with uncommitted changes")
+    await page.see("train.py --fail --note '<b>a b</b>'", "lr=0.1", f"{commit} with uncommitted changes")
     await page.see("step 14 <b>loss</b>", "of 256 MiB reserved, peak", "87%", "of 1 GPU reserved", "of 141 GiB")
     await page.see("Queued", "Starting", "Running", "Lost")
     await page.audit("run-running")
@@ -80,7 +84,7 @@ async def test_a_run_leads_with_its_command_usage_log_and_files(
     await page.wait("document.querySelector('.problems').textContent.includes('RuntimeError: the loss is')")
     await page.audit("overview-runs")
     await page.open("jobs?search=--note")
-    await page.see("train.py --fail", "commit 01234567-dirty", row=job_id)
+    await page.see("train.py --fail", f"commit {commit}-dirty", row=job_id)
     await purge(page, api, job_id)
 
 

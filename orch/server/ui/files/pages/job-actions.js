@@ -5,6 +5,7 @@ import { get, isConflict, lacks, put, remove, sleep } from "../lib/api.js";
 import { count, encode, jobHref, number, sum, toBase64 } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { go, href } from "../lib/state.js";
+import { callingKindOf } from "./job-work.js";
 
 const RESTART_TIMEOUT_MS = 120000;
 
@@ -206,7 +207,7 @@ export function Revert({ job, version }) {
 export function JobActions({ job, health }) {
   const isOver = job.Stop || (job.Status === "dead" && !isParent(job));
   return html`
-    ${!job.ParentID && !job.Meta?.orch_calls && html`<a class="button" href=${jobHref(job.ID, job.Namespace, "definition", { isEditing: "true" })}>Edit</a>`}
+    ${!job.ParentID && !callingKindOf(job) && html`<a class="button" href=${jobHref(job.ID, job.Namespace, "definition", { isEditing: "true" })}>Edit</a>`}
     ${!job.Stop && isParent(job) && html`<${job.ParameterizedJob && !job.Dispatched ? Dispatch : Launch} job=${job} />`}
     ${job.Stop && html`<${Start} job=${job} />`}
     ${!isOver && health.Nodes > 0 && !job.Orch?.Gang && html`<${Restart} job=${job} />`}

@@ -4,6 +4,7 @@ import { apiUrl, send, useApi } from "../lib/api.js";
 import { ago, bytes, count, download, duration, encode, jobHref, mib, number, shortCommit } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
 import { href, notify } from "../lib/state.js";
+import { callingKindOf } from "./job-work.js";
 import { runTime } from "./jobs.js";
 
 const POLL_MS = 3000;
@@ -106,7 +107,7 @@ function LogEnd({ job, log }) {
   const whole = job.Orch?.Gang
     ? jobHref(job.ID, job.Namespace, "log")
     : href(`allocations/${log.AllocID}/${encode(log.Task)}/logs`, { type });
-  if (!streams.length && job.Meta?.orch_calls) return null;
+  if (!streams.length && callingKindOf(job)) return null;
   return html`<section class="card">
     <div class="head"><h2>End of the log${isOneOfMany && ` of ${log.AllocName}`}</h2><a href=${whole}>Whole log</a></div>
     ${streams.map(([name, lines]) => html`<p class="stream">${name}</p><${Code} label="End of ${name}">${lines.join("\n")}<//>`)}

@@ -11,7 +11,10 @@ const RATE_WINDOW_MS = 60000;
 const MIN_RATE_WINDOW_MS = 10000;
 
 /** The number of calls of a function run; 0 for another job. */
-export const callsOf = (job) => Number(job.Meta?.orch_calls) || 0;
+export const callsOf = (job) => job.Orch?.Run?.Function?.Calls ?? job.Orch?.Run?.Array?.Items ?? 0;
+
+/** The block of a run whose workers claim calls: a function, an array or a kept worker. */
+export const callingKindOf = (job) => job.Orch?.Run?.Function ?? job.Orch?.Run?.Array ?? job.Orch?.Run?.KeptWorker;
 
 function FailureGroup({ group, areItems }) {
   const label = `${areItems ? "End of stderr" : "Traceback"} of item ${group.ExampleCall}`;
@@ -47,7 +50,7 @@ function Rate({ job, health, finished }) {
   while (samples[0][0] < now() - RATE_WINDOW_MS) samples.shift();
   const [span, gained] = [now() - samples[0][0], finished - samples[0][1]];
   const elapsed = (millis(health.EndTime) || now()) - millis(health.StartTime);
-  const average = health.StartTime > 0 && elapsed > 0 && !Number(job.Meta.orch_round) && (1000 * finished) / elapsed;
+  const average = health.StartTime > 0 && elapsed > 0 && !callingKindOf(job).Round && (1000 * finished) / elapsed;
   const recent = !isOver && span >= MIN_RATE_WINDOW_MS && gained > 0 && (1000 * gained) / span;
   const left = callsOf(job) - finished;
   return html`<${Facts} facts=${{
@@ -70,7 +73,7 @@ export function Calls({ job, health, isCollected, failures }) {
   const isOver = job.Status === "dead";
   const params = { job: job.ID, namespace: job.Namespace, counts_only: "true", collected };
   const counts = useApi("calls", params, { every: isOver ? 0 : POLL_MS });
-  return html`<section class="card"><h2>${job.Meta.orch_array ? "Items" : "Calls"}</h2>
+  return html`<section class="card"><h2>${job.Orch.Run.Array ? "Items" : "Calls"}</h2>
     <${Load} from=${counts}>${({ IsLogged, Succeeded: done = 0, Failed: failed = 0, Trouble }) => {
       if (!IsLogged) return html`<p class="muted">No worker has reported progress.</p>`;
       return html`
