@@ -10,12 +10,13 @@ import pytest
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data.chunks import CHUNK_BYTES
+from orch.formats.run_data.item_listings import ItemFile
+from orch.formats.run_data.listed_blocks import ListedBlocks
 from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound
 from orch.model.run_data.stored import split_digests
 from orch.model.runs.calls import ITEM_WORK, Outcome
-from orch.model.runs.item_records import ItemFile, Span
+from orch.model.runs.item_records import Span
 from orch.sdk.array import item_outputs
-from orch.sdk.array.item_listings import ListedBlocks
 from orch.sdk.jobs.handle import JobHandle
 from orch.task.items.item_record import Head
 from tests.sdk.spaces import packed, texts_below

@@ -7,7 +7,7 @@ from random import Random
 
 import msgspec
 
-from orch.model.run_data.names import Archive, Head
+from orch.formats.run_data.archive_names import Archive, Head
 
 CHECKPOINT, OUTPUT = (Archive(kind, "0" * 8, 1, 0) for kind in ("checkpoint", "output"))
 

@@ -14,8 +14,8 @@ from orch.common.run_data.transfer import Sender
 from orch.core.run_data import protocol
 from orch.core.state.run_data import stored
 from orch.formats.run_data import tar
+from orch.formats.run_data.archive_names import Archive, layers
 from orch.model.errors import DataLost, Unavailable
-from orch.model.run_data.names import Archive, layers
 from orch.model.run_data.stored import DataRecord, Owner, Part
 from orch.server.run_data.contents import Contents
 from orch.server.run_data.host import Host, Workers

@@ -20,9 +20,9 @@ from orch.core.run_data import blobs, protocol, rules
 from orch.core.run_data.chunks import digest_of
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import histories
+from orch.formats.run_data.archive_names import prefixes_of, superseded
 from orch.model.errors import Conflict, NotFound, OrchError, Unavailable
 from orch.model.jobs.job_history import OUTPUT_PREFIX
-from orch.model.run_data.names import ARCHIVE_PREFIXES, superseded
 from orch.model.run_data.stored import Owner
 from orch.server.run_data.contents import Contents
 from orch.server.run_data.host import SURVEY_SECONDS, Host, Workers
@@ -120,7 +120,7 @@ class Migration:
         state = self._host.state()
         is_collected = owner[2] and stored.owner_of(state, owner[:2]) != owner
         slots = {stored.slot_of(generation) for generation in stored.generations(state, owner)}
-        converted = tuple(f"{prefix}{slot}-" for prefix in ARCHIVE_PREFIXES for slot in slots)
+        converted = tuple(prefix for slot in slots for prefix in prefixes_of(slot))
         new = [name for name in names if (*owner, name) not in stored.records(state) and not name.startswith(converted)]
         return [name for name in new if not is_collected or name.startswith(OUTPUT_PREFIX)]
 

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from orch.common.run_data.packing import Packer
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.formats.run_data.archive_names import Archive, Head, read_archive
 from orch.model.errors import DataLost
-from orch.model.run_data.names import Archive, Head, read_archive
 
 
 def convert(layers: Sequence[Archive], get: Callable[[str], bytes], sender: Sender) -> tuple[Manifest, str]:

@@ -29,6 +29,7 @@ HOLD: Final = MINUTE
 LOSS_SHOWN: Final = DAY
 """How long a loss of history needs attention."""
 OUTPUT_PREFIX: Final = "output-"
+"""Blobs with this prefix hold outputs that have not yet been converted to a generation."""
 NOTHING_STORED: Final = 1
 """The `output_bytes` of a job that names outputs or a checkpoint, and has stored none; 0 would mean an eviction."""
 OUTPUTS_EVICTED: Final = (
@@ -48,7 +49,7 @@ class HistoryPiece(Record):
 
     `name` is empty if the allocations had no output. `allocs` are their short IDs, separated by spaces. A piece that
     `is_partial` was read while its allocations ran. `size` is 0 once the blob has been evicted from the servers.
-    `is_cut`: the node had more of a log than the piece has. `kept_on` is a node to which release 0.3.0 moved it.
+    `is_cut`: the node had more of a log than the piece has. `kept_on` is a node whose spool has the piece.
     Only an endpoint's record has `allocs`: the ended replicas in that record.
     """
 
@@ -80,7 +81,7 @@ class JobHistory(Record):
 
     `record` shows the job at `record_index`. `output_bytes` is the size of the newest generations, and 0 once they
     have been evicted from the servers; only the checkpoint needs `checkpoint_bytes` of them. A purged job keeps its
-    row until the archive has deleted the job's objects. `outputs_kept_on` is a node to which release 0.3.0 moved the
+    row until the archive has deleted the job's objects. `outputs_kept_on` is a node whose spool has the
     outputs. `after` has the job's dependencies.
 
     No limit evicts a job that `is_kept`. The job's `webhooks` were told that its result stays until `expires_at`.

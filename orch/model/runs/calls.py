@@ -124,7 +124,7 @@ class OutcomePage(Record):
     cursor: str = ""
     has_more: bool = False
     is_logged: bool = False
-    """False before the first claim, and for a run that stores a blob for each call (format version 2)."""
+    """False before the first claim, and for a run without a call log."""
     succeeded: int = 0
     failed: int = 0
     claimed: int = 0

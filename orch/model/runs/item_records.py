@@ -6,11 +6,9 @@ A task is not trusted, so a malformed record is a ValueError.
 from __future__ import annotations
 
 import binascii
-import json
-from collections.abc import Iterator, Sequence
-from typing import Final, Literal, NamedTuple
+from typing import Final, NamedTuple
 
-import msgspec
+from orch.model.errors import DataLost
 
 INLINE: Final = "="
 IN_MANIFEST: Final = "@"
@@ -70,16 +68,9 @@ class Head(NamedTuple):
         return Span(self.listing_place, 0, self.listing_bytes)
 
 
-class ItemFile(NamedTuple):
-    """A row of an item's listing, which feature level 4 has in place of a manifest."""
-
-    name: str
-    kind: Literal["file", "directory", "link"]
-    mode: int
-    mtime_ns: int
-    size: int
-    target: str
-    digests: str
+def damaged(job_id: str) -> DataLost:
+    """The error that a reader gives its caller for a malformed record."""
+    return DataLost(f"the record of an item of job {job_id!r} is damaged")
 
 
 def _natural(text: str) -> int:
@@ -93,19 +84,3 @@ def decode_head(head: bytes) -> Head:
     _, item, exit_code, stdout, stderr, place, listing, listing_place = line.split(" ")
     sizes = _natural(stdout), _natural(stderr)
     return Head(_natural(item), int(exit_code), *sizes, place, _natural(listing), listing_place, error)
-
-
-def listed_files(head: Head, listing: bytes, declared: Sequence[str]) -> Iterator[tuple[ItemFile, Span]]:
-    """What the item wrote below the declared paths, each with its content."""
-    try:
-        rows = msgspec.convert(json.loads(listing or b"[]"), list[ItemFile])  # names may have lone surrogates
-    except (RecursionError, msgspec.ValidationError) as error:
-        raise ValueError(str(error)) from None
-    prefixes = tuple(f"{name}/" for name in declared)
-    start = head.stdout_bytes + head.stderr_bytes
-    for row in rows:
-        if not 0 <= row.size < 1 << 60:
-            raise ValueError("a file has an invalid size")
-        if f"{row.name}/".startswith(prefixes):
-            yield row, Span(head.place, start, row.size)
-        start += row.size

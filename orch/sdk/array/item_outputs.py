@@ -17,12 +17,12 @@ from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.item_manifests import outputs_by_item, with_item_names
 from orch.core.run_data.manifest import Entry, Manifest
 from orch.core.run_data.tree import ancestors
+from orch.formats.run_data.listed_blocks import ListedBlocks, sha256
 from orch.model.errors import BadRequest, Forbidden, NotFound
 from orch.model.responses.job_blocks import ArrayRun
 from orch.model.run_data.stored import JobKey
 from orch.model.runs.item_records import INTERRUPTED
 from orch.model.runs.run_json import run_of
-from orch.sdk.array.item_listings import ListedBlocks, sha256
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.function.results import OutcomeReader
@@ -123,8 +123,8 @@ class _ItemOutputs:
         by_blob: dict[str, dict[int, list[Entry]]] = {}
         for item in self._items:
             if not (blob := item._head.manifest):
-                for row, span in contents.files(item, self._declared):
-                    yield _Output(item.index, self.blocks.add(row, span), is_listed=True)
+                entries = self.blocks.entries(item._head, self._declared)
+                yield from (_Output(item.index, entry, is_listed=True) for entry in entries)
                 continue
             if blob not in by_blob:
                 manifest = manifests.decode(b"".join(read_content(self._remote, contents.locate(blob))))

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, final
 
-from orch.model.errors import DataLost, OrchError
+from orch.model.errors import OrchError
 from orch.model.runs.calls import Outcome
-from orch.model.runs.item_records import Head, ItemFile, Span, decode_head, listed_files
+from orch.model.runs.item_records import Head, Span, damaged, decode_head
 from orch.sdk.client.sync_client import Client
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ class Contents:
         return Item(head.item, head.exit_code, head.error, head, self)
 
     def damaged(self) -> OrchError:
-        return DataLost(f"the record of an item of job {self._job[1]!r} is damaged")
+        return damaged(self._job[1])
 
     def read(self, span: Span) -> Iterator[bytes]:
         """The bytes of a span, in parts. Raises: OrchError."""
@@ -50,13 +50,6 @@ class Contents:
                 raise self.damaged()
             yield part
             span = Span(span.place, span.start + len(part), span.size - len(part))
-
-    def files(self, item: Item, declared: Sequence[str]) -> list[tuple[ItemFile, Span]]:
-        """What the item wrote below the declared outputs. Raises: OrchError."""
-        try:
-            return list(listed_files(item._head, b"".join(self.read(item._head.listing)), declared))
-        except ValueError:
-            raise self.damaged() from None
 
     def _part(self, span: Span) -> bytes:
         from orch.core.run_data.chunks import CHUNK_BYTES

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import io
 import logging
-import re
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -13,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from orch.formats.run_data import result_blobs
 from orch.model.errors import DataLost, NotFound, OrchError
 from orch.model.runs.calls import Outcome, OutcomePage
 from orch.sdk.array.item_results import Contents, Item
@@ -22,9 +22,6 @@ from orch.task.calls import heads
 from orch.task.calls.pickling import loads
 
 log: Final = logging.getLogger("orch.sdk")
-
-OWN_BLOB: Final = re.compile(r"(result|error)-([0-9]+)")
-"""In format version 2, each outcome is a blob."""
 
 
 class RemoteError(OrchError):
@@ -101,8 +98,7 @@ class OutcomeReader:
 
     def own_blobs(self) -> tuple[Outcome, ...]:
         """The outcomes of a run without a call log, with the results first. They have no `head`."""
-        found = (match for name in sorted(self._get("/v1/blobs"), reverse=True) if (match := OWN_BLOB.fullmatch(name)))
-        return tuple(Outcome(call=int(one[2]), is_error=one[1] == "error") for one in found)
+        return result_blobs.outcomes(self._get("/v1/blobs"))
 
     def _blob(self, reference: str) -> bytes:
         name, *span = reference.split(".")
@@ -130,7 +126,7 @@ class OutcomeReader:
     def _data(self, outcome: Outcome) -> bytes:
         name = f"{'error' if outcome.is_error else 'result'}-{outcome.call}"
         try:
-            return heads.join(outcome.head or self._blob(name), self._blob)
+            return heads.join(outcome.head or self._blob(result_blobs.name_of(outcome)), self._blob)
         except ValueError as error:
             raise OrchError(f"{name} of job {self.job_id!r} is damaged: {error}") from None
         except DataLost as error:

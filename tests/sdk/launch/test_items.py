@@ -232,12 +232,6 @@ def test_restoring_a_checkpoint_keeps_a_volume_inside_it(array, volume, tmp_path
     assert (volume / tmp_path.name).read_text() == "ran\n" * 2
 
 
-def test_a_client_that_reads_only_listings_gets_an_error(array):
-    [item] = array("touch out", array="0", outputs=["out"]).results(TIMEOUT)
-    with pytest.raises(orch.OrchError, match="upgrade orch"):
-        item._contents.files(item, ["out"])
-
-
 def test_running_and_waiting_items_are_cancelled(array, cli):
     run = array(f"trap 'echo saved; exit' INT; echo up; test $i != 20 || {FOREVER}", array="10-40:10")
     wait_until(lambda: "[item 20] up" in run.logs(), "the item's start", timeout=TIMEOUT)

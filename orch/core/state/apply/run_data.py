@@ -15,13 +15,14 @@ from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.snapshots.undone_exits import is_undone_exit, undone_exits
 from orch.core.state.workloads import releases
+from orch.formats.run_data import archive_names
 from orch.model.command import JobDeregister, NamespaceDelete
 from orch.model.command_base import Command
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, NotFound
 from orch.model.jobs.job import SERVICE, Job
 from orch.model.jobs.job_history import DIRECTORY, HISTORY, OUTPUT_PREFIX
 from orch.model.run_data.generations import Room, kept
-from orch.model.run_data.names import ARCHIVE_PREFIXES, PACKAGES_PREFIX, variable_path
+from orch.model.run_data.names import PACKAGES_PREFIX, variable_path
 from orch.model.run_data.stored import (
     FINAL_NUMBER,
     GARBAGE,
@@ -164,8 +165,8 @@ def _prune(owner: Owner, part: Part, room: Room, view: Snapshot, *, into: Tables
             continue  # the ranks that have exited commit nothing more
         if position >= count or other is None or other.attempt < part.attempt or _is_overtaken(owner, other, into):
             _drop(generation, "discarded", view, into=into)
-    if not part.number:  # converted from the tar archives of format version 3
-        prefixes = tuple(f"{prefix}{part.slot}-" for prefix in ARCHIVE_PREFIXES)
+    if not part.number:  # a converted generation replaces the blobs that it came from
+        prefixes = archive_names.prefixes_of(part.slot)
         archives = [record for record in view.data_records(owner) if record.name.startswith(prefixes)]
         _drop(archives, "discarded", view, into=into)
 

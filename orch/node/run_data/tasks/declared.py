@@ -14,7 +14,6 @@ from orch.formats import run_meta
 from orch.model.allocs.gang import rank_of
 from orch.model.jobs.job import Task
 from orch.model.run_data.data_refs import ITEMS, inputs_of, published_by
-from orch.model.run_data.names import archive_of
 from orch.model.run_data.stored import Part
 from orch.node.state.context import TaskContext
 
@@ -80,15 +79,32 @@ def works_of(context: TaskContext) -> list[str]:
     return [hashlib.sha256(text).hexdigest() for text in texts]
 
 
+def _slot_of(context: TaskContext) -> str:
+    """What the generations of one task share with those of its replacements. A whole gang has one slot."""
+    alloc = context.alloc.alloc
+    node_id = alloc.node_id if context.alloc.job.type in ("system", "sysbatch") else ""
+    owner = f"{alloc.name}/{node_id}" if alloc.gang is None else ""
+    return hashlib.sha256(f"{owner}/{context.name}".encode()).hexdigest()[:8]
+
+
+def _member_of(context: TaskContext) -> int:
+    """The allocation's rank among all members of its gang; 0 without a gang."""
+    alloc = context.alloc.alloc
+    if alloc.gang is None:
+        return 0
+    index = int(alloc.name.rpartition("[")[2].rstrip("]") or 0)
+    return rank_of(context.alloc.job, alloc.task_group, index)
+
+
 def part_of(context: TaskContext) -> Part:
     """The task's part, without a number. A gang's ranks are the members that have run data in a task of this name."""
     alloc, job = context.alloc.alloc, context.alloc.job
-    archive = archive_of("checkpoint", job, alloc, context.name)
+    member = _member_of(context)
     takes_part = [True] if alloc.gang is None else _members_with_run_data(context)
     return Part(
-        slot=archive.slot,
-        attempt=archive.attempt,
-        rank=sum(takes_part[: archive.rank]),
+        slot=_slot_of(context),
+        attempt=alloc.create_index,
+        rank=sum(takes_part[:member]),
         ranks=sum(takes_part),
         work=works_of(context)[0],
         job_version=job.version,
@@ -115,7 +131,7 @@ def group_ranks(context: TaskContext) -> range:
 
 def must_write_outputs(context: TaskContext) -> bool:
     """Of a gang's members, only the first must write every output."""
-    return archive_of("output", context.alloc.job, context.alloc.alloc, context.name).rank == 0
+    return _member_of(context) == 0
 
 
 def state_file(context: TaskContext, name: str) -> Path:

@@ -15,9 +15,10 @@ from orch.core.run_data import protocol
 from orch.core.run_data.blobs import check_name
 from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.state.run_data import stored
+from orch.formats.run_data.archive_names import ARCHIVE_PREFIXES
 from orch.model.errors import BadRequest, NotFound
 from orch.model.jobs.job_history import DIRECTORY
-from orch.model.run_data.names import ARCHIVE_PREFIXES, ARGUMENTS_PREFIX, STDIN_PREFIX
+from orch.model.run_data.names import ARGUMENTS_PREFIX, STDIN_PREFIX
 from orch.model.run_data.stored import JobKey, Owner
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, LOG_PREFIX, MAX_BATCH, Exchange, Submission
 from orch.model.values import SECOND

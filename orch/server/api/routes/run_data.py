@@ -33,7 +33,6 @@ from orch.model.run_data.stored import (
     split_digests,
 )
 from orch.model.runs.arrays import holds_items
-from orch.model.runs.item_records import IN_MANIFEST
 from orch.model.runs.summary import shortened_command
 from orch.model.work import WorkClass
 from orch.server.api.connections.connection_limits import HTTPConnection
@@ -134,11 +133,7 @@ async def _without_edits(server: Server, generation: Generation) -> Generation:
 @call("/v1/run-data/blob/{name}", methods=("GET",), needs=permissions.READ_BLOBS, work=WorkClass.WAITING)
 async def locate_blob(server: Server, query: Query) -> Any:
     """The chunks of a blob. Of a garbage-collected array, history has the logs and outputs of the items."""
-    if (name := query.path["name"]).startswith(IN_MANIFEST):
-        raise BadRequest(
-            "this release of the CLI and the SDK cannot read the array's outputs: upgrade orch on this host"
-        )
-    check_name(name)
+    check_name(name := query.path["name"])
     row = collected_job(server.state(), *job_of(query)) if holds_items(name) else None
     record = server.run_data.record(await existing_job(server, query) if row is None else row.key, name)
     if record is None:

@@ -13,11 +13,12 @@ from orch.core.run_data import manifest as manifests
 from orch.core.run_data.item_manifests import outputs_by_item
 from orch.core.run_data.manifest import Entry, Kind
 from orch.core.state.run_data import stored
-from orch.model.errors import BadRequest, DataLost, NotFound
+from orch.formats.run_data import served_listings
+from orch.model.errors import BadRequest, NotFound
 from orch.model.jobs.job import DEAD, Job
 from orch.model.run_data.stored import Owner
 from orch.model.runs.arrays import holds_items
-from orch.model.runs.item_records import Head, Span, decode_head, listed_files
+from orch.model.runs.item_records import Head, Span, damaged, decode_head
 from orch.model.runs.kinds import array_outputs, round_of
 from orch.model.runs.summary import OutputFile, Outputs
 from orch.server.api.http.callers import on_thread, rest
@@ -68,32 +69,12 @@ def _owner(job: Job) -> Owner:
     return job.namespace, job.id, job.create_index
 
 
-def _damaged(job: Job) -> DataLost:
-    return DataLost(f"the record of an item of job {job.id!r} is damaged")
-
-
 def file_blocks(server: Server, job: Job, content: Entry | Span) -> AsyncGenerator[memoryview]:
     """The bytes of an item's file, in parts. Raises: OrchError."""
     if isinstance(content, Span):
-        return _span_blocks(server, job, content)
+        return served_listings.blocks(server, job, content)
     space = stored.space_of(server.state(), job.namespace)
     return server.run_data.contents.blocks(space, content.chunks, content.offset, content.offset + content.size)
-
-
-async def _span_blocks(server: Server, job: Job, span: Span) -> AsyncGenerator[memoryview]:
-    """The bytes of a span, in parts. Raises: OrchError."""
-    try:
-        if (data := span.inline()) is not None:
-            yield memoryview(data)
-            return
-        name, start = span.in_blob()
-    except ValueError:
-        raise _damaged(job) from None
-    record = server.run_data.record(_owner(job), name) if holds_items(name) else None
-    if record is None or start + span.size > record.content.size:
-        raise _damaged(job)
-    async for block in server.run_data.contents.blocks(record.space, record.content.chunks, start, start + span.size):
-        yield block
 
 
 def _check_size(size: int) -> None:
@@ -103,13 +84,16 @@ def _check_size(size: int) -> None:
 
 async def _files_of(server: Server, job: Job, head: Head, reader: _Reader) -> list[_File]:
     """Raises: OrchError, ValueError."""
+    declared = array_outputs(job)
     if not head.manifest:
-        return await _listed_files(server, job, head)
+        _check_size(head.listing_bytes)
+        files = await served_listings.files(server, job, head, declared)
+        return [_File(row.name, row.kind == "link", span) for row, span in files if row.kind != "directory"]
     if reader.manifest[0] != head.manifest:
         await server.run_data.catch_up()
         record = server.run_data.record(_owner(job), head.manifest) if holds_items(head.manifest) else None
         if record is None:
-            raise _damaged(job)
+            raise damaged(job.id)
         _check_size(record.content.size)
         _, sizes = await server.run_data.index.unfold([record])
         data = await server.run_data.contents.read(record)
@@ -117,8 +101,8 @@ async def _files_of(server: Server, job: Job, head: Head, reader: _Reader) -> li
         def parse() -> dict[int, list[Entry]]:
             manifest = manifests.decode(data)
             if not set(sizes).issuperset(manifests.chunks_of(manifest.entries)):  # a task wrote this blob
-                raise _damaged(job)
-            return outputs_by_item(manifest, array_outputs(job))
+                raise damaged(job.id)
+            return outputs_by_item(manifest, declared)
 
         reader.manifest = (head.manifest, await on_thread(parse))
     return [
@@ -126,20 +110,6 @@ async def _files_of(server: Server, job: Job, head: Head, reader: _Reader) -> li
         for entry in reader.manifest[1].pop(head.item, ())
         if entry.kind is not Kind.DIRECTORY
     ]
-
-
-async def _listed_files(server: Server, job: Job, head: Head) -> list[_File]:
-    _check_size(head.listing_bytes)
-
-    def parse(listing: bytes) -> list[_File]:
-        files = listed_files(head, listing, array_outputs(job))
-        return [_File(row.name, row.kind == "link", span) for row, span in files if row.kind != "directory"]
-
-    if (inline := head.listing.inline()) is not None:
-        return parse(inline)
-    await server.run_data.catch_up()
-    blocks = [block async for block in _span_blocks(server, job, head.listing)]
-    return await on_thread(lambda: parse(b"".join(blocks)))
 
 
 async def _read(server: Server, job: Job) -> _Reader:
@@ -162,7 +132,7 @@ async def _read(server: Server, job: Job) -> _Reader:
                     head = decode_head(outcome.head)
                     reader.add(head.item, await _files_of(server, job, head, reader))
                 except ValueError:
-                    raise _damaged(job) from None
+                    raise damaged(job.id) from None
                 reader.calls.add(outcome.call)
                 await rest()
             reader.cursor = page.cursor

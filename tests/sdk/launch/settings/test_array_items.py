@@ -10,9 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orch.core.watchers.calls import CallQueue
+from orch.formats.run_data.item_listings import listed_files
 from orch.model.errors import BadRequest
 from orch.model.runs.calls import MAX_BATCH, MAX_ITEMS, Exchange, Outcome
-from orch.model.runs.item_records import decode_head, listed_files
+from orch.model.runs.item_records import decode_head
 from orch.sdk.launch.settings import arrays
 from orch.sdk.launch.settings.array_items import MAX_LINE_BYTES, parse_lines, parse_range
 from orch.task.items import item_record

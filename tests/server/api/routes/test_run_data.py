@@ -82,11 +82,6 @@ async def test_only_a_job_that_history_lacks_too_is_not_found_for_its(server, ha
             await call(handler, server, **values)
 
 
-async def test_a_client_that_takes_a_manifest_for_a_blob_is_told_to_upgrade(server):
-    with pytest.raises(BadRequest, match="upgrade orch on this host"):
-        await call(run_data.locate_blob, server, path={"name": "@items-0"}, job="train")
-
-
 async def test_a_client_commits_a_release_of_a_registered_job_but_no_other_record(server, monkeypatch):
     for name, kind in ((INPUT_NAME, "resume"), ("result-0", "input"), ("input.latest", "input")):
         with pytest.raises(BadRequest, match="only the upload of a run"):

@@ -7,9 +7,10 @@ from base64 import b64encode
 import pytest
 
 from orch.core.run_data import manifest as manifests
+from orch.formats.run_data.item_listings import ItemFile
 from orch.model.errors import BadRequest, DataLost, NotFound
 from orch.model.runs.calls import VALUES_PREFIX, Outcome, OutcomePage
-from orch.model.runs.item_records import INLINE, ItemFile
+from orch.model.runs.item_records import INLINE
 from orch.server.api.runs import item_files
 from tests.server.lone_server import enter_request, register
 from tests.server.lone_server import server as server

@@ -1,7 +1,4 @@
-"""Reads the outputs of items in the format of feature level 4.
-
-The bytes of the files follow the item's logs, and a listing in JSON describes the files.
-"""
+"""The files of items' listings as manifest entries and chunks, so that the SDK's ordinary download applies them."""
 
 from __future__ import annotations
 
@@ -14,8 +11,9 @@ from msgspec.structs import replace
 
 from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.run_data.manifest import Entry, Kind, file_digest
+from orch.formats.run_data.item_listings import ItemFile, listed_files
 from orch.model.run_data.stored import DIGEST_BYTES, split_digests
-from orch.model.runs.item_records import ItemFile, Span
+from orch.model.runs.item_records import Head, Span
 from orch.sdk.array.item_results import Contents
 
 _KINDS: Final = {"file": Kind.FILE, "directory": Kind.DIRECTORY, "link": Kind.SYMLINK}
@@ -34,6 +32,15 @@ class ListedBlocks:
         self._contents = contents
         self._spans: dict[bytes, Span] = {}
         self._lock = threading.Lock()
+
+    def entries(self, head: Head, declared: Sequence[str]) -> list[Entry]:
+        """What an item wrote below the declared outputs. Raises: OrchError."""
+        listing = b"".join(self._contents.read(head.listing))
+        try:
+            files = list(listed_files(head, listing, declared))
+        except ValueError:
+            raise self._contents.damaged() from None
+        return [self.add(row, span) for row, span in files]
 
     def add(self, row: ItemFile, span: Span) -> Entry:
         """The row as an entry, with its path from the working directory. Raises: OrchError."""

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orch.model.run_data.names import Archive, layers, superseded
+from orch.formats.run_data.archive_names import Archive, layers, superseded
 
 SLOT = "0" * 8
 
