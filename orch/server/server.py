@@ -146,7 +146,7 @@ class Server:
         self._delegation = job_intake.Delegation(self.rpc)
         self.upgrades = Upgrades(replica, self.facts_of, self.context)
         self.rpc.dispatcher.add(self._bindings())
-        replica.start(self._upgrades.opening_commands)
+        replica.start(self.upgrades.opening_commands)
         self.run_data.start()
         self._tasks.append(asyncio.create_task(self._find_place()))
 
@@ -422,7 +422,7 @@ class Server:
             ):
                 self.replica.offer(command)
             if self.replica.store.restored == self.replica.store.index:  # the snapshot may be of any release
-                for command in self._upgrades.repairs():
+                for command in self.upgrades.repairs():
                     self.replica.offer(command)
             if active_key(self.state()) is None:
                 self._tasks.append(asyncio.create_task(self._make_first_key()))
