@@ -95,11 +95,13 @@ class Cluster:
 
     def place(self, jobs: list[dict[str, Any]]) -> None:
         """Submit the jobs, and check that all their allocations run."""
+        from orch.core.operations.jobs import RegisterJob
+
         unsent = iter(jobs)
 
         async def submit() -> None:
             for job in unsent:
-                await self.server.ask("job.register", {"Job": job, "JobID": job["ID"]})
+                await self.server.execute(RegisterJob(job=job, job_id=job["ID"]))
 
         clients = [self.loop.create_task(submit()) for _ in range(CLIENTS)]
         self.run_for(PART_SECONDS)

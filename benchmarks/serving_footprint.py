@@ -17,7 +17,7 @@ import psutil
 from benchmarks.serving_parts import TOKEN, Backend, backend, caller, ingress, judge
 from benchmarks.serving_program import BODY, CHUNK
 from benchmarks.support import report
-from orch.actors.server import serve_endpoints, start_duties
+from orch.actors.wiring.duties import serve_endpoints, start_duties
 from orch.common.protocols import to_server
 from tests.support.cluster import until
 from tests.support.ports import free_port

@@ -14,9 +14,9 @@ their entry points in a Ray worker. Actors make no decisions: any rule about job
 pure core.
 
 `open_server` (`server.py`) assembles every server: in production, in tests and in the simulators. Its caller chooses
-the transport, the clock and the background duties. A scheduler does not wait for the plan applier: the scheduler
-assumes that a plan is accepted (`inflight_plans.py`), and redoes what is rejected. `fake_nodes.py` is an agent that
-simulates thousands of nodes.
+the transport, the clock and the background duties (`wiring/duties.py`). A scheduler does not wait for the plan
+applier: the scheduler assumes that a plan is accepted (`inflight_plans.py`), and redoes what is rejected.
+`fake_nodes.py` is an agent that simulates thousands of nodes.
 
 - `wiring/`    assembles schedulers and node agents, and connects servers to their hosts
 - `hosts/`     surveys and checks hosts, and starts actors there

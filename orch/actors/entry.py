@@ -12,7 +12,7 @@ import socket
 import sys
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -21,11 +21,9 @@ from orch.common.platform.memory_tuning import (
     calm_collector,
     importing,
     reclaim,
-    release_large_buffers,
     shorten_pauses,
-    shrink_server,
 )
-from orch.common.rpc.transport import RayPeers, Receiver, send
+from orch.common.rpc.transport import RayPeers, Receiver
 from orch.config.settings.records import (
     BrokerSettings,
     ClusterSettings,
@@ -35,16 +33,10 @@ from orch.config.settings.records import (
     ServerSettings,
 )
 from orch.model.encoding.codec import unpack
-from orch.model.errors import OrchError, UserError
-
-if TYPE_CHECKING:
-    from orch.server.server import Server
 
 SERVER_NICENESS: Final = -10
 SCHEDULER_NICENESS: Final = -5
 """Every job waits for a scheduler, but a CPU-starved leader loses leadership."""
-LISTEN_SECONDS: Final = 1.0
-"""How long a server waits before it retries binding its port."""
 _TASKS: Final[list[asyncio.Task[None]]] = []
 """Tasks that run until the process exits."""
 
@@ -83,91 +75,19 @@ def _open_server(settings: ServerSettings) -> Receiver:
     with importing():
         import ray
 
-        from orch.actors.hosts.dedicated import started_by_dedicated_agent
-        from orch.actors.hosts.host_watcher import watch_hosts
-        from orch.actors.hosts.ray_drains import RayDrains
         from orch.actors.hosts.ray_launcher import RayLauncher
         from orch.actors.server import open_server
-        from orch.actors.wiring.early_lookups import look_up_actors
-        from orch.actors.wiring.fast_failover import tie
-        from orch.actors.wiring.head_move import spare_waiting_hosts
-        from orch.common.rpc.server_list import publish_servers
+        from orch.actors.wiring.ray_duties import OnRay
         from orch.server.api.http.server import import_routes
 
         import_routes()  # a server that waits for its directory is then ready to serve
     cluster = unpack(settings.fleet, ClusterSettings)
-    peers = RayPeers()
-    server = open_server(settings, peers, RayLauncher(cluster, settings.cluster_id, settings.data_dir))
     address = ray.util.get_node_ip_address()  # type: ignore[no-untyped-call]
+    on_ray = OnRay(settings, cluster, RayPeers(), address)
+    launcher = RayLauncher(cluster, settings.cluster_id, settings.data_dir)
+    server = open_server(settings, on_ray.peers, launcher, on_ray=on_ray)
     server.run_data.gateway.host = address
-    api = asyncio.create_task(listen(server, settings))
-    keeper = asyncio.create_task(
-        watch_hosts(
-            cluster,
-            server.names,
-            lambda: server.replica.is_leader,
-            settings.data_dir,
-            server.state,
-            server.replica.telemetry,
-        )
-    )
-    server.keep([asyncio.create_task(release_large_buffers())])
-    shrinking = shrink_server(lambda: len(server.state().rows("allocs")), server.replica.need_snapshot)
-    sparing = server.replica.telemetry.supervised("hosts", lambda: spare_waiting_hosts(server))
-    server.keep([asyncio.create_task(shrinking), asyncio.create_task(sparing)])
-    server.keep([asyncio.create_task(publish_servers(server.names, lambda: server.replica.is_leader))])
-    supervised = server.replica.telemetry.supervised
-    server.keep([asyncio.create_task(supervised("hosts", lambda: look_up_actors(server, peers, cluster.schedulers)))])
-    if not started_by_dedicated_agent():  # `orch agent` drains a dedicated host itself
-        server.keep([asyncio.create_task(supervised("hosts", RayDrains(server, peers, settings.host).run))])
-    server.keep([api, keeper, *tie(server, address)])
     return server
-
-
-async def listen(server: Server, settings: ServerSettings) -> None:
-    """Serve the API, retrying while the port is in use.
-
-    While this server lags behind, the host's node agent holds the port and proxies to another server.
-    """
-    from orch.server.api.http.server import serve
-
-    def clear_error() -> None:
-        """Not at each retry: `orch up` gives up only on an error that it sees without a break."""
-        if server.trouble.startswith("the HTTP API"):
-            server.trouble = ""
-
-    reported = ""
-    while True:
-        try:
-            while server.replica.is_left_behind:
-                clear_error()
-                await asyncio.sleep(LISTEN_SECONDS)
-            await serve(server, settings.http_host, settings.http_port, on_open=clear_error)
-            reported = ""
-            continue
-        except UserError as error:
-            server.trouble = f"the HTTP API cannot serve TLS: {error}"
-        except OSError as error:
-            if await _is_given_up(settings):
-                continue
-            server.trouble = (
-                f"the HTTP API cannot listen on {settings.http_host}:{settings.http_port}: {error}: "
-                "choose another port with -http-port, or stop the program that uses it"
-            )
-        if server.trouble != reported:
-            reported = server.trouble
-            logging.getLogger("orch").error(reported)
-        await asyncio.sleep(LISTEN_SECONDS)
-
-
-async def _is_given_up(settings: ServerSettings) -> bool:
-    """Ask this host's node agent to release the port; returns whether the agent held it."""
-    from orch.common.protocols import to_node
-
-    try:
-        return await send(RayPeers(), f"node-{settings.host}", to_node.RELEASE_API_PORT, None, timeout=5)
-    except OrchError:
-        return False
 
 
 def _come_first(niceness: int) -> None:

@@ -9,8 +9,7 @@ from typing import Final
 from orch.server.api.http.server import import_routes
 
 MODULES: Final = (
-    "supervisor", "entry", "broker", "server", "hosts.host_watcher", "hosts.ray_drains", "wiring.early_lookups",
-    "wiring.fast_failover", "wiring.head_move", "wiring.log_setup", "wiring.memory", "wiring.node", "wiring.scheduler",
+    "supervisor", "entry", "broker", "server", "wiring.log_setup", "wiring.memory", "wiring.node", "wiring.scheduler",
 )  # fmt: skip
 
 for _name in MODULES:

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
 from orch.actors.hosts.disks import check_prepared, prepare
-from orch.actors.wiring.vitals import watch_vitals
+from orch.actors.wiring.duties import ESSENTIAL, OPTIONAL, Connect, start_duties
+from orch.actors.wiring.ray_duties import OnRay
 from orch.common.clock import Sources
-from orch.common.protocols import to_server
 from orch.common.rpc.transport import Peers
 from orch.common.storage.data_dir import Identity, own_directory
 from orch.common.storage.keyring import Keyring, read_master
@@ -26,108 +25,11 @@ from orch.formats.unowned_stores import UnownedStores
 from orch.model.options.server import KEYRING_FILE
 from orch.server.consensus.replica import Replica
 from orch.server.consensus.server_status import tick_seconds
-from orch.server.decision_log import DecisionLog
-from orch.server.history.archived import Recalls
-from orch.server.history.keeper import HistoryKeeper
-from orch.server.history.notifier import Notifier
-from orch.server.history.uploads import Uploader
 from orch.server.leader.membership import ServerLauncher
-from orch.server.leader.stall_watch import StallWatch
-from orch.server.ray_readings import Readings
 from orch.server.server import Server
-from orch.server.serving.ingress_keeper import IngressKeeper
 
 ELECTION_TICKS: Final = 7
 """A follower starts an election after one to two seconds without a heartbeat."""
-
-
-Duty = Callable[[Server], None]
-"""Starts work that no request waits for. The work lasts until the server closes."""
-
-
-def maintain_run_data(server: Server) -> None:
-    """Repair and delete chunks."""
-    server.keep([asyncio.create_task(server.replica.telemetry.supervised("blobs", server.run_data.run))])
-
-
-def trim_call_logs(server: Server) -> None:
-    """Free the unused logs of function runs."""
-    server.keep([asyncio.create_task(server.call_logs.run())])
-
-
-def keep_history(server: Server) -> None:
-    """Store job history, and copy history to the archive."""
-    keeper = HistoryKeeper(server.history)
-    uploader = Uploader(server.history)
-    server.observe(keeper.observe)
-    server.rpc.dispatcher.add((*keeper.bindings(), *uploader.bindings()))
-    server.run_data.recall = Recalls(server.history).recall
-    server.keep([asyncio.create_task(server.replica.telemetry.supervised("history", keeper.run))])
-    server.keep([asyncio.create_task(server.replica.telemetry.supervised("archive", uploader.run))])
-
-
-def deliver_notifications(server: Server) -> None:
-    """Send the backlog of each webhook."""
-    notifier = Notifier(server.replica, server.clock, server.settings)
-    server.keep([asyncio.create_task(server.replica.telemetry.supervised("notifications", notifier.run))])
-
-
-def restart_stalled(server: Server) -> None:
-    """End the attempts that have exceeded their `stall_timeout`."""
-    watch = StallWatch(server.replica, server.rpc, server.clock)
-    server.observe(watch.observe)
-    server.keep([asyncio.create_task(server.replica.telemetry.supervised("stalls", watch.run))])
-
-
-def serve_endpoints(server: Server) -> None:
-    """Keep this host's ingress, and as the leader scale the endpoints."""
-    keeper = IngressKeeper(server)
-    server.rpc.dispatcher.add(keeper.bindings())
-    server.keep([asyncio.create_task(server.replica.telemetry.supervised("endpoints", keeper.run))])
-    server.keep([asyncio.create_task(server.replica.telemetry.supervised("endpoints", server.endpoints.run))])
-
-
-def keep_time(server: Server) -> None:
-    """Compare the host's clock with the other servers' clocks."""
-    server.keep([asyncio.create_task(server.replica.telemetry.supervised("autopilot", server.timekeeper.run))])
-
-
-def log_decisions(server: Server) -> None:
-    """Log elections, and as the leader every decision."""
-    decisions = DecisionLog(server.replica)
-    server.observe(decisions.observe)
-    server.keep([asyncio.create_task(decisions.follow_elections())])
-
-
-def measure_vitals(server: Server) -> None:
-    """Measure the disk and the certificate, for the leader's health findings."""
-    server.keep([asyncio.create_task(server.replica.telemetry.supervised("autopilot", lambda: watch_vitals(server)))])
-
-
-def read_ray(server: Server) -> None:
-    """Read Ray's free resources for the hosts' ledgers."""
-    readings = Readings(lambda: server.replica.telemetry.fault("hosts", is_logged=True))
-    server.rpc.dispatcher.add([to_server.WATCH_RAY.bind(readings.watch)])
-
-
-DUTIES: Final = (
-    read_ray,
-    log_decisions,
-    keep_time,
-    measure_vitals,
-    trim_call_logs,
-    maintain_run_data,
-    keep_history,
-    deliver_notifications,
-    restart_stalled,
-    serve_endpoints,
-)
-
-
-def start_duties(server: Server, duties: Iterable[Duty] = DUTIES) -> None:
-    """Start these duties on a running server."""
-    for start in duties:
-        start(server)
 
 
 def open_server(
@@ -136,9 +38,12 @@ def open_server(
     fleet: ServerLauncher | None = None,
     *,
     sources: Sources | None = None,
-    duties: Iterable[Duty] = DUTIES,
+    duties: Collection[Connect] = OPTIONAL,
+    on_ray: OnRay | None = None,
 ) -> Server:
     """Start a server from its directory. `fleet` lets it start other servers while it is the leader.
+
+    `duties` and `on_ray` choose among the duties in `wiring/duties.py`.
 
     Raises: DiskLost if the directory is empty, StorageError if it is damaged, in use, or another server's.
     """
@@ -152,7 +57,7 @@ def open_server(
     except BaseException:
         log.close()
         raise
-    start_duties(server, duties)
+    start_duties(server, (*ESSENTIAL, *duties), on_ray)
     return server
 
 

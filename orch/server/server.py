@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from msgspec.structs import replace
 
@@ -31,14 +31,14 @@ from orch.common.tasks import end_tasks
 from orch.core.acl.principals import is_on
 from orch.core.broker.stats import Delivery
 from orch.core.operations import Context, Operation, Settings
-from orch.core.operations.base import R, from_arguments, operation_type
+from orch.core.operations.base import R
 from orch.core.operations.bootstrap import bootstrap
 from orch.core.operations.jobs import RegisterJob
 from orch.core.raft.membership import members
 from orch.core.state.snapshot import Snapshot
 from orch.model.command import Event
 from orch.model.command_base import Command
-from orch.model.encoding.codec import pack, unpack
+from orch.model.encoding.codec import pack
 from orch.model.errors import NoLeader, NotFound, OrchError, Timeout
 from orch.model.method import Binding, Packed
 from orch.model.run_data.names import CacheSum
@@ -75,6 +75,9 @@ PLACE_SECONDS: Final = 5.0
 """How often a server without a leader checks whether it is still in the Raft peer set."""
 LARGE_JOB: Final = 64 << 10
 """Jobs of at least this many bytes are validated in a worker process, unless they are being registered."""
+
+Loop: TypeAlias = Callable[[], Awaitable[None]]
+"""Background work, which can start again after a fault."""
 
 
 class Server:
@@ -119,8 +122,12 @@ class Server:
         self.fleet: ServerLauncher | None = None
         """Starts and stops servers on other hosts, where that is possible."""
 
+    def spawn(self, fault: str, loop: Loop) -> None:
+        """Run a loop until the server closes. An exception is counted under the name `fault`, and restarts the loop."""
+        self.keep([asyncio.create_task(self.replica.telemetry.supervised(fault, loop))])
+
     def keep(self, tasks: list[asyncio.Task[None]]) -> None:
-        """Keep tasks that live as long as this server, such as its HTTP API."""
+        """End these tasks when the server closes."""
         self._tasks += tasks
 
     def start(self, replica: Replica) -> None:
@@ -148,9 +155,8 @@ class Server:
         self.rpc.dispatcher.add(self._bindings())
         replica.start(self.upgrades.opening_commands)
         self.run_data.start()
-        self._tasks.append(asyncio.create_task(self._find_place()))
 
-    async def _find_place(self) -> None:
+    async def find_place(self) -> None:
         """Connect to the broker and the servers early, begin to relay polls in a large fleet, and detect that
         this server was removed from the peer set while offline.
         """
@@ -204,18 +210,12 @@ class Server:
 
     async def execute(self, request: Operation[R], *, request_id: str = "") -> R:
         """Have the leader execute an operation. Raises: UserError, NoLeader, Timeout."""
-        return request.unpack_response(await self._send(request, request_id))
-
-    async def ask(self, operation: str, arguments: Mapping[str, object], *, request_id: str = "") -> Any:
-        """`execute` as release 0.1.0 offered it: the request and the response are plain data."""
-        return unpack(await self._send(from_arguments(operation_type(operation), arguments), request_id), Any)
-
-    async def _send(self, request: Operation[R], request_id: str) -> bytes:
         await self.upgrades.check(request)
         message = Ask(operation=request.NAME, arguments=pack(request), request_id=request_id or self.ids())
         if isinstance(request, RegisterJob):
             message = replace(message, validated=await self._validate_on_follower(request.job))
-        return await self.rpc.call(to_server.EXECUTE, message)
+        response = await self.rpc.call(to_server.EXECUTE, message)
+        return request.unpack_response(response)
 
     async def _validate_on_follower(self, document: object) -> bytes:
         if not self.replica.is_leader:
@@ -224,14 +224,6 @@ class Server:
             return b""
         here, peers = self._hosts.get(self.id), members(self.replica.core.status().conf)
         return await self._delegation.validate(document, [one for one in peers if self._hosts.get(one, here) != here])
-
-    async def ask_server(self, server_id: int, method: str, payload: bytes = b"", *, timeout: float = 2.0) -> bytes:
-        """`rpc.call_server` as release 0.1.0 offered it: the request and the response are encoded."""
-        return await self.rpc.ask_server(server_id, method, payload, timeout)
-
-    async def ask_node(self, node_id: str, method: str, payload: bytes, *, timeout: float = 30.0) -> bytes:
-        """`rpc.call_node` as release 0.1.0 offered it: the request and the response are encoded."""
-        return await self._peers.call(self.rpc.agent_of(node_id), method, payload, timeout=timeout)
 
     def deliveries(self) -> tuple[Delivery, ...]:
         """Dequeued evaluations that are not yet acknowledged; for the simulator. Raises: NoLeader."""
@@ -425,7 +417,7 @@ class Server:
                 for command in self.upgrades.repairs():
                     self.replica.offer(command)
             if active_key(self.state()) is None:
-                self._tasks.append(asyncio.create_task(self._make_first_key()))
+                self.keep([asyncio.create_task(self._make_first_key())])
 
     async def _make_first_key(self) -> None:
         with suppress(OrchError):  # the next leader retries

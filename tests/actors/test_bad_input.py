@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from orch.actors.server import keep_time
+from orch.actors.wiring.duties import keep_time, start_duties
 from orch.common.clock import Clock
 from orch.common.protocols.messages import PlanResponse, PollNode, Proposal, ReportAllocs, SubmitPlans
 from orch.model.allocs.alloc import FAILED, Allocation
@@ -110,7 +110,7 @@ async def test_setting_the_clock_back_a_day_does_not_block_scheduling(
         monkeypatch.setattr(time, "time_ns", lambda: real() - DAY)
         await cluster.end_server(1)
         cluster.start_server(1)
-        keep_time(cluster.server)
+        start_duties(cluster.server, [keep_time])
         await until(lambda: "is 23h" in cluster.server._facts(None).trouble)
         await ask(cluster.server, "job.register", {"Job": sleeper("more")})
         await until(lambda: statuses(cluster, "more") == {"running": 1})

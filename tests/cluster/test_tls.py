@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from orch.actors.entry import listen
+from orch.actors.wiring.api_port import listen
 from orch.cli.main import main
 from orch.cluster import dev
 from orch.config.settings.records import ClusterSettings, ServerSettings

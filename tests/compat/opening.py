@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 import orch
-from orch.actors.server import DUTIES, serve_endpoints, start_duties
+from orch.actors.wiring.duties import OPTIONAL, serve_endpoints, start_duties
 from orch.server.api.http.server import serve
 from tests.support.cluster import LocalCluster, _listens, until
 from tests.support.pinned_data import PINNED, read_expected, unpack
@@ -34,7 +34,9 @@ async def start_server(cluster, options):
     server = cluster.start_server(1, options={"acl_enabled": "1", "job_gc_threshold": FOREVER, **options})
     server.regions.links.route = lambda address: f"127.0.0.1:{closed_port}"  # the fixture's other region
     server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
-    start_duties(server, [duty for duty in DUTIES if duty is not serve_endpoints])  # an ingress would outlive the test
+    start_duties(
+        server, [duty for duty in OPTIONAL if duty is not serve_endpoints]
+    )  # an ingress would outlive the test
     await until(lambda: _listens(port) and server.replica.is_leader)
 
 

@@ -19,7 +19,7 @@ import msgspec
 import zstandard
 
 import orch
-from orch.actors.server import DUTIES, serve_endpoints, start_duties
+from orch.actors.wiring.duties import OPTIONAL, serve_endpoints, start_duties
 from orch.core.state.workloads.job_history import history_of_job
 from orch.model.command import ClusterMetadata, DegradedJobsUpdate
 from orch.model.encoding.codec import to_json
@@ -236,7 +236,7 @@ async def record(out):
     acl = {"acl_enabled": "1", "authoritative_region": "global"}
     async with local_regions(HOME) as world:
         cluster = await world.start("global", options={**acl, "archive.url": str(HOME / "archive")})
-        start_duties(cluster.server, [duty for duty in DUTIES if duty is not serve_endpoints])  # starts no ingress
+        start_duties(cluster.server, [duty for duty in OPTIONAL if duty is not serve_endpoints])  # starts no ingress
         cluster.start_scheduler("scheduler-1")
         cluster.start_node("n1", options=options, network_interface="lo", host_volumes=(OWN_ORCH,))
         await until(lambda: [one.status for one in cluster.server.state().nodes()] == ["ready"])

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.actors.server import read_ray
+from orch.actors.wiring.duties import read_ray, start_duties
 from orch.actors.wiring.ledger import asking
 from orch.common.ledger import groups
 from orch.common.rpc import ray_internals
@@ -207,7 +207,7 @@ async def test_a_keepers_thread_gets_its_readings_from_a_real_server(tmp_path, m
     monkeypatch.setattr(ray_internals, "available_by_node", list_nodes)
     monkeypatch.setattr(feed, "GRACE", 600)
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
-        read_ray(cluster.server)
+        start_duties(cluster.server, [read_ray])
         ask = asking(Servers(cluster.server.names(), cluster.peers.seen_from("node-0")))
         agent = keeper.Keeper(Groups("0", TOTALS), lambda: NODE, ask=ask, on_change=list, on_idle=list)
         agent.start()

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from orch.actors.server import start_duties
+from orch.actors.wiring.duties import start_duties
 from orch.node.fs import spool
 from orch.node.watchers.disk import gc
 from orch.server.history import keeper, uploads

@@ -13,7 +13,7 @@ from aiohttp.test_utils import TestServer
 from orch.actors import supervisor
 from orch.actors.hosts import autoscaler
 from orch.actors.hosts.host_watcher import watch_hosts
-from orch.actors.server import start_duties
+from orch.actors.wiring.duties import log_decisions, start_duties
 from orch.common.ledger.groups import HostGroups
 from orch.common.telemetry import FAULTS
 from orch.common.workers import faults
@@ -26,6 +26,7 @@ from orch.node.consul import queries, upkeep
 from orch.node.ledger.keeper import Keeper
 from orch.node.node_health import CheckProgram
 from orch.node.processes import executor
+from orch.server.decision_log import DecisionLog
 from orch.server.history.keeper import HistoryKeeper
 from orch.server.history.notifier import Notifier
 from orch.server.history.uploads import Uploader
@@ -96,6 +97,17 @@ async def test_history_and_notifications_survive_faults(
     counts = {"blobs": 1, "history": 1, "archive": 1, "notifications": 3, "stalls": 1, "endpoints": 2}
     for duty, count in counts.items():
         await probe.sees({"orch.leader.faults": count}, duty=duty)
+    assert is_logged(caplog)
+
+
+@covers("server")
+async def test_the_log_of_elections_survives_a_fault(
+    probe: Probe, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    later = calls_after_fault(monkeypatch, DecisionLog, "follow_elections")
+    start_duties(probe.cluster.server, [log_decisions])
+    await until(lambda: later)
+    await probe.sees({"orch.leader.faults": 1}, duty="server")
     assert is_logged(caplog)
 
 

@@ -5,7 +5,7 @@ import textwrap
 import pytest
 
 import orch
-from orch.actors.server import restart_stalled, start_duties
+from orch.actors.wiring.duties import restart_stalled, start_duties
 from orch.cli.main import main
 from orch.model.allocs.termination import reason_of
 from orch.model.errors import Forbidden, JobFileError, OrchError

@@ -5,7 +5,7 @@ import logging
 import pytest
 from msgspec.structs import replace
 
-from orch.actors.server import log_decisions, start_duties
+from orch.actors.wiring.duties import log_decisions, start_duties
 from orch.common.logs.lines import FIELDS, as_text, line_of
 from orch.core.lifecycle.fake_nodes import fake_node
 from orch.core.watchers import nodes

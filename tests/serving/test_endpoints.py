@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 import orch
-from orch.actors.server import serve_endpoints, start_duties
+from orch.actors.wiring.duties import serve_endpoints, start_duties
 from orch.model.values import SECOND
 from tests.support.docker import IMAGE
 from tests.support.marks import needs_root

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from orch.actors.server import start_duties
+from orch.actors.wiring.duties import start_duties
 from orch.core.state.workloads.job_history import histories
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.transfers import open_store

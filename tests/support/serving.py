@@ -8,7 +8,7 @@ import urllib.request
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 
-from orch.actors.server import serve_endpoints, start_duties
+from orch.actors.wiring.duties import serve_endpoints, start_duties
 from orch.common.protocols import to_server
 from orch.model.values import SECOND
 from tests.support.ports import free_port

@@ -8,12 +8,13 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final
 
+from orch.actors.wiring.duties import DUTIES
 from orch.common.workers import LOOPS
 from tests.support.fault_places import COVERED
 
 SOURCE: Final = Path(__file__).parents[2] / "orch"
 PLACES: Final = (
-    "actors/node.py", "actors/server.py", "actors/hosts/host_watcher.py", "actors/hosts/autoscaler.py",
+    "actors/node.py", "actors/wiring/duties.py", "actors/hosts/host_watcher.py", "actors/hosts/autoscaler.py",
     "node/ledger/*.py", "server/ray_readings.py",
     "server/leader/*.py", "server/history/*.py", "server/regions/*.py", "server/run_data/store.py",
     "server/serving/*.py", "node/*.py", "node/allocs/*.py", "node/background/*.py", "node/consul/*.py", "node/csi/*.py",
@@ -115,4 +116,5 @@ def test_every_loop_has_a_label_and_every_label_an_injected_fault() -> None:
     found = {f"{name} {function}" for name, tree in files for function in loops(tree)}
     assert found == LABELS.keys(), "contain the faults of a new loop, and add the loop to LABELS"
     used = {label for _, tree in files for label in labels(tree)} | set(LOOPS) | set(LABELS.values())
+    used |= {duty.fault for duty in DUTIES}
     assert used == COVERED, "inject a fault for a new label in tests/metrics/test_background_faults.py"

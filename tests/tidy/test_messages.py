@@ -27,8 +27,6 @@ UNTYPED: Final = {
     "peers.call": 1,
     "Peers().call": 1,
     "network.call": 2,
-    "ask_server": 1,
-    "server.ask_node": 1,
 }
 """The calls that take an encoded message, with the position of the method's name. mypy rejects a string elsewhere."""
 
@@ -73,7 +71,7 @@ def test_no_call_between_actors_names_a_method_by_a_string() -> None:
         "self._peers.call(agent, 'ping')",
         "RayPeers().call(agent, method='ping')",
         "server.handle(FLUSH, b'')",
-        "server.ask_node(node_id, f'host.{verb}', b'')",
+        "peers.call(agent, f'host.{verb}', b'')",
         "send(peers, agent, Method('ping', None, dict), None)",
         "async def handle(self, method, payload):\n    return method == 'ping'",
     ],

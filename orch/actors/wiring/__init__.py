@@ -5,6 +5,7 @@ actor, and must be called inside an event loop. The functions are in separate mo
 what it runs.
 
 - for a node: `caches.py`, `ledger.py`, `memory.py`
-- for a server: `fast_failover.py`, `vitals.py`, `head_move.py`, `waiting_hosts.py`
+- for a server: `duties.py` is the table of all that runs in the background. The duties use `ray_duties.py`,
+  `api_port.py`, `early_lookups.py`, `fast_failover.py`, `vitals.py`, `head_move.py` and `waiting_hosts.py`.
 - for every actor: `log_setup.py`
 """

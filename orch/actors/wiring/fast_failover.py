@@ -33,16 +33,15 @@ STAGGER_SECONDS: Final = 0.2
 ROUNDS: Final = 5
 
 
-def tie(server: Server, host: str) -> tuple[asyncio.Task[None], ...]:
-    """Watch the leader, and listen on a free port so that the other servers can watch this server."""
-    watch = asyncio.create_task(_follow_leaders(server))
+async def be_watched(server: Server, host: str) -> None:
+    """Listen on a free port until cancelled, so that the other servers can watch this server."""
     try:
         listening = socket.create_server((host, 0))
     except OSError as error:
         log.warning("cannot open a port on %s, so failover from this server will be slower: %s", host, error)
-        return (watch,)
+        return
     server.watched_at = f"{host}:{listening.getsockname()[1]}"
-    return watch, asyncio.create_task(_hold_connections(listening))
+    await _hold_connections(listening)
 
 
 async def _hold_connections(listening: socket.socket) -> None:
@@ -64,7 +63,7 @@ async def _hold_connections(listening: socket.socket) -> None:
             writer.close()
 
 
-async def _follow_leaders(server: Server) -> None:
+async def follow_leaders(server: Server) -> None:
     """Start an election when this server starts, and as soon as the leader's process exits."""
     replica = server.replica
     await _succeed(NOBODY, replica)  # all servers may have just started; a live leader's followers grant no vote

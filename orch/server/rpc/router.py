@@ -81,12 +81,6 @@ class Router:
         """Call a node's agent. Raises: NotFound when the node or its agent is gone, Timeout, or the agent's error."""
         return await send(self._peers, self.agent_of(node_id), method, request, timeout=timeout)
 
-    async def ask_server(self, server_id: int, name: str, payload: bytes, timeout: float) -> bytes:
-        """`call_server` for an encoded message."""
-        if server_id == self.id:
-            return await self.handle(name, payload)
-        return await self._peers.call(f"server-{server_id}", name, payload, timeout=timeout)
-
     def agent_of(self, node_id: str) -> str:
         """The actor name of a node's agent. Raises: NotFound."""
         node = self._replica.store.snapshot().node(node_id)

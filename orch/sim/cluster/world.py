@@ -15,7 +15,8 @@ from typing import Any, Final, cast, final
 
 from orch.actors.node import NodeAgent
 from orch.actors.scheduler import Scheduler
-from orch.actors.server import keep_time, open_server
+from orch.actors.server import open_server
+from orch.actors.wiring.duties import keep_time
 from orch.common.clock import Clock, Ids, Sources
 from orch.common.rpc.server_pool import Servers
 from orch.config.settings.records import ServerSettings

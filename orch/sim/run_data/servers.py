@@ -11,7 +11,8 @@ from random import Random
 from typing import Any, final
 
 from orch.actors.hosts.disks import DiskLost, prepare
-from orch.actors.server import maintain_run_data, open_server
+from orch.actors.server import open_server
+from orch.actors.wiring.duties import maintain_run_data
 from orch.common.clock import Sources
 from orch.common.protocols.status import ServerFacts
 from orch.common.rpc.transport import NoActor, send

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -56,7 +57,10 @@ def holders(address: str) -> int:
 async def test_failover_does_not_wait_for_the_election_timeout(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         for server in cluster.servers.values():
-            server.keep(list(fast_failover.tie(server, "127.0.0.1")))
+            server.spawn("autopilot", partial(fast_failover.be_watched, server, "127.0.0.1"))
+        await until(lambda: all(server.watched_at for server in cluster.servers.values()))
+        for server in cluster.servers.values():
+            server.spawn("autopilot", partial(fast_failover.follow_leaders, server))
         old = cluster.server
         await until(lambda: holders(old.watched_at) == 2)
         for server in cluster.servers.values():

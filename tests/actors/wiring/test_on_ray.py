@@ -1,12 +1,13 @@
 """What a server and a node agent start in a Ray actor. The parts that would talk to Ray are replaced."""
 
-import asyncio
+from collections import Counter
 
 import pytest
 
-from orch.actors import entry, server, supervisor
+from orch.actors import entry, supervisor
 from orch.actors.hosts.ray_launcher import node_settings, server_settings
 from orch.actors.supervisor import Host
+from orch.actors.wiring import duties, ray_duties
 from orch.actors.wiring import node as wiring
 from orch.common.rpc.transport import LocalPeers
 from orch.common.storage.data_dir import Identity
@@ -14,8 +15,9 @@ from orch.config.settings.records import ClusterSettings, ServerSettings
 from orch.model.encoding.codec import pack
 from orch.model.errors import OrchError
 from orch.model.nodes.device_limits import NVIDIA, DeviceLimit
+from orch.server.server import Server
 from tests.support.cases import cases
-from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.cluster import LocalCluster, local_cluster
 
 LIMITS = (DeviceLimit(NVIDIA, ("1",)),)
 
@@ -29,43 +31,32 @@ def _address(monkeypatch):
 async def test_a_server_does_all_duties_and_follows_rays_drains_unless_its_host_is_dedicated(
     tmp_path, monkeypatch, is_dedicated
 ):
-    started, duties = {}, []
-
-    def part(name):
-        async def run(*arguments):
-            started[name] = arguments
-            await asyncio.Event().wait()
-
-        return run
-
-    replaced = (
-        "actors.entry.listen",
-        "actors.entry.release_large_buffers",
-        "actors.entry.shrink_server",
-        "actors.hosts.host_watcher.watch_hosts",
-        "actors.hosts.ray_drains.RayDrains.run",
-        "actors.wiring.early_lookups.look_up_actors",
-        "actors.wiring.head_move.spare_waiting_hosts",
-        "common.rpc.server_list.publish_servers",
-    )
-    for path in replaced:
-        monkeypatch.setattr(f"orch.{path}", part(path.rpartition(".")[2]))
-    peers = LocalPeers().seen_from("server-1")
+    spawned, peers = [], LocalPeers().seen_from("server-1")
+    monkeypatch.setattr(Server, "spawn", lambda _, fault, loop: spawned.append(loop))
     monkeypatch.setattr(entry, "RayPeers", lambda: peers)
     monkeypatch.setattr("orch.common.platform.memory_tuning.freeze_modules", lambda: None)
-    monkeypatch.setattr(server, "start_duties", lambda _, given: duties.extend(given))
-    monkeypatch.setattr("orch.actors.wiring.fast_failover.tie", lambda *_: [])
-    monkeypatch.setattr("orch.actors.hosts.dedicated.started_by_dedicated_agent", lambda: is_dedicated)
+    monkeypatch.setattr(ray_duties, "started_by_dedicated_agent", lambda: is_dedicated)
     cluster = pack(ClusterSettings(schedulers=3))
     opened = entry._open_server(ServerSettings(id=1, voters=(1,), data_dir=str(tmp_path), host="h1", fleet=cluster))
-    try:
-        await until(lambda: "look_up_actors" in started)
-    finally:
-        await opened.close()
-    assert started["look_up_actors"] == (opened, peers, 3)
-    assert [drains._host for drains in started.get("run", ())] == ["h1"] * (not is_dedicated)
-    declared = [one for one in vars(server).values() if getattr(one, "__module__", "") == server.__name__]
-    assert set(duties) == {one for one in declared if one.__annotations__ == {"server": "Server", "return": "None"}}
+    await opened.close()
+    loops = {getattr(loop, "func", loop).__qualname__: loop for loop in spawned}
+    assert {"Server.find_place", "HistoryKeeper.run", "listen"} <= loops.keys() and len(loops) == len(spawned)
+    assert loops["look_up_actors"].args == (opened, peers, 3)
+    drains = loops.get("RayDrains.run")
+    assert (drains and drains.__self__._host) == (None if is_dedicated else "h1")
+
+
+def test_the_table_lists_each_duty_once():
+    functions = [function for module in (duties, ray_duties) for function in vars(module).values()]
+    declared = [found for found in functions if getattr(found, "__annotations__", {}).get("return") == "list[Loop]"]
+    assert Counter(duty.connect for duty in duties.DUTIES) == Counter(declared)
+
+
+async def test_a_server_without_chosen_duties_runs_only_the_essential_duty(tmp_path, monkeypatch):
+    spawned = []
+    monkeypatch.setattr(Server, "spawn", lambda _, fault, loop: spawned.append((fault, loop)))
+    async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
+        assert spawned == [("autopilot", cluster.server.find_place)]
 
 
 async def test_a_server_that_fails_to_start_frees_its_log_for_the_next_try(tmp_path):

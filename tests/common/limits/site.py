@@ -15,7 +15,7 @@ import pytest
 import requests
 
 import orch
-from orch.actors.server import start_duties
+from orch.actors.wiring.duties import start_duties
 from orch.common.run_data.remote import Remote
 from orch.model.allocs.termination import Termination, termination_of
 from orch.node.allocs.alloc_runner import AllocRunner

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 
-from orch.actors.server import start_duties
+from orch.actors.wiring.duties import start_duties
 from orch.cli.main import main
 from orch.server.secrets import active_key
 from tests.support.cluster import local_cluster, until

@@ -6,7 +6,7 @@ import sys
 import pytest
 from msgspec import msgpack
 
-from orch.actors.server import start_duties
+from orch.actors.wiring.duties import start_duties
 from orch.common.protocols import to_any, to_broker, to_node, to_scheduler, to_server
 from orch.common.protocols.messages import TunnelData
 from orch.core.run_data import protocol as to_store

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from orch.actors.server import measure_vitals, start_duties
+from orch.actors.wiring.duties import measure_vitals, start_duties
 from orch.cli.main import main
 from orch.common.protocols.status import ServerFacts, ServerHealth, Vitals
 from orch.common.tasks import end_tasks

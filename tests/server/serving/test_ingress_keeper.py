@@ -8,7 +8,7 @@ import aiohttp
 import pytest
 from msgspec.structs import replace
 
-from orch.actors.server import serve_endpoints
+from orch.actors.wiring.duties import serve_endpoints, start_duties
 from orch.common.protocols import to_server
 from orch.model.errors import Timeout
 from orch.model.serving.endpoints import token_digest
@@ -102,7 +102,7 @@ async def create_token(api):
 
 async def test_a_token_works_and_stops_working_when_its_change_is_confirmed(api, host, launches):
     await host.start_ingress()
-    serve_endpoints(host.server)
+    start_duties(host.server, [serve_endpoints])
     assert await host.get(f"{CHAT}/") == 401
     assert (await create_token(api))["Unconfirmed"] == []
     request = await host.waiting_request()
@@ -117,7 +117,7 @@ async def test_a_token_works_and_stops_working_when_its_change_is_confirmed(api,
 
 async def test_a_change_is_not_confirmed_before_the_ingress_has_applied_it(api, host, launches, monkeypatch):
     await host.start_ingress()
-    serve_endpoints(host.server)
+    start_duties(host.server, [serve_endpoints])
     await create_token(api)
     send = process.send
     monkeypatch.setattr(process, "send", lambda to, what: isinstance(what, process.Done) or send(to, what))
@@ -137,7 +137,7 @@ async def test_an_ingress_gets_no_routes_from_a_server_that_is_still_catching_up
     await host.start_ingress()
     monkeypatch.setattr(replica, "read_barrier", read_barrier)
     monkeypatch.setattr(ingress_keeper, "SYNC_SECONDS", 0.1)
-    serve_endpoints(host.server)
+    start_duties(host.server, [serve_endpoints])
     await until(asked.is_set)
     with pytest.raises(Timeout):
         await host.server.rpc.call(to_server.SYNC_INGRESS, api.state.index)
@@ -162,7 +162,7 @@ async def test_a_stop_rejects_the_waiting_requests_and_frees_the_port(api, host,
 async def test_a_process_replaces_an_outdated_ingress_once_its_port_is_free(api, host, monkeypatch):
     outdated = await host.start_ingress(port=free_port())
     with socket.create_server(("127.0.0.1", host.config.port)):
-        serve_endpoints(host.server)
+        start_duties(host.server, [serve_endpoints])
         await until(host.problem)
         assert host.problem().startswith(f"cannot listen on 127.0.0.1:{host.config.port}")
     await outdated
@@ -175,7 +175,7 @@ async def test_a_process_replaces_an_outdated_ingress_once_its_port_is_free(api,
 
 async def test_an_outdated_ingress_ends_even_if_no_successor_starts(api, host, launches):
     outdated = await host.start_ingress(needs_token=False)
-    serve_endpoints(host.server)
+    start_duties(host.server, [serve_endpoints])
     await until(outdated.done)
     await until(host.problem)
     assert host.problem() == "the process was killed"
@@ -185,7 +185,7 @@ async def test_an_outdated_ingress_ends_even_if_no_successor_starts(api, host, l
 
 async def test_an_ingress_ends_when_its_directory_is_removed(host, launches):
     ingress = await host.start_ingress()
-    serve_endpoints(host.server)
+    start_duties(host.server, [serve_endpoints])
     await until(lambda: host.server.endpoints.reports)
     Path(host.config.directory, SOCKET).unlink()
     await until(ingress.done)
@@ -204,7 +204,7 @@ async def test_all_servers_hear_numbered_reports_and_without_acls_nobody_needs_a
     async with local_cluster(tmp_path, servers=2, nodes=0, schedulers=0) as cluster:
         host = Host(next(server for server in cluster.servers.values() if server is not cluster.server))
         await host.start_ingress()
-        serve_endpoints(host.server)
+        start_duties(host.server, [serve_endpoints])
         assert await host.get(f"{CHAT}/") == 404
         await ask(cluster.server, "job.register", {"Job": endpoint_job("chat")})
         await host.server.rpc.call(to_server.SYNC_INGRESS, cluster.server.state().index)

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 import orch
-from orch.actors.server import keep_history
+from orch.actors.wiring.duties import keep_archive, keep_history, start_duties
 from orch.model.errors import OrchError
 from orch.sdk.client.run_data import open_remote
 from orch.sdk.client.sync_client import Client
@@ -214,7 +214,7 @@ def test_a_resumed_command_has_its_inputs_and_outputs_in_the_other_region(
 
 @pytest.fixture
 def history_in_us(federation: Federation) -> Iterator[None]:
-    federation.loop.call_soon_threadsafe(keep_history, federation.world["us"].server)
+    federation.loop.call_soon_threadsafe(start_duties, federation.world["us"].server, [keep_history, keep_archive])
     yield
     federation.restart("us")
     federation.heal()

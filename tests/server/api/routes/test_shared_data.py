@@ -11,6 +11,7 @@ from orch.model.run_data.stored import INPUT_NAME, Content, DataCommit, DataReco
 from orch.server.api.routes import named_data, version_files
 from tests.server.lone_server import call, capabilities_for, enter_request
 from tests.server.lone_server import server as server
+from tests.support.asking import ask
 
 ORIGIN = {"Owner": "default/ann", "JobID": "train", "Commit": "abc", "Inputs": ("raw@1",), "Warnings": ("stale",)}
 
@@ -26,7 +27,7 @@ async def put(server, name, **origin):
 @pytest.fixture
 async def model(server):
     """`model@1` is the output of the job `train`, and `model@2` an upload. The namespace `other` may read both."""
-    await server.ask("namespace.upsert", {"Namespace": {"Name": "other"}})
+    await ask(server, "namespace.upsert", {"Namespace": {"Name": "other"}})
     await put(server, "model", owner="default/ann", job_id="train", commit="abc", inputs=("raw@1",))
     await put(server, "model")
     await call(named_data.share_data, server, path={"ref": "model"}, reader="other")
