@@ -1,4 +1,4 @@
-"""What to do about a rejected token, a missing cluster or a missing job. Scripts get the error without advice."""
+"""What to do about a rejected token, a missing cluster or a missing job. `nomad` gives no advice."""
 
 from __future__ import annotations
 
@@ -12,15 +12,10 @@ from orch.sdk.client import api
 from orch.sdk.client.base import NEEDS_TLS
 
 
-def is_wanted(call: Call) -> bool:
-    """Whether a person reads the errors."""
-    return call.stderr.isatty() and call.program != "nomad"
-
-
 def for_error(call: Call, error: OrchError) -> str:
     """A line to print after the error; empty if there is no advice."""
     cause = error.__cause__ if isinstance(error.__cause__, OrchError) else error
-    if not is_wanted(call) or "client" not in vars(call):
+    if call.program == "nomad" or "client" not in vars(call):
         return ""
     if isinstance(cause, Forbidden) and call.name != "login":
         return _for_token(call, cause.missing) + _for_bypassed_context(call)
@@ -73,7 +68,7 @@ def _for_namespace(call: Call) -> str:
 
 def for_missing_job(call: Call, name: str) -> str:
     """A line break and the job's namespace or the nearest job name; empty if there is no advice."""
-    if not name or not is_wanted(call):
+    if not name or call.program == "nomad":
         return ""
     try:
         if elsewhere := call.send(api.get_jobs(prefix=name, namespace="*", per_page=1)):

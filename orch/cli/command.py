@@ -208,7 +208,7 @@ class Call:
         return shown(request, self.send(request))
 
     def optional(self, request: Request[T]) -> T | None:
-        """As `send`, but None for any error, such as a missing permission or a server of an earlier release."""
+        """As `send`, but None for any error, such as a missing permission."""
         try:
             return self.send(request)
         except OrchError:
@@ -274,7 +274,7 @@ class Call:
 
         page = f"{self.client.base_url}/ui/{path}"
         if (self.variable("CLI_SHOW_HINTS") or "true") in TRUE:
-            needs_proxy = self.settings.context and self.client.tls.cert and self.is_terminal
+            needs_proxy = self.settings.context and self.client.tls.cert
             shown = f"`{self.program} ui {shlex.quote(f'/ui/{path}')}`" if needs_proxy else page
             self.warn(f"\n\n==> {text}: {shown}{end}")
         if self.on("ui"):

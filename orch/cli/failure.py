@@ -18,6 +18,10 @@ def has_responded(error: OrchError) -> bool:
     return isinstance(error, NoLeader) or ("status" in vars(error) and type(error) is not SystemFailure)
 
 
+class NoSuchJob(Failure):
+    """No job has the ID, the prefix or the pattern."""
+
+
 def said(error: OrchError) -> str:
     """An error's message. API errors have the form that scripts for Nomad match on."""
     return f"Unexpected response code: {error.status} ({error})" if has_responded(error) else str(error)

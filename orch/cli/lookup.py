@@ -11,7 +11,7 @@ from orch.cli.advice import for_missing_job
 from orch.cli.command import Call
 from orch.cli.display.outcome import list_jobs
 from orch.cli.display.tables import alloc_list, deployment_list, job_list, name_list, node_list
-from orch.cli.failure import Failure
+from orch.cli.failure import Failure, NoSuchJob
 from orch.model import responses
 from orch.model.errors import NotFound, OrchError
 from orch.sdk.client import api
@@ -99,7 +99,7 @@ def locate_job(
     if not jobs and found and call.program != "nomad":
         raise Failure(f'Job "{found[0]["ID"]}" has no `{block}` block')
     if not jobs:
-        raise Failure(f'No {noun} with prefix or ID "{prefix}" found{"" if found else for_missing_job(call, prefix)}')
+        raise NoSuchJob(f'No {noun} with prefix or ID "{prefix}" found{"" if found else for_missing_job(call, prefix)}')
     has_all = call.namespace == "*"
     exact = [job for job in jobs if job["ID"] == prefix]
     if len(exact) == 1 or len(jobs) == 1:

@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 
 from orch.cli.command import Call
-from orch.cli.failure import Failure
-from orch.model.errors import Forbidden, NotFound
+from orch.cli.failure import Failure, NoSuchJob
+from orch.model.errors import Forbidden
 from orch.model.runs.listing import JobListing, ListedJob, is_pattern
 
 CANDIDATES: Final = 2
@@ -17,11 +17,11 @@ CANDIDATES: Final = 2
 
 
 def read_listing(call: Call, **params: str | int | bool | None) -> JobListing | None:
-    """None for a token that may not read jobs, and from a server of an earlier release. Raises: Failure."""
+    """None for a token that may not read jobs. Raises: Failure."""
     with call.trying("Error: cannot list the jobs"):
         try:
             return msgspec.convert(call.client.get("/v1/runs/list", **params).data or {}, JobListing)
-        except (Forbidden, NotFound):
+        except Forbidden:
             return None
 
 
@@ -38,11 +38,8 @@ def _named_jobs(call: Call, word: str) -> Sequence[ListedJob]:
     if not is_pattern(word):
         return ()
     if listing is None:
-        raise Failure(
-            "A pattern needs the read-job capability, and servers of this release; "
-            f"use an ID of `{call.program} job status`"
-        )
-    raise Failure(f'No job matches "{word}"; `{call.program} ls` lists the jobs')
+        raise Failure(f"A pattern needs the read-job capability; use an ID of `{call.program} job status`")
+    raise NoSuchJob(f'No job matches "{word}"; `{call.program} ls` lists the jobs')
 
 
 def chosen_job(call: Call, word: str) -> str:
@@ -65,7 +62,7 @@ def chosen_job(call: Call, word: str) -> str:
 def _own_latest_run(call: Call) -> ListedJob:
     listing = read_listing(call, mine=True, runs=True, finished=1)
     if listing is None:
-        raise call.usage_error("Name a job: the servers or the token's permissions cannot tell your latest run")
+        raise call.usage_error("Name a job: finding your latest run needs the read-job capability")
     if not listing.jobs:
         raise Failure(
             f"You have no recent run. `{call.program} run` starts a run, and `{call.program} ls` lists all jobs"
@@ -99,5 +96,5 @@ def own_unfinished_runs(call: Call) -> Sequence[ListedJob]:
     """Raises: Failure."""
     listing = read_listing(call, mine=True, runs=True, finished=0)
     if listing is None:
-        raise call.usage_error("Name the jobs: the servers or the token's permissions cannot tell your runs")
+        raise call.usage_error("Name the jobs: finding your runs needs the read-job capability")
     return listing.jobs

@@ -1,4 +1,4 @@
-"""What a person at a terminal gets in addition to the output that scripts parse."""
+"""The advice that follows an error or a list."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ def test_alloc_logs_of_a_job_name_lead_to_job_logs(run: Run) -> None:
     assert "is not an allocation" in run("logs", "night", program="nomad").err
 
 
-def test_a_missing_cluster_names_dev(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    use_terminal(monkeypatch)
+def test_a_missing_cluster_names_dev(run: Run) -> None:
+    assert " dev` starts" not in run("status", program="nomad").err
     assert "`orch dev` starts a cluster" in run("status").err
 
 
@@ -87,12 +87,7 @@ def check_advice(address: str, run: Run, patch: pytest.MonkeyPatch) -> None:
         client.put("/v1/jobs", {"Job": job}, namespace=namespace)
     wait_until(lambda: len(client.get("/v1/queue", namespace="*").data) == 2, "two waiting jobs")
     weak = client.put("/v1/acl/token", {"Type": "client", "Policies": ["none"]}).data["SecretID"]
-    piped = run("status").err
-    assert piped.endswith("403 (Permission denied)\n")
-    assert len(run("queue", "-token", secret).out.splitlines()) == 2
-
-    use_terminal(patch)
-    assert run("status").err.startswith(piped + "No ACL token was sent. Set ORCH_TOKEN")
+    assert "403 (Permission denied)\nNo ACL token was sent. Set ORCH_TOKEN" in run("status").err
     assert "unknown or has expired" in run("status", "-token", "11111111-1111-1111-1111-111111111111").err
     assert "valid, but does not permit" in run("status", "-token", weak).err
     client.put("/v1/acl/policy/team", {"Name": "team", "Rules": 'namespace "research" { policy = "write" }'})
@@ -103,6 +98,8 @@ def check_advice(address: str, run: Run, patch: pytest.MonkeyPatch) -> None:
     assert run("job", "list") == run("job", "status")
     assert "add -namespace research" in run("job", "status", "ablation").err
     assert 'Did you mean "pretrain"?' in run("job", "status", "pertrain").err
+    assert "1 waiting job in other namespaces" in run("queue").out
+    use_terminal(patch)
     queue = run("queue").out
     assert max(map(len, queue.splitlines())) <= 80
     assert queue.splitlines()[2].startswith("   ")

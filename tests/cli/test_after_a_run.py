@@ -185,7 +185,7 @@ def test_logs_and_outputs_take_an_id_a_name_or_the_latest_run(person):
 
     [alloc] = person.cluster.job(first).allocations()
     for words in (alloc["ID"][:8], f"'{alloc['Name']}'", f"-job {first}"):
-        assert person.pipe(f"orch logs {words}") == (0, "epoch 1\nepoch 2 first\n", "")
+        assert person.pipe(f"orch alloc logs {words}") == (0, "epoch 1\nepoch 2 first\n", "")
 
 
 def test_lists_show_live_work_then_the_newest_few_then_a_count(person):
@@ -206,21 +206,19 @@ def test_lists_show_live_work_then_the_newest_few_then_a_count(person):
         assert "dead" not in seen.text and max(map(len, seen.lines)) <= COLUMNS
     assert person.type("orch ls -all").text.count("\nold") == 11
     assert person.type("orch ls 'old1*'").text.count("\nold") == 2
-    assert len(person.pipe("orch ls")[1].splitlines()) == 16
+    assert [len(person.pipe(line)[1].splitlines()) for line in ("orch ls", "orch ls -all")] == [13, 16]
     assert [job["GPUs"] for job in json.loads(person.pipe("orch ls -json -mine forever")[1])] == [1]
     assert person.type("orch status train").row("Status") == "Status = succeeded"
-    assert (
-        "dead (complete)" in person.pipe("orch status")[1] and "dead (complete)" in person.type("orch job status").text
-    )
+    assert "dead" not in person.pipe("orch status")[1] and "dead (complete)" in person.type("orch job status").text
 
     for line in ("orch node status", "orch node pool nodes default"):
         assert re.search(r"2 x .+ \(1 free\)", " ".join(person.type(line).text.split()))
-    assert "GPUs" not in person.pipe("orch node status")[1]
+    assert "(1 free)" in person.pipe("orch node status")[1]
 
 
 def test_a_run_that_cannot_fit_is_listed_with_numbers_and_has_not_started(person):
     job = person.start("forever.py", gpus=64)
-    wait_until(lambda: "see the placement failures" in person.pipe("orch ls")[1])
+    wait_until(lambda: "needs 64 GPUs" in person.pipe("orch ls")[1])
     for line in ("orch ls", "orch status"):
         assert person.type(line).row(job.id).endswith("needs 64 GPUs; the largest node has 2")
     seen = person.type("orch outputs")
@@ -234,7 +232,7 @@ def test_the_last_line_names_the_short_command_where_that_command_does_the_same(
     for script, name in (("echo new >fresh", "fresh"), ("echo new >notes", "notes")):
         advice = re.search(r"orch outputs sh-\w+", person.type(f"{run} sh -c '{script}'").lines[-1])[0]
         assert person.type(advice).code == 0 and (person.directory / name).read_text() == "new\n"
-    assert "orch job outputs -new " in person.pipe(f"{run} touch piped")[2]
+    assert "orch outputs touch-" in person.pipe(f"{run} touch piped")[2]
     assert "orch job outputs -new " in person.type(f"{run} -output named touch named unnamed").lines[-1]
 
 

@@ -15,7 +15,7 @@ from shutil import which
 import pytest
 
 from orch.cli.completion import SCRIPTS, complete
-from tests.support.cli import Run, use_terminal
+from tests.support.cli import Run
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -71,7 +71,7 @@ def test_a_service_is_run_followed_and_stopped(run: Run, tmp_path: Path) -> None
     assert run("alloc", "status", "-t", "{{.ClientStatus}} {{.TaskGroup}}", "life.g[0]").out == "running g\n"
     assert "Client Status       = running" in run("status", "life.g[0]").out
     assert run("job", "stop", "life").code == 0
-    assert "dead (stopped)" in run("status", "life").out
+    assert "= stopped" in run("status", "life").out
 
 
 @pytest.mark.parametrize("status", ["running", "failed"])
@@ -177,14 +177,12 @@ def test_following_the_logs_keeps_the_two_streams_apart_until_the_task_exits(run
     assert ran.code == 1 and ran.err.startswith("Error: cannot read the logs: ")
 
 
-def test_job_logs_print_one_attempt_after_the_other(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_job_logs_print_one_attempt_after_the_other(run: Run, tmp_path: Path) -> None:
     for script in ("seq 3000", "printf last"):
         assert run("job", "run", "-wait", job_file(tmp_path, "twice", script, type="batch")).code == 0
-    piped = [f"g[0] main | {line}" for line in (*range(1, 3001), "last")]
-    assert run("job", "logs", "twice").out.splitlines() == run("job", "logs", "-f", "twice").out.splitlines() == piped
-    use_terminal(monkeypatch)
     first = [f"g[0] main (version 0, attempt 1) | {number}" for number in range(1, 3001)]
     assert run("job", "logs", "twice").out.splitlines() == [*first, "g[0] main (version 1, attempt 1) | last"]
+    assert run("job", "logs", "-f", "twice") == run("job", "logs", "twice")
 
 
 def test_a_placement_failure_is_explained_and_exits_with_code_2(run: Run, tmp_path: Path) -> None:

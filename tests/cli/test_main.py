@@ -54,10 +54,10 @@ def test_an_unknown_command_suggests_the_closest_match(run: Run) -> None:
     assert run("job", "stauts").err == "orch job has no command 'stauts'. Did you mean 'status'?\n"
 
 
-def test_an_unreachable_server_is_a_one_line_error(run: Run) -> None:
+def test_an_unreachable_server_is_an_error_with_one_line_of_advice(run: Run) -> None:
     ran = run("status")
     assert ran.code == 1
-    assert ran.err.count("\n") == 1
+    assert ran.err.count("\n") == 2
     assert "no server responds at http://127.0.0.1:9" in ran.err
 
 
@@ -127,7 +127,7 @@ def test_help_examples_are_valid_command_lines(name: str, words: str) -> None:
 @pytest.mark.parametrize("name", tree.UNSUPPORTED)
 def test_unsupported_commands_are_hidden_and_fail(run: Run, name: str) -> None:
     *group, last = name.split()
-    assert f"\n  {last} " not in run(*group, "-h").out
+    assert f"\n  {last} " not in run(*group, "-help").out
     for more in ((), ("-h",), ("x", "-json")):
         ran = run(*name.split(), *more)
         assert (ran.code, ran.out) == (1, "")

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from orch.cli.command import Call
 from orch.sdk.client.sync_client import Client
 from tests.cli.job_files import NO_RESTART, NO_RETRY, job
 from tests.support.cli import Run
@@ -63,7 +62,6 @@ def test_a_crash_loop_is_in_the_overview_and_the_status(
     assert "Exit Code: 2" in run("overview").out
     problem = r"\(crash loop\): restarted \d+ times; Exit Code: 2\n +orch alloc logs -stderr \w+ main\n"
     assert re.search(problem, run("job", "status", "o-loop").out)
-    monkeypatch.setattr(Call, "is_terminal", True)
     assert re.search(rf"o-loop is degraded: \S+ {problem}", run("status").out)
     run("job", "stop", "-purge", "-detach", "o-loop")
 

@@ -102,11 +102,11 @@ def test_a_run_that_waited_says_what_it_got_once_it_is_placed(hosts, tmp_path):
     with subprocess.Popen(command, cwd=tmp_path, env=env, text=True, **pipes) as process:
         first = next_message(process.stderr)
         holder.stop()
-        placed = next((line for line in process.stderr if line.startswith("Placed")), "")
-        hosts.cluster.job(first.split()[3]).stop()
+        placed = next((line for line in process.stderr if line.startswith("Running")), "")
+        hosts.cluster.job(placed.split()[3]).stop()
         process.stderr.read()
-    assert re.fullmatch(r"Running as job \S+\n", first)
-    assert re.fullmatch(r"Placed on n[12] with 1 GPU \(Fake H200\), 1 CPU and 200 MiB of memory\n", placed)
+    assert re.fullmatch(r"Queued as job \S+: .+\n", first)
+    assert re.fullmatch(r"Running as job \S+ on n[12] with 1 GPU \(Fake H200\), 1 CPU and 200 MiB of memory\n", placed)
 
 
 @pytest.mark.parametrize(

@@ -155,7 +155,7 @@ def test_a_webhooks_link_leads_to_the_cause_and_the_log(
             logs = researcher("job", "logs", job)
             assert LAST_WORDS in logs
             assert XID in researcher("alloc", "status", bad["ID"][:8])
-            assert researcher("logs", bad["ID"][:8]).endswith("rank 0 trains in attempt 1\n")
+            assert researcher("alloc", "logs", bad["ID"][:8]).endswith("rank 0 trains in attempt 1\n")
             assert "Permission denied" in stranger("job", "logs", job, code=1)
 
         in_the_terminal()

@@ -44,7 +44,7 @@ NAMED: Final = {
         "operator raft state -last-index"
     ),
     "server/history/test_run_list.py::test_the_flags_of_logs_outputs_ls_and_cancel": (
-        "logs -f -stderr -stdout -n -tail -c -group -task -job -item -verbose, ls -all -mine -json, "
+        "logs -f -stderr -stdout -n -tail -c -group -task -item, ls -all -mine -json, "
         "outputs -list -edits -checkpoint -generation -item-directories -o, stop -all, cancel -all -dry-run -yes"
     ),
     "server/history/test_backup.py::test_a_backup_moves_to_new_hosts_and_the_other_store": (

@@ -14,7 +14,6 @@ from typing import Final
 
 import pytest
 
-from orch.cli.command import Call
 from orch.cli.main import main
 from orch.model.values import SECOND
 from orch.node.health.checks import CheckResult
@@ -77,8 +76,6 @@ def test_a_failing_check_shows_everywhere(
     assert main(("service", "info", "other"), program="orch") == 1
     assert "No registration" in shown("service", "info", "-passing", "api")
     assert f"Problems\napi.g[0] (failing check): {problem['Message']}\n" in shown("job", "status", "api")
-    assert shown("status").startswith("ID ") and "degraded" not in shown("status")
-    monkeypatch.setattr(Call, "is_terminal", True)
     screen = shown("status")
     assert screen.startswith("Cluster  1 server; nodes: 1 ready; jobs: 1 degraded\n")
     assert "api is degraded: api.g[0] (failing check)" in screen and "\napi  degraded " in screen

@@ -1,5 +1,7 @@
 """The logs of an endpoint's replicas outlive the replicas, their nodes and their allocations."""
 
+import re
+
 import pytest
 
 import orch
@@ -70,7 +72,8 @@ def test_only_the_last_replicas_stay_also_after_the_end_of_the_job(service, monk
         serve_once(service, word)
         collect_allocations(service)
     assert len(world.row(service.name).logs) == 2
-    assert printed(service, "job", service.name) == "main[0] main | two TWO\nmain[0] main | three THREE\n"
+    prefix = r"main\[0\] main \(\w{8}\) \| "
+    assert re.fullmatch(f"{prefix}two TWO\n{prefix}three THREE\n", printed(service, "job", service.name))
     handle = orch.JobHandle(service.client, service.name, service.namespace)
     assert list(handle.logs()) == ["two TWO", "three THREE"]
 

@@ -15,7 +15,6 @@ import orch
 from orch.model.spec.load import load
 from orch.model.values import SECOND
 from tests.support.cli import run as run
-from tests.support.cli import use_terminal
 from tests.support.marks import needs_isolation
 from tests.support.projects import git, package, release, write
 from tests.support.secured import job_of, shell_task
@@ -96,11 +95,10 @@ def test_a_job_file_bounds_the_queue_and_the_bodies(cluster, tmp_path):
 def test_the_status_commands_name_a_sleeping_endpoint(cluster, cli, monkeypatch):
     endpoint = orch.EndpointHandle(cluster.submit(endpoint_job("idle", MinReplicas=0)))
     assert "sleeping" not in cli("status") + cli("job", "status", "idle")
-    wait_until(lambda: "running (sleeping)" in cli("status"), interval=0.2)
+    wait_until(lambda: "running (sleeping)" in cli("job", "status"), interval=0.2)
     shown = " ".join(cli("job", "status", "idle").split())
     assert "Status = running (sleeping)" in shown and f"URL = {endpoint.url}" in shown
     assert "sleeping" not in cli("status", program="nomad") + cli("status", "idle", program="nomad")
-    use_terminal(monkeypatch)
     assert "jobs: 1 sleeping" in cli("status") and "Needs attention" not in cli("status")
     endpoint.job.stop()
     assert "sleeping" not in cli("status") + cli("job", "status", "idle")

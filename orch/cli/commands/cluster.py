@@ -110,7 +110,7 @@ def up(call: Call) -> None:
         directory = Contexts(call.environment).directory / context
         call.say(f"Context: {context}. Back up {directory}: it has the management token and the CA's key")
         warn_of_overrides(call)
-    elif running.has_acl and call.on("acl") and call.is_terminal:
+    elif running.has_acl and call.on("acl"):
         call.say(f"If the cluster has no management token yet, `{call.program} acl bootstrap` creates the first.")
 
 

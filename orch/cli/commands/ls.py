@@ -16,7 +16,7 @@ from orch.sdk.client import api
 
 @command(
     "[options] [<name or pattern>]",
-    switch("all", "On a terminal, also list the older finished jobs."),
+    switch("all", "Also list the older finished jobs."),
     switch("mine", "List only the jobs that you have submitted."),
     JSON,
     takes=(0, 1),
@@ -24,8 +24,8 @@ from orch.sdk.client import api
 def ls(call: Call) -> None:
     """List runs and other jobs: those that are unfinished, and then the newest finished jobs.
 
-    Each row has the job's state, duration, GPUs and command, and why the job has failed or waits. A terminal shows the
-    ten newest finished jobs and a count. A pipe and -json get all jobs.
+    Each row has the job's state, duration, GPUs and command, and why the job has failed or waits. The list has the ten
+    newest finished jobs and a count; -all and -json list all jobs.
     """
     word = call.args[0] if call.args else ""
     listing = _read(call, word)
@@ -35,8 +35,7 @@ def ls(call: Call) -> None:
         return
     if word and not listing.jobs:
         raise Failure(f'No job matches "{word}"; `{call.program} ls` lists the jobs')
-    if listing.jobs or call.is_terminal:
-        show_listing(call, listing, all_of_them=ls_all(call, *("-mine",) * call.on("mine"), *call.args))
+    show_listing(call, listing, all_of_them=ls_all(call, *("-mine",) * call.on("mine"), *call.args))
 
 
 def ls_all(call: Call, *words: str) -> str:
@@ -51,16 +50,14 @@ def ls_line(call: Call, *words: str, flags: tuple[str, ...] = ()) -> str:
 
 
 def _read(call: Call, word: str) -> JobListing:
-    is_short = call.is_terminal and not (call.on("all") or call.on("json"))
+    is_short = not (call.on("all") or call.on("json"))
     limits = {"unfinished": SHOWN_UNFINISHED, "finished": SHOWN_FINISHED} if is_short else {}
     listing = read_listing(call, match=word or None, mine=call.on("mine"), details=True, **limits)
     if listing is not None:
         return listing
     with call.trying("Error: cannot list the jobs"):
         call.send(api.get_jobs(per_page=1))  # a rejected token gets the usual advice
-    raise Failure(
-        f"Error: this list needs the read-job capability, and servers of this release; try `{call.program} job status`"
-    )
+    raise Failure(f"Error: this list needs the read-job capability; try `{call.program} job status`")
 
 
 def _as_json(job: msgspec.Struct) -> dict[str, object]:

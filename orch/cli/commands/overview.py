@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from itertools import count, pairwise
+from itertools import count
 from typing import Final, NamedTuple, TypedDict
 
 from orch.cli.command import JSON, Call, command, option
@@ -25,17 +25,11 @@ from orch.cli.display.render import age, short, table, wrapped
 from orch.cli.display.terminal import control
 from orch.cli.failure import Failure
 from orch.model import responses
-from orch.model.errors import Forbidden, NotFound, OrchError
+from orch.model.errors import OrchError
 from orch.sdk.client import api
 
-RECENT: Final = 10 * 60 * 10**9
-MOST_FAILURES: Final = 10
 MOST_NODES: Final = 10
 LABEL_WIDTH: Final = 13
-LIVE: Final = ("pending", "running")
-INTENDED: Final = ("success", "stopped", "superseded", "drained", "preempted", "displaced", "gang")
-"""The termination reasons that are no failure of the allocation."""
-MINUTE: Final = 60 * 10**9
 QUEUES: Final = {
     "nomad.broker.total_ready": "waiting",
     "nomad.broker.total_unacked": "at work",
@@ -91,48 +85,13 @@ class _Activity(TypedDict):
     Queued: int
 
 
-def _activity(call: Call) -> _Activity:
-    try:
-        counted: _Activity = call.client.get("/v1/ui/activity", namespace="*").data
-    except (Forbidden, NotFound):
-        return activity_from_lists(call)
-    return counted
-
-
-def activity_from_lists(call: Call) -> _Activity:
-    """For a server of release 0.5.0, which does not count."""
-    jobs = call.read(api.get_jobs(namespace="*"))
-    allocs = call.send(api.get_allocations(namespace="*"))
-    minute_ago = time.time_ns() - MINUTE
-    return {
-        "Jobs": dict(Counter(one["Status"] for one in jobs)),
-        "Allocations": dict(Counter(one["ClientStatus"] for one in allocs)),
-        "LastMinute": {
-            "started": sum(one["CreateTime"] > minute_ago for one in allocs),
-            "ended": sum(one["ClientStatus"] not in LIVE and one["ModifyTime"] > minute_ago for one in allocs),
-        },
-        "Failures": _failures(allocs),
-        "Busiest": Counter(one["NodeName"] for one in allocs if one["ClientStatus"] in LIVE).most_common(MOST_FAILURES),
-        "IdleJobs": [],
-        "Queued": len(call.optional(api.get_queue(namespace="*")) or ()),
-    }
-
-
-def _gauges(call: Call) -> Mapping[str, float]:
-    try:
-        found: Mapping[str, float] = call.client.get("/v1/ui/gauges").data
-    except OrchError:  # a server of release 0.5.0 has only the whole metrics
-        metrics = call.optional(api.get_metrics(leader=True, node_id="none"))
-        return {one["Name"]: one["Value"] for one in (metrics and metrics["Gauges"]) or ()}
-    return found
-
-
 def _fetch(call: Call) -> tuple[_Overview, list[NodeLoad]]:
     """Query the cluster once. The loads lack the allocations, which `with_hidden_allocations` adds."""
     with call.trying("Error: cannot get the cluster"):
-        activity = _activity(call)
+        activity: _Activity = call.client.get("/v1/ui/activity", namespace="*").data
         nodes = call.send(api.get_nodes(resources=True))
-    gauges = {name.removeprefix("nomad."): int(value) for name, value in _gauges(call).items()}
+        measured: Mapping[str, float] = call.client.get("/v1/ui/gauges").data
+    gauges = {name.removeprefix("nomad."): int(value) for name, value in measured.items()}
     loads = node_loads(nodes)
     seen: _Overview = {
         "Address": call.client.address,
@@ -153,32 +112,6 @@ def _fetch(call: Call) -> tuple[_Overview, list[NodeLoad]]:
         "Queued": activity["Queued"],
     }
     return seen, loads
-
-
-def _failures(allocs: Sequence[responses.AllocationListStub]) -> list[_Failure]:
-    """Allocations that recently failed or are in a crash loop, newest first."""
-    since = time.time_ns() - RECENT
-    ended = ((one, one["Termination"]) for one in allocs if "Termination" in one and one["ModifyTime"] > since)
-    found = [(one, how["Message"]) for one, how in ended if how["Reason"] not in INTENDED]
-    found += [(one, why) for one in allocs if one["ClientStatus"] in LIVE and (why := _crash_loop(one, since))]
-    found.sort(key=lambda pair: -pair[0]["ModifyTime"])
-    return [
-        {"ID": one["ID"], "Name": one["Name"], "Node": one["NodeName"], "Time": one["ModifyTime"], "Why": why}
-        for one, why in found[:MOST_FAILURES]
-    ]
-
-
-def _crash_loop(alloc: responses.AllocationListStub, since: int) -> str:
-    """Describe a task that its restart policy has restarted repeatedly and recently; empty if there is none."""
-    for task, state in (alloc["TaskStates"] or {}).items():
-        crashes = [
-            cause
-            for cause, event in pairwise(state["Events"] or ())
-            if event["Type"] == "Restarting" and event["RestartReason"]  # a requested restart has no reason
-        ]
-        if len(crashes) > 1 and crashes[-1]["Time"] > since:
-            return f"crash loop: task {task} restarted {state['Restarts']} times; {crashes[-1]['DisplayMessage']}"
-    return ""
 
 
 def _counts(counts: Mapping[str, int]) -> str:

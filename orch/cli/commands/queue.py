@@ -49,7 +49,7 @@ def list_queue(call: Call) -> None:
     else:
         call.say(table(rows))
         print_next_token(call, token)
-    if call.is_terminal and call.namespace != "*" and not call.text("job"):
+    if call.namespace != "*" and not call.text("job"):
         _print_other_namespaces(call)
 
 

@@ -150,7 +150,7 @@ def _run_program(call: Call) -> int:
         _suggest_resume(call, job)
     else:
         name_published(call, job)
-    if note := _left_note(call, stored):
+    if note := stored.left_note:
         call.warn(note)
     if stream_error:
         raise Failure(stream_error, code=code or 1)
@@ -169,17 +169,13 @@ def _collect(call: Call, job: JobHandle) -> Stored:
     return Stored()
 
 
-def _left_note(call: Call, stored: Stored) -> str:
-    return stored._replace(prefers_short_command=call.is_terminal and call.stderr.isatty()).left_note
-
-
 def name_left_files(call: Call, job: JobHandle) -> None:
     """Name the new and the edited files of a run that was stopped."""
     from orch.sdk.launch.downloads.outputs import describe
 
     with suppress(OrchError, KeyboardInterrupt):
         is_stopping = any(alloc["ClientStatus"] == "running" for alloc in job._allocations())
-        if note := _left_note(call, describe(job.client, (job.namespace, job.id), outage_seconds=0)):
+        if note := describe(job.client, (job.namespace, job.id), outage_seconds=0).left_note:
             call.warn(note)
         elif is_stopping:
             call.warn(f"Once the run has stopped, `{call.program} job outputs {job.id}` names its new and edited files")

@@ -69,7 +69,9 @@ def info(call: Call) -> None:
         return
     if call.prints_data(found):
         return
-    call.say(_details(found, health) if call.on("verbose") else _instances(found, health if call.is_terminal else {}))
+    call.say(
+        _details(found, health) if call.on("verbose") else _instances(found, {} if call.program == "nomad" else health)
+    )
     print_next_token(call, meta.next_token)
 
 

@@ -38,13 +38,12 @@ def status(call: Call) -> int | None:
     """List jobs, or look up any object by ID prefix.
 
     The ID may belong to a job, allocation, node, evaluation, deployment, volume, CSI plugin or namespace, and a run
-    may be given by its name. On a terminal, the list is that of `ls`, after the state of the cluster and what needs
-    attention.
+    may be given by its name. The list is that of `ls`, after the state of the cluster and what needs attention.
     """
     if not call.args:
         for problem in graded_problems(call):
             call.warn(call.colour(problem.text, "31" if problem.is_critical else "33"))
-        if not (_is_for_a_person(call) and _show_summary(call)):
+        if not (_uses_plain_words(call) and _show_summary(call)):
             from orch.cli.commands.job.status import show_list
 
             show_list(call)
@@ -68,12 +67,12 @@ def status(call: Call) -> int | None:
     return _show(call, KINDS[(exact or list(matches))[0]], (wanted,))
 
 
-def _is_for_a_person(call: Call) -> bool:
-    return call.is_terminal and call.program != "nomad" and not (call.on("json") or call.text("t"))
+def _uses_plain_words(call: Call) -> bool:
+    return call.program != "nomad" and not (call.on("json") or call.text("t"))
 
 
 def _show_summary(call: Call) -> bool:
-    """False if the servers or the token's permissions allow only the list of `job status`."""
+    """False if the token's permissions allow only the list of `job status`."""
     from orch.cli.commands.ls import ls_all
     from orch.cli.display import attention, job_listing
     from orch.cli.run_lookup import read_listing
@@ -104,7 +103,7 @@ def _show(call: Call, name: str, arguments: tuple[str, ...]) -> int | None:
     parsed = parse(shown.flags, arguments)
     flags = {**parsed.flags, **call.parsed.flags}
     call.name, call.parsed = name, parsed._replace(flags=flags)
-    if name == KINDS["jobs"] and _is_for_a_person(call):
+    if name == KINDS["jobs"] and _uses_plain_words(call):
         from orch.cli.commands.job.status import show_job
 
         show_job(call, arguments[0], is_plain=True)

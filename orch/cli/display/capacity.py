@@ -59,15 +59,16 @@ def with_hidden_allocations(call: Call, loads: list[NodeLoad]) -> list[NodeLoad]
 
 
 def gpu_cells(call: Call) -> dict[str, str] | None:
-    """By node ID, such as `8 x A100 (3 free)`. None if a list gets no such column: scripts match on the columns."""
-    if not call.is_terminal or call.program == "nomad":
+    """By node ID, such as `8 x A100 (3 free)`. None under the name `nomad`, and without permission."""
+    if call.program == "nomad":
         return None
     try:
         columns = call.client.get("/v1/ui/capacity").data["Columns"]
     except OrchError:
         return None
-    models = columns.get("GPUModels") or columns["GPUs"]  # a server of release 0.5.0 has only the number
-    rows = zip(columns["ID"], columns["Status"], models, columns["GPUs"], columns["GPUsReserved"], strict=True)
+    rows = zip(
+        columns["ID"], columns["Status"], columns["GPUModels"], columns["GPUs"], columns["GPUsReserved"], strict=True
+    )
     return {
         node_id: f"{model} ({total - held} free)" if total and status == "ready" else str(model or 0)
         for node_id, status, model, total, held in rows

@@ -24,17 +24,20 @@ BLANK: Final = "-"
 
 
 def show_listing(call: Call, listing: JobListing, *, all_of_them: str) -> None:
-    """`all_of_them` is the command that also lists the jobs that are left out."""
+    """`all_of_them` is the command that also lists the jobs that are left out.
+
+    Only the table goes to standard output, so that the reader of `ls | grep` still learns that the list is cut.
+    """
     if not listing.jobs:
-        call.say(f"No jobs. `{call.program} run python train.py` starts a run.")
+        call.warn(f"No jobs. `{call.program} run python train.py` starts a run.")
         return
     call.say(job_table(call, listing.jobs))
     if (total := sum(listing.counts.values()) + listing.collected_count) > len(listing.jobs):
-        call.say(f"\nShowing {len(listing.jobs)} of {total} jobs. `{all_of_them}` lists all.")
+        call.warn(f"\nShowing {len(listing.jobs)} of {total} jobs. `{all_of_them}` lists all.")
 
 
 def job_table(call: Call, jobs: Sequence[ListedJob]) -> str:
-    """On a terminal, a cause is below its row. A pipe gets one line for each job."""
+    """A cause is too wide for a terminal's row, and goes below the row. A pipe gets one line for each job."""
     columns: dict[str, Callable[[ListedJob], str]] = {"ID": lambda job: job.id}
     if any(map(_own_name, jobs)):
         columns["Name"] = _own_name
@@ -49,15 +52,15 @@ def job_table(call: Call, jobs: Sequence[ListedJob]) -> str:
         "Submitted": lambda job: age(job.submit_time),
         "Command": _command,
     }
-    if not call.is_terminal:
-        columns["Cause"] = _cause
     rows = [list(columns), *([one_line(cell(job)) or BLANK for cell in columns.values()] for job in jobs)]
-    if not call.is_terminal:
-        return table(rows)
-    width = max(shutil.get_terminal_size().columns, NARROWEST)
     shortages = _shortages(call, jobs)
-    notes = [one_line(shortages.get((job.namespace, job.id)) or _cause(job)) for job in jobs]
-    return "\n".join(fitted(rows, width, empty=BLANK, notes=notes))
+    causes = [one_line(shortages.get((job.namespace, job.id)) or _cause(job)) for job in jobs]
+    if not call.is_terminal and not any(causes):
+        return table(rows)
+    if not call.is_terminal:
+        return table([*row, cause or BLANK] for row, cause in zip(rows, ["Cause", *causes], strict=True))
+    width = max(shutil.get_terminal_size().columns, NARROWEST)
+    return "\n".join(fitted(rows, width, empty=BLANK, notes=causes))
 
 
 def _shortages(call: Call, jobs: Sequence[ListedJob]) -> dict[tuple[str, str], str]:

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from math import ceil
 from threading import Event, Thread
-from typing import TYPE_CHECKING, Any, Final, Self, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from orch.cli.command import Call
 from orch.cli.runs import run_fit
@@ -24,7 +24,9 @@ if TYPE_CHECKING:
     from orch.sdk.jobs.progress import Progress
 
 PLACEMENT_SECONDS: Final = 3.0
-"""How long the first line waits for the scheduler."""
+"""How long a warning waits for the scheduler."""
+QUIET_START_SECONDS: Final = 10.0
+"""For this long, a log gets no line about the steps through which every run passes."""
 POLL_SECONDS: Final = 0.05
 WAITING_POLL_SECONDS: Final = 2.0
 QUEUE_POLL_SECONDS: Final = 1.0
@@ -32,34 +34,32 @@ _NEVER: Final = (None, "0001-01-01T00:00:00Z")
 INFEASIBLE: Final = "infeasible"
 """A reason of the queue. Its module imports the job model, which takes longer than a small run."""
 _OUTAGE: Final = "outage"
+_SCHEDULING: Final = "waiting for the scheduler"
+_PREPARING: Final = "a node is preparing the run"
 GIB: Final = run_fit.GIB
 
 
 def announce(call: Call, job: JobHandle, settings: RunSettings, *, into: ExitStack) -> None:
-    """Name the job, and its resources if they depend on its nodes. On a terminal, return once the run has started.
-
-    Programs read the job's ID from the first line of a redirected stderr, so that line is the same for a run that
-    waits. Such a run gets a further line once it is placed, at the latest when `into` closes.
-    """
-    line = f"Running as job {job.id}"
+    """Name the job and say why it waits, until it has started. Name its resources if they depend on its nodes."""
     has_devices = any(map(settings.get, ("gpus", "gpu_memory", "tpus", "fpgas")))
-    if call.stderr.isatty() and job.home is None:
-        with _QueuedLine(call, job.id) as queued_line:
-            has_started = _await_start(call, job, queued_line)
-            if has_started:
-                queued_line.erase()
-        if has_started:
-            call.warn(f"{line} {_placement(job) if has_devices else ''}".rstrip())
+    if job.home is not None:
+        _announce_overflow(call, job, has_devices=has_devices, into=into)
         return
-    if not has_devices:
-        call.warn(line)
-        warn_if_unfit(call, job)
-        return
-    _await_scheduler(job)
-    placement = _placement(job)
-    call.warn(f"{line} {placement}".rstrip())
-    if not placement:
-        warn_if_unfit(call, job)
+    line = _DrawnLine(call, job.id) if call.stderr.isatty() else _LoggedLines(call, job.id)
+    has_started = False
+    try:
+        has_started = _await_start(call, job, line)
+    finally:
+        line.close(has_started=has_started)
+    if has_started:
+        call.warn(f"Running as job {job.id} {_placement(job) if has_devices else ''}".rstrip())
+
+
+def _announce_overflow(call: Call, job: JobHandle, *, has_devices: bool, into: ExitStack) -> None:
+    """A run that may go to another region is not awaited. Its devices get a line, at the latest when `into` closes."""
+    call.warn(f"Submitted as job {job.id}")
+    warn_if_unfit(call, job)
+    if has_devices:
         over = Event()
         announcer = Thread(target=_announce_later, args=(call, job, over), daemon=True)
         announcer.start()
@@ -87,42 +87,71 @@ def _await_scheduler(job: JobHandle) -> bool:
 
 
 @final
-class _QueuedLine:
-    """The terminal's last line while a run waits. The line stays on the screen unless it is erased."""
+class _DrawnLine:
+    """The terminal's last line while a run waits. The line stays on the screen unless the run starts."""
 
     def __init__(self, call: Call, job_id: str) -> None:
         self._call = call
         self._text = f"Queued as job {job_id}"
-        self._is_drawn = False
-
-    def __enter__(self) -> Self:
         self._draw(self._text)
-        return self
 
-    def __exit__(self, *_: object) -> None:
-        if self._is_drawn:
+    def is_due(self, reason: str) -> bool:
+        return True
+
+    def close(self, *, has_started: bool) -> None:
+        if has_started:
+            self._erase()
+        else:
             self._call.warn()
 
     def explain(self, reason: str, *, stays: bool = False) -> None:
         """A reason that `stays`, or that is too long to be erased, gets a line of its own."""
-        self.erase()
+        self._erase()
         text = f"{self._text}: {reason}"
         if stays or len(text) >= shutil.get_terminal_size().columns:
             self._call.warn(reason if stays else text)
             text = self._text
         self._draw(text)
 
-    def erase(self) -> None:
+    def _erase(self) -> None:
         self._call.stderr.write_raw(b"\r\x1b[K")
-        self._is_drawn = False
 
     def _draw(self, text: str) -> None:
         self._call.stderr.write(text)
         self._call.stderr.flush()
-        self._is_drawn = True
 
 
-def _await_start(call: Call, job: JobHandle, line: _QueuedLine) -> bool:
+@final
+class _LoggedLines:
+    """What `_DrawnLine` says, for a stream that cannot erase: a line for each reason."""
+
+    def __init__(self, call: Call, job_id: str) -> None:
+        self._call = call
+        self._text = f"Queued as job {job_id}"
+        self._quiet_until = time.monotonic() + QUIET_START_SECONDS
+        self._has_named_job = False
+
+    def is_due(self, reason: str) -> bool:
+        return reason not in (_SCHEDULING, _PREPARING) or time.monotonic() >= self._quiet_until
+
+    def close(self, *, has_started: bool) -> None:
+        if not has_started:
+            self._name_job()
+
+    def explain(self, reason: str, *, stays: bool = False) -> None:
+        """A reason that `stays` is a sentence of its own."""
+        if stays:
+            self._name_job()
+        self._call.warn(reason if stays else f"{self._text}: {reason}")
+        self._has_named_job = True
+
+    def _name_job(self) -> None:
+        if not self._has_named_job:
+            self._call.warn(self._text)
+        self._has_named_job = True
+
+
+def _await_start(call: Call, job: JobHandle, line: _DrawnLine | _LoggedLines) -> bool:
     """Show each new reason for the wait. Returns whether the run has started; if not, the run has ended."""
     index, seconds, shown = 0, POLL_SECONDS, ""
     while True:
@@ -134,6 +163,8 @@ def _await_start(call: Call, job: JobHandle, line: _QueuedLine) -> bool:
             if progress.job["Status"] == "dead" or progress.job["Stop"]:
                 return False
             reason = _reason(job, progress)
+            if not line.is_due(reason):
+                reason = shown
             if reason != shown:
                 line.explain(_why_unfit(call, job) if reason == INFEASIBLE else reason, stays=reason == INFEASIBLE)
         except SystemFailure as error:
@@ -149,7 +180,7 @@ def _await_start(call: Call, job: JobHandle, line: _QueuedLine) -> bool:
 def _reason(job: JobHandle, progress: Progress) -> str:
     """Why the run has not started, or `INFEASIBLE`."""
     if not progress.is_waiting:
-        return "a node is preparing the run" if progress.newest else "waiting for the scheduler"
+        return _PREPARING if progress.newest else _SCHEDULING
     with suppress(Forbidden):
         if queued := _queued(job):
             return INFEASIBLE if queued["Reason"] == INFEASIBLE else queued["Message"]

@@ -5,7 +5,6 @@ import pytest
 from orch.cli import run_lookup
 from tests.cli.commands.responses import record_requests, respond, with_fields
 from tests.support.cases import cases
-from tests.support.cli import use_terminal
 from tests.support.secured import job_of, shell_task
 
 BOTH = pytest.mark.parametrize("stop", ["cancel", "stop -detach"])
@@ -125,11 +124,9 @@ def test_nomads_commands_take_no_name(member, line, program):
     assert not member.stopped()
 
 
-def test_only_a_terminal_gets_the_short_report_of_a_stopped_run(member, monkeypatch):
-    piped, typed, detached, long = (member.queue(name).id for name in "abcd")
+def test_only_stop_gives_the_short_report_of_a_stopped_run(member):
+    typed, detached, long = (member.queue(name).id for name in "abc")
     member.submit("web", NodePool="empty")
-    assert "Stopped " not in member(f"stop {piped}").out
-    use_terminal(monkeypatch)
     assert member(f"stop {typed}").out == f"Stopped {typed}\n"
     for line in (f"stop -detach {detached}", f"job stop {long}", "stop web"):
         assert "Stopped " not in member(line).out
@@ -184,6 +181,5 @@ def test_items_are_those_of_the_unfinished_array_and_all_takes_no_items(member):
     assert job.progress().failed == 2
 
 
-def test_verbose_follows_the_evaluation_of_a_stopped_run(member, monkeypatch):
-    use_terminal(monkeypatch)
+def test_verbose_follows_the_evaluation_of_a_stopped_run(member):
     assert "Stopped " not in member(f"stop -verbose {member.queue('a').id}").out

@@ -38,14 +38,13 @@ def test_the_flags_choose_the_streams_and_their_ends(member):
     assert "whole log" in member("logs -item 0 -tail talk", code=1).err
 
 
-def test_an_allocation_keeps_the_meaning_of_alloc_logs(member):
+def test_only_nomad_takes_an_allocation(member):
     (alloc,) = finished(member, shell_task(TALK)).allocations()
-    for words in (alloc["ID"][:8], "talk.g[0]", "-job talk"):
-        assert member(f"logs {words}") == (0, "one\ntwo\n", "")
+    for word, quoted in ((alloc["ID"][:8], alloc["ID"][:8]), ("talk.g[0]", "'talk.g[0]'")):
+        assert f"use `orch alloc logs {quoted}`" in member(f"logs {word}", code=1).err
+    assert "No job(s) with prefix" in member("logs decaffed", code=1).err
     assert member(f"logs {alloc['ID']}", program="nomad").out == "one\ntwo\n"
     member("logs talk", code=1, program="nomad")
-    assert "-n has no effect without -tail" in member("logs -n 1 -job talk").err
-    assert "not of an allocation" in member("logs -item 0 -job talk", code=1).err
 
 
 def test_a_job_whose_id_looks_like_an_allocations_is_found(member):
@@ -153,7 +152,7 @@ def test_following_outlasts_the_allocations_unless_the_job_is(member, given, mon
 
     monkeypatch.setattr(logs, "DISCOVERY_SECONDS", 0)
     monkeypatch.setattr(logs, "_has_finished", finishes_at_the_second_poll)
-    assert (member("job logs -f -stdout talk").out, len(asked)) == ("g[0] t | a\n", polls)
+    assert member("job logs -f -stdout talk").out.endswith(" | a\n") and len(asked) == polls
 
 
 def test_the_ended_replicas_of_an_endpoint_come_first_and_only_once(member, given, monkeypatch):
@@ -166,13 +165,9 @@ def test_the_ended_replicas_of_an_endpoint_come_first_and_only_once(member, give
         return reply._replace(data=[ended, collected]) if params.get("ended_replicas") else reply
 
     monkeypatch.setattr(orch.Client, "request", with_history)
-    assert member("logs -stdout talk").out.replace("g[0] t | ", "").split() == ["collected", "ended", "live"]
-
-
-def test_a_token_that_cannot_list_allocations_gets_the_error_of_alloc_logs(member, monkeypatch):
-    member.submit("decaffed", Type="batch", NodePool="empty")
-    respond(monkeypatch, "/v1/allocations", orch.Forbidden("Permission denied"))
-    assert "Permission denied" in member("logs decaffed", code=1).err
+    assert member("logs -stdout talk").out.splitlines() == [
+        f"g[0] t ({name[:8]}) | {name}" for name in ("collected", "ended", "live")
+    ]
 
 
 def test_one_hexadecimal_digit_and_a_name_with_brackets_are_names_of_jobs(member):

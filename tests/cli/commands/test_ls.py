@@ -39,53 +39,46 @@ def test_a_name_a_prefix_a_pattern_and_mine_filter_the_list(member):
     assert {row["Namespace"] for row in rows(member("ls -namespace '*'").out)} == {member.namespace}
 
 
-def test_only_a_terminal_gets_a_short_list(member, monkeypatch):
+def test_a_list_is_short_and_says_so_on_stderr(member, monkeypatch):
     monkeypatch.setattr(ls, "SHOWN_FINISHED", 1)
     monkeypatch.setattr(job_listing, "SHOWN_FINISHED", 1)
     live, old, new = (member.queue(name) for name in ("live", "old", "new"))
     for job in (old, new):
         member.stop(job)
-    assert len(rows(member("ls").out)) == 3
-    use_terminal(monkeypatch)
     scope = f"-namespace {member.namespace}"
     for line, advice in (("ls -mine", "ls -all -mine"), (f"status {scope}", f"ls -all {scope}")):
-        shown = member(line).out
-        assert re.findall(r"(?m)^\w+-[0-9a-f]{12}", shown) == [live.id, new.id]
-        assert shown.endswith(f"Showing 2 of 3 jobs. `orch {advice}` lists all.\n")
-    everything = member("ls -all").out
-    assert old.id in everything and "Showing" not in everything
+        shown = member(line)
+        assert re.findall(r"(?m)^\w+-[0-9a-f]{12}", shown.out) == [live.id, new.id]
+        assert shown.err.endswith(f"Showing 2 of 3 jobs. `orch {advice}` lists all.\n")
+    everything = member("ls -all")
+    assert old.id in everything.out and not everything.err
     assert len(listed(member)) == len(json.loads(member("status -json").out)) == 3
 
 
-def test_an_empty_list_prints_only_to_a_terminal(member, monkeypatch):
-    assert member("ls").out == ""
-    use_terminal(monkeypatch)
-    assert member("ls").out.startswith("No jobs.")
+def test_an_empty_list_prints_only_advice(member):
+    assert member("ls") == (0, "", "No jobs. `orch run python train.py` starts a run.\n")
 
 
-def test_a_terminal_shows_what_a_run_lacks(member, gpus, monkeypatch):
+def test_a_list_shows_what_a_run_lacks(member, gpus, monkeypatch):
     member.start("true", gpus=64)
     wait_until(lambda: "cannot fit" in member("ls").out)
+    assert rows(member("ls").out)[0]["Cause"] == "needs 64 GPUs; the largest node has 2"
     use_terminal(monkeypatch)
     assert "\n    needs 64 GPUs; the largest node has 2\n" in member("ls").out
 
 
-def test_lists_count_the_items_of_an_array(member, monkeypatch):
+def test_lists_count_the_items_of_an_array(member):
     job = member.queue("grid", array="0-4")
     job.cancel_items("0-1")
     assert "(0 of 5 items done, 2 failed)" in member("ls").out
-    assert "items done" not in member("job status").out
-    use_terminal(monkeypatch)
-    monkeypatch.setenv("COLUMNS", "200")
     assert "(0 of 5 items done, 2 failed)" in member("job status").out
     assert "items done" not in member("job status", program="nomad").out
 
 
-def test_a_token_that_may_only_list_jobs_gets_the_list_of_job_status(member, monkeypatch):
+def test_a_token_that_may_only_list_jobs_gets_the_list_of_job_status(member):
     job, lister = member.queue("a"), member.lister()
     assert "try `orch job status`" in lister("ls", code=1).err
     assert "Name a job" in lister("logs", code=1).err
-    use_terminal(monkeypatch)
     shown = lister("status").out
     assert job.id in shown and "Priority" in shown
 
@@ -108,11 +101,9 @@ def test_an_id_comes_before_a_name(member):
     assert member.stopped() == {"train"}
 
 
-def test_only_a_person_gets_the_plain_state(member, monkeypatch):
+def test_only_orch_status_has_the_plain_state(member):
     job = member.queue("a")
     member.stop(job)
-    assert fields(member(f"status {job.id}").out)["Status"] == "dead (stopped)"
-    use_terminal(monkeypatch)
     assert fields(member(f"status {job.id}").out)["Status"] == "stopped"
     assert fields(member(f"job status {job.id}").out)["Status"] == "dead (stopped)"
     assert fields(member(f"status {job.id}", program="nomad").out)["Status"] == "dead (stopped)"
@@ -125,9 +116,9 @@ def test_a_cause_is_one_short_line_and_collected_jobs_count(member, monkeypatch)
         return {**listing, "Jobs": with_fields(Cause="long\n  " * 99)(listing["Jobs"]), "CollectedCount": 4}
 
     respond(monkeypatch, "/v1/runs/list", with_cause)
-    shown = member("ls -region global").out
-    assert rows(shown)[0]["Cause"] == ("long " * 99)[:197] + "..."
-    assert shown.endswith("Showing 1 of 5 jobs. `orch ls -all -region global` lists all.\n")
+    shown = member("ls -region global")
+    assert rows(shown.out)[0]["Cause"] == ("long " * 99)[:197] + "..."
+    assert shown.err.endswith("Showing 1 of 5 jobs. `orch ls -all -region global` lists all.\n")
 
 
 def test_a_token_that_may_not_read_nodes_gets_the_schedulers_cause(member, monkeypatch):
@@ -150,8 +141,6 @@ def test_a_kept_worker_without_a_call_is_idle(member, monkeypatch):
     assert [params["details"] for _, path, params in sent if path == "/v1/runs/list"] == [True]
     assert fields(member("job status -short worker", program="nomad").out)["Status"] == "running"
     assert "(1 idle)" in member("overview").out
-    use_terminal(monkeypatch)
-    monkeypatch.setenv("COLUMNS", "200")
     assert "running (idle)" in member("job status").out
     assert "Owner" not in member("job status", program="nomad").out
 
@@ -178,7 +167,6 @@ def test_status_names_results_that_will_expire_and_lost_named_data(member, monke
     respond(monkeypatch, "/v1/history/health", {"Expiring": expiring, "ExpiringCount": 3})
     loss = {"Namespace": "team", "JobID": "data corpus@1", "Kind": "input", "MissingBytes": 7}
     respond(monkeypatch, "/v1/run-data/health", {"Losses": [loss], "LossCount": 1})
-    use_terminal(monkeypatch)
     shown = " ".join(member("status").out.split())
     assert "orch job keep -namespace team old" in shown and "data corpus@1 has lost 7 B of its files" in shown
     assert "2 more" in shown
@@ -189,8 +177,6 @@ def test_only_the_newest_arrays_are_counted_and_a_count_may_be_missing(member, m
     member.queue("newer", array="0-2").cancel_items("0")
     member.queue("script")
     monkeypatch.setattr("orch.cli.display.run_summary.COUNTED_JOBS", 1)
-    use_terminal(monkeypatch)
-    monkeypatch.setenv("COLUMNS", "200")
     assert re.findall(r"of (\d) items done", member("job status").out) == ["3"]
     respond(monkeypatch, "/v1/runs/counts", orch.Forbidden("Permission denied"))
     assert "items done" not in member("job status").out

@@ -8,68 +8,45 @@ from orch.cli.display.devices import device_rows
 from tests.cli.commands.members import rows
 from tests.cli.commands.responses import respond, with_fields
 from tests.support.cases import cases
-from tests.support.cli import use_terminal
 from tests.support.secured import shell_task
 from tests.support.wait import wait_until
 
 
-def test_the_counts_from_lists_equal_the_servers_counts(member, monkeypatch):
+def test_a_token_that_may_only_list_jobs_gets_only_their_counts(member):
     failed = member.submit("failed", shell_task("exit 1"), Type="batch")
     member.submit("live", shell_task("exec sleep 300"), Type="batch").wait("running")
     wait_until(lambda: failed.status() == "dead")
-    counted = json.loads(member("overview -json").out)
-    get = orch.Client.get
-
-    def of_an_earlier_release(client, path, **params):
-        if path.startswith("/v1/ui/"):
-            raise orch.NotFound("no such route")
-        return get(client, path, **params)
-
-    monkeypatch.setattr(orch.Client, "get", of_an_earlier_release)
-    listed = json.loads(member("overview -json").out)
-    for seen in (counted, listed):
-        assert (seen["Jobs"], seen["Allocations"]) == ({"running": 1, "dead": 1}, {"running": 1, "failed": 1})
-        assert (seen["LastMinute"], seen["Busiest"]) == ({"started": 2, "ended": 1}, [["n1", 1]])
-        assert len(seen["Failures"]) == 1
+    seen = json.loads(member("overview -json").out)
+    assert (seen["Jobs"], seen["Allocations"]) == ({"running": 1, "dead": 1}, {"running": 1, "failed": 1})
+    assert (seen["LastMinute"], seen["Busiest"]) == ({"started": 2, "ended": 1}, [["n1", 1]])
+    assert len(seen["Failures"]) == 1
+    rules = f'namespace "{member.namespace}" {{ capabilities = ["list-jobs"] }}\nnode {{ policy = "read" }}'
+    listed = json.loads(member.colleague("lister", rules)("overview -json").out)
+    assert listed["Jobs"] == seen["Jobs"] and listed["LastMinute"] == {"started": 0, "ended": 0}
+    assert not any(listed[name] for name in ("Allocations", "Failures", "Busiest", "Queued"))
+    assert json.loads(member.stranger()("overview -json").out)["Jobs"] == {}
 
 
-def test_a_held_gpu_is_not_free_and_only_its_team_sees_the_holder(member, gpus, monkeypatch):
+def test_a_held_gpu_is_not_free_and_only_its_team_sees_the_holder(member, gpus):
     member.submit("holder", shell_task("exec sleep 300", Orch={"GPUs": 1}), Type="batch").wait("running")
     stranger = member.stranger()
     wait_until(lambda: "holder (" in member("top -n 1").out)
     top = stranger("top -n 1").out
     assert "1 of 2 allocated" in top and "holder" not in top
-    assert "GPUs" not in member("node status").out
-    use_terminal(monkeypatch)
     for line in ("node status", "node pool nodes default"):
         assert re.search(r"2 x .+ \(1 free\)", " ".join(stranger(f"{line} -token {member.root.token}").out.split()))
     assert "GPUs" not in member("node status", program="nomad").out
 
 
-def test_the_commands_work_without_the_routes_of_the_web_ui(member, monkeypatch):
-    respond(monkeypatch, "/v1/ui/.*", orch.NotFound("no such route"))
-    respond(monkeypatch, "/v1/metrics", {"Gauges": [{"Name": "nomad.raft.appliedIndex", "Value": 77.0}]})
-    respond(monkeypatch, "/v1/queue", [{}, {}])
-    seen = json.loads(member("overview -json").out)
-    assert (seen["Writes"], seen["Queued"]) == (77, 2)
-    respond(monkeypatch, "/v1/queue", [])
-    assert "n1" in member("top -n 1").out
-    assert "Allocated Resources" in member(f"node status {member.client.nodes()[0]['ID']}").out
-    use_terminal(monkeypatch)
-    assert "GPUs" not in member("node status").out
-
-
 @cases(
     "columns, cell",
     a_node_that_is_down=({"Status": ["down"], "GPUModels": ["8 x A100"]}, "8 x A100"),
-    a_server_that_names_no_models=({}, "8 (5 free)"),
+    a_ready_node=({"GPUModels": ["8 x A100"]}, "8 x A100 (5 free)"),
     a_node_without_gpus=({"GPUs": [0], "GPUModels": [""]}, "0"),
 )
 def test_the_gpus_of(member, monkeypatch, columns, cell):
     usual = {"ID": [member.client.nodes()[0]["ID"]], "Status": ["ready"], "GPUs": [8], "GPUsReserved": [3]}
     respond(monkeypatch, "/v1/ui/capacity", {"Columns": usual | columns})
-    use_terminal(monkeypatch)
-    monkeypatch.setenv("COLUMNS", "200")
     assert rows(member("node status").out)[0]["GPUs"] == cell
 
 

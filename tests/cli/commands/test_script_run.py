@@ -61,7 +61,7 @@ def test_an_interrupt_stops_the_run(member, monkeypatch):
     monkeypatch.setattr(JobHandle, "wait", interrupt)
     ran = member(f"run {SMALL} sh -c 'touch partial; echo started; exec sleep 300'", code=130)
     assert member.stopped() == {only_job(member).id} and "Stopped job" in ran.err
-    assert "job outputs" in ran.err.splitlines()[-1]
+    assert " outputs " in ran.err.splitlines()[-1]
 
 
 def test_a_run_with_a_gpu_names_what_it_has_got(member, gpus, monkeypatch):
@@ -81,7 +81,7 @@ def test_a_detached_run_warns_only_if_it_cannot_fit(member, gpus):
     assert member.cluster.job(follower.out.strip()).describe()["Orch"]["After"] == [ran.out.strip()]
 
 
-def test_a_terminal_says_once_why_a_run_waits_until_the_run_is_stopped(member, monkeypatch):
+def test_a_pipe_learns_once_why_a_run_waits_until_the_run_is_stopped(member, monkeypatch):
     progress, polls = JobHandle._progress, []
 
     def stop_at_the_third_poll(job, *arguments):
@@ -91,7 +91,6 @@ def test_a_terminal_says_once_why_a_run_waits_until_the_run_is_stopped(member, m
         return progress(job, *arguments)
 
     monkeypatch.setattr(JobHandle, "_progress", stop_at_the_third_poll)
-    use_terminal(monkeypatch)
     shown = member(f"run {SMALL} -gpus 64 true", code=1).err
     assert shown.count("it needs 64 GPUs") == 1 and "Running as job" not in shown
 

@@ -18,7 +18,6 @@ from orch.common.platform import certificates
 from tests.cli.commands.members import SMALL, fields, rows
 from tests.cli.commands.responses import respond, with_fields
 from tests.support.cases import cases
-from tests.support.cli import use_terminal
 from tests.support.serving import PROGRAM, endpoint_job, ingresses, status_of
 from tests.support.wait import wait_until
 
@@ -68,11 +67,10 @@ def test_flags_set_the_endpoint_and_scale_changes_its_range(member):
     assert (block["MinReplicas"], block["MaxReplicas"], block["Concurrency"]) == (2, 5, 7)
 
 
-def test_the_logs_of_a_replica_name_its_allocation(member, monkeypatch):
+def test_the_logs_of_a_replica_name_its_allocation(member):
     task = {"Config": {"command": "/bin/sh", "args": ["-c", "echo loading; exec sleep 300"]}}
     job = member.cluster.submit({**endpoint_job("chat", task=task), "Namespace": member.namespace}).wait("running")
     wait_until(lambda: "loading" in job.logs())
-    use_terminal(monkeypatch)
     assert member("logs -stdout chat").out == f"main[0] main ({job.allocations()[0]['ID'][:8]}) | loading\n"
 
 
@@ -101,7 +99,7 @@ def test_status_names_a_sleeping_endpoint(member):
     member.cluster.submit({**job, "Namespace": member.namespace, "NodePool": "empty"})
     member("job scale -detach idle 0")
     wait_until(lambda: "sleeping" in member("endpoint list").out)
-    assert "running (sleeping)" in member("status").out
+    assert "running (sleeping)" in member("job status").out and "jobs: 1 sleeping" in member("status").out
     assert fields(member("job status idle").out)["Status"] == "running (sleeping)"
     assert "sleeping" not in member("status", program="nomad").out
 

@@ -124,9 +124,32 @@ def test_the_line_of_the_queue_stays_for(shown, monkeypatch, end):
     assert shown(job_with(end)) == f"{QUEUED}\n"
 
 
-def test_a_run_that_may_go_to_another_region_is_not_awaited(shown, monkeypatch):
-    use_terminal(monkeypatch)
-    assert shown(job_with(home="eu")) == f"{RUNNING}\n"
+@cases(
+    "states, queue, lines",
+    a_quick_start=([progress(), progress(newest=[1]), STARTED], (), [RUNNING]),
+    a_wait=([progress(), WAITING, progress(), WAITING, STARTED], [FULL], [f"{QUEUED}: {FULL['Message']}", RUNNING]),
+    an_outage=([OUTAGE, OUTAGE, STARTED], (), [QUEUED, AWAY.partition("\n")[0], RUNNING]),
+    an_end_before_the_start=([progress(job={"Stop": True})], (), [QUEUED]),
+    an_end_in_the_queue=([WAITING, progress(job={"Stop": True})], [FULL], [f"{QUEUED}: {FULL['Message']}"]),
+)
+def test_a_pipe_shows(shown, states, queue, lines):
+    assert shown(job_with(*states, queue=queue)).splitlines() == lines
+
+
+def test_a_pipe_learns_of_a_slow_start(shown, monkeypatch):
+    monkeypatch.setattr(run_placement, "QUIET_START_SECONDS", 0)
+    assert shown(job_with(progress(newest=[1]), STARTED)) == f"{QUEUED}: a node is preparing the run\n{RUNNING}\n"
+
+
+def test_a_pipe_learns_why_a_run_cannot_fit(shown):
+    queued, reason, running = shown(job_with(WAITING, WAITING, STARTED, queue=[UNFIT])).splitlines()
+    assert (queued, running) == (QUEUED, RUNNING) and reason.startswith("The run cannot fit the cluster: ")
+
+
+@pytest.mark.parametrize(("settings", "placed"), [({}, ""), ({"gpus": 1}, "Placed on n1\n")])
+def test_a_run_that_may_go_to_another_region_is_not_awaited(shown, monkeypatch, settings, placed):
+    monkeypatch.setattr(run_placement, "_placement", lambda _: "on n1")
+    assert shown(job_with(home="eu"), **settings) == f"Submitted as job j\n{placed}"
 
 
 @cases(
@@ -138,25 +161,21 @@ def test_a_run_that_may_go_to_another_region_is_not_awaited(shown, monkeypatch):
     an_outage=([OUTAGE], [UNFIT], False),
     an_outage_after_the_schedulers_attempt=([[FAILED]], OUTAGE, False),
 )
-@pytest.mark.parametrize("how", [{"is_detached": True}, {}, {"gpus": 1}])
-def test_a_pipe_is_warned_only_of(shown, monkeypatch, evaluations, queue, is_warned, how):
+def test_a_detached_run_is_warned_only_of(shown, monkeypatch, evaluations, queue, is_warned):
     monkeypatch.setattr(run_placement, "PLACEMENT_SECONDS", 60)
-    text = shown(job_with(evaluations=evaluations, queue=queue), **how)
+    text = shown(job_with(evaluations=evaluations, queue=queue), is_detached=True)
     assert text.count("cannot fit the cluster: `orch job status j` says why") == is_warned
-    assert text.startswith(f"{RUNNING}\n") != ("is_detached" in how)
 
 
 def test_a_slow_scheduler_is_not_awaited(shown, monkeypatch):
     monkeypatch.setattr(run_placement, "PLACEMENT_SECONDS", -1)
-    assert shown(job_with(evaluations=[[{"Status": "pending"}], [FAILED]], queue=[UNFIT])) == f"{RUNNING}\n"
+    assert shown(job_with(evaluations=[[{"Status": "pending"}], [FAILED]], queue=[UNFIT]), is_detached=True) == ""
 
 
 @pytest.mark.parametrize("name", ["gpus", "gpu_memory", "tpus", "fpgas", "cpus"])
-def test_only_a_run_with_devices_names_its_placement_once_the_scheduler_has_decided(shown, monkeypatch, name):
-    job = job_with(evaluations=[[{"Status": "pending"}], []])
-    monkeypatch.setattr(run_placement, "PLACEMENT_SECONDS", 60)
-    monkeypatch.setattr(run_placement, "_placement", lambda _: "" if job._read(None) else "on n1")
-    assert shown(job, **{name: 1}) == f"{RUNNING}{' on n1' * (name != 'cpus')}\n"
+def test_only_a_run_with_devices_names_its_placement(shown, monkeypatch, name):
+    monkeypatch.setattr(run_placement, "_placement", lambda _: "on n1")
+    assert shown(job_with(STARTED), **{name: 1}) == (f"{RUNNING}\n" if name == "cpus" else f"{RUNNING} on n1\n")
 
 
 def test_a_share_of_a_gpu_is_named_by_its_memory():

@@ -8,12 +8,11 @@ import pytest
 
 import orch
 from orch.cli.command import COMMON, Call
-from orch.cli.commands.overview import QUEUES, activity_from_lists
+from orch.cli.commands.overview import QUEUES
 from orch.cli.display.restore_report import warn_of_stops
 from orch.cli.flags import parse
 from orch.model.errors import BadRequest, NotFound
 from tests.support.cli import run as run
-from tests.support.cli import use_terminal
 from tests.support.history import batch, world_of
 from tests.support.history import short_rounds as short_rounds
 from tests.support.wait import wait_until
@@ -120,15 +119,12 @@ def test_the_flags_of_logs_outputs_ls_and_cancel(world, run, tmp_path, monkeypat
     assert run("logs", "-stderr").out == "three\n"
     assert run("logs", "-stdout", "-n", "1").out == run("logs", "-stdout", "-tail", "-c", "4").out == "two\n"
     assert run("logs", "-group", "other").code == run("logs", "-task", "other").code == 1
-    assert run("logs", "-job", single.id).out == "one\ntwo\n"
     assert run("outputs", "-list").out.split() == ["2", "out"]
     assert run("outputs", "-list", "-edits").out.split() == ["4", "notes"]
     assert "save" in run("outputs", "-list", "-checkpoint").out
     assert run("outputs", "-list", "-generation", "0.0").code == 1
 
     orch.run_command("sh", "-c", "echo $ORCH_ARRAY_INDEX | tee out", array="0-1", **settings).wait("complete")
-    alloc_id = single.allocations()[0]["ID"]
-    assert alloc_id in run("logs", "-verbose", "").err and alloc_id not in run("logs", "").err
     assert run("logs", "-item", "1").out == "1\n"
     assert run("outputs", "-item-directories", "-o", "got").code == 0
     assert (tmp_path / "got/item-1/out").read_text() == "1\n"
@@ -139,22 +135,22 @@ def test_the_flags_of_logs_outputs_ls_and_cancel(world, run, tmp_path, monkeypat
     assert run("stop", "-all", "-yes", "-detach").code == 0 and all(job.describe()["Stop"] for job in queued)
     world.finish(batch("of-another-user", "true"))
     assert len(json.loads(run("ls", "-mine", "-json").out)) == 13
-    use_terminal(monkeypatch)
     assert single.id not in run("ls").out and single.id in run("ls", "-all").out
 
 
-def test_the_servers_count_what_the_lists_give(world):
+def test_the_servers_count_jobs_allocations_and_failures(world):
     world.finish(batch("bad", "exit 3"))
     world.finish(batch("good", "true"))
     world.submit(batch("live", "exec sleep 300"))
-    call = Call("overview", parse(COMMON, ()))
-    call.client = world.client
 
-    def agrees():
+    def running():
         counted = world.client.get("/v1/ui/activity", namespace="*").data
-        return counted["Busiest"] and counted == json.loads(json.dumps(activity_from_lists(call))) and counted
+        return "running" in counted["Allocations"] and counted
 
-    assert wait_until(agrees)["Failures"][0]["Why"] == "Exit Code: 3"
+    counted = wait_until(running)
+    assert counted["Jobs"] == {"dead": 2, "running": 1}
+    assert counted["Allocations"] == {"complete": 1, "failed": 1, "running": 1}
+    assert [failure["Why"] for failure in counted["Failures"]] == ["Exit Code: 3"]
     gauges = world.client.get("/v1/ui/gauges").data
     assert {f"nomad.{name}" for name in QUEUES} <= gauges.keys() and gauges["nomad.raft.appliedIndex"] > 0
 

@@ -89,7 +89,7 @@ def create(call: Call) -> None:
     _warn_of_drivers(call, team, present)
     if namespace is None and nodes and not team.unisolated:
         _warn_of_nodes(call, team, nodes[:SAMPLED_NODES])
-    if call.is_terminal and not call.on("dry-run"):
+    if not call.on("dry-run"):
         call.say(f"Invite a member with `{call.program} team invite {team.name} NAME > invite.orch`.")
 
 

@@ -82,5 +82,5 @@ def checks(call: Call) -> None:
         facts += [("StatusCode", one["StatusCode"])] if one["StatusCode"] else []
         facts += [("Mode", one["Mode"]), ("Timestamp", moment(one["Timestamp"] * 10**9) or "N/A")]
         call.say(pairs([*facts, ("Output", one["Output"])]) + "\n")
-    if not results and call.is_terminal:
+    if not results and call.program != "nomad":
         call.say(f"Consul runs its own checks; `{call.program} alloc status {alloc['ID'][:8]}` shows those that fail.")

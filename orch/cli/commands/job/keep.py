@@ -28,7 +28,7 @@ def keep(call: Call) -> None:
 
 
 def expiry_fields(call: Call, job_id: str, namespace: str) -> list[tuple[str, object]]:
-    """Nothing for a job without a result, and from a server of an earlier release."""
+    """Nothing for a job without a result, and without permission."""
     try:
         expiry: Any = call.client.get("/v1/history/expiry", job=job_id, namespace=namespace).data
     except OrchError:

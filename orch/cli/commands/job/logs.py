@@ -60,7 +60,7 @@ Key = tuple[str, str, str]
 def logs(call: Call) -> None:
     """Print the logs of all of a job's allocations.
 
-    Each line is prefixed with its allocation and task, and on a terminal with the attempt if a batch job has run an
+    Each line is prefixed with its allocation and task, and with the attempt if a batch job has run an
     allocation more than once. Exits 1 if some logs cannot be read, for example because the node has garbage-collected
     the allocation. Of an endpoint, the logs of the last ended replicas come first, and -f continues while it sleeps.
     """
@@ -285,7 +285,6 @@ class _Streams:
         colour = COLOURS[len(self._streams) // len(self._kinds) % len(COLOURS)]
         name = alloc["Name"].removeprefix(f"{self._job_id}.")
         self._attempt_of[alloc["ID"]] = attempt
-        attempt = attempt if self._call.is_terminal else ""  # scripts match on the prefix
         prefix = self._call.colour(f"{name} {task}{attempt} |", colour) + " " if self._has_prefixes else ""
         for kind in self._kinds:
             if (key := (alloc["ID"], task, kind)) not in self._streams:

@@ -53,19 +53,19 @@ def status(call: Call) -> None:
 
 
 def show_list(call: Call) -> None:
-    """List the jobs. Only a terminal is shown degraded jobs, owners and commands: scripts match the columns."""
+    """List the jobs. Under the name `nomad`, the list has no health, owners or commands."""
     with call.trying("Error: cannot list the jobs"):
         jobs = list_jobs(call)
         if call.prints_data(lambda: [_facts(call, job["ID"], job["Namespace"]) for job in jobs]):
             return
-    degraded = attention.degraded_jobs(call) if call.is_terminal else ()
+    degraded = attention.degraded_jobs(call)
     sleeping = _sleeping(call, jobs)
     runs, idle = {}, set[tuple[str, str]]()
-    if call.is_terminal and call.program != "nomad" and any(job["Type"] == "batch" for job in jobs):
+    if call.program != "nomad" and any(job["Type"] == "batch" for job in jobs):
         from orch.cli.display.run_summary import listed_runs
 
         runs, idle = listed_runs(call, jobs), _idle(call)
-    with_owner = call.is_terminal and call.program != "nomad" and any(job.get("Owner") for job in jobs)
+    with_owner = call.program != "nomad" and any(job.get("Owner") for job in jobs)
     listing = job_list(
         jobs,
         with_namespace=call.namespace == "*",
@@ -91,7 +91,7 @@ def _idle(call: Call) -> set[tuple[str, str]]:
     """The namespaces and IDs of the jobs whose kept worker waits for a further call."""
     try:
         found = call.client.get("/v1/ui/activity", namespace="*").data["IdleJobs"]
-    except OrchError:  # the token may only list jobs, or the server is of an earlier release
+    except OrchError:  # the list is useful without these marks
         return set()
     return {(namespace, job_id) for namespace, job_id in found}
 
@@ -172,7 +172,7 @@ def _listed_state(call: Call, job_id: str, namespace: str, *, details: bool) -> 
 
 
 def _run_summary(call: Call, job: responses.Job) -> RunSummary | None:
-    """None for a job that is no run, and from a server of an earlier release."""
+    """None for a job that is no run, and without permission."""
     if job["Type"] != "batch" or call.program == "nomad":
         return None
 

@@ -51,12 +51,7 @@ def stop(call: Call) -> int:
             response = call.send(request)
         if response.get("Warnings"):
             call.warn(response["Warnings"])
-        if (
-            _takes_names(call)
-            and call.is_terminal
-            and not (call.on("detach") or call.on("verbose"))
-            and is_run_id(job_id)
-        ):
+        if _takes_names(call) and not (call.on("detach") or call.on("verbose")) and is_run_id(job_id):
             call.say(f"Stopped {job_id}")
         elif response["EvalID"]:
             code = max(code, follow(call, response["EvalID"]))

@@ -82,7 +82,7 @@ def _one(call: Call) -> None:
         _sections(call, node)
         _resources(call, node, allocs, stats)
     call.title("Allocations")
-    call.say(alloc_list(allocs, verbose=call.on("verbose"), by_job=call.is_terminal))
+    call.say(alloc_list(allocs, verbose=call.on("verbose"), by_job=call.program != "nomad"))
     if call.on("verbose"):
         call.title("Attributes")
         call.say(pairs(sorted((node["Attributes"] or {}).items())))

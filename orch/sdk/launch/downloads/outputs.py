@@ -45,8 +45,6 @@ class Stored(NamedTuple):
     """Why the files may not be whole."""
     contested: frozenset[bytes] = frozenset()
     """The files of which the manifests have only one of several ranks' versions."""
-    prefers_short_command: bool = False
-    """Whether the notes name `orch outputs` where that command downloads the same files."""
 
     def changes(self, *, checkpoint: bool) -> tuple[dict[str, Entry], dict[str, Entry]]:
         """What the run wrote, and what the run deleted, by local name."""
@@ -143,7 +141,7 @@ class Stored(NamedTuple):
         job_id = self.generations[0][0].job_id
         has_outputs = any(self.changes(checkpoint=False)) or self.unchanged(checkpoint=False)
         has_both = self.edits and (self.new_files or self.left_files)
-        if self.prefers_short_command and not has_outputs and not has_both:
+        if not has_outputs and not has_both:
             return f"orch outputs {job_id}"
         return f"orch job outputs {flag} {job_id}"
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from orch.core.acl.capabilities import DENY, NAMESPACE_CAPABILITIES, VARIABLE_CAPABILITIES
+from orch.core.acl.visible import VisibleState
 from orch.core.state.rows.steps import Steps
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import collected_job
@@ -38,6 +39,7 @@ from orch.server.api.summaries.activity import activity
 from orch.server.api.summaries.gpus import gpu_holders
 from orch.server.server import Server
 
+_SEE_JOBS: Final = spaces("list-jobs", "read-job")
 FILE_NAME: Final = "input.hcl"
 """The name under which the parser reports positions in the job file."""
 LEVELS: Final = (
@@ -89,12 +91,16 @@ def overview(state: Snapshot, query: Query) -> Found:
     return Found(body, state.index)
 
 
-@read("/v1/ui/activity", needs=READ_JOB)
+@read("/v1/ui/activity", needs=replace(_SEE_JOBS, shows=READ_JOB.shows))
 def recent_activity(state: Snapshot, query: Query) -> Found:
-    """What `orch overview` shows of the jobs and allocations that the caller may read."""
+    """What `orch overview` shows. Of a namespace whose jobs the caller may only list, only the jobs are counted."""
+    acl = query.principal.acl
+    listable = state if acl.is_management else VisibleState(state, acl, _SEE_JOBS.shows)
     kept: list[Job] = []
     return Found(
-        lambda: activity(state, time.time_ns(), into=kept), state.index, more_fields=partial(idle_fields, kept)
+        lambda: activity(state, time.time_ns(), listable=listable, into=kept),
+        state.index,
+        more_fields=partial(idle_fields, kept),
     )
 
 

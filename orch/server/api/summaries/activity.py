@@ -21,23 +21,24 @@ from orch.server.api.summaries.job_index import ENDED, FAILURES, RECENT, STARTED
 MAX_LISTED: Final = 10
 
 
-def activity(state: Snapshot, now: int, *, into: list[Job] | None = None) -> Steps[dict[str, object]]:
+def activity(
+    state: Snapshot, now: int, *, listable: Snapshot | None = None, into: list[Job] | None = None
+) -> Steps[dict[str, object]]:
     """Jobs and allocations by the API's statuses, the last minute, the newest failures and the busiest nodes.
 
+    Jobs are counted in `listable`, if the caller may list more jobs than it may read.
     `into` gets the jobs whose kept worker runs. Only the leader knows which of these workers are idle.
     """
     indexes = yield from job_indexes(state, None, now)
-    jobs, allocations = Counter(job.status for job in away_jobs(state, None)), Counter[str]()
+    allocations = Counter[str]()
     last_minute = {name: sum(index.count(name, now - MINUTE) for index in indexes) for name in (STARTED, ENDED)}
     failed = newest_of([(index, FAILURES) for index in indexes], MAX_LISTED)
     failures = [(alloc, _failure(alloc, now)) for _, alloc_id in failed if (alloc := state.alloc(alloc_id))]
     for index in indexes:
-        jobs[DEAD] += sum(index.finished().values())
         allocations.update(index.client_statuses)
     busiest = Counter[str]()
     for key in [(index.namespace, job_id) for index in indexes for job_id in index.open]:
-        if (job := state.job(*key)) is not None:
-            jobs[job.status] += 1
+        job = state.job(*key)
         for batch in batches(state.allocs_by_job(*key)):
             live = [alloc for alloc in batch if alloc.client_status in (PENDING, RUNNING)]
             allocations.update(alloc.client_status for alloc in batch)
@@ -52,7 +53,7 @@ def activity(state: Snapshot, now: int, *, into: list[Job] | None = None) -> Ste
             yield
     newest = nlargest(MAX_LISTED, (pair for pair in failures if pair[1]), key=lambda pair: pair[0].modify_time)
     return {
-        "Jobs": +jobs,
+        "Jobs": (yield from _count_jobs(state if listable is None else listable, now)),
         "Allocations": +allocations,
         "LastMinute": last_minute,
         "Failures": [
@@ -62,6 +63,16 @@ def activity(state: Snapshot, now: int, *, into: list[Job] | None = None) -> Ste
         "Busiest": busiest.most_common(MAX_LISTED),
         "Queued": (yield from _count_queued(state)),
     }
+
+
+def _count_jobs(state: Snapshot, now: int) -> Steps[Counter[str]]:
+    jobs = Counter(job.status for job in away_jobs(state, None))
+    for index in (yield from job_indexes(state, None, now)):
+        jobs[DEAD] += sum(index.finished().values())
+        for job_ids in batches(tuple(index.open)):
+            jobs.update(job.status for job_id in job_ids if (job := state.job(index.namespace, job_id)) is not None)
+            yield
+    return +jobs
 
 
 def _has_running(allocs: list[Allocation]) -> bool:

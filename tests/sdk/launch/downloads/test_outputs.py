@@ -33,10 +33,10 @@ def download(space, directory, **settings):
     return texts_below(directory), warnings
 
 
-def stored(prefers_short_command=False, **fields):
+def stored(**fields):
     generation = (DataRecord(name="part", job_id="run"),)
     manifest = Manifest(outputs=in_code("out"), **fields)
-    return Stored([generation], [manifest], prefers_short_command=prefers_short_command)
+    return Stored([generation], [manifest])
 
 
 @cases(
@@ -154,9 +154,9 @@ def test_files_count_only_while_the_job_does_the_same_work(space, tmp_path, befo
 @cases(
     "fields, lines",
     only_outputs=({"entries": (OUTPUT,)}, []),
-    an_edit=({"edited": (EDIT,)}, ["`orch job outputs -edits run` downloads: book.ipynb"]),
-    a_new_file=({"edited": (NEW,)}, ["stored, although no -output names them: plot.png", "outputs -new run"]),
-    large_files=({"left": in_code("big"), "left_count": 3}, ["names them: big and 2 more", "outputs -new run"]),
+    an_edit=({"edited": (EDIT,)}, ["`orch outputs run` downloads: book.ipynb"]),
+    a_new_file=({"edited": (NEW,)}, ["stored, although no -output names them: plot.png", "orch outputs run"]),
+    large_files=({"left": in_code("big"), "left_count": 3}, ["names them: big and 2 more", "orch outputs run"]),
     lost_changes=({"unstored": in_code("gone"), "unstored_count": 2}, ["names them: gone and 1 more"]),
     hidden_edits=({"hidden_edits": 4}, ["4 other file(s), which only a token with read-fs may download"]),
 )
@@ -176,7 +176,7 @@ def test_the_note_names_what_the_run_changed_outside_its_outputs(fields, lines):
     an_unchanged_output=({"edited": (EDIT,), "unchanged": (OUTPUT,)}, False),
 )
 def test_the_short_command_is_named_only_if_it_downloads_the_same_files(fields, is_short):
-    assert ("orch outputs run" in stored(prefers_short_command=True, **fields).left_note) == is_short
+    assert ("orch outputs run" in stored(**fields).left_note) == is_short
 
 
 def test_the_note_after_a_download_of_edits_still_names_the_lost_changes():

@@ -7,7 +7,8 @@ from typing import NamedTuple
 ABSENT = "(absent)"
 KEPT = ".orch-kept"
 ROUTINE = re.compile(
-    r"Running as job |Placed |Uploading: |Downloading: |Downloaded |\d+ of \d+ items done|\S+: +\d+%\|[# ]*\| \d+/\d+|$"
+    r"(Queued|Running) as job |Uploading: |Downloading: |Downloaded "
+    r"|\d+ of \d+ items done|\S+: +\d+%\|[# ]*\| \d+/\d+|$"
     r"|(still )?installing |waiting for another task|Using (C?Python)|Creating virtual| [-+~] \w+"
     r"|(Resolved|Prepared|Installed|Audited|Checked|Bytecode compiled) (\d+|in) "
 )

@@ -180,7 +180,7 @@ class Trial:
         done = self.orch(self.case.command, self.case.option("input"))
         self.record(done, result)
         result.volume = probe.tree(self.bed.volume)
-        job = re.search(r"Running as job ([\w-]+)", done["stderr"])
+        job = re.search(r"(?:Queued|Running) as job ([\w-]+)", done["stderr"])
         if job and isinstance(result.code, str):
             self.orch(["orch", "job", "stop", "-detach", job[1]])
         advised = re.findall("`(orch job outputs [^`]+)`", done["stderr"])

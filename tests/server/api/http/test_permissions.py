@@ -77,7 +77,7 @@ ADMITTED = {
     "GET /v1/runs/counts": READERS,
     "GET /v1/runs/summary": READERS,
     "GET /v1/runs/output": FILE_READERS,
-    "GET /v1/ui/activity": READERS,
+    "GET /v1/ui/activity": {*READERS, "list-jobs"},
     "GET /v1/ui/jobs": READERS,
     "GET /v1/ui/allocations": READERS,
     "GET /v1/ui/gang-log": FILE_READERS,

@@ -167,7 +167,7 @@ async def test_history_has_calls_owner_pipeline_and_attempts(browser: Browser, t
         for name in (sweep.id, "gang", "report"):
             world.collect(name)
         world.client.delete(f"/v1/acl/token/{owner['AccessorID']}")
-        assert cli(world, "job", "logs", "gang") == "g[0] main | try 1\ng[0] main | try 2\n"
+        assert cli(world, "job", "logs", "gang") == "g[0] main (attempt 1) | try 1\ng[0] main (attempt 2) | try 2\n"
         return str(sweep.id)
 
     with world_of(tmp_path, {"acl_enabled": "1"}) as world:
