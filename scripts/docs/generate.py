@@ -42,9 +42,12 @@ def _choices(choices: Sequence[str]) -> str:
 
 def _field_rows(kind: str) -> Iterator[str]:
     for name, field in SCHEMA[kind].by_hcl.items():
-        if _is_unsupported(kind, field) or (field.is_block and not SCHEMA[field.item].by_hcl):
+        is_empty = field.is_block and not SCHEMA[field.item].by_hcl
+        if _is_unsupported(kind, field) or (is_empty and not SCHEMA[field.item].is_own):
             continue
         item = f"[{field.item}](#{field.item.lower()})" if field.is_block else TYPES.get(field.item, field.item)
+        if is_empty:
+            item = "empty block"
         shape = {"one": "", "list": "list of ", "map": "map of "}[field.shape]
         yield f"| `{name}` | {shape}{item} | {field.meaning}{_choices(field.choices)} |\n"
 

@@ -118,10 +118,33 @@ OBSERVED: Final = {
     "tests/named_data/test_runs.py::test_a_gang_publishes_the_files_of_all_ranks": "OrchTask.publish",
     "tests/named_data/test_attempts.py::test_a_fresh_directory_has_only_the_last_attempts_files": "OrchTask.fresh",
     "tests/sdk/test_runs.py::test_a_job_file_has_the_same_settings": "OrchJob.nodes  OrchTask.outputs",
-    "tests/sdk/test_attempts.py"
-    "::test_a_drained_script_resumes_on_another_node_with_its_checkpoint_and_outputs": "OrchTask.checkpoint",
+    "tests/sdk/test_attempts.py::test_a_drained_script_resumes_on_another_node_with_its_checkpoint_and_outputs": (
+        "OrchTask.checkpoint  OrchJob.run rerun"
+    ),
     "tests/sdk/test_readiness.py::test_an_update_under_load_loses_no_request": (
         "TaskGroup.orch  OrchGroup.list_passing_only"
+    ),
+    # Runs
+    "tests/sdk/test_sweeps.py::test_only_failed_calls_are_retried": "OrchRun.function  OrchFunctionRun.calls round",
+    "tests/sdk/test_arrays.py::test_the_command_line_runs_lists_and_retries_an_array": (
+        "OrchRun.array  OrchArrayRun.items round outputs"
+    ),
+    "tests/sdk/test_item_outputs.py::test_each_item_can_have_a_directory": "OrchArrayRun.item_directories",
+    "tests/sdk/test_kept_workers.py::test_a_worker_leaves_after_its_time_and_the_next_call_starts_another": (
+        "OrchRun.kept_worker  OrchKeptWorkerRun.keep_warm"
+    ),
+    "tests/server/run_data/test_kept_logs.py"
+    "::test_a_failed_call_is_made_again_in_the_next_round": "OrchKeptWorkerRun.round",
+    "tests/core/acl/test_release_secrets.py::test_a_task_reads_only_the_variable_that_was_written_for_its_release": (
+        "OrchRun.endpoint owns_secrets  OrchEndpointRun.release"
+    ),
+    "tests/core/state/run_data/test_requests.py::test_new_version_from_an": "OrchRun.commit",
+    "tests/cli/runs/test_run_on_terminal.py::test_a_program_runs_from_a_subdirectory": "OrchRun.directory",
+    "tests/sdk/test_streams.py::test_redirected_output_is_complete_for_a_reader_that_starts_after_the_run": (
+        "OrchRun.whole_output"
+    ),
+    "tests/server/history/test_run_summary.py::test_a_run_of_an_earlier_release_has_its_log_but_no_command": (
+        "OrchRun.fetches_upload"
     ),
     # Endpoints
     _ENDPOINTS + "an_endpoint_sleeps_survives_collection_and_wakes_with_a_release_from_meanwhile": (

@@ -15,6 +15,7 @@ from orch.model.command import ApplyPlanResults
 from orch.model.errors import BadRequest, DiskFull, Forbidden, NoLeader, OrchError, Timeout
 from orch.model.runs.calls import Exchange, LogEntry, Outcome, PrintedOutput, Submission
 from orch.model.runs.listing import ListedJob
+from orch.model.runs.run_json import in_next_round
 from orch.model.values import HOUR, MINUTE
 from orch.server.api.runs import listing
 from orch.server.api.runs.summary import Run
@@ -111,6 +112,16 @@ def test_a_call_reaches_a_waiting_worker_and_its_reader_with_two_writes(single):
     page = kept.serve(counts_only=True)
     assert (page.total, page.failed, page.is_idle) == (1, 1, True)
     assert sorted(record.is_upload for record in kept.entries()) == [False, True]
+
+
+def test_a_failed_call_is_made_again_in_the_next_round(single):
+    kept = Kept(single)
+    kept.submit("a")
+    kept.exchange().result()
+    assert not kept.exchange(0, is_error=True).result().calls
+    job = single.client.get("/v1/job/kept").data
+    single.register("kept", Orch={"Run": in_next_round(job)})
+    assert kept.exchange().result().calls == (0,)
 
 
 def test_the_worker_is_dismissed_after_its_time_and_then_no_call_is_taken(single):
