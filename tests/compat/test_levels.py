@@ -10,6 +10,7 @@ from orch.model.levels import ADDED, FIRST_LEVEL, FORMAT_VERSION
 from scripts.level_schema import REQUIRED, read_pin, release_in_progress, sent, sent_at, stored
 
 DROPPED_MESSAGES = {
+    "model.scheduling.bundle.EvalBundle.older_deployments",  # 0.6.0 neither sets nor reads it
     "to_server.OPEN_TUNNEL",  # a node of 0.6.0 sends it only to a server that lacks OPEN_NODE_TUNNEL
 }
 """The messages and fields of the previous release's pin that this release lacks. Each needs a reason why the previous

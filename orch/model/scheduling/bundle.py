@@ -62,8 +62,6 @@ class EvalBundle(Record):
     versions: tuple[Job, ...] = ()
     allocs: tuple[Allocation, ...] = ()
     deployment: Deployment | None = None
-    older_deployments: tuple[Deployment, ...] = ()
-    """Always empty. Release 0.1.0 offered the field."""
     host_volumes: tuple[HostVolume, ...] = ()
     host_volume_claims: tuple[HostVolumeClaim, ...] = ()
     csi_volumes: tuple[CSIVolume, ...] = ()
