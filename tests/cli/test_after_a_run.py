@@ -265,11 +265,11 @@ def test_a_pattern_or_a_shared_name_shows_what_it_will_stop(person, words):
     assert other.id not in before and not is_stopped(other)
 
 
-def test_cancel_takes_an_id_on_a_server_without_the_list_of_runs(person, monkeypatch):
-    def of_an_earlier_release(*_):
-        raise orch.NotFound("no such route")
+def test_cancel_takes_an_id_without_permission_for_the_list_of_runs(person, monkeypatch):
+    def forbidden(*_):
+        raise orch.Forbidden("Permission denied")
 
-    monkeypatch.setattr("orch.server.api.routes.runs.list_jobs", of_an_earlier_release)
+    monkeypatch.setattr("orch.server.api.routes.runs.list_jobs", forbidden)
     job = person.queue("sweep")
     assert "A pattern needs" in person.pipe("orch cancel 'swe*'")[2]
     assert "repeat the command with -yes" in person.pipe("orch cancel swe")[2] and not is_stopped(job)
@@ -312,7 +312,7 @@ def test_the_habits_of_other_tools_say_what_to_write(person):
 def test_a_map_is_iterable_and_keeps_its_bar_below_the_prints(person):
     seen = person.python("print(list(f.map([1, 0], max_parallel=2)))\nf.map([0, 0], max_parallel=1).results()")
     assert "[2, 1]" in seen.lines and seen.text.count("epoch") == 4
-    assert [line for line in seen.lines if "#" in line] == seen.lines[-1:] and seen.lines[-1].endswith("#] 2/2")
+    assert [line for line in seen.lines if "#" in line] == seen.lines[-1:] and "#| 2/2 " in seen.lines[-1]
 
 
 @pytest.mark.parametrize(

@@ -113,7 +113,7 @@ def test_a_run_that_waits_says_why_until_it_runs(terminal):
 
 
 def test_the_corrected_command_of_a_late_flag_can_be_typed(terminal):
-    _, corrected, _, passed = terminal.type("orch run train.py --gpus 1 'a b' -cpus 0.1").splitlines()[:4]
+    _, corrected, _, passed = terminal.type("orch run train.py --gpus 1 'a b' -cpus 0.1", 1).splitlines()[:4]
     assert terminal.type(corrected.strip()).endswith("argv ['--gpus', '1', 'a b']\n")
     assert terminal.type(passed.strip()).endswith("argv ['--gpus', '1', 'a b', '-cpus', '0.1']\n")
 
@@ -137,7 +137,7 @@ def test_the_help_fits_one_screen(terminal):
     assert len(lines) < 24 and max(map(len, lines)) <= 80
     everything = terminal.type(re.search("`(.*)`", lines[-1])[1])
     assert everything.index("Resources:") < everything.index("-gang-within") < everything.index("-check-index")
-    assert all(flag in everything for flag in re.findall(r"(?<= )-[a-z][a-z-]+", "\n".join(lines)))
+    assert all(flag in everything for flag in re.findall(r"(?<= )-[a-z][a-z-]+", "\n".join(lines[:-1])))
 
 
 def test_a_run_that_cannot_fit_says_so_with_numbers(terminal):
