@@ -46,7 +46,7 @@ def listed_runs(call: Call, jobs: Sequence[responses.JobListStub]) -> dict[tuple
     """By namespace and job ID, the start of each run's command line, its commit, and the counts of its items."""
     try:
         labels = msgspec.convert(call.client.get("/v1/runs/labels").data or (), list[RunLabel])
-    except OrchError:  # the token may only list jobs, or the server is of an earlier release
+    except OrchError:  # the token may only list jobs
         return {}
     texts = {(label.namespace, label.id): listed_command(label.command, label.commit) for label in labels}
     totals = {(label.namespace, label.id): label.item_count for label in labels}
