@@ -38,9 +38,8 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
             )
     python = _prepared_interpreter(plan, local, is_run=is_run)
     if "saving" in plan:
-        from .saving import offer_as_orch
-
-        offer_as_orch(python, f"{local}/{plan['saving']}")
+        paths = [os.environ.get("PYTHONPATH"), f"{local}/{plan['saving']}"]
+        os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
     is_gang = bool(plan.get("nodes") or plan.get("ray"))
     if "command" in plan and not is_gang:
         from .processes.local_workers import count_workers

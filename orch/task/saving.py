@@ -1,7 +1,7 @@
 """Declaring a save complete. Python runs the same script as a shell does.
 
-A script whose environment has no orch imports a copy of this module as `orch`, so the module imports nothing of its
-package.
+A run has a copy of this module as the package `orch` on its path, for an environment without orch. The module
+therefore imports nothing of its package.
 """
 
 from __future__ import annotations
@@ -12,13 +12,22 @@ import sys
 
 SAVE_COMPLETE = "ORCH_SAVE_COMPLETE"
 """The variable with the path of the node's script."""
-_FIND_ORCH = "import importlib.util, sys; sys.exit(importlib.util.find_spec('orch') is None)"
 
 
-def offer_as_orch(python: str, directory: str) -> None:
-    """Let the run's programs import the copy in the directory, unless this interpreter has orch."""
-    if subprocess.run([python, "-c", _FIND_ORCH], stdin=subprocess.DEVNULL, check=False).returncode:
-        os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), directory]))
+def _give_way() -> None:
+    """Import any other `orch` in place of this copy, since `PYTHONPATH` comes before installed packages."""
+    import importlib.util
+    from pathlib import Path
+
+    directory = Path(__file__).parents[1]
+    whole_path = sys.path[:]
+    sys.path[:] = [entry for entry in whole_path if Path(entry).absolute() != directory]
+    copy = sys.modules.pop("orch")
+    if importlib.util.find_spec("orch") is not None:
+        importlib.import_module("orch")
+    else:
+        sys.path[:] = whole_path
+        sys.modules["orch"] = copy
 
 
 def save_complete(*, wait: bool = False) -> None:
@@ -39,3 +48,7 @@ def save_complete(*, wait: bool = False) -> None:
         if wait:
             raise OSError(reason)
         sys.stderr.write(f"orch: {reason}\n")
+
+
+if __name__ == "orch":
+    _give_way()

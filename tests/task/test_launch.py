@@ -206,12 +206,10 @@ def test_the_empty_environment_can_be_reset_for_a(local, command_of, monkeypatch
     assert entered == [has_items]
 
 
-def test_the_interpreter_with_the_runs_packages_is_asked_for_orch(local, command_of, monkeypatch):
-    write(local, {"packages/bin/python": "#!/bin/sh\nexit 1"})
-    (local / "packages/bin/python").chmod(0o755)
-    monkeypatch.setattr("orch.task.packages.installation.prepare", lambda *_: local / "packages")
-    command_of({"script": ["a.py"], "pip": ["kit"], "saving": "lib/saving"})
-    assert os.environ["PYTHONPATH"] == f"{local}/lib/saving"
+def test_the_module_for_saves_comes_after_the_runs_own_path(local, command_of):
+    os.environ["PYTHONPATH"] = "own"
+    command_of({"script": ["a.py"], "saving": "lib/saving"})
+    assert os.environ["PYTHONPATH"] == f"own:{local}/lib/saving"
 
 
 def test_a_run_keeps_its_own_place_for_compiled_kernels(local):

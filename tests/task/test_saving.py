@@ -11,6 +11,7 @@ import pytest
 from orch.task import saving
 from orch.task.calls import standin
 from tests.support.cases import cases
+from tests.support.projects import write
 
 
 def node_script(text):
@@ -41,20 +42,29 @@ def test_only_a_program_that_waits_gets_an_error_after_a(local, capfd, script, r
 
 
 @cases(
-    "python, before, after",
-    orch=("true", "own", "own"),
-    no_orch=("false", "own", "own:copy"),
-    no_orch_and_no_path=("false", "", "copy"),
+    "files, printed",
+    no_other_orch=({}, "copy/orch/__init__.py"),
+    an_installed_package=({"site/orch/__init__.py": "from orch import part", "site/orch/part.py": ""}, "site/orch/"),
+    a_module_of_the_project=({"orch.py": ""}, "orch.py"),
+    a_namespace_package_of_the_project=({"orch/part.py": ""}, "None"),
 )
-def test_path_of_an_interpreter_with(local, python, before, after):
-    os.environ["PYTHONPATH"] = before
-    saving.offer_as_orch(python, "copy")
-    assert os.environ["PYTHONPATH"] == after
+def test_the_module_that_a_program_imports_as_orch_with(local, files, printed):
+    write(local, {"copy/orch/__init__.py": Path(saving.__file__).read_text(), **files})
+    program = "import sys; sys.path.append('site'); import orch; print(orch.__file__)"
+    output = subprocess.check_output([sys.executable, "-S", "-c", program], env={"PYTHONPATH": "copy"}, cwd=local)
+    assert output.decode().removeprefix(f"{local}/").startswith(printed)
 
 
-def test_neither_a_declaration_nor_the_search_for_orch_takes_the_programs_input(local):
+def test_python_runs_the_main_module_of_another_orch(local):
+    write(local, {"copy/orch/__init__.py": Path(saving.__file__).read_text()})
+    write(local, {"site/orch/__init__.py": "", "site/orch/__main__.py": "print('main')"})
+    path = {"PYTHONPATH": os.pathsep.join(["copy", "site"])}
+    assert subprocess.check_output([sys.executable, "-S", "-m", "orch"], env=path, cwd=local) == b"main\n"
+
+
+def test_a_declaration_does_not_take_the_programs_input(local):
     node_script("#!/bin/sh\ncat > /dev/null")
     Path("script").chmod(0o755)
-    program = "import saving; saving.save_complete(); saving.offer_as_orch('./script', ''); print(input())"
+    program = "import saving; saving.save_complete(); print(input())"
     shutil.copy(saving.__file__, "saving.py")
     assert subprocess.check_output([sys.executable, "-S", "-c", program], input="row", text=True) == "row\n"

@@ -25,7 +25,7 @@ from orch.sdk.launch.settings.run_inputs import SECRET_BLOCK, Volume, inside, ou
 from orch.sdk.launch.settings.run_names import command_line, new_job_id
 from orch.sdk.launch.uploads import git_state, upload
 from orch.sdk.launch.uploads.git_directory import git_directory
-from orch.sdk.launch.uploads.libraries import SAVING, saving_module
+from orch.sdk.launch.uploads.libraries import SAVING, saving_package
 from orch.sdk.launch.uploads.named_copies import warn_of_named_copies
 from orch.sdk.launch.uploads.project_files import Tree, survey
 from orch.task.environment import HAS_PACKAGES, RELEASE_VARIABLE, has_packages
@@ -294,8 +294,8 @@ class RunOptions:
         }
         if self.gang_size:
             plan["nodes"] = self.gang_size
-        start = self.root / plan.get("directory", "") if "command" in plan else self.root
-        if saving := saving_module(start, (*plan.get("script", ()), *plan.get("command", ()))):
+        saving = {} if "calls" in plan else saving_package()  # a call's process has its own stand-in for orch
+        if saving:
             plan["saving"] = SAVING
         tree = self._tree((*needed, *environment.packages.paths))
         warn_of_named_copies(client, namespace, tree)

@@ -7,8 +7,7 @@ import io
 import marshal
 import sys
 import zipfile
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Mapping
 from importlib.machinery import SourceFileLoader
 from importlib.util import MAGIC_NUMBER, source_hash
 from pathlib import Path
@@ -58,16 +57,9 @@ def task_package() -> Mapping[str, bytes]:
     }
 
 
-def saving_module(root: Path, words: Iterable[str]) -> dict[str, bytes]:
-    """The module `orch` for a command line whose Python file declares its saves; empty for any other command line.
-
-    Other programs must not find an orch where they have found none so far.
-    """
-    for word in words:
-        with suppress(OSError, ValueError):
-            if word.endswith(".py") and (root / word).is_file() and b"save_complete" in (root / word).read_bytes():
-                return {f"{SAVING}/orch.py": Path(entry.__file__).with_name("saving.py").read_bytes()}
-    return {}
+def saving_package() -> Mapping[str, bytes]:
+    """The package `orch` with which a program declares its saves, as files of an input."""
+    return {f"{SAVING}/orch/__init__.py": Path(entry.__file__).with_name("saving.py").read_bytes()}
 
 
 def _bytecode(path: Path, source: bytes, name: str, flags: int) -> bytes:

@@ -21,7 +21,7 @@ from orch.sdk.launch.settings.run_inputs import output_name
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.run_root import rooted, top_for_download
 from orch.sdk.launch.settings.serve_options import ServeOptions
-from orch.sdk.launch.uploads.libraries import SAVING, saving_module
+from orch.sdk.launch.uploads.libraries import SAVING
 from orch.task.environment import HAS_PACKAGES
 from orch.task.processes.stopping import KILL_SIGNAL
 from tests.sdk.scripted_client import ScriptedClient
@@ -70,7 +70,7 @@ DEFAULTS = {
     "plan.command": ["true"],
     "plan.python": "{}.{}".format(*sys.version_info),
     "plan.nodes": None,
-    "plan.saving": None,
+    "plan.saving": SAVING,
 }
 
 
@@ -274,11 +274,9 @@ def test_an_upload_of_named_data_gets_a_warning(run, space, tmp_path, caplog, ad
     assert warning in caplog.text
 
 
-@cases("code, is_given", declared=("orch.save_complete()", True), undeclared=("print()", False))
-def test_only_a_program_that_declares_its_saves_gets_the_module_for_that(run, tmp_path, code, is_given):
-    write(tmp_path, {"src/main.py": code})
-    plan = run("python", "main.py", working_dir=tmp_path / "src", root="..")["plan"]
-    assert plan.get("saving") == (SAVING if is_given else None)
+def test_a_program_gets_the_package_for_saves_although_its_text_does_not_name_them(run, tmp_path):
+    write(tmp_path, {"main.py": "import training"})
+    assert run("python", "main.py")["plan"]["saving"] == SAVING
 
 
 @cases(
@@ -401,16 +399,11 @@ def test_a_directory_that_cannot_be_read_is_explained(tmp_path, monkeypatch):
 
 
 def test_the_upload_has_ignored_requirements_the_given_files_and_the_module_for_saves(tmp_path):
-    write(tmp_path, {".gitignore": "*.txt", "needs.txt": "six", "main.py": "orch.save_complete()"})
+    write(tmp_path, {".gitignore": "*.txt", "needs.txt": "six", "main.py": ""})
     plan, entries = {"script": ["--", "main.py"]}, {"stdin": tmp_path / "needs.txt"}
     prepared = prepare(ScriptedClient([]), plan, entries, "shell", working_dir=tmp_path, requirements="needs.txt")
-    assert entries_of(prepared) >= {"code/needs.txt", "stdin", f"{SAVING}/orch.py"}
+    assert entries_of(prepared) >= {"code/needs.txt", "stdin", f"{SAVING}/orch/__init__.py"}
     assert prepared.files.send(Chunks()).command == "shell"
-
-
-def test_only_a_python_file_declares_saves(tmp_path):
-    write(tmp_path, {"notes.md": "save_complete", "package.py/a": ""})
-    assert saving_module(tmp_path, ["notes.md", "package.py", "absent.py", "\0.py", "x" * 5000 + ".py"]) == {}
 
 
 @cases(
