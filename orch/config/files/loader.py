@@ -32,6 +32,7 @@ from orch.config.files.layers import (
 )
 from orch.config.files.syntax import Block, ConfigError, Item, Number, Value, parse
 from orch.config.settings.node_options import NODE_OPTIONS
+from orch.formats.settings.retired import RETIRED_SERVER_OPTIONS
 from orch.model.options import log
 from orch.model.options.drivers import DOCKER_ENDPOINT, DOCKER_TLS
 from orch.model.options.kinds import SWITCH
@@ -249,6 +250,9 @@ class _Reader:
         if kind is None and nomad_keys.is_block(path):
             if value != []:
                 self._problems.append(f"{source}: {dotted} must be a block: {path[-1]} {{ ... }}")
+            return
+        if dotted.removeprefix("server.") in RETIRED_SERVER_OPTIONS:
+            self._ignore(dotted, source)
             return
         if kind is None and key is None:
             self._unknown(path, source)

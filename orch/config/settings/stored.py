@@ -13,7 +13,8 @@ from typing import Final
 import msgspec
 
 from orch.common.storage.data_dir import disk_error, write_file
-from orch.config.files.layers import Setting
+from orch.config.files.layers import SERVER_OPTION, Setting
+from orch.formats.settings.retired import RETIRED_SERVER_OPTIONS
 from orch.model.errors import StorageError
 from orch.model.record import Record
 
@@ -27,6 +28,11 @@ class StoredSettings(Record):
     revision: int = 0
     written_at: int = 0
     values: dict[str, Setting] = {}  # noqa: RUF012  # msgspec copies the default
+
+    def __post_init__(self) -> None:
+        """A copy comes from a disk or from another host's report, and an unknown option would stop the start."""
+        for name in RETIRED_SERVER_OPTIONS:
+            self.values.pop(SERVER_OPTION + name, None)
 
 
 def read_settings(server_dir: str) -> StoredSettings | None:

@@ -24,7 +24,6 @@ class Settings(NamedTuple):
 
     region: str
     has_acl: bool
-    keeps_regions: bool
     token_min_ttl: int
     token_max_ttl: int
     jobs: ServerSettings
@@ -48,7 +47,6 @@ class Settings(NamedTuple):
         return cls(
             region=region,
             has_acl=options.ACL_ENABLED.of(given),
-            keeps_regions=options.KEEP_REGIONS.of(given),
             token_min_ttl=options.TOKEN_MIN_TTL.of(given),
             token_max_ttl=options.TOKEN_MAX_TTL.of(given),
             jobs=jobs,

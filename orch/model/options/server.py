@@ -118,12 +118,6 @@ RETRY_JOIN = Option(
     "retry_join", NAMES, "", "API addresses of other regions to [join](../federation.md#joining) until joined"
 )
 REPLICATION_TOKEN = Option("acl.replication_token", str, "", "Management token of the regions that `retry_join` names")
-KEEP_REGIONS = Option(
-    "acl.keep_regions_at_bootstrap",
-    SWITCH,
-    "0",
-    "`1`: trust the regions that [joined](../federation.md#joining) before the ACL bootstrap",
-)
 
 RUN_DATA_URL = Option(
     "run_data.url",
