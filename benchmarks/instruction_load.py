@@ -1,4 +1,4 @@
-"""The work that `benchmarks.instructions` counts. It runs as a script, with the orch of any checkout since 0.4.0.
+"""The work that `benchmarks.instructions` counts. It runs as a script, with the orch of its own checkout.
 
     PYTHONPATH=CHECKOUT python -P benchmarks/instruction_load.py [--callgrind] [--scale 10]
 
@@ -23,7 +23,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -64,13 +64,13 @@ class Cluster:
             self.run_for(0.1)
 
     async def _start(self, directory: Path, nodes: int) -> None:
-        from orch.actors.rpc.transport import LocalPeers
-        from orch.agent.fake_nodes import open_fake_nodes
-        from orch.agent.scheduler import open_scheduler
-        from orch.agent.server import open_server
-        from orch.agent.settings import FakeNodeSettings, SchedulerSettings, ServerSettings
-
         from orch.actors.broker import Broker
+        from orch.actors.server import open_server
+        from orch.actors.wiring.fake_nodes import open_fake_nodes
+        from orch.actors.wiring.scheduler import open_scheduler
+        from orch.common.rpc.transport import LocalPeers
+        from orch.config.settings.records import FakeNodeSettings, SchedulerSettings, ServerSettings
+        from orch.server.api.summaries.job_index import keep_indexes
 
         local = LocalPeers()
         local.add("broker-1", Broker())
@@ -80,9 +80,7 @@ class Cluster:
         fleet = FakeNodeSettings(actor="fleet", servers=("server-1",), size=nodes, run_for=86_400 * 10**9)
         self.nodes = open_fake_nodes(fleet, peers)
         local.add("scheduler-1", open_scheduler(SchedulerSettings(name="scheduler-1", servers=("server-1",)), peers))
-        with suppress(ModuleNotFoundError):  # a release without the index of jobs
-            upkeep = importlib.import_module("orch.server.api.summaries.job_index").keep_indexes
-            self._upkeep = self.loop.create_task(upkeep(self.server))
+        self._upkeep = self.loop.create_task(keep_indexes(self.server))
 
     def run_for(self, seconds: float) -> None:
         self.loop.run_until(self.loop.time() + seconds)
@@ -116,29 +114,25 @@ class Map:
     """A map with `reuse=True`: the caller, one worker and the server. Function calls replace their sockets."""
 
     def __init__(self, cluster: Cluster, local: Path) -> None:
-        from orch.api.server import http
-
-        import orch
+        from orch import task
+        from orch.server.api.http.routes import ROUTES
+        from orch.server.api.http.server import ROUTE_MODULES
 
         self._cluster = cluster
         self._local = local
-        for module in http.ROUTE_MODULES:
-            importlib.import_module(f"orch.api.endpoints.{module}")
-        routes = importlib.import_module("orch.api.server.routes").ROUTES
+        for module in ROUTE_MODULES:
+            importlib.import_module(f"orch.server.api.routes.{module}")
         self._handlers = {
-            method: route.handler for route in routes if route.path == "/v1/calls" for method in route.methods
+            method: route.handler for route in ROUTES if route.path == "/v1/calls" for method in route.methods
         }
-        source = Path(orch.__file__).parent
-        self._package = "sdk" if (source / "sdk" / "task").exists() else "runs"  # the former in 0.4.0
-        (task_program,) = importlib.import_module(f"orch.{self._package}.task").__path__
-        shutil.copytree(task_program, local / "lib/orch_task")
+        shutil.copytree(Path(task.__file__).parent, local / "lib/orch_task")
         sys.path.append(str(local / "lib"))
         importlib.import_module("orch_task.node_api").exchange = self._exchange
         self._worker = importlib.import_module("orch_task.calls.worker")
         self._worker.CallProcess = self._call_process
 
     def _request(self, method: str, values: dict[str, str], body: bytes | None = None) -> bytes:
-        from orch.api.server.query import Query
+        from orch.server.api.http.query import Query
 
         query = Query(values=values, body=body, method=method)
         return json.dumps(self._cluster.wait(self._handlers[method](self._cluster.server, query))).encode()
@@ -159,8 +153,8 @@ class Map:
     def run(self, job: dict[str, Any], calls: int) -> None:
         """Make the calls, and check their values."""
         from orch.sdk.function.results import OutcomeReader
+        from orch.sdk.launch.functions.bundle import pickle_calls
 
-        pickle_calls = importlib.import_module(f"orch.{self._package}.bundle").pickle_calls
         entries, _ = pickle_calls(lambda number: number * number, [((number,), {}) for number in range(calls)])
         (self._local / "lib/orch_calls").mkdir(exist_ok=True)
         for name, content in entries.items():
@@ -169,8 +163,7 @@ class Map:
         self._cluster.place([{**job, "Orch": {"Run": {"Function": {"Calls": calls}, "FetchesUpload": True}}}])
         (alloc,) = self._cluster.server.state().allocs_by_job(NAMESPACE, job["ID"])
         os.environ.update(NOMAD_ALLOC_ID=alloc.id, NOMAD_JOB_ID=job["ID"], NOMAD_NAMESPACE=NAMESPACE)
-        space = {"space": None} if self._package == "runs" else {}
-        assert self._worker.Worker({"calls": calls, "retries": 0, "timeout": None, "reuse": True}, **space).run() == 0
+        assert self._worker.Worker({"calls": calls, "retries": 0, "timeout": None, "reuse": True}, None).run() == 0
         reader = OutcomeReader(SimpleNamespace(get=self._get), NAMESPACE, job["ID"], math.inf)
         values = {}
         while len(values) < calls:

@@ -202,7 +202,7 @@ class Call:
         return request.send(self.client)
 
     def read(self, request: Request[T]) -> T:
-        """The response with every released field present, and lists in display order."""
+        """The response with every field present, and lists in display order."""
         from orch.cli.display.shapes import shown
 
         return shown(request, self.send(request))

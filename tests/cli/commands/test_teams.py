@@ -35,15 +35,16 @@ def test_the_default_disk_is_what_the_live_nodes_offer(member, team, monkeypatch
 
 
 @cases(
-    "is_detected, details, disabled",
-    a_node_that_does_not_isolate=(True, {"Attributes": None}, ["java", "raw_exec"]),
-    a_node_that_isolates=(True, {"Attributes": {"driver.java.isolated": "1"}}, ["raw_exec"]),
-    a_node_that_has_just_been_removed=(True, orch.NotFound("no such node"), ["raw_exec"]),
-    a_node_without_the_driver=(False, {"Attributes": None}, ["raw_exec"]),
+    "is_detected, attributes, disabled",
+    a_node_that_does_not_isolate=(True, None, ["java", "raw_exec"]),
+    a_node_that_isolates=(True, {"driver.java.isolated": "1"}, ["raw_exec"]),
+    a_node_without_the_driver=(False, None, ["raw_exec"]),
 )
-def test_the_disabled_drivers_with(member, team, monkeypatch, is_detected, details, disabled):
-    respond(monkeypatch, "/v1/nodes", [node("a", java=is_detected, python=True)])
-    respond(monkeypatch, "/v1/node/a", details)
+def test_the_disabled_drivers_with(member, team, monkeypatch, is_detected, attributes, disabled):
+    listed = node("a", java=is_detected, python=True)
+    listed["Drivers"]["java"]["Attributes"] = attributes
+    respond(monkeypatch, "/v1/nodes", [listed])
+    respond(monkeypatch, "/v1/node/a", {"Attributes": attributes})
     team("create")
     capabilities = member.root.get(f"/v1/namespace/{member.namespace}").data["Capabilities"]
     assert capabilities["DisabledTaskDrivers"] == disabled

@@ -15,7 +15,6 @@ from orch.cli.display.terminal import Output
 from orch.cli.flags import parse
 from orch.core.run_data.pacing import Timing
 from orch.model.volumes.volume import ClientHostVolume
-from orch.node.task_hooks.items import ItemsHook
 from tests.support.marks import needs_isolation
 from tests.support.packages import make_wheel
 from tests.support.threaded_cluster import threaded_cluster
@@ -74,10 +73,7 @@ def downloaded(run, root, **options):
     return {str(path.relative_to(root)): path.read_text() for path in run.download(root, timeout=TIMEOUT, **options)}
 
 
-@pytest.mark.parametrize("node_serves_items", [True, False])
-def test_each_item_finds_the_upload(array, tmp_path, monkeypatch, node_serves_items):
-    if not node_serves_items:
-        monkeypatch.setattr(ItemsHook, "is_needed", False)
+def test_each_item_finds_the_upload(array, tmp_path):
     (tmp_path / "model").mkdir()
     (tmp_path / "model/w").write_text("base")
     (tmp_path / "large").write_bytes(bytes(2 << 20))
@@ -88,7 +84,7 @@ def test_each_item_finds_the_upload(array, tmp_path, monkeypatch, node_serves_it
     """
     run = array(script, outputs=["model"])
     assert len(set(logs(run))) == 1
-    assert {bool(item._head.manifest) for item in run.items()} == {node_serves_items}
+    assert all(item._head.manifest for item in run.items())
     assert downloaded(run, tmp_path / "got") == {f"model/w.item-{index}": f"base{index}" for index in range(3)}
     assert run.client.get("/v1/runs/summary", job=run.id).data["Outputs"]["Size"] == 15
 

@@ -82,7 +82,7 @@ def create(call: Call) -> None:
             tokens=tokens,
             dynamic_volumes=call.send(api.get_volumes(type="host", namespace="*")) or (),
             node_volumes=frozenset(name for node in nodes for name in node.get("HostVolumes") or ()),
-            unisolated_drivers=_unisolated_drivers(call, nodes),
+            unisolated_drivers=_unisolated_drivers(nodes),
             disk_mb=_disk_mb(nodes),
         )
     _apply(call, plan.plan_team(team, present), call.say)
@@ -209,17 +209,14 @@ def _agent_config(call: Call) -> Document:
     return config
 
 
-def _unisolated_drivers(call: Call, nodes: Sequence[Document]) -> frozenset[str]:
+def _unisolated_drivers(nodes: Sequence[Document]) -> frozenset[str]:
     """Without `python`: in a namespace that disables raw_exec, the servers place its tasks on nodes that isolate."""
-    found = {"python"}
-    for node in nodes:
-        for name, info in (node.get("Drivers") or {}).items():
-            if name in found or not info["Detected"] or is_isolated(name, info["Attributes"] or {}):
-                continue
-            details = _find(call, api.get_node(node["ID"]))  # an older node is judged by its other attributes
-            if details is not None and not is_isolated(name, details["Attributes"] or {}):
-                found.add(name)
-    return frozenset(found - {"python"})
+    return frozenset(
+        name
+        for node in nodes
+        for name, info in (node.get("Drivers") or {}).items()
+        if name != "python" and info["Detected"] and not is_isolated(name, info["Attributes"] or {})
+    )
 
 
 def _disk_mb(nodes: Sequence[Document]) -> int:
