@@ -107,6 +107,17 @@ def test_the_level_before_stores_no_former_publication():
     assert not log.state.rows("data_publications")
 
 
+@cases("level, stays", level_5=(5, False), level_6=(6, True))
+def test_a_dependant_keeps_the_publication_of_a_collected_namesake_at(level, stays):
+    log = Log(level)
+    log.register("a", publish=["model"])
+    log.run("a", "model")
+    log.register("b", after=["a"])
+    log.collect("a")
+    log.register("a")
+    assert bool(log.state.rows("data_publications")) == stays
+
+
 def test_a_deletion_names_the_service_that_could_revert_to_the_version():
     log = Log()
     for _ in range(2):

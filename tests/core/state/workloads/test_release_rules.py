@@ -234,29 +234,32 @@ def history(text, **fields):
 
 
 SIX_COUNTS = "z1 z2 z3 z4 z5 z6"
+AFTER_A_STOP = [job.changed(stop=job.version == 1) for job in history("a1! a1 b1 c1 d1 e1 f1 g1 h1")]
 
 
 @cases(
     "jobs, rows, level, older",
-    oldest_release_goes=(history("a1 b1 c1 d1 e1 f1 g1"), [], 5, []),
-    stable_release_stays=(history("a1! b1 c1 d1 e1 f1 g1 h1"), [], 5, [0]),
-    only_the_newest_stable_release_stays=(history("a1! b1! c1 d1 e1 f1 g1 h1"), [], 5, [1]),
-    counts_of_one_release=(history(f"z7 z8 {SIX_COUNTS}"), [], 5, []),
-    scaling_keeps_the_end_of_each_release=(history(f"a1 a2 b1 b2 {SIX_COUNTS}!"), [], 5, [3, 1]),
-    scaling_keeps_only_six_releases=(history(f"a1 b1 c1 d1 e1 f1 {SIX_COUNTS}!"), [], 5, [5, 4, 3, 2, 1]),
-    unproven_count_keeps_both_ends=(history(f"a1! z7 z8 {SIX_COUNTS}"), [], 5, [1, 0]),
-    unproven_count_of_an_earlier_release=(history("a1! b1 b2 c1 d1 e1 f1 g1 h1"), [], 5, [2, 1, 0]),
-    stable_mark_and_last_count=(history("a1! a2 a3 b1 c1 d1 e1 f1 g1"), [], 5, [2, 0]),
-    stable_mark_in_the_middle=(history("a1 a2! a3 b1 c1 d1 e1 f1 g1"), [], 5, [2, 1]),
-    version_of_the_deployment=(history(f"a1! z7 z8 z9 {SIX_COUNTS}"), [deployment(job_version=2)], 5, [2, 1, 0]),
-    deployment_of_an_earlier_release=(history(f"a1 a2! z7 {SIX_COUNTS}"), [deployment(job_version=0)], 5, [2, 1]),
-    deployment_of_a_stable_release=(history(f"a1 z7 z8 {SIX_COUNTS}!"), [deployment(job_version=2)], 5, [0]),
-    deployment_of_the_only_release=(history(f"z7 z8 {SIX_COUNTS}"), [deployment(job_version=1)], 5, []),
+    oldest_release_goes=(history("a1 b1 c1 d1 e1 f1 g1"), [], 6, []),
+    stable_release_stays=(history("a1! b1 c1 d1 e1 f1 g1 h1"), [], 6, [0]),
+    only_the_newest_stable_release_stays=(history("a1! b1! c1 d1 e1 f1 g1 h1"), [], 6, [1]),
+    counts_of_one_release=(history(f"z7 z8 {SIX_COUNTS}"), [], 6, []),
+    scaling_keeps_the_end_of_each_release=(history(f"a1 a2 b1 b2 {SIX_COUNTS}!"), [], 6, [3, 1]),
+    scaling_keeps_only_six_releases=(history(f"a1 b1 c1 d1 e1 f1 {SIX_COUNTS}!"), [], 6, [5, 4, 3, 2, 1]),
+    unproven_count_keeps_both_ends=(history(f"a1! z7 z8 {SIX_COUNTS}"), [], 6, [1, 0]),
+    unproven_count_of_an_earlier_release=(history("a1! b1 b2 c1 d1 e1 f1 g1 h1"), [], 6, [2, 1, 0]),
+    stable_mark_and_last_count=(history("a1! a2 a3 b1 c1 d1 e1 f1 g1"), [], 6, [2, 0]),
+    stable_mark_in_the_middle=(history("a1 a2! a3 b1 c1 d1 e1 f1 g1"), [], 6, [2, 1]),
+    version_of_the_deployment=(history(f"a1! z7 z8 z9 {SIX_COUNTS}"), [deployment(job_version=2)], 6, [2, 1, 0]),
+    deployment_of_an_earlier_release=(history(f"a1 a2! z7 {SIX_COUNTS}"), [deployment(job_version=0)], 6, [2, 1]),
+    deployment_of_a_stable_release=(history(f"a1 z7 z8 {SIX_COUNTS}!"), [deployment(job_version=2)], 6, [0]),
+    deployment_of_the_only_release=(history(f"z7 z8 {SIX_COUNTS}"), [deployment(job_version=1)], 6, []),
     first_version_of_a_rollout=(
         history(f"z7 z8 z9 {SIX_COUNTS}", rollout_time=1, **MULTIREGION),
-        *([deployment(job_version=1)], 5, [1, 0]),
+        *([deployment(job_version=1)], 6, [1, 0]),
     ),
-    earlier_batch_jobs=(history(f"a1 b1 c1 d1 e1 f1 f2 {SIX_COUNTS}", kind="batch"), [], 5, [6, 4, 3, 2, 1]),
+    earlier_batch_jobs=(history(f"a1 b1 c1 d1 e1 f1 f2 {SIX_COUNTS}", kind="batch"), [], 6, [6, 4, 3, 2, 1]),
+    stop_that_limits_repair=(AFTER_A_STOP, [], 6, [1, 0]),
+    stop_at_level_5=(AFTER_A_STOP, [], 5, [0]),
     level_4=(history(f"a1 {SIX_COUNTS}"), [], 4, []),
     stable_version_at_level_4=(history(f"a1! {SIX_COUNTS}"), [], 4, [0]),
 )
