@@ -172,7 +172,8 @@ class StateStore:
     """
 
     def __init__(self, level: int = FORMAT_VERSION) -> None:
-        self._tables = Tables(level)
+        self._tables = Tables()
+        self._tables.unnamed_level = level
         self._view = Snapshot(self._tables, 0)
         self._changes = ChangeLog(since=0)
         self.offset = 0
@@ -329,7 +330,8 @@ class StateStore:
     ) -> StateStore:
         """Rebuild a store from the result of `export`."""
         store = cls.__new__(cls)
-        store._tables = Tables(level)
+        store._tables = Tables()
+        store._tables.unnamed_level = level
         store._tables.journal.index = index
         store._view = Snapshot(store._tables, index)
         store.offset, store.restored = offset, restored

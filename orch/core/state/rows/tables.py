@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from itertools import repeat
 from operator import attrgetter
+from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypeVar, final
 
 from orch.core.state.rows.holding import Hold, KeyLog
@@ -223,10 +224,11 @@ Rules = Mapping[Callable[..., Any], Callable[..., Any]]
 class Tables:
     """All tables of one cluster. Only the functions in `apply/` write to them, through their `into` parameter."""
 
-    def __init__(self, unnamed_level: int = FORMAT_VERSION) -> None:
-        self.unnamed_level = unnamed_level
-        """The feature level until the cluster has its identity."""
-        self.old_rules: Rules = {}
+    unnamed_level: int = FORMAT_VERSION
+    """The feature level until the cluster has its identity."""
+    old_rules: Rules = MappingProxyType({})
+
+    def __init__(self) -> None:
         journal = self.journal = Journal()
         self.nodes: Table[str, Node] = Table("nodes", attrgetter("id"), journal)
         self.node_pools: Table[str, NodePool] = Table("node_pools", attrgetter("name"), journal)

@@ -81,7 +81,8 @@ def read_state(command: StateRestore, view: Snapshot, index: int) -> Restored:
     except OrchError as error:
         raise UserError(str(error)) from error
     index = max(index, head.index + 1)
-    tables = Tables(view.level)
+    tables = Tables()
+    tables.unnamed_level = view.level
     tables.old_rules = view.old_rules
     tables.journal.index = index
     rows["receipts"] = _idempotency_records(command, view, index)
