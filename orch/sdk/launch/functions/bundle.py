@@ -24,7 +24,6 @@ from typing import Any, Final, NamedTuple
 
 import cloudpickle
 
-import orch
 from orch.model.errors import BadRequest
 from orch.sdk.launch.functions import modules
 from orch.sdk.launch.functions.arguments import Arguments, Call
@@ -36,6 +35,8 @@ from orch.task.calls.start import STANDIN
 from orch.task.entry import PACKAGE
 
 log: Final = logging.getLogger("orch.sdk")
+_ORCH: Final = sys.modules["orch"]
+"""The package's public names lead to this module, so an import would be a cycle."""
 
 GENERATORS: Final = (("numpy.random", "Generator"), ("numpy.random", "RandomState"), ("torch", "Generator"))
 STANDIN_SOURCE: Final = f"import sys, {PACKAGE}.calls.standin\nsys.modules[__name__] = {PACKAGE}.calls.standin\n"
@@ -50,7 +51,7 @@ class Bundle(NamedTuple):
 
 def _public_names() -> dict[int, str]:
     """The names of the SDK's public objects that this program has loaded, by the object's identity."""
-    loaded = {name: vars(orch)[name] for name in orch.__all__ if name in vars(orch)}
+    loaded = {name: vars(_ORCH)[name] for name in _ORCH.__all__ if name in vars(_ORCH)}
     return {id(value): name for name, value in loaded.items() if not value.__module__.startswith(pickling.PACKAGES)}
 
 
@@ -117,7 +118,7 @@ class _Pickler(picklers.Pickler):
         if callable(value) and isinstance(qualname := getattr(value, "__qualname__", None), str):
             self._uses.names.add(qualname.partition(".")[0])
         if id(value) in self._uses.public_names:
-            return getattr, (orch, self._uses.public_names[id(value)])
+            return getattr, (_ORCH, self._uses.public_names[id(value)])
         is_defined = callable(value) and getattr(value, "__module__", None) == "__main__" and is_named(value)
         if is_defined:
             name = value.__qualname__.partition(".")[0]
