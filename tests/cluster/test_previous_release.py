@@ -12,7 +12,7 @@ import pytest
 from orch.core.state.snapshots.backup import unpack_snapshot
 from orch.core.state.snapshots.pieces import read_pieces
 from orch.model.errors import OrchError
-from orch.model.levels import FIRST_LEVEL, FORMAT_VERSION
+from orch.model.levels import FORMAT_VERSION
 from tests.support import upgrades
 from tests.support.fresh_hosts import fresh_hosts
 from tests.support.manual.examples import example
@@ -148,12 +148,17 @@ def segments(load):
     return None
 
 
-def interrupt_migration(hosts, leader):
+def interrupt_migration(hosts):
     """Kill the leader as soon as it begins to write an index object."""
-    (chunks,) = (hosts.root / leader / "lib").glob("**/server-*/chunks")
+    indexes = {name: next((hosts.root / name / "lib").glob("**/server-*/chunks")) / "0-index" for name in "abc"}
+
+    def writer():
+        return next((name for name, index in indexes.items() if index.exists()), None)
+
+    leader = wait_until(writer, "the first index object", timeout=420, interval=0.002)
     pids = set(hosts.net.pids(leader))
-    (server,) = (one for one in psutil.process_iter(["name"]) if one.pid in pids and "OrchServer" in one.info["name"])
-    wait_until((chunks / "0-index").exists, "the first index object", timeout=120, interval=0.002)
+    processes = [process for process in psutil.process_iter(["name"]) if process.pid in pids]
+    (server,) = (process for process in processes if "OrchServer" in process.info["name"])
     server.kill()
 
 
@@ -332,16 +337,17 @@ def upgrade(hosts, load):
     assert new not in upgrades.versions(load)
     queue_with_upload(load.client, "sharded", SHARDS)
     runs = [run_program(hosts, client="b", node="a")]
-
-    upgrades.upgrade_in_place(hosts, load, new)
-    assert load.client.get("/v1/operator/upgrade/status").data["Level"] == FIRST_LEVEL
-    runs.append(run_program(hosts, client="a", node="b"))
-    make_leader(hosts, load, "b")
     assert not segments(load)
-    assert f"level {FORMAT_VERSION}" in hosts.run("a", example("upgrades.md", "upgrade finalize"))
-    interrupt_migration(hosts, "b")
+
+    with ThreadPoolExecutor(1) as thread:
+        interruption = thread.submit(interrupt_migration, hosts)
+        upgrades.upgrade_in_place(hosts, load, new)
+    interruption.result()
     wait_until(lambda: segments(load), "the migration of the chunks' rows", timeout=180, interval=1)
+    assert load.client.get("/v1/operator/upgrade/status").data["Level"] == FORMAT_VERSION - 1
     assert uploaded_files(load.client, "sharded") == SHARDS
+    runs.append(run_program(hosts, client="a", node="b"))
+    assert f"level {FORMAT_VERSION}" in hosts.run("a", example("upgrades.md", "upgrade finalize"))
     run_program(hosts, client="c", node="c")
     for jobs in runs:
         check_outputs(hosts, "c", jobs)
