@@ -40,12 +40,11 @@ def array(running, project):
     return partial(start, running, project)
 
 
-def test_the_command_line_runs_lists_and_retries_an_array(running, project, tmp_path_factory):
-    repaired = tmp_path_factory.mktemp("outside") / "repaired"
-    script = f"""\
+def test_the_command_line_runs_lists_and_retries_an_array(running, project):
+    script = """\
         #!/bin/sh
         echo "$ORCH_ARRAY_INDEX/$ORCH_ARRAY_SIZE $ORCH_ARRAY_LINE"
-        test -e {repaired} || case $ORCH_ARRAY_LINE in bad) echo "no good" >/dev/stderr; exit 3;; esac
+        test $NOMAD_MEMORY_LIMIT = 210 || case $ORCH_ARRAY_LINE in bad) echo "no good" >/dev/stderr; exit 3;; esac
         mkdir out && echo "$ORCH_ARRAY_LINE" > "out/$ORCH_ARRAY_INDEX.txt"
         touch stray
     """
@@ -63,8 +62,7 @@ def test_the_command_line_runs_lists_and_retries_an_array(running, project, tmp_
     assert "5 B  out/2.txt  (item 2)" in status and "To download 2 files (15 B)" in status
     assert run("job", "items", "-failed", job_id).stdout == "1\t3\texit code 3: no good\n"
     assert run("job", "logs", "-item", "1", job_id).stdout == "1/3 bad\nno good\n"
-    repaired.touch()
-    assert "Retrying" in run("job", "retry", job_id).stdout
+    assert "Retrying" in run("job", "retry", "-memory", "210MiB", job_id).stdout
     job = running.cluster.job(job_id)
     assert [item.exit_code for item in job.results(TIMEOUT)] == [0, 0, 0]
     assert sorted(path.name for path in job.download(project, timeout=TIMEOUT)) == ["0.txt", "1.txt", "2.txt"]

@@ -90,19 +90,16 @@ def test_the_replacement_of_a_stopped_worker_makes_only_the_unfinished_calls(run
     assert [worker == lost["ID"] for _, worker in run.results(TIMEOUT)] == [True, False, False]
 
 
-def test_only_failed_calls_are_retried(remote, tmp_path):
-    repaired = str(tmp_path / "repaired")
-
+def test_only_failed_calls_are_retried(remote):
     @remote
     def flaky(number):
         print(number)
-        return number / (1 if Path(repaired).exists() else number)
+        return number / (1 if os.environ["NOMAD_MEMORY_LIMIT"] == "210" else number)
 
     run = flaky.map([0, 4], max_parallel=1)
     with pytest.raises(orch.RemoteError, match="ZeroDivisionError"):
         run.results(TIMEOUT)
-    Path(repaired).touch()
-    assert run.retry_failed(TIMEOUT).results(TIMEOUT) == [0, 1]
+    assert run.retry_failed(TIMEOUT, memory=210).results(TIMEOUT) == [0, 1]
     assert run.progress() == (2, 2, 0, 0, 0)
     assert sorted(run.wait("complete", TIMEOUT).logs()) == ["0", "0", "4"]
 
