@@ -227,7 +227,8 @@ def archive(directory, path):
 
 
 async def record(out):
-    shutil.rmtree(HOME, ignore_errors=True)
+    if HOME.exists():  # another pin may be running there, and would silently lose its store
+        sys.exit(f"{HOME} exists: wait for the pin that uses it, or delete the directory")
     (HOME / "archive").mkdir(parents=True)
     plugin = HOME / "plugin"
     plugin.write_text(f"#!/bin/sh\ncd {Path.cwd()}\nexec {sys.executable} -m tests.support.csi_plugin {HOME}/storage\n")
