@@ -41,13 +41,14 @@ def status(call: Call) -> int | None:
     may be given by its name. The list is that of `ls`, after the state of the cluster and what needs attention.
     """
     if not call.args:
-        for problem in graded_problems(call):
+        problems = graded_problems(call)
+        for problem in problems:
             call.warn(call.colour(problem.text, "31" if problem.is_critical else "33"))
         if not (_uses_plain_words(call) and _show_summary(call)):
             from orch.cli.commands.job.status import show_list
 
             show_list(call)
-        return None
+        return 1 if any(problem.is_outage for problem in problems) else None
     wanted = call.args[0]
     if is_name(wanted):
         return _show(call, "alloc status", (wanted,))

@@ -12,10 +12,11 @@ from orch.sdk.client import api
 
 
 class Problem(NamedTuple):
-    """One line. A problem that is not critical does no harm yet."""
+    """One line. A problem that is not critical does no harm yet; during an outage, the servers take no writes."""
 
     text: str
     is_critical: bool = True
+    is_outage: bool = False
 
 
 def graded_problems(call: Call) -> list[Problem]:
@@ -77,7 +78,8 @@ def _server_problems(call: Call) -> list[Problem]:
 def _unreachable_servers(call: Call) -> list[Problem]:
     """Without a leader to judge, the view of the server that responds."""
     listed = call.optional(api.get_agent_members())
-    if listed is None:
-        return []
-    own = [one for one in listed["Members"] or () if one["Tags"].get("region") == listed["ServerRegion"]]
-    return [Problem(f"{one['Name']} is down, and there is no leader") for one in own if one["Status"] != "alive"]
+    lines = []
+    if listed is not None:
+        own = [member for member in listed["Members"] or () if member["Tags"].get("region") == listed["ServerRegion"]]
+        lines = [f"{member['Name']} is down, and there is no leader" for member in own if member["Status"] != "alive"]
+    return [Problem(line, is_outage=True) for line in lines or ["The servers have no leader"]]
