@@ -101,7 +101,8 @@ def _doubt(usual: Sequence[str], value: Any, where: Range, *, into: Diagnostics)
     """Warn about a value that is allowed, but resembles a typo of a known value."""
     if not usual or not isinstance(value, str) or value in usual or len(value) < _MIN_TYPO_LENGTH:
         return
-    if near := near_miss(value, usual):
+    is_interpolated = "${" in value
+    if not is_interpolated and (near := near_miss(value, usual)):
         into.warning("Uncommon word", f'Only a plugin could know "{value}". Did you mean "{near}"?', where)
 
 
