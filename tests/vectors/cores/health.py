@@ -14,7 +14,9 @@ from tests.support.vectors import Case, cases, check_cases
 from tests.vectors.cores.watching import Story, check_requests
 from tests.vectors.errors import as_recorded
 
-DIFFERS: Final[Mapping[str, str]] = {}
+DIFFERS: Final[Mapping[str, str]] = {
+    "deadline-011": "orch says in the description of an overdue deployment what the deployment waits for",
+}
 
 
 def test_deployments_go_as_recorded() -> None:

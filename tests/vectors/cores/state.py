@@ -102,6 +102,16 @@ def alloc_row(alloc: Any) -> Row:
     return {**row, "JobVersion": Always(alloc.job_version)}
 
 
+def deployment_row(deployment: Any) -> Row:
+    row = pick(
+        "CreateIndex", "EvalPriority", "JobCreateIndex", "JobID", "JobModifyIndex", "JobSpecModifyIndex",
+        "ModifyIndex", "Namespace", "Status", "StatusDescription", "TaskGroups", "ModifyTime", "JobVersion",
+    )(deployment)  # fmt: skip
+    for group in row.get("TaskGroups", {}).values():
+        group.pop("Verdict", None)  # orch's own field
+    return row
+
+
 class Always(int):
     """A number that is shown even when it is zero."""
 
@@ -125,14 +135,7 @@ TABLES: Mapping[str, tuple[str, Callable[[Any], str], Callable[[Any], Row]]] = {
         ),
     ),
     "allocs": ("allocs", str, alloc_row),
-    "deployments": (
-        "deployment",
-        str,
-        pick(
-            "CreateIndex", "EvalPriority", "JobCreateIndex", "JobID", "JobModifyIndex", "JobSpecModifyIndex",
-            "ModifyIndex", "Namespace", "Status", "StatusDescription", "TaskGroups", "ModifyTime", "JobVersion",
-        ),
-    ),
+    "deployments": ("deployment", str, deployment_row),
     "periodic_launch": ("periodic_launch", "/".join, pick("CreateIndex", "ModifyIndex", "Launch")),
     "scheduler_config": (
         "scheduler_config",
