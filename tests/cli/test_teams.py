@@ -50,7 +50,7 @@ def invited(team: Run, *words: str) -> Context:
 def actions(team: Run, *words: str) -> list[str]:
     ran = team("create", *words)
     assert ran.code == 0, ran.err
-    return [line.split()[0] for line in ran.out.splitlines()]
+    return [line.split()[0] for line in ran.out.splitlines() if not line.startswith("Invite")]
 
 
 def test_a_team_is_planned_created_and_changed(team: Run, root: Client) -> None:
@@ -233,7 +233,8 @@ def test_jobs_show_their_owner(
     monkeypatch.setenv("ORCH_TOKEN", second.token)
     monkeypatch.setenv("ORCH_NAMESPACE", "owned")
     assert re.search(r"^Owner += owned/a$", run("job", "status", "j").out, re.MULTILINE)
-    assert "Owner" not in run("job", "status").out + run("job", "status", "j", program="nomad").out
+    assert "Owner" in run("job", "status").out
+    assert "Owner" not in run("job", "status", program="nomad").out + run("job", "status", "j", program="nomad").out
     job = json.loads(run("job", "inspect", "j").out)["Job"]
     (tmp_path / "j.json").write_text(json.dumps({"Job": {**job, "Priority": 40}}))
     again = run("job", "run", "-detach", "-json", str(tmp_path / "j.json"))

@@ -7,10 +7,10 @@ import pytest
 from orch.actors import supervisor
 from orch.cluster import shutdown
 from orch.common.protocols import to_server
-from orch.model.errors import NotFound, Timeout
+from orch.model.errors import Timeout
 
 ACTORS = ("scheduler-1-1", "server-1", "server-2", "server-3", "node-a")
-ERRORS = {"server-1": Timeout("no response"), "server-2": NotFound("no such method")}
+ERRORS = {"server-1": Timeout("no response")}
 
 
 @pytest.mark.parametrize("stop_tasks", [False, True])

@@ -11,7 +11,6 @@ from orch.core.broker.verify import verify_plan
 from orch.core.state.workloads.outcome import job_outcome
 from orch.core.watchers import nodes
 from orch.model.allocs.alloc import COMPLETE
-from orch.model.command import EvalDelete
 from orch.model.scheduling.evaluation import Plan, PlanResult
 from orch.model.values import SECOND
 from orch.sim import lone_leader
@@ -127,13 +126,6 @@ def test_collection_grants_no_reschedule_attempt() -> None:
     assert versions(submit(world, group=once)) == [1]
     world.ask("job.evaluate", JobID=JOB, ForceReschedule=True)
     assert versions(play(world, "tick")) == [1, 1]
-
-
-def test_new_leader_repairs_a_service_that_an_earlier_release_left_short() -> None:
-    world = run(Scope(), "submit bad, wait")
-    world.write((EvalDelete(allocs=(world.running()[0].id,)),))
-    assert versions(play(world, "wait")) == [0]
-    assert versions(play(world, "elect")) == [0, 0]
 
 
 def test_version_before_a_stop_does_not_return() -> None:

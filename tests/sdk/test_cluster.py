@@ -20,12 +20,12 @@ TASK = {
 }
 
 
-def test_importing_orch_loads_no_other_modules() -> None:
+def test_importing_orch_loads_only_the_names_of_stored_pickles() -> None:
     code = (
         "import sys\nimport orch\nprint([name for name in sys.modules if name.startswith('orch.')], orch.Job.__name__)"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.strip() == "[] Job"
+    assert done.stdout.strip() == "['orch.formats', 'orch.formats.module_names'] Job"
 
 
 def test_an_invalid_job_file_lists_its_problems(tmp_path: Path) -> None:

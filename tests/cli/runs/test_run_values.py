@@ -153,8 +153,8 @@ def test_a_missing_program_is_a_file_or_a_package(capsys, name, advice):
 @pytest.mark.parametrize("package", ["../..", "-e ../../lib"])
 def test_a_package_above_the_upload_names_the_root_that_contains_the_package(tmp_path, package, given):
     def packages(**more):
-        settings = rooted({"pip": [package], "working_dir": tmp_path / "a/b", **more}).settings
-        return packages_of(settings["working_dir"], settings, None, {})
+        run = rooted({"pip": [package], "working_dir": tmp_path / "a/b", **more})
+        return packages_of(run.settings["working_dir"], run.settings, None, {}, run.directory)
 
     for name in ("a/b", "lib"):
         (tmp_path / name).mkdir(parents=True)

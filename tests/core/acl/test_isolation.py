@@ -25,8 +25,8 @@ pytestmark = pytest.mark.parametrize(
         ("plugin", {}, False),
         ("raw_exec", {}, False),
         ("docker", {}, True),
-        ("java", {"kernel.name": "linux"}, True),
-        ("java", {"kernel.name": "darwin"}, False),
+        ("java", {"driver.java.isolated": "1"}, True),
+        ("java", {"driver.java.isolated": "0"}, False),
     ],
 )
 

@@ -20,5 +20,6 @@ def test_one_round_purges_more_jobs_than_one_command_holds(tmp_path, monkeypatch
 
 def test_the_rows_of_small_jobs_are_not_cached():
     logs = SavedLogs()
-    assert logs.of(JobHistory(namespace="default", job_id="small", job_index=1)) == (set(), set())
-    assert logs._known.size == 0
+    row = JobHistory(namespace="default", job_id="small", job_index=1)
+    assert logs.of(row) == (set(), set())
+    assert logs._known.get(row.key) is None

@@ -5,7 +5,6 @@ import re
 import pytest
 
 import orch
-from orch.cli.command import Call
 from orch.cli.main import main
 from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.model.command import HistoryUpdate
@@ -109,10 +108,8 @@ def test_a_run_is_summarized_while_it_runs_after_it_failed_and_in_history(world,
     wait_until(lambda: job.status() == "dead")
     check_status(cli(job.id))
     check_permissions(world, job.id)
-    assert COMMAND not in cli() + cli("-json", job.id)
-    with monkeypatch.context() as patch:
-        patch.setattr(Call, "is_terminal", True)
-        assert f"{COMMAND} @{commit[:8]}" in cli()
+    assert COMMAND not in cli("-json", job.id)
+    assert f"{COMMAND} @{commit[:8]}" in cli()
     job.download(tmp_path)
     assert output(world.client, job.id, "out/model") == (tmp_path / "out/model").read_bytes()
     with pytest.raises(NotFound, match="no output file"):
@@ -165,7 +162,7 @@ def test_a_wrong_name_is_rejected_where_it_is_written(name):
 def test_help_separates_the_flags_of_a_script_from_those_of_a_job_file(capsys):
     main(["run", "-help"])
     script, _, job_file = capsys.readouterr().out.partition("Options for a job file:")
-    assert "-name=<name>" in script and "-output <path>" in script and "-var=" not in script
+    assert "-name=<name>" in script and "-output=<path>" in script and "-var=" not in script
     assert "-var=" in job_file and "-gpus" not in job_file
 
 

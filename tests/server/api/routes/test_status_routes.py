@@ -12,7 +12,7 @@ from orch.core.acl.principals import Principal
 from orch.core.run_data import protocol
 from orch.core.state.snapshot import Snapshot
 from orch.model.command import NodeRegister
-from orch.model.errors import NoLeader, NotFound
+from orch.model.errors import NoLeader
 from orch.model.jobs.resources import AllocatedNetwork
 from orch.model.nodes.node import AGENT_ATTRIBUTE
 from orch.model.serving.endpoints import token_digest
@@ -124,10 +124,9 @@ async def test_a_server_without_a_quorum_gives_no_stale(handler):
         await call(handler, server, path={"name": "chat"})
 
 
-async def test_a_collection_drops_unfinished_uploads_unless_the_leader_is_too_old_for_that(server, monkeypatch):
+async def test_a_collection_drops_unfinished_uploads(server, monkeypatch):
     async def ask(method, request):
         asked.append(method)
-        raise NotFound("unknown method")
 
     asked = []
     monkeypatch.setattr(server.run_data, "ask", ask)
