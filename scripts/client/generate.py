@@ -51,7 +51,7 @@ def files() -> dict[Path, str]:
         **{f"model/responses/{name}.py": HEADER.format("the server's model") + text for name, text in types.items()},
         **{
             f"sdk/client/api/{name}.py": HEADER.format("the routes") + text
-            for name, text in routes.modules(declared).items()
+            for name, text in routes.modules(declared, routes.words_of_callers(DIRECTORY)).items()
         },
         "sdk/client/async_calls.py": HEADER.format("`calls.py`")
         + _awaited((DIRECTORY / "sdk/client/calls.py").read_text()),

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from importlib import import_module
+from pathlib import Path
 from typing import Any, Final
 
 from orch.sdk.client.request import Options
@@ -31,6 +32,7 @@ from typing import TYPE_CHECKING, Unpack
 from orch.sdk.client.request import Options, Request, at
 if TYPE_CHECKING:
     from orch.model import responses"""
+REQUEST: Final = re.compile(r"\b(?:get|put|post|delete)_\w+")
 PART: Final = re.compile(r"\{(\w+)(?::[^{}]+)?\}")
 
 
@@ -56,15 +58,22 @@ def models(kind: Any) -> Iterator[type]:
         yield from models(inner)
 
 
-def modules(routes: list[Route]) -> dict[str, str]:
-    """The source of each module."""
+def words_of_callers(package: Path) -> set[str]:
+    """The names that the package's source mentions, outside the generated requests."""
+    callers = (path for path in package.rglob("*.py") if path.parent != package / "sdk/client/api")
+    return {word for path in callers for word in REQUEST.findall(path.read_text("utf-8"))}
+
+
+def modules(routes: list[Route], wanted: set[str]) -> dict[str, str]:
+    """The source of each module, with the requests whose names are `wanted`."""
     sources = dict.fromkeys(MODULES, IMPORTS)
     names = Counter(map(_name, routes))
     for route in routes:
         first, parts = route.path.split("/")[2], PART.findall(route.path)
         module = next(name for name, words in MODULES.items() if first in words.split() or not words)
         suffix = f"_by_{parts[-1]}" if names[_name(route)] > 1 and parts else ""
-        sources[module] += _function(route, _name(route) + suffix)
+        if (name := _name(route) + suffix) in wanted:
+            sources[module] += _function(route, name)
     return sources
 
 

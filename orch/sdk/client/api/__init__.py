@@ -1,6 +1,7 @@
-"""A function for each route of the API, which makes the route's `Request`. Internal; the modules are generated.
+"""A function for each route that orch calls, which makes the route's `Request`. Internal; the modules are generated.
 
 A function is named after its method and path: `get_job_summary(job_id)` is `GET /v1/job/{job_id}/summary`.
+For another route, write the call and then run `python -m scripts.generate`.
 """
 
 from orch.sdk.client.api.acl import *  # noqa: F403

@@ -136,12 +136,6 @@ def put_acl_token_onetime(**options: Unpack[Options]) -> Request[responses.OneTi
     return Request("PUT", "/v1/acl/token/onetime", options, kind="OneTimeTokenResponse")
 
 
-def put_acl_token_onetime_exchange(
-    body: object, /, **options: Unpack[Options]
-) -> Request[responses.OneTimeTokenExchangeResponse]:
-    return Request("PUT", "/v1/acl/token/onetime/exchange", options, kind="OneTimeTokenExchangeResponse", body=body)
-
-
 def get_acl_token_self(**options: Unpack[Options]) -> Request[responses.ACLToken]:
     return Request("GET", "/v1/acl/token/self", options, kind="ACLToken")
 

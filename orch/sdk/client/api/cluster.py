@@ -92,10 +92,6 @@ def put_quota(body: object, /, **options: Unpack[Options]) -> Request[None]:
     return Request("PUT", "/v1/quota", options, body=body)
 
 
-def get_quota_usages(**options: Unpack[Options]) -> Request[list[responses.QuotaUsage]]:
-    return Request("GET", "/v1/quota-usages", options, kind="QuotaUsage")
-
-
 def get_quota_usage(name: str, /, **options: Unpack[Options]) -> Request[responses.QuotaUsage]:
     return Request("GET", at("quota", "usage", name), options, kind="QuotaUsage")
 
@@ -128,10 +124,6 @@ def get_scaling_policy(policy_id: str, /, **options: Unpack[Options]) -> Request
 
 def put_search(body: object, /, **options: Unpack[Options]) -> Request[responses.SearchResponse]:
     return Request("PUT", "/v1/search", options, kind="SearchResponse", body=body)
-
-
-def put_search_fuzzy(body: object, /, **options: Unpack[Options]) -> Request[responses.FuzzySearchResponse]:
-    return Request("PUT", "/v1/search/fuzzy", options, kind="FuzzySearchResponse", body=body)
 
 
 def get_service(

@@ -18,10 +18,6 @@ def delete_blobs(*, job: str | None = None, release: str | None = None, **option
     return Request("DELETE", "/v1/blobs", {"job": job, "release": release, **options})
 
 
-def get_blobs(*, job: str | None = None, **options: Unpack[Options]) -> Request[list[str]]:
-    return Request("GET", "/v1/blobs", {"job": job, **options})
-
-
 def get_data(*, job: str | None = None, **options: Unpack[Options]) -> Request[list[responses.DataInfo]]:
     return Request("GET", "/v1/data", {"job": job, **options}, kind="DataInfo")
 
@@ -32,10 +28,6 @@ def get_data_deletion(ref: str, /, **options: Unpack[Options]) -> Request[list[s
 
 def get_data_inputs(*, job: str | None = None, **options: Unpack[Options]) -> Request[list[responses.InputInfo]]:
     return Request("GET", "/v1/data/inputs", {"job": job, **options}, kind="InputInfo")
-
-
-def get_data_lineage(ref: str, /, **options: Unpack[Options]) -> Request[list[responses.DataVersionInfo]]:
-    return Request("GET", at("data", "lineage", ref), options, kind="DataVersionInfo")
 
 
 def delete_data_name(
@@ -80,28 +72,12 @@ def put_data_tag(
     return Request("PUT", at("data", "tag", ref), {"tag": tag, **options}, kind="WriteResponse")
 
 
-def get_history_expiry(*, job: str | None = None, **options: Unpack[Options]) -> Request[responses.ResultExpiry]:
-    return Request("GET", "/v1/history/expiry", {"job": job, **options}, kind="ResultExpiry")
-
-
 def get_history_health(**options: Unpack[Options]) -> Request[responses.HistoryHealth]:
     return Request("GET", "/v1/history/health", options, kind="HistoryHealth")
 
 
 def get_history_jobs(**options: Unpack[Options]) -> Request[list[responses.CollectedJob]]:
     return Request("GET", "/v1/history/jobs", options, kind="CollectedJob")
-
-
-def delete_history_keep(*, job: str | None = None, **options: Unpack[Options]) -> Request[responses.WriteResponse]:
-    return Request("DELETE", "/v1/history/keep", {"job": job, **options}, kind="WriteResponse")
-
-
-def put_history_keep(*, job: str | None = None, **options: Unpack[Options]) -> Request[responses.WriteResponse]:
-    return Request("PUT", "/v1/history/keep", {"job": job, **options}, kind="WriteResponse")
-
-
-def get_run_data_generations(**options: Unpack[Options]) -> Request[list[responses.StoredGeneration]]:
-    return Request("GET", "/v1/run-data/generations", options, kind="StoredGeneration")
 
 
 def get_run_data_health(**options: Unpack[Options]) -> Request[responses.RunDataHealth]:

@@ -14,18 +14,6 @@ def get_allocation(alloc_id: str, /, **options: Unpack[Options]) -> Request[resp
     return Request("GET", at("allocation", alloc_id), options, kind="Allocation")
 
 
-def get_allocation_checks(
-    alloc_id: str, /, **options: Unpack[Options]
-) -> Request[dict[str, responses.AllocCheckStatus] | None]:
-    return Request("GET", at("allocation", alloc_id, "checks"), options)
-
-
-def get_allocation_services(
-    alloc_id: str, /, **options: Unpack[Options]
-) -> Request[list[responses.ServiceRegistration]]:
-    return Request("GET", at("allocation", alloc_id, "services"), options, kind="ServiceRegistration")
-
-
 def put_allocation_stop(
     alloc_id: str,
     /,
@@ -51,14 +39,6 @@ def get_allocations(
         "/v1/allocations",
         {"resources": resources, "task_states": task_states, **options},
         kind="AllocationListStub",
-    )
-
-
-def put_deployment_allocation_health(
-    deployment_id: str, body: object, /, **options: Unpack[Options]
-) -> Request[responses.DeploymentUpdateResponse]:
-    return Request(
-        "PUT", at("deployment", "allocation-health", deployment_id), options, kind="DeploymentUpdateResponse", body=body
     )
 
 
@@ -199,10 +179,6 @@ def put_job(
     )
 
 
-def get_job_actions(job_id: str, /, **options: Unpack[Options]) -> Request[list[responses.Action]]:
-    return Request("GET", at("job", job_id, "actions"), options, kind="Action")
-
-
 def get_job_allocations(
     job_id: str, /, *, all: bool | None = None, ended_replicas: bool | None = None, **options: Unpack[Options]
 ) -> Request[list[responses.AllocationListStub]]:
@@ -236,24 +212,6 @@ def put_job_dispatch(
     return Request(
         "PUT",
         at("job", job_id, "dispatch"),
-        {"idempotency_token": idempotency_token, "if_match": if_match, **options},
-        kind="JobDispatchResponse",
-        body=body,
-    )
-
-
-def put_job_dispatch_payload(
-    job_id: str,
-    body: object,
-    /,
-    *,
-    idempotency_token: str | None = None,
-    if_match: str | None = None,
-    **options: Unpack[Options],
-) -> Request[responses.JobDispatchResponse]:
-    return Request(
-        "PUT",
-        at("job", job_id, "dispatch", "payload"),
         {"idempotency_token": idempotency_token, "if_match": if_match, **options},
         kind="JobDispatchResponse",
         body=body,
@@ -300,14 +258,6 @@ def put_job_scale(
     return Request(
         "PUT", at("job", job_id, "scale"), {"if_match": if_match, **options}, kind="JobRegisterResponse", body=body
     )
-
-
-def get_job_services(job_id: str, /, **options: Unpack[Options]) -> Request[list[responses.ServiceRegistration]]:
-    return Request("GET", at("job", job_id, "services"), options, kind="ServiceRegistration")
-
-
-def put_job_stable(job_id: str, body: object, /, **options: Unpack[Options]) -> Request[responses.WriteResponse]:
-    return Request("PUT", at("job", job_id, "stable"), options, kind="WriteResponse", body=body)
 
 
 def get_job_submission(
@@ -363,9 +313,3 @@ def put_jobs(
 
 def put_jobs_parse(body: object, /, **options: Unpack[Options]) -> Request[responses.Job]:
     return Request("PUT", "/v1/jobs/parse", options, kind="Job", body=body)
-
-
-def get_jobs_statuses(
-    *, include_children: bool | None = None, **options: Unpack[Options]
-) -> Request[list[dict[str, object]]]:
-    return Request("GET", "/v1/jobs/statuses", {"include_children": include_children, **options})

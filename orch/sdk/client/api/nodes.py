@@ -16,10 +16,6 @@ def get_client_allocation_checks(
     return Request("GET", at("client", "allocation", alloc_id, "checks"), options)
 
 
-def get_client_allocation_gc(alloc_id: str, /, **options: Unpack[Options]) -> Request[None]:
-    return Request("GET", at("client", "allocation", alloc_id, "gc"), options)
-
-
 def put_client_allocation_restart(
     alloc_id: str, body: object, /, *, if_match: str | None = None, **options: Unpack[Options]
 ) -> Request[dict[str, object]]:
@@ -42,18 +38,8 @@ def get_client_fs_ls(
     return Request("GET", at("client", "fs", "ls", alloc_id), {"path": path, **options}, kind="AllocFileInfo")
 
 
-def get_client_gc(*, node_id: str | None = None, **options: Unpack[Options]) -> Request[None]:
-    return Request("GET", "/v1/client/gc", {"node_id": node_id, **options})
-
-
 def get_client_identity(*, node_id: str | None = None, **options: Unpack[Options]) -> Request[responses.NodeIdentity]:
     return Request("GET", "/v1/client/identity", {"node_id": node_id, **options}, kind="NodeIdentity")
-
-
-def put_client_identity_renew(
-    body: object, /, *, node_id: str | None = None, **options: Unpack[Options]
-) -> Request[dict[str, object]]:
-    return Request("PUT", "/v1/client/identity/renew", {"node_id": node_id, **options}, body=body)
 
 
 def get_client_metadata(
@@ -132,14 +118,6 @@ def put_node_eligibility(
     )
 
 
-def put_node_evaluate(node_id: str, /, **options: Unpack[Options]) -> Request[responses.NodeEvaluateResponse]:
-    return Request("PUT", at("node", node_id, "evaluate"), options, kind="NodeEvaluateResponse")
-
-
-def put_node_purge(node_id: str, /, **options: Unpack[Options]) -> Request[responses.NodePurgeResponse]:
-    return Request("PUT", at("node", node_id, "purge"), options, kind="NodePurgeResponse")
-
-
 def get_nodes(
     *, resources: bool | None = None, os: bool | None = None, **options: Unpack[Options]
 ) -> Request[list[responses.NodeListStub]]:
@@ -201,17 +179,6 @@ def put_volume_host_register(
     return Request("PUT", "/v1/volume/host/register", options, kind="HostVolumeRegisterResponse", body=body)
 
 
-def delete_volume_host(
-    volume_id: str, /, *, force: bool | None = None, if_match: str | None = None, **options: Unpack[Options]
-) -> Request[responses.WriteResponse]:
-    return Request(
-        "DELETE",
-        at("volume", "host", volume_id),
-        {"force": force, "if_match": if_match, **options},
-        kind="WriteResponse",
-    )
-
-
 def get_volume_host(volume_id: str, /, **options: Unpack[Options]) -> Request[responses.HostVolume]:
     return Request("GET", at("volume", "host", volume_id), options, kind="HostVolume")
 
@@ -243,10 +210,6 @@ def get_volumes(
     )
 
 
-def put_volumes(body: object, /, **options: Unpack[Options]) -> Request[responses.CSIVolumeCreateResponse]:
-    return Request("PUT", "/v1/volumes", options, kind="CSIVolumeCreateResponse", body=body)
-
-
 def delete_volumes_claim(claim_id: str, /, **options: Unpack[Options]) -> Request[responses.WriteResponse]:
     return Request("DELETE", at("volumes", "claim", claim_id), options, kind="WriteResponse")
 
@@ -263,14 +226,6 @@ def get_volumes_claims(
         "/v1/volumes/claims",
         {"job_id": job_id, "task_group": task_group, "volume_name": volume_name, **options},
         kind="TaskGroupHostVolumeClaim",
-    )
-
-
-def get_volumes_external(
-    *, plugin_id: str | None = None, **options: Unpack[Options]
-) -> Request[responses.CSIVolumeListExternalResponse]:
-    return Request(
-        "GET", "/v1/volumes/external", {"plugin_id": plugin_id, **options}, kind="CSIVolumeListExternalResponse"
     )
 
 

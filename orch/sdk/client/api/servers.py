@@ -16,14 +16,6 @@ def put_agent_force_leave(
     return Request("PUT", "/v1/agent/force-leave", {"prune": prune, "node": node, **options})
 
 
-def get_agent_health(*, type: str | None = None, **options: Unpack[Options]) -> Request[responses.AgentHealthResponse]:
-    return Request("GET", "/v1/agent/health", {"type": type, **options}, kind="AgentHealthResponse")
-
-
-def get_agent_host(**options: Unpack[Options]) -> Request[dict[str, object]]:
-    return Request("GET", "/v1/agent/host", options)
-
-
 def put_agent_join(
     body: object, /, *, address: str | None = None, **options: Unpack[Options]
 ) -> Request[responses.JoinResponse]:
@@ -34,20 +26,8 @@ def get_agent_members(**options: Unpack[Options]) -> Request[responses.ServerMem
     return Request("GET", "/v1/agent/members", options, kind="ServerMembers")
 
 
-def put_agent_reload(**options: Unpack[Options]) -> Request[dict[str, str]]:
-    return Request("PUT", "/v1/agent/reload", options)
-
-
 def get_agent_schedulers(**options: Unpack[Options]) -> Request[responses.AgentSchedulers]:
     return Request("GET", "/v1/agent/schedulers", options, kind="AgentSchedulers")
-
-
-def get_agent_schedulers_config(**options: Unpack[Options]) -> Request[dict[str, object]]:
-    return Request("GET", "/v1/agent/schedulers/config", options)
-
-
-def put_agent_schedulers_config(body: object, /, **options: Unpack[Options]) -> Request[dict[str, object]]:
-    return Request("PUT", "/v1/agent/schedulers/config", options, body=body)
 
 
 def get_agent_self(**options: Unpack[Options]) -> Request[responses.AgentSelf]:
@@ -56,10 +36,6 @@ def get_agent_self(**options: Unpack[Options]) -> Request[responses.AgentSelf]:
 
 def get_agent_servers(**options: Unpack[Options]) -> Request[list[str]]:
     return Request("GET", "/v1/agent/servers", options)
-
-
-def put_agent_servers(*, address: str | None = None, **options: Unpack[Options]) -> Request[None]:
-    return Request("PUT", "/v1/agent/servers", {"address": address, **options})
 
 
 def get_metrics(
