@@ -212,7 +212,7 @@ class Bucket:
         return sys.maxsize if self._directory is None else self._directory.room()
 
     def _check_marker(self) -> None:
-        """Release 0.4.0 names no cluster, in its marker or its settings. `Ownership` decides about such a store."""
+        """Reject another cluster's store. If the marker or the settings name no cluster, `Ownership` decides."""
         owner = self.owner()
         cluster = self.settings.owner
         if owner is None or (owner and cluster and owner != cluster):

@@ -130,7 +130,7 @@ def volume_users(snapshot: Snapshot, volume: HostVolume) -> tuple[str, ...]:
 
 
 class RegisteredVolume(Record):
-    """The index of a registration, and its volume. The responses that earlier releases stored lack the volume."""
+    """The index of a registration, and its volume. A stored response may lack the volume."""
 
     index: int
     volume: HostVolume | None = None

@@ -51,7 +51,7 @@ class Moment(msgspec.Struct, frozen=True, kw_only=True):
     """The circumstances in which one generation's files were taken. Later generations do not inherit these facts."""
 
     origin: Origin = "running"
-    # The node's state file has this field under the name of release 0.5.0.
+    # `objection` is the field's name in the node's state file.
     reason_not_to_restore: str = msgspec.field(default="", name="objection")
     """Why an attempt should not start from these files; empty without a reason."""
     uncaptured: str = ""

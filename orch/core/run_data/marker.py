@@ -1,6 +1,6 @@
 """The object that tells a store from an empty mount point or a mistyped prefix, and names the store's owner.
 
-Release 0.4.0 wrote the marker without an owner, and checks only that the marker exists.
+A stored marker may name no owner.
 """
 
 from __future__ import annotations

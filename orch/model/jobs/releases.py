@@ -135,7 +135,7 @@ def differ_only_in_range(job: Job, other: Job) -> bool:
 
 
 def is_same_rollout(job: Job, other: Job) -> bool:
-    """Whether both versions stem from one submission of a multi-region job. Feature level 4 does not record that."""
+    """Whether both versions stem from one submission of a multi-region job. A time of 0 matches none."""
     return job.rollout_time != 0 and job.rollout_time == other.rollout_time
 
 

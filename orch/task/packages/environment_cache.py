@@ -20,7 +20,7 @@ COMPLETE = ".complete"
 COPIES = ".copies"
 """The suffix of the directory with an environment's private copies."""
 LAYOUT = 2
-"""A part of every key, because the runs of release 0.4.0 change the environments that they use."""
+"""A part of every key, so that no run gets an environment of another layout, which its runs may have changed."""
 
 
 def path_of(base: Base, key: Sequence[object], cache: Path) -> Path:

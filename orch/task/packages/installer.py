@@ -14,7 +14,7 @@ from .. import environment
 from . import certificates
 
 UV_CACHE = "uv-2"
-"""Not `uv`: the runs of release 0.4.0 can edit the files there through their environments' hard links."""
+"""Not `uv`: a host's directory of that name may have files that runs have edited through hard links."""
 MIB_PER_INSTALLER = 256
 """Each installer is matched by an interpreter that compiles bytecode."""
 PROGRESS_SECONDS = 10.0
