@@ -118,15 +118,6 @@ def freeze(value: Any) -> Any:
     return value
 
 
-def thaw(value: Any) -> Any:
-    """The inverse of `freeze`: plain dicts and lists that the caller owns."""
-    if isinstance(value, Mapping):
-        return {key: thaw(item) for key, item in value.items()}
-    if isinstance(value, list | tuple):
-        return [thaw(item) for item in value]
-    return value
-
-
 class Rng(Protocol):
     """A random number source that is passed to pure code: a `random.Random`, seeded where it matters."""
 

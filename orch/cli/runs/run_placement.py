@@ -36,7 +36,6 @@ INFEASIBLE: Final = "infeasible"
 _OUTAGE: Final = "outage"
 _SCHEDULING: Final = "waiting for the scheduler"
 _PREPARING: Final = "a node is preparing the run"
-GIB: Final = run_fit.GIB
 
 
 def announce(call: Call, job: JobHandle, settings: RunSettings, *, into: ExitStack) -> None:

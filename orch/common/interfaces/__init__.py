@@ -52,7 +52,6 @@ __all__ = [
     "ExitResult",
     "Host",
     "LogFiles",
-    "LogStore",
     "MakesSandboxes",
     "Mount",
     "NetworkSpec",
@@ -241,34 +240,3 @@ class Recovered(NamedTuple):
     snapshot: SnapshotMeta
     entries: tuple[Entry, ...]
     notes: tuple[str, ...]
-
-
-class LogStore(Protocol):
-    """The log of one server on its disk (`common.storage.wal.WriteAheadLog`; the simulator has its own).
-
-    `append` and `mark_snapshot` buffer, and `sync` makes the buffer durable; no message may be sent before `sync`
-    returns. After `DiskFull`, `sync` may be retried when there is space; after any other `StorageError` the server must
-    stop.
-    """
-
-    @property
-    def recovered(self) -> Recovered:
-        """What was on disk when the log was opened."""
-
-    def append(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """Buffer the hard state and entries; the entries replace all stored entries from their first index on."""
-
-    def mark_snapshot(self, meta: SnapshotMeta) -> None:
-        """Buffer a marker for a saved snapshot, after which the log now starts."""
-
-    def sync(self) -> None:
-        """Make everything buffered durable."""
-
-    def compact(self) -> int:
-        """Delete the log files that the last synced snapshot covers; returns how many."""
-
-    def has_space(self) -> bool:
-        """Whether the disk has enough free space; if not, the server transfers leadership and raises an alert."""
-
-    def close(self) -> None:
-        """Release the directory. Anything not synced is lost, as in a crash."""

@@ -30,6 +30,7 @@ from orch.model.nodes.node import Node
 from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.evaluation import Plan, PlanResult
 from orch.model.tenants.quota import yielding_in
+from orch.reconcile.facts import is_replaced_on_disconnect
 
 ByNode = Mapping[str, tuple[Allocation, ...]]
 
@@ -272,15 +273,11 @@ def _check_absent_node(node: Node, wanted: tuple[Allocation, ...], group_of: Gro
         valid = all(alloc.client_status == UNKNOWN for alloc in wanted)
         return FITS if valid else NodeResult(False, "a disconnected node takes only unknown allocations")
     valid = all(
-        alloc.client_status == LOST or (alloc.client_status == UNKNOWN and not _is_replaced(group_of(alloc)))
+        alloc.client_status == LOST
+        or (alloc.client_status == UNKNOWN and not is_replaced_on_disconnect(group_of(alloc)))
         for alloc in wanted
     )
     return FITS if valid else NodeResult(False, "a down node takes only lost or unknown allocations")
-
-
-def _is_replaced(group: TaskGroup | None) -> bool:
-    """Whether the group wants a replacement while the node is disconnected (R-120: yes by default)."""
-    return group is None or group.disconnect is None or group.disconnect.replace is not False
 
 
 def live_allocs(snapshot: Snapshot, node_id: str, ahead: tuple[PlanResult, ...]) -> dict[str, Allocation]:

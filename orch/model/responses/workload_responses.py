@@ -221,9 +221,3 @@ class NodeIdentity(TypedDict):
     """The claims that identify a node."""
 
     Claims: dict[str, str]
-
-
-class JobStabilityResponse(TypedDict):
-    """The index at which a job version's stability was changed."""
-
-    JobModifyIndex: int

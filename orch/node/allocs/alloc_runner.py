@@ -81,7 +81,6 @@ class AllocRunner:
         self.network = self._hooks.network
         self.recovery = AllocRecovery(context, setup.tasks, self.state, self._hooks, runners)
         coordinator: TaskCoordinator = TaskCoordinator(context, self.state, self._hooks, runners, self._finish)
-        self.coordinator = coordinator
         runners.update((name, TaskRunner(name, setup, coordinator)) for name in self.tasks)
         for name, handle in known.handles.items() if known else ():
             runners[name].handle = handle

@@ -27,11 +27,6 @@ VERBATIM: Final[Mapping[type[Document], frozenset[str]]] = {
 """Fields that the servers have already acted on as they were written."""
 
 
-def references(text: str) -> list[str]:
-    """The names that the text refers to, in order."""
-    return _REFERENCE.findall(text)
-
-
 def replace(text: str, *values: Mapping[str, str]) -> str:
     """Replace each reference from the first map that has its name. Unknown references stay as written."""
 

@@ -6,7 +6,7 @@ Sums include every namespace. The namespaces that the caller may not read are ad
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from orch.core.broker.demand import gpus_of, missing_count
@@ -18,6 +18,7 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import Job, Task
 from orch.model.nodes.fit import device_memory, holders_by_device
 from orch.model.nodes.node import DISCONNECTED, DOWN, READY, DeviceGroup, Node
+from orch.model.run_data.data_refs import tasks_of
 from orch.model.spec.intake.gpus import gpu_requests
 from orch.model.tenants.quota import WHOLE, device_amount
 from orch.model.util.glob import fits
@@ -60,10 +61,6 @@ def _cards(state: Snapshot) -> Steps[list[_Card]]:
 
 def _model(group: DeviceGroup) -> str:
     return f"{group.vendor} {group.name}"
-
-
-def _tasks(job: Job) -> Iterator[Task]:
-    return (task for group in job.task_groups for task in group.tasks)
 
 
 def _serves(node: Node, group: DeviceGroup, job: Job, task: Task) -> bool:
@@ -109,7 +106,7 @@ def gpu_totals(state: Snapshot, readable: Collection[str], idle: Mapping[str, Co
 
 def gpu_holders(state: Snapshot, job: Job) -> Steps[dict[str, object]]:
     """Who holds the cards that the job could use: the largest readable jobs, the rest in sum, and Ray by node."""
-    tasks = [task for task in _tasks(job) if gpu_requests(task)]
+    tasks = [task for task in tasks_of(job) if gpu_requests(task)]
     jobs: dict[tuple[str, str], list[tuple[Allocation, float]]] = defaultdict(list)
     hidden, rays = 0.0, Counter[tuple[str, str]]()
     for batch in batches((yield from _cards(state)) if tasks else ()):
