@@ -16,11 +16,6 @@ NEVER: Final = 0
 MIN_STOP_TIME: Final = 5 * SECOND
 
 
-def index_of(alloc: Allocation) -> int:
-    """The index in the allocation's name, such as 3 for `web.api[3]`; 0 for a name of another form (R-123)."""
-    return indexes_of((alloc,))[0]
-
-
 def indexes_of(allocs: Sequence[Allocation]) -> list[int]:
     """The name indexes of allocations, which must all belong to one group."""
     if not allocs:

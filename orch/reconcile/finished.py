@@ -9,7 +9,7 @@ from orch.model.allocs.slots import holders
 from orch.model.allocs.termination import Reason, reason_of
 from orch.model.jobs.job import PENDING, RUNNING, Job
 from orch.reconcile.allocs import NOTHING, AllocSet
-from orch.reconcile.facts import in_order, index_of
+from orch.reconcile.facts import in_order
 from orch.reconcile.group import GroupView
 from orch.reconcile.updates import tasks_updated
 
@@ -28,7 +28,7 @@ def carried_over(old: AllocSet, view: GroupView) -> AllocSet:
             if alloc.job_version >= first
             and alloc.client_status == COMPLETE
             and reason_of(alloc) is Reason.SUCCESS
-            and index_of(alloc) < view.group.count
+            and alloc.index < view.group.count
         ]
     )
 

@@ -15,7 +15,7 @@ from orch.model.jobs.job import SERVICE, Job, TaskGroup
 from orch.model.jobs.releases import JobRelease, count_of, earlier_versions, group_releases, repair_candidates
 from orch.model.record import Record
 from orch.model.scheduling.deployment import FAILED, PAUSED, Deployment, GroupDeployment
-from orch.reconcile.facts import health_of, index_of, is_older
+from orch.reconcile.facts import health_of, is_older
 from orch.reconcile.rollout import is_rolling
 from orch.reconcile.updates import tasks_updated
 from orch.reconcile.view import VersionKey
@@ -197,7 +197,7 @@ def _stable_version(earlier: Sequence[JobRelease], name: str, slots: Collection[
 
 def _replaced_version(earlier: Sequence[JobRelease], group: TaskGroup, slots: Collection[Allocation]) -> Job | None:
     """Without deployments no release is judged, so the newest earlier release that still has a slot stands in."""
-    return _first_in_use(earlier, [alloc for alloc in slots if index_of(alloc) < group.count])
+    return _first_in_use(earlier, [alloc for alloc in slots if alloc.index < group.count])
 
 
 def _first_in_use(releases: Iterable[JobRelease], allocs: Iterable[Allocation]) -> Job | None:

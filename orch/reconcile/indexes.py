@@ -25,7 +25,7 @@ from orch.model.jobs.releases import differ_only_in_counts, differ_only_in_range
 from orch.model.scheduling import deployment
 from orch.reconcile.admission import Admission
 from orch.reconcile.allocs import NOTHING, AllocSet
-from orch.reconcile.facts import in_order, index_of, indexes_of, is_older
+from orch.reconcile.facts import in_order, indexes_of, is_older
 from orch.reconcile.group import GroupView
 
 # --- scaling down ------------------------------------------------------------------------------------------
@@ -35,7 +35,7 @@ def possible_covers(good: AllocSet, count: int, view: GroupView) -> list[Allocat
     """The running strays among the `good` copies, lowest index first."""
     if view.is_batch:
         return []
-    return in_order([alloc for alloc in good if alloc.client_status == RUNNING and index_of(alloc) >= count])
+    return in_order([alloc for alloc in good if alloc.client_status == RUNNING and alloc.index >= count])
 
 
 def starting_repairs(good: AllocSet, view: GroupView) -> AllocSet:
@@ -48,7 +48,7 @@ def starting_repairs(good: AllocSet, view: GroupView) -> AllocSet:
 def emptied_slots(stopped: AllocSet, staying: AllocSet, count: int) -> list[Allocation]:
     """One of the `stopped` allocations for each slot below the count that has no other allocation, lowest first."""
     filled = {alloc.name for alloc in staying}
-    by_name = {alloc.name: alloc for alloc in in_order(stopped) if index_of(alloc) < count}
+    by_name = {alloc.name: alloc for alloc in in_order(stopped) if alloc.index < count}
     return [alloc for name, alloc in by_name.items() if name not in filled]
 
 

@@ -12,7 +12,7 @@ from orch.reconcile import descriptions
 from orch.reconcile.alloc_status import ClassifiedAllocs
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.changes import Changes
-from orch.reconcile.facts import health_of, in_order, index_of
+from orch.reconcile.facts import health_of, in_order
 from orch.reconcile.group import GroupView
 from orch.reconcile.history import GroupHistory
 from orch.reconcile.indexes import emptied_slots, possible_covers, starting_repairs
@@ -75,7 +75,7 @@ def stop_surplus(
     covers = strays[: min(surplus, len(starting_repairs(good, view)))]
     candidates = [*superseded, *failed, *bad, *first_to_go(classified.migrating), *(good - covers)]
     if slots_differ(history.group):  # the slots below the count must stay, whatever they run
-        candidates.sort(key=lambda alloc: index_of(alloc) < count)
+        candidates.sort(key=lambda alloc: alloc.index < count)
     stopped = first_stopped(candidates, surplus - len(covers), unknown.ids)
     into.stop(stopped, because=descriptions.NOT_NEEDED)
 

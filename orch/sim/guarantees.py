@@ -233,7 +233,7 @@ def _check_successor(alloc: Allocation, job: Job, state: Snapshot, *, is_concurr
             earlier = None if version.stop else version.group(group.name)
             if version.version >= alloc.job_version:
                 count = min(count, earlier.count if earlier else 0)
-        if int(alloc.name.rpartition("[")[2].removesuffix("]")) >= count:
+        if alloc.index >= count:
             return  # the count has removed the slot, and another slot may have been emptied since the plan was made
     allocs = state.allocs_by_job(job.namespace, job.id)
     left = sum(other.task_group == group.name and other.desired_status == RUN for other in allocs)

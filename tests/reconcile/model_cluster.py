@@ -34,7 +34,6 @@ from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import MINUTE, SECOND
 from orch.reconcile import reconcile_cluster
 from orch.reconcile.changes import Placement, ReconcileResult
-from orch.reconcile.facts import index_of
 from orch.reconcile.reschedule import tracker_of_replacement
 from orch.reconcile.view import (
     ClusterReconcileInput,
@@ -140,7 +139,7 @@ class ModelCluster:
         for placement in (*replacements, *result.places):
             group, previous = placement.group.name, placement.previous
             if previous is not None:
-                name, names[group] = names[group].instead_of(placement.name, index_of(previous))
+                name, names[group] = names[group].instead_of(placement.name, previous.index)
                 placement = replace(placement, name=name)
             self._place(placement, result)
         for evals in result.followup_evals.values():

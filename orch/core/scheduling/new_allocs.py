@@ -15,7 +15,6 @@ from orch.model.allocs.alloc import PENDING, RUN, Allocation, AllocDeploymentSta
 from orch.model.allocs.exit_rules import REQUEUE, rule_of
 from orch.model.jobs.job import TaskGroup
 from orch.reconcile.changes import Placement
-from orch.reconcile.facts import index_of
 from orch.reconcile.names import NameIndex
 from orch.reconcile.reschedule import tracker_of_replacement
 
@@ -89,5 +88,5 @@ class NewAllocs:
         names = self.names.get(missing.group.name)
         if names is None or missing.previous is None or missing.is_canary:  # a canary shares its slot's name
             return missing.name
-        name, self.names[missing.group.name] = names.instead_of(missing.name, index_of(missing.previous))
+        name, self.names[missing.group.name] = names.instead_of(missing.name, missing.previous.index)
         return name

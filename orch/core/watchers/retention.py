@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import final
 
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.progress import index_in_name
 from orch.core.watchers.rollout import is_healthy, is_unhealthy
 from orch.core.watchers.successors import may_still_run
 from orch.model.allocs.alloc import COMPLETE, FAILED, LOST, RUN, Allocation
@@ -59,7 +58,7 @@ class Retention:
             return True
         group = job.group(alloc.task_group)
         if job.type == SERVICE and job.version and group is not None and (not group.update or group.update.is_empty):
-            return index_in_name(alloc) < group.count  # without deployments, only the slot shows what it has run
+            return alloc.index < group.count  # without deployments, only the slot shows what it has run
         if alloc.task_group in job.rejected_groups:
             return True
         if job.type == SERVICE and job.stable:

@@ -277,6 +277,12 @@ class Allocation(Record, gc=False):
     """The slot's earlier allocations that allow no second copy. No node gets this allocation until they have ended."""
 
     @property
+    def index(self) -> int:
+        """The index of the allocation's slot, such as 3 for `web.api[3]`; 0 for a name of another form (R-123)."""
+        digits = self.name[len(self.job_id) + len(self.task_group) + 2 : -1]
+        return int(digits) if digits.isdecimal() else 0
+
+    @property
     def failing_checks(self) -> tuple[CheckState, ...]:
         """The checks that failed when the node last reported."""
         return tuple(check for check in self.checks if check.status == "failure")
@@ -305,3 +311,9 @@ class Allocation(Record, gc=False):
 def alloc_name(job_id: str, group: str, index: int) -> str:
     """The name of the allocation with this index: `web.api[3]` (R-123)."""
     return f"{job_id}.{group}[{index}]"
+
+
+def index_in(name: str) -> int:
+    """The index in a name, for a caller without the `Allocation`; -1 for a name without an index."""
+    digits = name.rpartition("[")[2].removesuffix("]")
+    return int(digits) if digits.isdecimal() else -1

@@ -25,7 +25,6 @@ from orch.model.jobs.webhook import DegradedJob, webhooks_for
 from orch.model.runs import stacks, stalls
 from orch.model.runs.stacks import AllocStacks
 from orch.model.spec.files.durations import format_duration
-from orch.reconcile.facts import index_of
 from orch.server.consensus.replica import Replica
 from orch.server.rpc.router import Router
 
@@ -98,7 +97,7 @@ class StallWatch:
         found = await asyncio.gather(*map(self._stacks, members))
         if not any(again[0].id == members[0].id for again in self._stalled(job)):
             return
-        numbers = (rank_of(job, one.task_group, index_of(one)) if job.is_gang else index_of(one) for one in members)
+        numbers = (rank_of(job, one.task_group, one.index) if job.is_gang else one.index for one in members)
         by_number, noun = dict(zip(numbers, found, strict=True)), "rank" if job.is_gang else "allocation"
         quiet = stalls.describe_quiet(len(members), format_duration(stalls.stall_timeout(job)))
         finding = "; ".join(filter(None, (f"Stalled: {quiet}", stacks.odd_ones(by_number, noun))))

@@ -17,7 +17,6 @@ from orch.reconcile import cluster, descriptions, placements, progress, surplus
 from orch.reconcile.alloc_status import ClassifiedAllocs
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import Changes
-from orch.reconcile.facts import index_of
 from orch.reconcile.group import GroupView
 from orch.reconcile.history import GroupHistory
 from orch.reconcile.names import NameIndex
@@ -71,14 +70,14 @@ def stop_highest_names(
     promoted = frozenset([canary.name for canary in canaries if not is_canarying])
     replaced = AllocSet([alloc for alloc in stoppable - canaries if alloc.name in promoted][:surplus])
     surplus -= len(replaced)
-    leaving = sorted({index_of(alloc) for alloc in classified.migrating}, reverse=True)[:surplus]
-    moving = AllocSet([alloc for alloc in first_to_go(classified.migrating) if index_of(alloc) in leaving][:surplus])
+    leaving = sorted({alloc.index for alloc in classified.migrating}, reverse=True)[:surplus]
+    moving = AllocSet([alloc for alloc in first_to_go(classified.migrating) if alloc.index in leaving][:surplus])
     surplus -= len(moving)
     for alloc in moving:
-        names = names.free(index_of(alloc))
+        names = names.free(alloc.index)
     highest = sorted(names.used, reverse=True)[:surplus]
     others = stoppable - replaced
-    stopped = replaced | moving | (others.where(lambda alloc: index_of(alloc) in highest) | others)[:surplus]
+    stopped = replaced | moving | (others.where(lambda alloc: alloc.index in highest) | others)[:surplus]
     into.stop(stopped, because=descriptions.NOT_NEEDED)
     return Kept(
         untainted=classified.untainted - stopped,

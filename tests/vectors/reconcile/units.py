@@ -98,7 +98,7 @@ def _facts(case: Case) -> str | None:
         "terminal": alloc.is_terminal,
         "disconnect_timeout": now + facts.lost_after(group),
         "expired": facts.is_expired(alloc, group, now),
-        "index": facts.index_of(alloc),
+        "index": alloc.index,
         "last_event_time": policies.last_event_time(alloc),
         "last_unknown": facts.last_unknown(alloc) or None,
         "needs_to_reconnect": facts.needs_to_reconnect(alloc),

@@ -11,6 +11,7 @@ from orch.cli.command import Call, command, option
 from orch.cli.display.terminal import one_line
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
+from orch.model.allocs.alloc import index_in
 from orch.model.errors import Forbidden, OrchError
 from orch.model.runs.stacks import AllocStacks, odd_ones, report
 from orch.sdk.client import api
@@ -35,9 +36,9 @@ def stacks(call: Call) -> int:
         raise Failure(f'Job "{job_id}" has no running allocation. `{call.program} job status {job_id}` says why.')
     is_gang = bool((job.get("Orch") or {}).get("Gang"))
     order = {group["Name"]: place for place, group in enumerate(job["TaskGroups"])}
-    allocs.sort(key=lambda one: (order.get(one["TaskGroup"], len(order)), _index(one["Name"]), one["ID"]))
+    allocs.sort(key=lambda one: (order.get(one["TaskGroup"], len(order)), index_in(one["Name"]), one["ID"]))
     before = {name: sum(group["Count"] for group in job["TaskGroups"][:place]) for name, place in order.items()}
-    ranks = [before.get(one["TaskGroup"], 0) + _index(one["Name"]) for one in allocs]
+    ranks = [before.get(one["TaskGroup"], 0) + index_in(one["Name"]) for one in allocs]
     is_numbered = (is_gang or len(order) == 1) and len(set(ranks)) == len(ranks)
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
         read = pool.map(lambda one: _read(call, one["ID"], one["NodeName"]), allocs)
@@ -49,10 +50,6 @@ def stacks(call: Call) -> int:
     if odd := odd_ones(found, noun):
         call.say(f"\n{odd[0].upper()}{odd[1:]}.")
     return 0 if any(one.threads for one in found.values()) else 1
-
-
-def _index(name: str) -> int:
-    return int(name.rpartition("[")[2].rstrip("]"))
 
 
 def _read(call: Call, alloc_id: str, node: str) -> AllocStacks:

@@ -19,7 +19,6 @@ from orch.model.scheduling.bundle import EvalBundle, NodeScope
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.tenants.security import policy_of
 from orch.model.volumes.volume import HostVolume
-from orch.reconcile.facts import index_of
 
 
 def eval_bundle(
@@ -148,7 +147,7 @@ def _has_outdated_stray(job: Job, allocs: Sequence[Allocation]) -> bool:
     if job.type != SERVICE:
         return False
     outdated = [alloc for alloc in allocs if alloc.job_version != job.version and not alloc.is_terminal]
-    return any(index_of(alloc) >= count_of(job, alloc.task_group) for alloc in outdated)
+    return any(alloc.index >= count_of(job, alloc.task_group) for alloc in outdated)
 
 
 def _volumes(view: Snapshot, job: Job | None, versions: tuple[Job, ...]) -> tuple[HostVolume, ...]:

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.progress import index_in_name
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.gang import latest_attempt
 from orch.model.allocs.termination import Reason, Termination, reason_of, termination_of
@@ -105,7 +104,7 @@ def _has_left_surplus_slot(worker: Allocation, job: Job) -> bool:
     """A worker can outlast a scale-down in a slot beyond the count. Its successor may get a lower slot."""
     if not worker.is_server_terminal or reason_of(worker) not in (Reason.PREEMPTED, Reason.LOST):
         return False
-    return index_in_name(worker) >= count_of(job, worker.task_group)
+    return worker.index >= count_of(job, worker.task_group)
 
 
 def _allocs_of_run(view: Snapshot, job: Job) -> Sequence[Allocation]:

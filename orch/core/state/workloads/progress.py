@@ -59,12 +59,6 @@ def _is_spent(alloc: Allocation, job: Job) -> bool:
     return alloc.is_server_terminal and alloc.is_client_terminal and not may_reconnect
 
 
-def index_in_name(alloc: Allocation) -> int:
-    """The index of the allocation's slot."""
-    digits = alloc.name[alloc.name.rfind("[") + 1 : -1]
-    return int(digits) if digits.isdecimal() else 0
-
-
 def _count(key: K, step: int, *, into: Counter[K]) -> None:
     into[key] += step
     if not into[key]:
@@ -155,9 +149,9 @@ class JobProgress:
         if slots is None:
             slots = self.settled[alloc.task_group] = SettledSlots()
         if step > 0:
-            slots.add(index_in_name(alloc))
+            slots.add(alloc.index)
         else:
-            slots.remove(index_in_name(alloc))
+            slots.remove(alloc.index)
         if not alloc.is_client_terminal:
             slots.running += step
             _count(alloc.node_id, step, into=self.running_on)

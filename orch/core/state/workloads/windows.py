@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.progress import JobProgress, SettledSlots, index_in_name, is_current
+from orch.core.state.workloads.progress import JobProgress, SettledSlots, is_current
 from orch.model.allocs.alloc import COMPLETE, Allocation
 from orch.model.allocs.slots import is_self_stopping, slots_differ
 from orch.model.jobs.holds import array_limit
@@ -95,7 +95,7 @@ def _may_hold_slot(alloc: Allocation, job: Job) -> bool:
 
 def _has_surplus(holders: Sequence[Allocation], settled: SettledSlots, group: TaskGroup) -> bool:
     """Whether two allocations share a slot, or a slot lies beyond the group's count."""
-    indexes = {index_in_name(alloc) for alloc in holders}
+    indexes = {alloc.index for alloc in holders}
     if len(indexes) < len(holders) or settled.duplicates or settled.end > group.count:
         return True
     return any(index in settled or index >= group.count for index in indexes)

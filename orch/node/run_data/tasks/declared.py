@@ -92,8 +92,7 @@ def _member_of(context: TaskContext) -> int:
     alloc = context.alloc.alloc
     if alloc.gang is None:
         return 0
-    index = int(alloc.name.rpartition("[")[2].rstrip("]") or 0)
-    return rank_of(context.alloc.job, alloc.task_group, index)
+    return rank_of(context.alloc.job, alloc.task_group, alloc.index)
 
 
 def part_of(context: TaskContext) -> Part:

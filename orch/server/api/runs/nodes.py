@@ -20,7 +20,6 @@ from orch.model.jobs.job_history import HISTORY, LogTail
 from orch.model.nodes.node import DOWN
 from orch.model.runs.summary import LogEnd, Resources
 from orch.model.runs.usage import LiveUsage, highest
-from orch.reconcile.facts import index_of
 from orch.server.api.http.node_proxy import ask_host, opened, parts_of
 from orch.server.api.runs.text import last_raised, lines_of
 from orch.server.api.summaries.workload import log_task
@@ -45,7 +44,7 @@ def _alloc_for_log(state: Snapshot, job: Job) -> Allocation | None:
     culprits = [failure.id for failure in job_outcome(state, job).failures[:1]]
     return max(
         started,
-        key=lambda alloc: (alloc.id in culprits, not alloc.is_terminal, alloc.create_index, -index_of(alloc)),
+        key=lambda alloc: (alloc.id in culprits, not alloc.is_terminal, alloc.create_index, -alloc.index),
         default=None,
     )
 

@@ -11,7 +11,6 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.gang import latest_attempt, rank_of
 from orch.model.jobs.job import DEAD, Job
 from orch.model.runs.kinds import has_result, keeps_worker
-from orch.reconcile.facts import index_of
 from orch.server.api.http.query import Query
 from orch.server.api.runs.labels import label_of
 from orch.server.api.summaries.allocs import alloc_row
@@ -99,7 +98,7 @@ def gang(state: Snapshot, job: Job, now: int, placed_at: int = 0) -> dict[str, o
     if not members or (attempt := members[0].gang) is None:
         return None
     placed = state.job_of(members[0]) or job
-    ranks = {rank_of(placed, one.task_group, index_of(one)): one for one in members if placed.group(one.task_group)}
+    ranks = {rank_of(placed, one.task_group, one.index): one for one in members if placed.group(one.task_group)}
     attempts = {one.create_index: (one.gang.number, one.job_version) for one in allocs if one.gang is not None}
     return {
         "Attempt": attempt.number,
