@@ -2,12 +2,44 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
 from orch.sim.hunt import hunt
 from orch.sim.planted import Mutant
+from orch.sim.regions import jobs, outcomes
 from orch.sim.regions.mutants import REGIONS_MUTANTS
+from orch.sim.regions.region import NODES, START_ERROR
 from orch.sim.worlds import REGIONS
+
+BLOCKS = {
+    "fits": {"Count": NODES, "Meta": None},
+    "large": {"Count": NODES + 1, "Meta": None},
+    "broken": {"Count": 1, "Meta": {START_ERROR: "broken"}},
+}
+
+
+@pytest.mark.parametrize(
+    ("regions", "on_failure", "max_parallel", "expected"),
+    [
+        ("fits fits fits", "", 1, "successful, successful, successful"),
+        ("fits large fits", "fail_all", 1, "blocked, stalled, not started"),
+        ("fits large fits", "fail_all", 2, "blocked, stalled, blocked"),
+        ("large broken fits", "fail_local", 1, "stalled, failed, blocked"),
+        ("large broken fits", "fail_all", 1, "stalled, not started, not started"),
+        ("large broken fits", "fail_all", 0, "aborted, aborted, aborted"),
+        ("large broken fits", "", 2, "stalled, aborted, aborted"),
+    ],
+)
+def test_the_expected_outcome_of_a_rollout(regions: str, on_failure: str, max_parallel: int, expected: str) -> None:
+    job = jobs.service(Random(1), 1)
+    job["TaskGroups"][0]["Tasks"][0]["Config"] = {}
+    job["Multiregion"] = {
+        "Strategy": {"OnFailure": on_failure, "MaxParallel": max_parallel},
+        "Regions": [{"Name": name, **BLOCKS[word]} for name, word in zip(jobs.REGIONS, regions.split(), strict=True)],
+    }
+    assert ", ".join(outcomes.expected(job).values()) == expected
 
 
 def test_a_run_depends_only_on_its_seed() -> None:

@@ -11,9 +11,11 @@ from orch.model.jobs.job import DEAD, Job
 from orch.model.regions import multiregion as states
 from orch.model.regions.multiregion import RegionRollout
 from orch.model.scheduling import deployment as deployments
+from orch.model.scheduling.deployment import Deployment
 from orch.sim.checkers import Violation
+from orch.sim.regions import outcomes
 from orch.sim.regions.jobs import SERVICES
-from orch.sim.regions.region import NODES, Region
+from orch.sim.regions.region import Region
 
 
 @final
@@ -36,7 +38,7 @@ class Checkers:
         """Check what must hold at all times."""
         for job in region.state.jobs():
             if job.is_multiregion:
-                self._check_rollout(job, region)
+                self._check_rollout(job)
             else:
                 self._check_single_run(job, region)
 
@@ -55,22 +57,24 @@ class Checkers:
         if not job.stop and sum(one.job_version > max(stops, default=-1) for one in allocs) > job.task_groups[0].count:
             raise Violation("one run", f"{job.id} ran twice in {region.name}")
 
-    def _statuses(self, job: Job) -> dict[str, str]:
-        """The status of the first deployment of this submission in each region that has started it."""
+    def _statuses(self, job_id: str, submission: str) -> dict[str, str]:
+        """The status of the submission's first deployment in each region that has started it."""
         found = {}
         for name, region in self._regions.items():
-            for deployment in reversed(region.state.deployments_by_job("default", job.id)):
-                version = region.state.job_version("default", job.id, deployment.job_version)
-                if version is not None and version.meta == job.meta:
-                    found[name] = deployment.status
+            for deployment in reversed(region.state.deployments_by_job("default", job_id)):
+                version = region.state.job_version("default", job_id, deployment.job_version)
+                if version is not None and version.meta["submission"] == submission:
+                    found[name] = _status(deployment)
         return found
 
-    def _check_rollout(self, job: Job, region: Region) -> None:
+    def _check_rollout(self, job: Job) -> None:
         assert job.multiregion is not None and job.multiregion.strategy is not None
-        statuses = self._statuses(job)
-        running = [name for name, status in statuses.items() if status == deployments.RUNNING]
-        if 0 < job.multiregion.strategy.max_parallel < len(running):
-            raise Violation("max_parallel", f"{job.id} {dict(job.meta)} is running in {running}")
+        statuses = self._statuses(job.id, job.meta["submission"])
+        running = [name for name, status in statuses.items() if status in (deployments.RUNNING, outcomes.STALLED)]
+        is_local = job.multiregion.strategy.on_failure == states.FAIL_LOCAL
+        busy = [name for name in running if not (is_local and statuses[name] == outcomes.STALLED)]
+        if 0 < job.multiregion.strategy.max_parallel < len(busy):
+            raise Violation("max_parallel", f"{job.id} {dict(job.meta)} is running in {busy}")
         if deployments.SUCCESSFUL in statuses.values() and running:
             raise Violation("blocked", f"{job.id} {dict(job.meta)} succeeded before all were healthy: {statuses}")
 
@@ -78,7 +82,8 @@ class Checkers:
         """What has not converged yet; empty when all has."""
         for name, region in self._regions.items():
             for rollout in region.state.rows(states.ROLLOUTS).values():
-                if rollout.is_active or any(strategy.is_open(rollout, leg) for leg in rollout.legs):
+                is_open = rollout.is_active or any(strategy.is_open(rollout, leg) for leg in rollout.legs)
+                if is_open and not self._waits_only_for_capacity(rollout):
                     return f"the rollout of {rollout.job_id} in {name} is {rollout.status}: {rollout.legs}"
             for record in region.state.rows(states.OVERFLOWS).values():
                 if record.state not in (states.PLACED, states.STOPPED):
@@ -88,14 +93,24 @@ class Checkers:
                     return f"{job.id} in {name} is {job.status}"
         return ""
 
+    def _waits_only_for_capacity(self, rollout: RegionRollout) -> bool:
+        """Such a rollout stays active for good, since no region gains a node. A newer submission must still end it."""
+        polled = [leg for leg in rollout.legs if strategy.is_open(rollout, leg)]
+        is_delivered = all(leg.goal == states.RUN for leg in polled)
+        is_newest = rollout.stamp == self._newest(rollout.job_id).stamp
+        return bool(strategy.stalled_region(rollout)) and is_delivered and is_newest
+
+    def _newest(self, job_id: str) -> RegionRollout:
+        rollouts = [rollout_of(region.state, "default", job_id) for region in self._regions.values()]
+        return max((rollout for rollout in rollouts if rollout is not None), key=lambda rollout: rollout.stamp)
+
     def at_end(self) -> None:
         """Check that no acknowledged request was lost, and that the newest submission decided everywhere."""
         for job_id, stamp in self.acknowledged.items():
             if job_id not in SERVICES:
                 self._check_overflow(job_id, stamp[1])
                 continue
-            rollouts = [rollout_of(region.state, "default", job_id) for region in self._regions.values()]
-            newest = max((one for one in rollouts if one is not None), key=lambda one: one.stamp)
+            newest = self._newest(job_id)
             if newest.stamp < stamp:
                 raise Violation("lost write", f"{job_id} has no rollout as new as {stamp}")
             self._check_outcome(newest)
@@ -118,31 +133,35 @@ class Checkers:
             if live := [name for name, job in jobs.items() if job is not None and not job.stop]:
                 raise Violation("lost write", f"{rollout.job_id} was not stopped in {live}")
             return
-        wanted = documents.request_of(rollout.request).job
-        is_broken = bool(wanted["TaskGroups"][0]["Tasks"][0]["Config"])
-        fails = [is_broken or block["Count"] > NODES for block in wanted["Multiregion"]["Regions"]]
-        if any(fails):
-            self._check_failure(rollout, fails)
+        wanted = outcomes.expected(documents.request_of(rollout.request).job)
+        if set(wanted.values()) != {deployments.SUCCESSFUL}:
+            self._check_failure(rollout, wanted)
             return
         found = {name: job and (job.meta.get("submission"), job.version, job.stable) for name, job in jobs.items()}
         if found != {name: (_submission(rollout), _version(rollout, one), True) for name, one in self._regions.items()}:
             raise Violation("one version", f"{rollout.job_id} is {rollout.status} ({rollout.description}): {found}")
 
-    def _check_failure(self, rollout: RegionRollout, fails: list[bool]) -> None:
-        """`on_failure` decides which of the healthy regions stay blocked."""
-        found = []
-        for leg in rollout.legs:
-            state = self._regions[leg.region].state
-            job, latest = state.job("default", rollout.job_id), state.latest_deployment("default", rollout.job_id)
-            is_new = job is not None and job.meta.get("submission") == _submission(rollout)
-            found.append(is_new and latest is not None and latest.status == deployments.BLOCKED)
-        wanted = {
-            states.FAIL_ALL: [False] * len(fails),
-            states.FAIL_LOCAL: [not one for one in fails],
-            "": [at < fails.index(True) for at in range(len(fails))],
-        }[rollout.on_failure]
-        if rollout.status != states.FAILED or found != wanted:
-            raise Violation("on_failure", f"{rollout.job_id} is {rollout.status}; blocked: {found}, not {wanted}")
+    def _check_failure(self, rollout: RegionRollout, wanted: Mapping[str, str]) -> None:
+        """Each region has ended as `wanted`, and only a failed deployment has reverted."""
+        statuses = self._statuses(rollout.job_id, _submission(rollout))
+        for name, outcome in wanted.items():
+            found = statuses.get(name, outcomes.NOT_STARTED)
+            allowed = (deployments.FAILED, outcomes.NOT_STARTED) if outcome == outcomes.ABORTED else (outcome,)
+            if found not in allowed:
+                raise Violation("on_failure", f"{rollout.job_id} is {found} in {name}: {statuses}, not {wanted}")
+            job = self._regions[name].state.job("default", rollout.job_id)
+            is_new = job is not None and job.meta["submission"] == _submission(rollout)
+            if found != deployments.FAILED and is_new == (found == outcomes.NOT_STARTED):
+                raise Violation("on_failure", f"{rollout.job_id} is {found} in {name}, which has {job and job.meta}")
+        stalled = next((name for name, outcome in wanted.items() if outcome == outcomes.STALLED), "")
+        reported = rollout.status, strategy.stalled_region(rollout)
+        if reported != (states.RUNNING if stalled else states.FAILED, stalled):
+            raise Violation("on_failure", f"the rollout of {rollout.job_id} reports {reported} for {wanted}")
+
+
+def _status(deployment: Deployment) -> str:
+    is_stalled = deployment.status == deployments.RUNNING and deployment.status_description == deployments.STALLED
+    return outcomes.STALLED if is_stalled else deployment.status
 
 
 def _submission(rollout: RegionRollout) -> str:

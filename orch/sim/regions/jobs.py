@@ -7,18 +7,24 @@ from typing import Final
 
 from orch.model.regions.multiregion import FAIL_ALL, FAIL_LOCAL
 from orch.model.values import SECOND, Json
-from orch.sim.regions.region import NODES
+from orch.sim.regions.region import NODES, START_ERROR
 
 REGIONS: Final = ("ap", "eu", "us")
 SERVICES: Final = ("api", "web")
 
 
 def service(rng: Random, number: int) -> Json:
-    """A multi-region service. Some have a task that cannot start, and some do not fit in one of their regions."""
-    regions = [{"Name": name, "Count": rng.randint(1, 2)} for name in rng.sample(REGIONS, len(REGIONS))]
-    config = {"start_error": "broken"} if rng.random() < 0.1 else {}
-    if rng.random() < 0.3:
-        rng.choice(regions)["Count"] = NODES + 1
+    """A multi-region service. Some cannot start, anywhere or in one region, and some do not fit in one region."""
+    regions: list[dict[str, object]] = [
+        {"Name": name, "Count": rng.randint(1, 2)} for name in rng.sample(REGIONS, len(REGIONS))
+    ]
+    config = {START_ERROR: "broken"} if rng.random() < 0.1 else {}
+    if (trouble := rng.random()) < 0.3:
+        at = rng.randrange(len(regions))
+        if trouble < 0.2:
+            regions[at]["Meta"] = {START_ERROR: "broken"}
+        if trouble >= 0.1:
+            regions[at - 1]["Count"] = NODES + 1
     strategy = {"MaxParallel": rng.choice((0, 1, 1, 2)), "OnFailure": rng.choice(("", FAIL_ALL, FAIL_LOCAL))}
     update = {"MinHealthyTime": SECOND, "HealthyDeadline": 4 * SECOND, "ProgressDeadline": 5 * SECOND, "MaxParallel": 2}
     task = {"Name": "task", "Driver": "mock_driver", "Config": config, "Resources": {"CPU": 10, "MemoryMB": 10}}

@@ -15,7 +15,7 @@ from orch.core.state.snapshots import restoring
 from orch.core.watchers import deployments
 from orch.model.errors import OrchError
 from orch.model.regions import multiregion as states
-from orch.model.regions.multiregion import Message, Overflow
+from orch.model.regions.multiregion import FAIL_LOCAL, Message, Overflow
 from orch.sim.planted import Mutant, altered, always, instead
 
 
@@ -36,8 +36,8 @@ def _overwrite(record: Any, view: Any, *, into: Any) -> None:
     into.put(replace(record, modify_index=view.index))
 
 
-def _unlimited(original: Callable[..., Any]) -> Callable[..., Any]:
-    return lambda rollout: original(replace(rollout, max_parallel=0))
+def _with_strategy(**fields: Any) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    return lambda original: lambda rollout, *rest: original(replace(rollout, **fields), *rest)
 
 
 REGIONS_MUTANTS: Final = (
@@ -49,7 +49,11 @@ REGIONS_MUTANTS: Final = (
         altered(lambda known: known if known is None or known.is_accepted else replace(known, stamp=(0, ""))),
     ),
     Mutant("records are written without compare-and-swap", apply_multiregion, "_swap", instead(_overwrite)),
-    Mutant("max_parallel is ignored", strategy, "_started", _unlimited),
+    Mutant("max_parallel is ignored", strategy, "_started", _with_strategy(max_parallel=0)),
+    Mutant("a stalled region always gives up its turn", strategy, "_started", _with_strategy(on_failure=FAIL_LOCAL)),
+    Mutant("a stalled region never gives up its turn", strategy, "_started", _with_strategy(on_failure="")),
+    Mutant("on_failure is ignored", strategy, "_aborted", _with_strategy(on_failure="")),
+    Mutant("lack of capacity fails a region", deployments, "_waits_for_capacity", always(False)),
     Mutant("a healthy region does not wait for the others", deployments, "_is_held", always(False)),
     Mutant("a restore forgets revocations", restoring, "_keep_revocations", always(None)),
     Mutant("replication writes a token that was revoked meanwhile", apply_federation, "is_revoked", always(False)),

@@ -29,7 +29,7 @@ from orch.model.command import EvalUpdate, Event
 from orch.model.command_base import Command
 from orch.model.encoding.codec import together
 from orch.model.errors import NoLeader, OrchError, UserError
-from orch.model.jobs.job import BATCH, SERVICE
+from orch.model.jobs.job import BATCH, SERVICE, Job
 from orch.model.nodes.node import READY
 from orch.model.regions.multiregion import Report
 from orch.model.scheduling.bundle import NodeAllocs
@@ -38,6 +38,8 @@ from orch.model.values import SECOND
 
 Respond = Callable[[Report | OrchError], None]
 NODES: Final = 2
+START_ERROR: Final = "start_error"
+"""In a task's configuration, fails the task everywhere. In the `meta` of a `region` block, only in that region."""
 
 
 @final
@@ -120,7 +122,7 @@ class Region:
             self._watcher.observe(events, now=self.clock())
             allocs = tuple(one.payload for one in events if isinstance(one.payload, Allocation) and not one.deleted)
             jobs = {(job.id, job.version): job for job in map(self.state.job_of, allocs) if job is not None}
-            self._nodes.sync(NodeAllocs(allocs=allocs, jobs=tuple(jobs.values())), now=self.clock())
+            self._nodes.sync(NodeAllocs(allocs=allocs, jobs=tuple(map(_as_run, jobs.values()))), now=self.clock())
         return rejection
 
     # --- the leader's and the nodes' own work ------------------------------------------------------------------------
@@ -157,3 +159,12 @@ class Region:
             self._queues.reblock(request.eval, token, now=now)
         self._write((EvalUpdate(evals=(request.eval,)),))
         self._queues.broker.ack(evaluation.id, token, now=now)
+
+
+def _as_run(job: Job) -> Job:
+    """The job with the start error of its metadata in its task, since fake nodes interpolate nothing."""
+    if START_ERROR not in job.meta:
+        return job
+    (group,) = job.task_groups
+    tasks = tuple(task.changed(config={START_ERROR: job.meta[START_ERROR]}) for task in group.tasks)
+    return job.changed(task_groups=(group.changed(tasks=tasks),))
