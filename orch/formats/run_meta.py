@@ -29,7 +29,9 @@ from orch.model.jobs.run import (
     ScriptRun,
     ShellRun,
 )
+from orch.model.run_data.data_refs import tasks_of
 from orch.model.run_data.stored import RELEASE
+from orch.model.runs.kinds import starts_run_program
 from orch.model.values import MILLISECOND, NIL_MAP, FrozenMap
 
 BLOCK_LEVEL: Final = 7
@@ -86,7 +88,7 @@ def encodable(job: Job) -> Job:
 def at_level(job: Job, level: int) -> Job:
     """A submitted job, in the form that a cluster at this level stores. Below `BLOCK_LEVEL`, the keys make a run."""
     if level >= BLOCK_LEVEL:
-        return without_keys(job)
+        return _without_keys(job)
     if job.run is not None and len(job.run.given_kinds) != 1:
         return job  # for validation to reject
     meta = _with_keys(job.meta, job.orch or _NO_OPTIONS)
@@ -96,9 +98,19 @@ def at_level(job: Job, level: int) -> Job:
     return _with_options(job.changed(meta=FrozenMap(meta) or job.meta), run=described, rerun="")
 
 
-def without_keys(job: Job) -> Job:
-    """A run in the old form, with only its block. Any other job is returned as it is."""
-    if job.run is None or job.run != run_in(job.meta, job.type):
+def converted(job: Job) -> Job:
+    """A stored job without the old form. If no task starts a run's program, the keys are the user's own."""
+    if _has_old_form(job) and not (any(map(starts_run_program, tasks_of(job))) or _has_zip_runner(job)):
+        return _with_options(job, run=None)
+    return _without_keys(job)
+
+
+def _has_old_form(job: Job) -> bool:
+    return job.run is not None and job.run == run_in(job.meta, job.type)
+
+
+def _without_keys(job: Job) -> Job:
+    if job.run is None or not _has_old_form(job):
         return job
     keys = _keys_of(job.run)
     meta = {key: value for key, value in job.meta.items() if key not in keys}
@@ -111,11 +123,11 @@ def migrated(job: Job) -> Job:
     """A job that was stored below `BLOCK_LEVEL`, as that level stores it."""
     if job.run is None and job.type == BATCH and _has_zip_runner(job):
         return _with_options(job, run=Run.trusted({"Script": {}, "FetchesUpload": True}))
-    return without_keys(job)
+    return converted(job)
 
 
 def _has_zip_runner(job: Job) -> bool:
-    tasks = (task for group in job.task_groups for task in group.tasks if task.may_contain(_ZIP_RUNNER))
+    tasks = (task for task in tasks_of(job) if task.may_contain(_ZIP_RUNNER))
     return any(template.dest_path == _ZIP_RUNNER for task in tasks for template in task.templates)
 
 
@@ -131,7 +143,9 @@ def hashed_meta(job: Job) -> dict[str, str]:
 def task_meta(job: Job) -> dict[str, str]:
     """The keys that a task's program may read. An upload has the program of the release that submitted the run."""
     run = job.run
-    return _keys_of(run) if run is not None and (run.endpoint or run.fetches_upload) else {}
+    if run is not None and run.endpoint:
+        return {_INPUT: run.endpoint.release}
+    return _keys_of(run) if run is not None and run.fetches_upload else {}
 
 
 # --- the keys ---------------------------------------------------------------------------------------------------------

@@ -176,7 +176,7 @@ def test_tasks_and_their_checkpoints_are_replaced_by_a(before, later, level):
 @pytest.mark.parametrize("way", ["finalize", "restore", "late write"])
 def test_the_migration_changes_only_the_form(keys, run, way):
     meta = {**keys, "orch_run": "ab", "own": "1"}
-    old = accepted(document(None, meta), 6)
+    old = accepted(document(None, meta, args=[RUN_PROGRAM, "run"]), 6)
     code = DataRecord(name=upload_name(RELEASE), kind="input", namespace="default", job_id="j")
     store = store_of(old, old.changed(version=1, priority=60), code, level=6)
     if way == "restore":
@@ -194,6 +194,16 @@ def test_the_migration_changes_only_the_form(keys, run, way):
         assert run_meta.hashed_meta(job) == meta, "or else the task would start without its checkpoint"
 
 
+@each_run
+def test_the_migration_leaves_the_keys_to_a_job_that_starts_no_runs_program(keys, run):
+    meta = {**keys, "orch_run": "mine"}
+    code = DataRecord(name=upload_name(RELEASE), kind="input", namespace="default", job_id="j")
+    store = store_of(accepted(document(None, meta), 6), code, level=6)
+    job = after(store, ClusterMetadata(cluster_id="c", level=7)).job("default", "j")
+    assert (job.meta, job.orch) == (meta, None)
+    assert unpack(pack(job), Job) == job
+
+
 def test_the_migration_makes_a_run_of_a_script_with_the_zip_runner():
     given = document()
     given["TaskGroups"][0]["Tasks"][0]["Templates"] = [{"DestPath": "local/orch_runner.py", "EmbeddedTmpl": "pass"}]
@@ -204,8 +214,8 @@ def test_the_migration_makes_a_run_of_a_script_with_the_zip_runner():
 
 @each_run
 def test_an_earlier_task_program_gets_the_keys_that_it_reads(keys, run):
-    reads_keys = "Endpoint" in run or "FetchesUpload" in run
-    job = accepted(document(run), 7)
+    read = keys if "Endpoint" in run or "FetchesUpload" in run else {}
+    job = accepted(document({**run, "Commit": "" if "FetchesUpload" in run else "c"}), 7)
     (group,) = job.task_groups
     environment = build(
         Workload(
@@ -213,7 +223,7 @@ def test_an_earlier_task_program_gets_the_keys_that_it_reads(keys, run):
         )
     )
     variables = {name: value for name, value in environment.variables.items() if name.startswith("NOMAD_META_orch_")}
-    assert variables == ({f"NOMAD_META_{key}": value for key, value in keys.items()} if reads_keys else {})
+    assert variables == {f"NOMAD_META_{key}": value for key, value in read.items()}
 
 
 @each_run

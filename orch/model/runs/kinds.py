@@ -15,12 +15,20 @@ from orch.model.jobs.run import (
     ScriptRun,
     ShellRun,
 )
+from orch.model.jobs.task import Task
+from orch.model.runs.run_json import RUN_PROGRAM
 
 
 def kind_of(job: Job) -> Kind | None:
     """None for a job that is no run."""
     run = job.run
     return None if run is None else run.kind
+
+
+def starts_run_program(task: Task) -> bool:
+    """Whether the task starts the program that every run's upload has."""
+    arguments = task.config.get("args")
+    return isinstance(arguments, tuple) and RUN_PROGRAM in arguments
 
 
 def job_type_of(kind: Kind) -> str:

@@ -49,7 +49,7 @@ def write_job(
     """
     _check_place(job, view)
     if view.level >= run_meta.BLOCK_LEVEL:  # the write may have been decided before the level rose
-        job = run_meta.without_keys(job)
+        job = run_meta.converted(job)
     existing = view.job(job.namespace, job.id)
     if existing is None:
         written = _first_version(job, view, into=into)

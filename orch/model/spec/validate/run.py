@@ -23,8 +23,7 @@ from orch.model.lang.quoting import quoted
 from orch.model.run_data.data_refs import tasks_of
 from orch.model.run_data.stored import RELEASE
 from orch.model.runs.calls import MAX_CALLS, MAX_ITEMS, MAX_KEEP_SECONDS
-from orch.model.runs.kinds import job_type_of
-from orch.model.runs.run_json import RUN_PROGRAM
+from orch.model.runs.kinds import job_type_of, starts_run_program
 from orch.model.spec.faults import Faults
 from orch.model.spec.files.durations import format_duration
 from orch.model.values import MILLISECOND, SECOND, json_name
@@ -55,11 +54,11 @@ def check_run(job: Job, *, into: Faults) -> None:
 
 def _check_needs_no_upload(job: Job, *, into: Faults) -> None:
     for task in tasks_of(job):
-        arguments = task.config.get("args")
-        if isinstance(arguments, tuple) and RUN_PROGRAM in arguments:
+        if starts_run_program(task):
             into.add(
                 f"task {quoted(task.name)} starts a run's program, but the job has no run block: "
-                "upgrade orch where the run is submitted, and submit the run again",
+                "upgrade orch where the run is submitted, and submit the run again; "
+                "for a saved job, take its JSON from `orch job inspect` again",
                 "Orch.Run",
             )
 
