@@ -265,7 +265,7 @@ def _assert_surfaces(name: str, client: Client, run: Run, monkeypatch: pytest.Mo
     assert f"= dead ({row.status})\n" in screen and (not row.code or outcome["Message"] in screen), screen
     listed = run("job", "status").out.splitlines()
     assert any(line.split()[0] == name and f"dead ({row.status})" in line for line in listed)
-    monkeypatch.setattr(runs, "start_command", lambda *_: handle)  # flags cannot express every row's job
+    monkeypatch.setattr(runs, "start_command", lambda *_, **__: handle)  # flags cannot express every row's job
     followed = run("run", "--", "true")
     assert (followed.code, row.says in followed.err) == (row.code, True), followed
 
