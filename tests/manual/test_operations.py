@@ -126,7 +126,7 @@ def test_tls(tmp_path: Path) -> None:
     certificates, up, client = script.split("\n\n")
     run_without_cluster(certificates, tmp_path)
     with cluster_shell(tmp_path, server_options=flag_values(next(orch_commands(up)), "-server-option")) as shell:
-        assert "No running jobs" in shell.run(client)
+        assert "jobs: none" in shell.run(client)
         assert shell.attempt(without(client, "export NOMAD_CLIENT_CERT")).returncode == 1
 
 

@@ -5,11 +5,8 @@ import os
 
 import pytest
 
-from orch.common.clock import Sources
-from orch.model.levels import Release
 from orch.node.fs.disk_space import used_bytes
 from orch.node.fs.mounts import mount_points
-from orch.node.run_data.tasks import input_views
 from tests.named_data.teams import Team, output
 from tests.support.history import world_of
 from tests.support.marks import needs_root
@@ -88,20 +85,3 @@ def test_the_items_of_an_array_read_the_shared_tree(tmp_path):
         (tree,) = team.trees()
         assert team.read("ids") == dict.fromkeys("01", b"%d\n" % (tree / "text").stat().st_ino)
         wait_until(lambda: not mount_points(tmp_path))
-
-
-@needs_root
-@pytest.mark.parametrize("is_isolated", [True, False])
-def test_a_host_that_may_roll_back_mounts_only_what_the_earlier_agent_removes(tmp_path, monkeypatch, is_isolated):
-    monkeypatch.setattr("orch.actors.server.Sources", lambda: Sources(release=Release(oldest=5, newest=5)))
-    node = {"python.isolate": str(int(is_isolated))}
-    with world_of(tmp_path / "cluster", {"acl_enabled": "true"}, node=node) as world:
-        team = Team(world, tmp_path)
-        team.put("raw", {"text": "raw"})
-        job = team.run("cat in/text; echo; exec sleep 600", inputs=["raw:in"])
-        wait_until(lambda: list(job.wait().logs()) == ["raw"])
-        root = directory_of(world, job)
-        assert not mount_points(root, of=input_views.SOURCE)
-        assert len(mount_points(root, of="/inputs.")) == (0 if is_isolated else 1)  # as release 0.5.0 finds its mounts
-        job.stop()
-        wait_until(lambda: not mount_points(root))

@@ -208,6 +208,6 @@ def test_the_logs_of_a_collected_job_restore_its_record_once(world, monkeypatch)
     world.finish(batch("quiet", "echo only stdout"))
     world.collect("quiet")
     restored, restore = [], history._restored
-    monkeypatch.setattr(history, "_restored", lambda record: restored.append(record) or restore(record))
+    monkeypatch.setattr(history, "_restored", lambda *given: restored.append(given) or restore(*given))
     assert "only stdout" in cli(world, "job", "logs", "quiet")
     assert len(restored) == 1
