@@ -17,7 +17,9 @@ FORMAT_VERSION: Final = 7
 """The newest level. Each format added only commands and optional fields, so earlier formats are read unchanged."""
 FIRST_LEVEL: Final = 4
 """The level of a stored state that names no level."""
-ADDED: Final[frozenset[str]] = frozenset({"JobOptions.run", "JobOptions.rerun"})
+ADDED: Final[frozenset[str]] = frozenset(
+    {"DesiredTransition.completes_job", "Evaluation.wanted_workers", "JobOptions.run", "JobOptions.rerun"}
+)
 """What the newest level adds to the level before: commands as `Class`, and stored fields as `Class.attribute`."""
 FINALIZE: Final = "orch operator upgrade finalize"
 RELEASE_ATTRIBUTE: Final = "orch.version"

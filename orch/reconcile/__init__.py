@@ -54,7 +54,7 @@ The steps for one task group (`cluster.reconcile_group`)
    The group's history and that decision make the admission.
 4. Fill the empty slots (`repair.py`). Update outdated allocations in place, or by replacement if their tasks must
    restart or their index is beyond the count (`placements.py`). Migrate the allocations that must leave their node.
-   Drop the placements that exceed the count.
+   Drop the placements that exceed the count. A map or an array fills only the slots of its `WorkerLimit`.
 5. Account to the deployment: what it must wait for, and whether the group is done (`progress.py`). After the
    last group, the updates in place join the deployment (`in_place.py`).
 

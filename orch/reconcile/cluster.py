@@ -97,6 +97,7 @@ def groups_of(view: ClusterReconcileInput, rollout: Rollout) -> tuple[GroupView,
             window=view.windows.get(name),
             releases=view.releases,
             is_unplaced=name in view.unplaced,
+            workers=view.workers,
         )
         for name in sorted(wanted.keys() | members.keys())
     )

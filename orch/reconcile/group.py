@@ -9,7 +9,7 @@ from orch.model.jobs.job import BATCH, Job, TaskGroup
 from orch.model.jobs.releases import JobRelease
 from orch.model.nodes.node import Node
 from orch.model.record import Record
-from orch.model.scheduling.bundle import SlotWindow
+from orch.model.scheduling.bundle import SlotWindow, WorkerLimit
 from orch.model.scheduling.deployment import Deployment
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.view import NO_UPDATES_NEEDED, NeededUpdates, VersionKey, version_of
@@ -39,6 +39,7 @@ class GroupView(Record):
     window: SlotWindow | None = None
     releases: tuple[JobRelease, ...] = ()
     is_unplaced: bool = False
+    workers: WorkerLimit | None = None
 
     @property
     def job_id(self) -> str:

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from orch.model.allocs.alloc import LOST, UNKNOWN, Allocation
 from orch.model.record import Record
-from orch.model.runs.arrays import has_enough_workers
 from orch.model.scheduling.bundle import SlotWindow
 from orch.model.scheduling.deployment import INITIALIZING, PENDING
 from orch.reconcile import descriptions
@@ -35,8 +34,10 @@ def repair_slots(
 ) -> Repairs:
     """Fill every empty slot, with the version that the admission gives the slot."""
     missing, names = find_missing(admission.slot_count, kept, classified, admission, view.window)
-    if has_enough_workers(admission.job, view.allocs):
-        missing = replacements_only(missing, view.allocs, admission.job.version)
+    if view.workers is not None:
+        if view.workers.is_finished:
+            return Repairs(missing=(), names=names)
+        missing = within_worker_limit(missing, view.allocs, admission.job.version, view.workers.slots)
     fill_slots(missing, kept, classified, admission, into=into)
     return Repairs(missing=missing, names=names)
 
@@ -67,17 +68,20 @@ def find_missing(
     return (*failed, *repaired, *replacements, *new), names
 
 
-def replacements_only(missing: Sequence[Placement], allocs: AllocSet, version: int) -> tuple[Placement, ...]:
-    """Without the slots that this job version has never filled. A preempted allocation is nobody's `previous`.
+def within_worker_limit(
+    missing: Sequence[Placement], allocs: AllocSet, version: int, slots: int
+) -> tuple[Placement, ...]:
+    """The placements in the slots that this job version has filled before, and in new slots up to `slots` in all.
 
-    A worker can outlast a scale-down in a slot beyond the count. After a preemption, that worker needs a lower slot.
+    A preempted allocation is nobody's `previous`. A worker can outlast a scale-down in a slot beyond the count. After
+    a preemption, that worker needs a lower slot.
     """
     own = [alloc for alloc in allocs if alloc.job_version == version]
     filled = {alloc.name for alloc in own}
     wanted = [placement for placement in missing if placement.previous is not None or placement.name in filled]
     vacated = filled - {alloc.name for alloc in own if not alloc.is_server_terminal} - {one.name for one in wanted}
     unfilled = [placement for placement in missing if placement.previous is None and placement.name not in filled]
-    return (*wanted, *unfilled[: len(vacated)])
+    return (*wanted, *unfilled[: len(vacated) + max(slots - len(filled), 0)])
 
 
 def _refill(name: str, admission: Admission) -> Placement:

@@ -12,7 +12,7 @@ from orch.model.jobs.releases import JobRelease
 from orch.model.jobs.resources import AllocatedResources
 from orch.model.nodes.node import DISCONNECTED, DOWN, Node
 from orch.model.record import Record
-from orch.model.scheduling.bundle import SlotWindow
+from orch.model.scheduling.bundle import SlotWindow, WorkerLimit
 from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.evaluation import Evaluation
 
@@ -63,6 +63,8 @@ class ClusterReconcileInput(Record):
     """The job's releases, newest first. If omitted, each of `versions` is a release of its own."""
     unplaced: frozenset[str] = frozenset()
     """The groups whose new release has found no node, although the release's lower count had freed capacity."""
+    workers: WorkerLimit | None = None
+    """Of a map or an array, whose count is only an upper limit."""
 
     @property
     def wait_until(self) -> int:

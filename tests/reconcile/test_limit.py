@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from orch.model.jobs.job import TaskGroup
 from orch.reconcile.changes import Changes, Placement, Replacement, Stop, merged
 from orch.reconcile.limit import limited
-from orch.reconcile.repair import replacements_only
+from orch.reconcile.repair import within_worker_limit
 from tests.reconcile.service_views import make_alloc
 
 
@@ -52,4 +52,5 @@ def test_an_array_with_enough_workers_replaces_only_the_workers_that_it_has_lost
     missing[4] = replace(missing[4], previous=make_alloc(4, "failed"))
     preempted = [replace(make_alloc(at, job_version=1), desired_status="evict") for at in (3, 9)]
     allocs = [*preempted, make_alloc(8, job_version=1), make_alloc(2, "complete")]
-    assert replacements_only(missing, allocs, 1) == (missing[3], missing[4], missing[0])
+    assert within_worker_limit(missing, allocs, 1, 0) == (missing[3], missing[4], missing[0])
+    assert within_worker_limit(missing, allocs, 1, 4) == (missing[3], missing[4], missing[0], missing[1])

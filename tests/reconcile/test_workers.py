@@ -1,6 +1,9 @@
 """Which workers of an array are placed, and which are stopped."""
 
+from msgspec.structs import replace
+
 from orch.model.allocs.alloc import DesiredTransition
+from orch.model.scheduling.bundle import WorkerLimit
 from orch.reconcile import reconcile_cluster
 from tests.reconcile.service_views import make_alloc, make_view, placed_in, with_job_fields
 from tests.support import run_blocks
@@ -8,16 +11,15 @@ from tests.support.cases import cases
 
 
 @cases(
-    "options, status, placed",
-    array_with_a_finished_worker=(run_blocks.array(9), "complete", []),
-    array_with_items_left=(run_blocks.array(9), "running", [("web.api[2]", "")]),
-    other_batch_job=({}, "complete", [("web.api[2]", "")]),
+    "limit, placed",
+    no_limit=(None, [("web.api[1]", ""), ("web.api[2]", "")]),
+    two_slots=(WorkerLimit(slots=2), [("web.api[1]", "")]),
+    enough_workers=(WorkerLimit(), []),
+    finished_run=(WorkerLimit(slots=3, is_finished=True), []),
 )
-def test_the_empty_slot_of(options, status, placed):
-    view = with_job_fields(
-        make_view([make_alloc(0), make_alloc(1, status)]), type="batch", orch=run_blocks.decoded(options)
-    )
-    assert placed_in(reconcile_cluster(view)) == placed
+def test_the_empty_slots_with(limit, placed):
+    view = with_job_fields(make_view([make_alloc(0)]), type="batch", orch=run_blocks.decoded(run_blocks.array(9)))
+    assert placed_in(reconcile_cluster(replace(view, workers=limit))) == placed
 
 
 def test_only_the_dismissed_workers_of_an_older_version_are_stopped_and_their_slots_are_filled():

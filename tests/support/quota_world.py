@@ -12,9 +12,10 @@ from orch.core.operations.quota_spec import read_quota
 from orch.core.state.snapshot import Snapshot
 from orch.core.watchers import nodes
 from orch.model.allocs.alloc import Allocation
+from orch.model.command import EvalUpdate
 from orch.model.encoding.codec import to_json
 from orch.model.nodes.node import READY, DeviceAttribute, DeviceGroup, DeviceInstance, Node
-from orch.model.scheduling.evaluation import BLOCKED, Evaluation
+from orch.model.scheduling.evaluation import BLOCKED, JOB_SCALING, PENDING, Evaluation
 from orch.model.values import SECOND
 from tests.support.small_world import SmallWorld
 
@@ -77,6 +78,23 @@ class QuotaWorld(SmallWorld):
 
     def stop(self, namespace: str, job_id: str, *, purge: bool = False) -> None:
         self.act("job.deregister", Namespace=namespace, JobID=job_id, Purge=purge)
+
+    def want_workers(self, namespace: str, job_id: str, slots: int) -> None:
+        """Ask for the workers of a map or an array, as the leader does when the calls are long."""
+        job = self.state.job(namespace, job_id)
+        evaluation = Evaluation(
+            id=self.ids(),
+            namespace=namespace,
+            priority=job.priority,
+            type=job.type,
+            triggered_by=JOB_SCALING,
+            job_id=job_id,
+            job_modify_index=job.job_modify_index,
+            status=PENDING,
+            wanted_workers=slots,
+        )
+        self.write((EvalUpdate(evals=(evaluation,)),))
+        self.run(3 * SECOND)
 
     def live(self, job_id: str) -> list[Allocation]:
         return [alloc for alloc in self.state.allocs() if alloc.job_id == job_id and not alloc.is_terminal]

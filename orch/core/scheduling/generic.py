@@ -45,7 +45,10 @@ def attempt_generic(
 ) -> Attempt:
     """Reconcile the job and place the missing allocations."""
     if not bundle.windows or bundle.job is None:
-        return _attempt_once(bundle, view, now=now, seed=seed, shard=shard, explain=explain)
+        first = _attempt_once(bundle, view, now=now, seed=seed, shard=shard, explain=explain)
+        if first.failed and bundle.workers is not None and bundle.workers.is_provisional:
+            return _attempt_once(replace(bundle, workers=None), view, now=now, seed=seed, shard=shard, explain=explain)
+        return first
     attempt = partial(_attempt_once, view=view, now=now, seed=seed, shard=shard, explain=explain)
     return attempt_in_windows(attempt, bundle, bundle.job)
 
@@ -166,6 +169,7 @@ def _reconcile_input(
         windows=bundle.windows,
         releases=releases,
         unplaced=unplaced,
+        workers=bundle.workers,
     )
 
 

@@ -125,6 +125,7 @@ class DesiredTransition(Record, gc=False):
 
     `reason` is the `termination.Reason` to record when the allocation is stopped for `migrate`, and `cause` is its
     message. `dismissed` marks a worker that the leader has told to exit while other workers still had calls.
+    `completes_job` marks the worker at whose exchange all items of the job had succeeded.
     """
 
     migrate: bool | None = None
@@ -135,6 +136,7 @@ class DesiredTransition(Record, gc=False):
     reason: str | None = None
     cause: str | None = None
     dismissed: bool | None = None
+    completes_job: bool | None = None
 
 
 class AllocDeploymentStatus(Record, gc=False):

@@ -45,6 +45,16 @@ class NodeScope(Record):
     omitted: Mapping[str, int] = {}
 
 
+class WorkerLimit(Record, gc=False):
+    """How many slots of a map or an array get a worker. A slot that has had a worker is refilled in any case."""
+
+    slots: int = 0
+    is_provisional: bool = False
+    """Nothing is known of the calls yet. If these slots do not fit, the job waits for all of its slots."""
+    is_finished: bool = False
+    """All items have succeeded, so no slot is filled or refilled."""
+
+
 class EvalBundle(Record):
     """An evaluation with everything that a scheduler needs about its job, at one state index.
 
@@ -74,6 +84,7 @@ class EvalBundle(Record):
     scope: NodeScope | None = None
     pruned: tuple[int, ...] = ()
     """The numbers of the versions that have left the job's history."""
+    workers: WorkerLimit | None = None
 
 
 class JobFacts(Record, gc=False):

@@ -107,6 +107,8 @@ class Evaluation(Record):
     create_time: int = 0
     modify_time: int = 0
     waiting: Waiting | None = None
+    wanted_workers: int = 0
+    """The slots of a map or an array that the leader wants filled from now on; 0 in any other evaluation."""
 
     @property
     def is_terminal(self) -> bool:

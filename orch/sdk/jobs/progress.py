@@ -225,7 +225,8 @@ class Progress:
             one["Status"] == "blocked" or (one["Status"] == "pending" and not one.get("WaitUntil"))
             for one in self.evals
         )
-        if not may_replace and not is_rolling:
+        others_take_over = (calls_of(self.job) or 0) > 1 and self.job["Status"] != "dead"
+        if not (may_replace or is_rolling or others_take_over):
             for alloc in self.newest:
                 if (reason := failure_of(alloc)) and not (alloc["FollowupEvalID"] and self.may_place):
                     fate = "has failed" if self.job["Type"] == "system" else "will not be rescheduled"

@@ -58,6 +58,7 @@ from orch.server.rpc.router import Router
 from orch.server.run_data import item_publishing
 from orch.server.run_data.idle_workers import IdleWorker
 from orch.server.run_data.store import RunDataStore
+from orch.server.run_data.worker_counts import WorkerCount
 
 CALL_SECONDS: Final = 45.0
 MAX_WAIT_SECONDS: Final = 10.0
@@ -89,6 +90,8 @@ class _Log:
     """Outlasts the request that started it, which may time out first."""
     kept: IdleWorker | None = None
     """Only for the job of a kept worker."""
+    counting: asyncio.Task[None] | None = None
+    """Adjusts the number of a map's or an array's workers while any of them is live."""
     used: float = 0.0
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     grown: asyncio.Event = field(default_factory=asyncio.Event)
@@ -165,8 +168,27 @@ class CallLogs:
             return await self.serve(replace(request, exchange=replace(exchange, outcomes=(), output=None, wait=0.0)))
         if log.queue.succeeded == log.queue.total and item_publishing.lacks_candidates(self._store, job):
             await self._publish(log, job)
+        if log.kept is None and has_items(job):
+            await self._count_workers(log, job, exchange.worker)
         await self._replica.read_barrier()
         return self._if_leading(log, grant)
+
+    async def _count_workers(self, log: _Log, job: Job, worker_id: str) -> None:
+        """Have the job's workers follow its calls, and record the job's success."""
+        worker = self._replica.store.snapshot().alloc(worker_id)
+        if worker is None or (worker.namespace, worker.job_id) != log.owner[:2]:
+            return
+        count = WorkerCount(self._replica, self._context, log.owner, log.queue, lambda: self._is_current(log))
+        if log.counting is None or log.counting.done():
+            log.counting = self._store.spawn(count.follow(worker))
+        if log.queue.succeeded == log.queue.total and not item_publishing.lacks_candidates(self._store, job):
+            await count.record_success(job, worker)
+
+    def _is_current(self, log: _Log) -> bool:
+        """Whether this server leads, and would serve the job from this log."""
+        if not self._replica.is_leader:
+            return False
+        return self._logs.get((log.owner, self._term(), self._replica.store.restored)) is log
 
     def _if_leading(self, log: _Log, response: R) -> R:
         """The response, unless the log's term is over. Raises: NoLeader.

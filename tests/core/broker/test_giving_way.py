@@ -23,6 +23,7 @@ def filled(*nodes, count=4, borrow=False, options=ITEMS):
     world = QuotaWorld(*(nodes or [gpu_node(1, count=8)]))
     world.limit("ml", borrow=borrow, device={"name": "gpu", "count": 4})
     submit(world, "array", count, Priority=30, Orch=options)
+    world.want_workers("ml", "array", count)
     return world
 
 

@@ -44,8 +44,9 @@ def test_the_versions_that_stay_in(make_store, versions):
     assert sorted(job.version for job in state.job_versions("default", "web")) == versions
 
 
-def test_no_old_rule_applies_in_a_running_cluster():
-    assert not rules_at(this_release("").oldest, TEAM) and not rules_at(FORMAT_VERSION)
+def test_only_the_previous_releases_rules_apply_in_a_running_cluster():
+    previous = this_release("").oldest
+    assert rules_at(previous, TEAM) == rules_at(previous) and not rules_at(FORMAT_VERSION)
 
 
 def logged(command, version):

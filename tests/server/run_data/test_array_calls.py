@@ -36,13 +36,16 @@ def world(tmp_path_factory):
 class Array:
     """A job with the running workers `a` and `b`."""
 
-    def __init__(self, world, total, fields=None, publish=()):
+    def __init__(self, world, total, fields=None, publish=(), count=2):
         self.world, self.name = world, f"array-{os.urandom(4).hex()}"
         self.options = run_blocks.array(total, **fields or {}) if total > 1 else run_blocks.function(total)
         self.task = {"Orch": {"Publish": list(publish)}} if publish else {}
-        self.scale(2)
+        self.scale(count)
         fields = {"task_group": "g", "client_status": "running"}
-        workers = tuple(make_alloc(self.id_of(worker), self.name, **fields) for worker in "ab")
+        workers = tuple(
+            make_alloc(self.id_of(worker), self.name, name=f"{self.name}.g[{slot}]", **fields)
+            for slot, worker in enumerate("ab")
+        )
         self.propose(ApplyPlanResults(job=self.job, allocs_updated=workers))
 
     def scale(self, count):
@@ -109,7 +112,30 @@ def test_a_worker_without_calls_is_dismissed_or_waits(world, total, claims, is_s
 def test_a_worker_that_gets_a_call_or_finishes_last_is_not_marked_as_dismissed(world):
     array = Array(world, 2)
     assert [array.exchange("a").calls, array.exchange("a", 0).calls, array.exchange("a", 1).calls] == [(0,), (1,), ()]
-    assert array.transition("a") == DesiredTransition()
+    assert array.transition("a") == DesiredTransition(completes_job=True)
+
+
+@pytest.mark.parametrize("is_error", [False, True])
+def test_the_success_of_all_items_is_recorded_once(world, is_error):
+    array = Array(world, 2)
+    array.exchange("a", 0, want=0, is_error=is_error)
+    array.exchange("b", 1, want=0)
+    array.exchange("a")
+    assert [bool(array.transition(worker).completes_job) for worker in "ab"] == [False, not is_error]
+
+
+def test_the_leader_asks_for_a_worker_for_each_long_call(world, monkeypatch):
+    monkeypatch.setattr("orch.server.run_data.worker_counts.STEP_SECONDS", 0.01)
+    monkeypatch.setattr("orch.core.watchers.worker_ramp.MAX_SILENCE", 0.05)
+    array = Array(world, 9, count=50)
+    array.exchange("a")
+
+    def requests():
+        evaluations = world.cluster.read(lambda state: state.evals_by_job("default", array.name))
+        return [evaluation.wanted_workers for evaluation in evaluations if evaluation.wanted_workers]
+
+    wait_until(requests)
+    assert requests() == [9]
 
 
 def test_the_call_of_a_single_function_has_a_plain_grant(world):

@@ -11,6 +11,7 @@ from orch.core.state.tenants.quotas import borrowers, job_quota
 from orch.core.state.workloads.job_nodes import allocs_on
 from orch.core.state.workloads.progress import is_finished
 from orch.core.state.workloads.windows import claim_holders, slot_windows
+from orch.core.state.workloads.workers import worker_limit
 from orch.model.allocs.alloc import COMPLETE, FAILED, LOST, RUN, UNKNOWN, Allocation
 from orch.model.jobs.holds import array_limit
 from orch.model.jobs.job import SERVICE, Job
@@ -38,6 +39,7 @@ def eval_bundle(
     when a scheduler got the evaluation.
     """
     key = (evaluation.namespace, evaluation.job_id)
+    is_stored = job is None
     job = job or _current(view, key)
     windows = slot_windows(view, job, evaluation) if may_omit and job is not None else {}
     stored: Iterable[Allocation]
@@ -58,6 +60,7 @@ def eval_bundle(
         pruned=tuple(version.version for version in view.kept_versions(*key)) if versions else (),
         allocs=_completed_as_stubs(allocs, job) if job is not None and array_limit(job) and not job.is_gang else allocs,
         windows=windows,
+        workers=view.rule(worker_limit)(view, job) if is_stored and job is not None else None,
         scope=scope,
         claim_holders=tuple(claim_holders(view, job)) if windows and job is not None else (),
         deployment=view.latest_deployment(*key),

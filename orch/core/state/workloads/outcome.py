@@ -1,4 +1,4 @@
-"""A job's outcome, derived from the termination reasons of its allocations. Every client only displays it."""
+"""A job's outcome, derived from its items or from the ends of its allocations. Every client only displays it."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from orch.core.state.snapshot import Snapshot
+from orch.core.state.workloads.workers import have_all_items_succeeded
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.gang import latest_attempt
 from orch.model.allocs.termination import Reason, Termination, reason_of, termination_of
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, SYSTEM, Job
 from orch.model.jobs.releases import count_of
 from orch.model.record import Record
-from orch.model.runs.kinds import has_items, is_array
+from orch.model.runs.kinds import has_items
 
 UNFINISHED: Final = "unfinished"
 COMPLETE: Final = "complete"
@@ -54,8 +55,10 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
         return Outcome(status=FAILED, reason=Reason.DEPENDENCY, message=hold.failure, exit_code=1)
     if job.status == DEAD and has_items(job) and view.rule(was_scaled_to_zero)(view, job):
         return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was scaled to 0 workers", exit_code=1)
+    if job.status == DEAD and has_items(job) and have_all_items_succeeded(_allocs_of_run(view, job)):
+        return Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all items have succeeded")
     slots = standing_allocs(view, job)
-    missing = _missing(view, job, len(slots)) and not (is_array(job) and slots)
+    missing = _missing(view, job, len(slots)) and not (slots and view.rule(may_leave_slots_empty)(job))
     is_batch = job.type in (BATCH, SYSBATCH) and not job.is_template
     if is_batch and job.status == DEAD and hold is None and not missing and all(map(_has_succeeded, slots)):
         return Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all allocations have succeeded")
@@ -77,6 +80,11 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
         return Outcome(status=FAILED, reason=Reason.UNPLACED, message=message, exit_code=NOT_PLACED)
     message = "not all of its allocations are on record"
     return Outcome(status=UNKNOWN, reason=Reason.UNKNOWN, message=message, exit_code=1)
+
+
+def may_leave_slots_empty(job: Job) -> bool:
+    """Whether the job's count is only an upper limit."""
+    return has_items(job)
 
 
 def was_scaled_to_zero(view: Snapshot, job: Job) -> bool:

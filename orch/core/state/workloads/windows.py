@@ -15,7 +15,7 @@ from orch.model.allocs.slots import is_self_stopping, slots_differ
 from orch.model.jobs.holds import array_limit
 from orch.model.jobs.job import BATCH, PENDING, RUNNING, Job, TaskGroup
 from orch.model.nodes.node import is_unreachable
-from orch.model.runs.kinds import is_array
+from orch.model.runs.kinds import has_items
 from orch.model.scheduling.bundle import SlotWindow
 from orch.model.scheduling.evaluation import JOB_REGISTER, Evaluation
 
@@ -27,7 +27,7 @@ def slot_windows(view: Snapshot, job: Job, evaluation: Evaluation) -> dict[str, 
     """A window for each group; empty if the scheduler needs all of the job's allocations."""
     if job.type != BATCH or not _is_worthwhile(job, evaluation):
         return {}
-    if job.stop or job.is_gang or is_array(job) or any(map(is_self_stopping, job.task_groups)):
+    if job.stop or job.is_gang or has_items(job) or any(map(is_self_stopping, job.task_groups)):
         return {}
     if any(map(slots_differ, job.task_groups)):  # a later slot may fit where the first slots do not
         return {}

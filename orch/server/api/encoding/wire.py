@@ -91,9 +91,9 @@ OMITTED: Final[Mapping[type, frozenset[str]]] = {
 HIDDEN: Final[Mapping[type, frozenset[str]]] = {
     Allocation: frozenset({"JobVersion", "JobCreateIndex", "TerminationReason"}),
     GroupDeployment: frozenset({"Verdict"}),
-    DesiredTransition: frozenset({"Reason", "Cause", "Dismissed"}),
+    DesiredTransition: frozenset({"Reason", "Cause", "Dismissed", "CompletesJob"}),
     DeviceInstance: frozenset({"IsUnreadable", "IsQuarantined"}),
-    Evaluation: frozenset({"Waiting"}),
+    Evaluation: frozenset({"Waiting", "WantedWorkers"}),
     Node: frozenset({"IsRestored"}),
     NodeEvent: frozenset({"SetsEligibility"}),
     TaskState: frozenset({"TaskHandle", "Peak", "History"}),

@@ -1,7 +1,10 @@
 """The outcome of an array whose number of workers has changed."""
 
 from orch.core.state.workloads.outcome import job_outcome, standing_allocs
+from orch.core.state.workloads.workers import worker_limit
+from orch.model.allocs.alloc import DesiredTransition
 from orch.model.allocs.termination import Reason
+from orch.model.scheduling.bundle import WorkerLimit
 from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.given_state import group, state_of, version
@@ -38,6 +41,36 @@ DONE = worker(0, Reason.SUCCESS, create_index=9)
 def test_outcome_at_count_0_of(rows, level, status):
     state = state_of(*rows, level=level)
     assert job_outcome(state, state.job("default", "web")).status == status
+
+
+MAP = run_blocks.function(9)
+KILLED = worker(1, Reason.SIGNAL)
+LAST = worker(0, Reason.OOM, desired_transition=DesiredTransition(completes_job=True))
+
+
+@cases(
+    "rows, level, status",
+    map_with_an_empty_slot=([array(0, 2, Orch=MAP), DONE], 7, "complete"),
+    the_same_at_level_6=([array(0, 2, Orch=MAP), DONE], 6, "unknown"),
+    array_with_an_empty_slot_at_level_6=([array(0, 2), DONE], 6, "complete"),
+    killed_workers_after_the_last_item=([array(0, 2), LAST, KILLED], 7, "complete"),
+    killed_worker_before_the_last_item=([array(0, 2), DONE, KILLED], 7, "failed"),
+    run_whose_workers_still_exit=([array(0, 2, "running"), LAST], 7, "unfinished"),
+)
+def test_outcome_of(rows, level, status):
+    state = state_of(*rows, level=level)
+    assert job_outcome(state, state.job("default", "web")).status == status
+
+
+@cases(
+    "rows, limit",
+    new_array=([array(0, 9)], None),
+    array_with_a_finished_worker=([array(0, 9), DONE], WorkerLimit()),
+    map_with_a_finished_worker=([array(0, 9, Orch=MAP), DONE], None),
+)
+def test_at_level_6_the_limit_of(rows, limit):
+    state = state_of(*rows, level=6)
+    assert state.rule(worker_limit)(state, state.job("default", "web")) == limit
 
 
 EVICTED = {"desired_status": "evict", "alloc_modify_index": 8}
