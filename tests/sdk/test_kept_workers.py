@@ -133,6 +133,30 @@ def test_an_idle_worker_gives_way_to_a_job_of_lower_priority(running, kept):
     assert call.outcome()["Status"] == "complete"
 
 
+def test_only_the_idle_workers_leave_whose_capacity_lets_a_job_start(running, kept):
+    def count(calls):
+        calls.append(None)
+        return len(calls)
+
+    small = kept(count, setup=list)
+    assert small().result(TIMEOUT) == 1
+    hog, starved = (
+        running.cluster.submit(
+            orch.Job(name, orch.Task("main", orch.raw_exec("sleep", "600"), cpu=11000), type="batch")
+        )
+        for name in ("hog", "starved")
+    )
+    wait_until(lambda: running.cluster.client.get("/v1/queue").data, "a waiting job", timeout=TIMEOUT)
+    large = [kept(abs, cpu=cpu)(-1) for cpu in (4000, 4001)]
+    assert [call.result(TIMEOUT) for call in large] == [1, 1]
+    other = orch.function(abs, cluster=running.cluster, cpu=8500, memory="200MiB", priority=60)
+    assert other.submit(-2).result(TIMEOUT) == 2
+    assert [call.outcome()["Status"] for call in large] == ["complete", "complete"]
+    assert small().result(TIMEOUT) == 2
+    for job in (starved, hog):
+        job.stop()
+
+
 def test_a_set_up_that_fails_is_the_calls_error_and_a_stopped_worker_is_replaced(running, kept):
     with pytest.raises(orch.RemoteError, match=r"(?s)did not finish.*ZeroDivisionError"):
         kept(abs, setup=lambda: 1 / 0)().result(TIMEOUT)

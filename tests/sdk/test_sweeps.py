@@ -61,6 +61,14 @@ def test_a_slow_call_holds_back_no_other_and_the_workers_can_be_scaled(running, 
     assert [number for number, _ in run.results(TIMEOUT)] == [*range(50), -1, *range(50), -2, 50]
 
 
+def test_long_calls_get_all_of_their_workers(running, gated):
+    long = gated.map([-1] * 7)
+    wait_for(long, running=7)
+    release(running, long)
+    long.wait("complete", TIMEOUT)
+    assert len({alloc["CreateIndex"] for alloc in long.allocations()}) > 1
+
+
 def test_results_stay_readable_after_a_stop_and_the_rest_is_retried(running, gated):
     run = gated.map([1, -1, 2], max_parallel=1)
     wait_for(run, succeeded=1, running=1)

@@ -3,8 +3,6 @@
 The worker is replaced as after a preemption, and no work is lost. Only a reservation keeps the replacement off the
 freed capacity, so only the workers on reserved nodes give way. For a job that waits for quota, the job's scheduler
 chooses the workers (`core/scheduling/waiting/quota_workers.py`), and `kept_quota.py` holds back their replacements.
-
-An idle kept worker has no replacement and no work, so it leaves for any waiting job that might gain (`is_wanted`).
 """
 
 from __future__ import annotations
@@ -12,14 +10,13 @@ from __future__ import annotations
 from typing import Final
 
 from orch.core.broker.order import heads_of, reservation_of, share_nodes, standing_of, waiting_job
-from orch.core.broker.wake_conditions import condition_of
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.tenants.quotas import share_of
 from orch.model.allocs.alloc import Allocation
-from orch.model.jobs.job import SYSBATCH, SYSTEM, Job
+from orch.model.jobs.job import Job
 from orch.model.nodes.fit import DevicesInUse, amounts_of, capacity_of
 from orch.model.runs.kinds import has_items
-from orch.model.scheduling.waiting import QUOTA_KEY, WORKER_KEY, Claim
+from orch.model.scheduling.waiting import WORKER_KEY, Claim
 from orch.model.values import MINUTE
 
 MIN_TURN: Final = MINUTE
@@ -45,29 +42,6 @@ def should_give_way(snapshot: Snapshot, job: Job, worker: Allocation, *, now: in
         if claims and _is_ahead(snapshot, head, job, worker, now) and _is_in_the_way(snapshot, worker, claims):
             placed = snapshot.allocs_by_job(head.namespace, head.id)
             return all(alloc.create_index < evaluation.modify_index for alloc in placed)  # or the claims are outdated
-    return False
-
-
-def is_wanted(snapshot: Snapshot, worker: Allocation) -> bool:
-    """Whether the end of this worker would have the queue try a waiting job again, whatever that job's priority."""
-    if snapshot.dependants(worker.namespace, worker.job_id):
-        return True
-    node = snapshot.node(worker.node_id)
-    namespace = snapshot.namespace(worker.namespace)
-    quota = namespace.quota if namespace is not None else ""
-    for key in snapshot.blocked_jobs():
-        job = snapshot.job(*key)
-        if job is None or job.stop or key == (worker.namespace, worker.job_id):
-            continue
-        for evaluation in snapshot.blocked_evals_by_job(*key):
-            condition = condition_of(evaluation)
-            if quota and (evaluation.quota_limit_reached == quota or QUOTA_KEY + quota in condition.keys):
-                return True
-            if node is None or not condition.needs_capacity or node.computed_class in condition.ineligible:
-                continue
-            waits_for_other_node = job.type in (SYSTEM, SYSBATCH) and evaluation.node_id not in ("", node.id)
-            if job.node_pool in (node.node_pool, "all") and not waits_for_other_node:
-                return True
     return False
 
 

@@ -14,6 +14,8 @@
     reasons     each server   why requests wait
     traffic     each server   the plots and totals
 
+`kept_workers.py` applies the rule of `yielding.py` to the idle workers of functions with `keep_warm`.
+
 The modules of the relay and the ingress import no state, because a waking endpoint waits for its relay's imports.
 Their times are in seconds, and the servers' times in ns. `docs/reference/endpoints.md` states the promises that these
 rules keep, and `tests/core/serving/simulation/` checks the promises.

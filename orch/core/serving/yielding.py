@@ -1,4 +1,4 @@
-"""Finds the idle replicas whose room a waiting endpoint can use.
+"""Finds the idle replicas whose room a waiting endpoint can use. Idle kept workers yield to any job by the same rule.
 
 The real scheduler tries the placement as if the replicas had ended, so no replica stops for an endpoint that would
 still not fit. Runs yield to endpoints in `core/scheduling/preemption/yielding.py`, which comes first.
@@ -61,7 +61,7 @@ def spare_replicas(state: Snapshot, job: Job, busy: Collection[str]) -> list[All
 
 
 def choose_victims(bundle: EvalBundle, view: ClusterView, spare: Sequence[Allocation], *, now: int) -> list[Allocation]:
-    """The replicas of `spare` that must end for one placement, earlier ones first; none if that would not help.
+    """The allocations of `spare` that must end for one placement, earlier ones first; none if that would not help.
 
     The view is the same afterwards.
     """
@@ -78,7 +78,7 @@ def choose_victims(bundle: EvalBundle, view: ClusterView, spare: Sequence[Alloca
 
 
 def _fits_without(bundle: EvalBundle, view: ClusterView, allocs: Sequence[Allocation], now: int) -> bool:
-    """Whether the scheduler would place a new replica if these allocations had ended."""
+    """Whether the scheduler would place a new allocation if these allocations had ended."""
     present = tuple(view.allocs[alloc.id] for alloc in allocs if alloc.id in view.allocs)
     unchanged = ViewDelta(from_index=view.index, index=view.index)
     view.apply(replace(unchanged, allocs_deleted=tuple(alloc.id for alloc in present)))

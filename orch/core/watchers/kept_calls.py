@@ -6,7 +6,7 @@ worker exits once all calls have outcomes, and the caller starts a new job. Both
 call is accepted for a worker that was told to leave.
 
 Example: with `keep_warm="60s"`, a call finishes at 0 s. A call at 50 s finds the worker, and finishes at 51 s. The log
-closes at 111 s, or at any earlier moment at which a job waits for the worker's node or quota.
+closes at 111 s, or at any earlier moment at which a waiting job would fit without the worker.
 
 A worker *retires* after half of its time limit, and when its node drains: its job takes no further call, and the worker
 leaves once it is idle. Otherwise the limit or the drain's deadline would end whichever short call of a loop runs then.
@@ -92,7 +92,7 @@ class KeptCalls:
         return LogEntry(round=queue.round, submission=submission)
 
     def seconds_left(self, now: float, *, is_wanted: bool, retires_in: float = math.inf) -> float:
-        """How much longer an idle worker stays. `is_wanted`: a waiting job might use what the worker holds."""
+        """How much longer an idle worker stays. `is_wanted`: a waiting job needs what the worker holds."""
         if not self._queue.total:
             return max(self._active_at + FIRST_CALL_SECONDS - now, 0.0)
         if is_wanted:

@@ -59,6 +59,7 @@ from orch.server.run_data import item_publishing
 from orch.server.run_data.idle_workers import IdleWorker
 from orch.server.run_data.store import RunDataStore
 from orch.server.run_data.worker_counts import WorkerCount
+from orch.server.run_data.yielding_workers import YieldingWorkers
 
 CALL_SECONDS: Final = 45.0
 MAX_WAIT_SECONDS: Final = 10.0
@@ -131,6 +132,7 @@ class CallLogs:
         self._store = store
         self._logs: dict[tuple[Owner, int, int], _Log] = {}
         self._counter = itertools.count()
+        self._yielding: asyncio.Task[None] | None = None
 
     async def ask(self, method: Method[CallRequest, R], request: CallRequest) -> R:
         """Have the leader serve a request. Raises: OrchError."""
@@ -183,6 +185,15 @@ class CallLogs:
             log.counting = self._store.spawn(count.follow(worker))
         if log.queue.succeeded == log.queue.total and not item_publishing.lacks_candidates(self._store, job):
             await count.record_success(job, worker)
+
+    def _search_for_room(self) -> None:
+        """Have the idle kept workers yield for as long as jobs wait."""
+        is_searching = self._yielding is not None and not self._yielding.done()
+        if not is_searching and any(self._replica.store.snapshot().blocked_jobs()):
+            self._yielding = self._store.spawn(YieldingWorkers(self._replica, self._now, self._kept_workers).run())
+
+    def _kept_workers(self) -> list[IdleWorker]:
+        return [log.kept for log in self._logs.values() if log.kept is not None and self._is_current(log)]
 
     def _is_current(self, log: _Log) -> bool:
         """Whether this server leads, and would serve the job from this log."""
@@ -386,7 +397,7 @@ class CallLogs:
                     log.reset(total if keep_seconds is None else 0)
                     if keep_seconds is not None:
                         calls = KeptCalls(log.queue, keep_seconds, time.monotonic())
-                        log.kept = IdleWorker(self._replica, calls, self._now)
+                        log.kept = IdleWorker(self._replica, calls, self._now, self._search_for_room)
                     await self._load(log)
         return log
 

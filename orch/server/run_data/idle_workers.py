@@ -9,33 +9,39 @@ from typing import Any, Final, final
 
 from msgspec.structs import replace
 
-from orch.core.broker.giving_way import is_wanted
 from orch.core.watchers.kept_calls import KeptCalls, seconds_to_retirement
 from orch.model.runs.calls import LogEntry, PrintedOutput
 from orch.server.consensus.replica import Replica
 
 OTHER_CLAIMS_SECONDS: Final = 0.1
 """The wait of a worker while another worker has the calls. The end of that other worker is no entry of the log."""
-SCAN_SHARE: Final = 0.02
-"""The share of the leader's time that one idle worker may spend on searching a long queue of jobs."""
+REQUEST_SECONDS: Final = 1.0
+"""How long a request to leave holds. A worker in a loop of short calls may be busy when the request comes."""
 
 
 @final
 class IdleWorker:
     """What the leader knows of a job's kept worker besides the call log. A new leader starts without it."""
 
-    def __init__(self, replica: Replica, calls: KeptCalls, now: Callable[[], int]) -> None:
+    def __init__(self, replica: Replica, calls: KeptCalls, now: Callable[[], int], on_idle: Callable[[], None]) -> None:
+        """`on_idle` is called when the worker becomes idle, and then at each change of the state."""
         self.calls = calls
+        self.worker = ""
+        """The worker that was idle last."""
         self.waiting = ""
         """The worker whose exchange waits for a call."""
         self.live_output: dict[int, PrintedOutput] = {}
         """What the running call has printed so far."""
         self._replica = replica
         self._now = now
+        self._on_idle = on_idle
         self._news = asyncio.Event()
-        self._scanned: tuple[str, int] | None = None
-        self._is_wanted = False
-        self._scan_seconds = 0.0
+        self._wanted_until = 0.0
+
+    def ask_to_leave(self) -> None:
+        """A waiting job fits once the worker has left."""
+        self._wanted_until = time.monotonic() + REQUEST_SECONDS
+        self.wake()
 
     def wake(self) -> None:
         """The log has a new entry."""
@@ -50,18 +56,15 @@ class IdleWorker:
         return replace(entry, outcomes=tuple(outcomes), output=self.live_output.get(outcomes[0].call))
 
     def seconds_left(self, worker: str) -> float:
-        """How much longer the idle worker stays. The queue is searched again only when the queue may have changed."""
-        state = self._replica.store.snapshot()
-        scanned = (worker, state.table_index("evals", "job_holds"))
+        """How much longer the idle worker stays."""
+        self.worker = worker
+        self._on_idle()
+        state, now = self._replica.store.snapshot(), time.monotonic()
         alloc = state.alloc(worker)
-        self._scan_seconds = 0.0
-        if scanned != self._scanned:
-            began = time.monotonic()
-            self._is_wanted = alloc is not None and is_wanted(state, alloc)
-            self._scanned = scanned
-            self._scan_seconds = time.monotonic() - began
+        has_dependants = alloc is not None and bool(state.dependants(alloc.namespace, alloc.job_id))
+        is_wanted = has_dependants or now < self._wanted_until
         retires_in = seconds_to_retirement(state, filter(None, [alloc]), now=self._now())
-        return self.calls.seconds_left(time.monotonic(), is_wanted=self._is_wanted, retires_in=retires_in)
+        return self.calls.seconds_left(now, is_wanted=is_wanted, retires_in=retires_in)
 
     async def wait(self, worker: str, seconds: float) -> None:
         """Return at the next entry of the log, when the worker must leave, or after `seconds`."""
@@ -79,11 +82,5 @@ class IdleWorker:
                 wait.cancel()
 
     async def _until_due(self, worker: str) -> None:
-        while True:
-            seconds_left = self.seconds_left(worker)
-            if not seconds_left:
-                return
-            pause = self._scan_seconds / SCAN_SHARE
+        while seconds_left := self.seconds_left(worker):
             await self._replica.changed(seconds_left)
-            if pause:
-                await asyncio.sleep(pause)

@@ -31,6 +31,7 @@ from orch.model.options.server import ACL_ENABLED, INGRESS_CERT_FILE, TLS_HTTP
 from orch.model.serving.endpoint_load import EndpointQuery, EndpointStatus, Load, LoadReport
 from orch.model.serving.endpoints import endpoint_path
 from orch.server.consensus.replica import Replica
+from orch.server.consensus.trial_view import caught_up
 
 log: Final = logging.getLogger("orch.leader")
 
@@ -141,11 +142,7 @@ class EndpointWatch:
             if (search := self._control.next_search(store.snapshot(), now=time.monotonic_ns())) is None:
                 return
             view, self._view = self._view, None  # an attempt that fails leaves no reliable view
-            if view is None or not store.covers(view.index):
-                view = ClusterView()
-                for part in store.view_parts():
-                    await asyncio.to_thread(view.apply, part)
-            view.apply(store.view_delta(view.index))
+            view = await caught_up(view, store)
             victims = await asyncio.to_thread(choose_victims, search.bundle, view, search.spare, now=self._clock.now())
             self._view = view if store is self._replica.store else None
             state = self._replica.store.snapshot()

@@ -1,9 +1,8 @@
 """Workers give their quota to a job of higher priority."""
 
 import pytest
-from msgspec.structs import replace
 
-from orch.core.broker.giving_way import is_wanted, should_give_way
+from orch.core.broker.giving_way import should_give_way
 from orch.model.allocs.alloc import DesiredTransition
 from orch.model.allocs.termination import Reason
 from orch.model.command import AllocUpdateDesiredTransition
@@ -114,37 +113,3 @@ def test_fewer_of_many_workers_leave_once_the_limit_is_raised():
     world.limit("ml", device={"name": "gpu", "count": 26})
     assert finish_items(world, 24) == 18
     assert world.live("run")
-
-
-@pytest.mark.parametrize(
-    ("cards", "other", "expected"),
-    [
-        pytest.param(8, None, False, id="no job waits"),
-        pytest.param(8, {"namespace": "default"}, False, id="the other job fits"),
-        pytest.param(8, {"gpus": 0, "Orch": {"After": ["array"]}}, True, id="a job waits for the worker's job"),
-        pytest.param(8, {"Priority": 1}, True, id="a job of any priority waits for the quota"),
-        pytest.param(4, {"namespace": "default", "Priority": 1}, True, id="a job waits for the node"),
-        pytest.param(4, {"namespace": "default", "gpus": 5}, False, id="the job would not fit an empty node"),
-        pytest.param(8, {"namespace": "small", "gpus": 2}, False, id="a job waits for another quota"),
-    ],
-)
-def test_an_idle_worker_is_wanted_by_any_job_that_might_gain(cards, other, expected):
-    world = filled(gpu_node(1, count=cards))
-    world.limit("small", device={"name": "gpu", "count": 1})
-    if other is not None:
-        submit(world, "run", **other)
-    assert is_wanted(world.state, world.live("array")[0]) == expected
-
-
-def test_an_idle_worker_is_not_wanted_by_a_job_of_another_node_pool_or_by_its_own_job():
-    world = filled(gpu_node(1, count=4), replace(gpu_node(2, count=1), node_pool="other"), count=5)
-    submit(world, "run", count=2, namespace="default", NodePool="other")
-    assert len(world.live("run")) == 1
-    assert not is_wanted(world.state, world.live("array")[0])
-
-
-def test_an_idle_worker_is_not_wanted_by_a_dependant_that_was_stopped():
-    world = filled()
-    submit(world, "run", gpus=0, Orch={"After": ["array"]})
-    world.act("job.deregister", Namespace="ml", JobID="run")
-    assert not is_wanted(world.state, world.live("array")[0])

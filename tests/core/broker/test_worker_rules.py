@@ -1,8 +1,8 @@
-"""When one worker gives way, which waiting jobs want an idle worker, and what is kept of a quota."""
+"""When one worker gives way, and what is kept of a quota."""
 
 from msgspec.structs import replace
 
-from orch.core.broker.giving_way import MIN_TURN, is_wanted, should_give_way
+from orch.core.broker.giving_way import MIN_TURN, should_give_way
 from orch.core.broker.kept_quota import KeptQuota
 from orch.core.broker.order import standing_of
 from orch.model.allocs.alloc import AllocMetric, DesiredTransition
@@ -10,7 +10,7 @@ from orch.model.command import ClusterMetadata
 from orch.model.jobs.resources import AllocatedDevice
 from orch.model.levels import FORMAT_VERSION
 from orch.model.nodes.node import DeviceGroup, DeviceInstance
-from orch.model.scheduling.waiting import QUOTA_KEY, WORKER_KEY, Claim, QueueTerms, Reservation, Waiting
+from orch.model.scheduling.waiting import WORKER_KEY, Claim, QueueTerms, Reservation, Waiting
 from orch.model.tenants.quota import QuotaStatus, exceeded
 from orch.model.tenants.security import Namespace
 from tests.support import run_blocks
@@ -120,26 +120,6 @@ def over_quota(dimension="cpu", **fields):
 
 
 LIMITED = Namespace(name="default", quota="q")
-SYSTEM = batch("head", Type="system")
-
-
-@cases(
-    "rows, wanted",
-    job_that_lacks_capacity=([HEAD, blocked()], True),
-    job_of_all_pools=([HEAD.changed(node_pool="all"), blocked()], True),
-    stopped_job=([HEAD.changed(stop=True), blocked()], False),
-    purged_job=([blocked()], False),
-    job_that_cannot_use_the_node=([HEAD, blocked(class_eligibility={NODE.computed_class: False})], False),
-    system_job_on_this_node=([SYSTEM, blocked(node_id="n1")], True),
-    system_job_on_another_node=([SYSTEM, blocked(node_id="n2")], False),
-    batch_job_after_another_nodes_update=([HEAD, blocked(node_id="n2")], True),
-    same_quota=([HEAD, LIMITED, over_quota(quota_limit_reached="q")], True),
-    key_of_the_same_quota=([HEAD, LIMITED, over_quota(waiting=Waiting(keys=(QUOTA_KEY + "q",)))], True),
-    other_quota=([HEAD, LIMITED, over_quota(quota_limit_reached="other")], False),
-    worker_without_a_quota=([HEAD, over_quota()], False),
-)
-def test_an_idle_worker_is_wanted_by(rows, wanted):
-    assert is_wanted(state_of(array(), NODE, WORKER, *rows), WORKER) == wanted
 
 
 def keeping(state, *dimensions, quota="q"):
@@ -177,18 +157,6 @@ def test_a_quota_is_released_once_and_not_by_a_job_that_waits_again_for_the_same
         assert kept.take_released() == released
     kept.remove(key)
     assert [kept.take_released(), kept.take_released()] == [["q"], []]
-
-
-@cases("namespace, wanted", own_job=("default", False), namesake=("team", True))
-def test_an_idle_worker_is_wanted_by_its(namespace, wanted):
-    rows = array(), array(Namespace="team"), NODE, WORKER, blocked("web", namespace=namespace)
-    assert is_wanted(state_of(*rows), WORKER) == wanted
-
-
-@cases("quota, wanted", own_quota=("teams", True), quota_of_the_default_namespace=("q", False))
-def test_an_idle_worker_of_a_team_is_wanted_for_the(quota, wanted):
-    rows = HEAD, LIMITED, Namespace(name="team", quota="teams"), over_quota(quota_limit_reached=quota)
-    assert is_wanted(state_of(NODE, *rows), replace(WORKER, namespace="team")) == wanted
 
 
 @cases("namespace, gives_way", the_head=("team", False), its_namesake=("default", True))

@@ -19,7 +19,6 @@ from orch.model.runs.run_json import in_next_round
 from orch.model.values import HOUR, MINUTE
 from orch.server.api.runs import listing
 from orch.server.api.runs.summary import Run
-from orch.server.run_data import idle_workers
 from orch.server.run_data.calls import CallLogs
 from orch.task.calls import heads
 from tests.server.run_data.parts import raising
@@ -27,7 +26,6 @@ from tests.support import run_blocks
 from tests.support.cli import run as run
 from tests.support.cli import use_terminal
 from tests.support.history import batch
-from tests.support.thread_calls import calls_of
 from tests.support.wait import wait_until
 
 JOB = ("default", "kept")
@@ -134,15 +132,25 @@ def test_the_worker_is_dismissed_after_its_time_and_then_no_call_is_taken(single
     assert (kept.submit("c"), kept.submit("b")) == ((), (1,))
 
 
-def test_a_waiting_worker_is_dismissed_when_a_job_wants_its_place(single, monkeypatch):
+def test_a_waiting_worker_is_dismissed_when_it_is_asked_to_leave(single):
     kept = Kept(single)
     kept.submit("a")
     kept.exchange().result()
     waiting = kept.exchange(0, wait=10)
     kept.await_waiting_worker()
-    monkeypatch.setattr(Snapshot, "alloc", lambda _, alloc_id: Allocation() if alloc_id == "w" else None)
-    monkeypatch.setattr(idle_workers, "is_wanted", lambda *_: True)
-    single.register("other")
+    (log,) = kept.logs._logs.values()
+    single.cluster.loop.call_soon_threadsafe(log.kept.ask_to_leave)
+    assert not waiting.result(8).should_wait
+
+
+def test_a_waiting_worker_is_dismissed_when_a_job_depends_on_its_job(single):
+    kept = Kept(single)
+    kept.place()
+    kept.submit("a")
+    kept.exchange().result()
+    waiting = kept.exchange(0, wait=10)
+    kept.await_waiting_worker()
+    single.register("other", Orch={"After": ["kept"]})
     assert not waiting.result(8).should_wait
 
 
@@ -348,21 +356,3 @@ def test_a_call_shows_a_full_disk_and_a_deposed_leader_acknowledges_no_submissio
     monkeypatch.setattr(contents, "write", write_in_the_next_term)
     with pytest.raises(NoLeader):
         kept.submit("b")
-
-
-def test_the_queue_is_searched_again_for_another_worker_an_evaluation_or_a_hold(single, monkeypatch):
-    kept, indexes = Kept(single), dict.fromkeys(("evals", "job_holds", "nodes"), 1)
-    kept.place()
-    kept.submit("a")
-    (log,), searches = kept.logs._logs.values(), calls_of(monkeypatch, idle_workers, "is_wanted")
-
-    async def searches_after(table, worker="w"):
-        indexes[table] = max(indexes.values()) + 1
-        del searches[:]
-        with monkeypatch.context() as patch:
-            patch.setattr(Snapshot, "table_index", lambda _, *tables: max(map(indexes.get, tables)))
-            log.kept.seconds_left(worker)
-        return len(searches)
-
-    assert [single.do(searches_after(table)) for table in ("evals", "nodes", "job_holds", "evals")] == [1, 0, 1, 1]
-    assert [single.do(searches_after("nodes", worker)) for worker in ("unknown", "w")] == [0, 1]
