@@ -147,7 +147,7 @@ def test_only_the_idle_workers_leave_whose_capacity_lets_a_job_start(running, ke
         for name in ("hog", "starved")
     )
     wait_until(lambda: running.cluster.client.get("/v1/queue").data, "a waiting job", timeout=TIMEOUT)
-    large = [kept(abs, cpu=cpu)(-1) for cpu in (4000, 4001)]
+    large = [kept(abs, cpu=cpu, priority=60)(-1) for cpu in (4000, 4001)]
     assert [call.result(TIMEOUT) for call in large] == [1, 1]
     other = orch.function(abs, cluster=running.cluster, cpu=8500, memory="200MiB", priority=60)
     assert other.submit(-2).result(TIMEOUT) == 2
