@@ -54,6 +54,7 @@ def replication(eu: Client, us: Client, tokens: int, samples: int) -> None:
             progress(f"{number} of {tokens} tokens")
         return eu.put("/v1/acl/token", TOKEN).data
 
+    eu.put("/v1/acl/policy/none", {"Name": "none", "Rules": 'node { policy = "deny" }'})
     began = time.perf_counter()
     with ThreadPoolExecutor(CLIENTS) as workers:
         last = max(workers.map(create, range(tokens)), key=lambda token: token["CreateIndex"])

@@ -86,6 +86,7 @@ def check_advice(address: str, run: Run, patch: pytest.MonkeyPatch) -> None:
         job = {"ID": name, "Namespace": namespace, "Type": "batch", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}
         client.put("/v1/jobs", {"Job": job}, namespace=namespace)
     wait_until(lambda: len(client.get("/v1/queue", namespace="*").data) == 2, "two waiting jobs")
+    client.put("/v1/acl/policy/none", {"Name": "none", "Rules": 'node { policy = "deny" }'})
     weak = client.put("/v1/acl/token", {"Type": "client", "Policies": ["none"]}).data["SecretID"]
     assert "403 (Permission denied)\nNo ACL token was sent. Set ORCH_TOKEN" in run("status").err
     assert "unknown or has expired" in run("status", "-token", "11111111-1111-1111-1111-111111111111").err

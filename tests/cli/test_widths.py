@@ -57,7 +57,8 @@ def fill(world: World, data: Path) -> None:
     put("/v1/acl/role", {**named, "Policies": [{"Name": LONG}]})
     put("/v1/acl/token", {"Name": PROSE, "Type": "client", "Policies": [LONG]})
     method = {"Name": LONG, "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h"}
-    put("/v1/acl/auth-method", {**method, "Config": {"JWKSURL": f"{world.address}/.well-known/jwks.json"}})
+    config = {"JWKSURL": f"{world.address}/.well-known/jwks.json", "BoundAudiences": ["orch"]}
+    put("/v1/acl/auth-method", {**method, "Config": config})
     put("/v1/acl/binding-rule", {"Description": PROSE, "AuthMethod": LONG, "BindType": "policy", "BindName": LONG})
     put(f"/v1/webhook/{LONG}", {"URL": "http://127.0.0.1:9"})
     put(f"/v1/var/{LONG}/{LONG}", {"Items": {"a": "b"}})

@@ -82,7 +82,7 @@ async def fill(cluster, client):
     await client.put("/v1/acl/policy/read", {"Name": "read", "Rules": 'namespace "*" { policy = "read" }'})
     await client.put("/v1/acl/role", {"Name": "readers", "Policies": [{"Name": "read"}]})
     await client.put("/v1/acl/token", {"Type": "client", "Roles": [{"Name": "readers"}]})
-    config = {"JWKSURL": "http://127.0.0.1:1/keys"}
+    config = {"JWKSURL": "http://127.0.0.1:1/keys", "BoundAudiences": ["orch"]}
     method = {"Name": "sso", "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h", "Config": config}
     await client.put("/v1/acl/auth-method", method)
     await client.put("/v1/acl/binding-rule", {"AuthMethod": "sso", "BindType": "role", "BindName": "readers"})

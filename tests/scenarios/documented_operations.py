@@ -8,12 +8,14 @@ from tests.scenarios.documented import differs
 
 POLICY: Final = 'echo \'namespace "default" { policy = "read" }\' >p; quiet acl policy apply $J p;'
 METHOD: Final = (
-    "openssl genrsa -out key 2048; openssl rsa -in key -pubout | jq -Rs '{JWTValidationPubKeys: [.]}' >c;"
+    "openssl genrsa -out key 2048;"
+    "openssl rsa -in key -pubout | jq -Rs '{JWTValidationPubKeys: [.], BoundAudiences: [\"orch\"]}' >c;"
     "code acl auth-method create -name $J -type JWT -max-token-ttl 5m -token-locality local -config @c;"
 )
 JWT: Final = (
     'b() { basenc --base64url -w0 | tr -d =; }; T=$(echo \'{"alg":"RS256"}\' | b);'
-    'T=$T.$(echo \'{"iat":1700000000,"exp":4102444800}\' | b); T=$T.$(printf $T | openssl dgst -sha256 -sign key | b);'
+    'T=$T.$(echo \'{"iat":1700000000,"exp":4102444800,"aud":"orch"}\' | b);'
+    "T=$T.$(printf $T | openssl dgst -sha256 -sign key | b);"
 )
 _NODE: Final = "N=$(api nodes '.[] | select(.Name == \"c\").ID'); e() { api node/$N .SchedulingEligibility; };"
 

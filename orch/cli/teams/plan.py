@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from orch.core.acl.acl import ACL
 from orch.core.acl.members import policy_name, token_name
-from orch.core.acl.policy import read_policy
+from orch.core.acl.policy import Rules, read_policy
 from orch.core.operations.quota_spec import read_quota
 from orch.model.errors import BadRequest
 from orch.model.spec.canonicalize import DEFAULT_PRIORITY
@@ -228,7 +228,7 @@ def _policy(team: Team, present: Present) -> Document:
     name = policy_name(team.name)
     policy: Document = {"Name": name, "Description": f"Members of team {team.name}", "Rules": RULES % team.name}
     if present.policy is not None:
-        if all(rule.name != team.name for rule in read_policy(present.policy["Rules"]).named["namespace"]):
+        if all(rule.name != team.name for rule in _read(present.policy["Rules"]).named["namespace"]):
             raise BadRequest(
                 f'the ACL policy "{name}" exists, and has no rule for namespace "{team.name}": '
                 "delete the policy, or choose another name for the team"
@@ -236,11 +236,16 @@ def _policy(team: Team, present: Present) -> Document:
         if team.name not in (present.policy.get("DeletedNamespaces") or ()):
             policy = present.policy
     rules = policy["Rules"]
-    if "node" not in read_policy(rules).single and not _is_json(rules):
+    if "node" not in _read(rules).single and not _is_json(rules):
         rules += NODE_RULE
     for volume, is_read_only in team.volumes.items():
         rules = _with_volume(rules, volume, is_read_only=is_read_only)
     return {**policy, "Rules": rules}
+
+
+def _read(rules: str) -> Rules:
+    """A stored policy may have keys that a write would reject."""
+    return read_policy(rules, is_strict=False)
 
 
 def _is_json(rules: str) -> bool:
@@ -249,7 +254,7 @@ def _is_json(rules: str) -> bool:
 
 def _with_volume(rules: str, volume: str, *, is_read_only: bool) -> str:
     def is_as_wanted(text: str) -> bool:
-        acl = ACL([read_policy(text)])
+        acl = ACL([_read(text)])
         return (
             acl.allows_volume(volume, "mount-readonly") and acl.allows_volume(volume, "mount-readwrite") != is_read_only
         )

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
@@ -23,6 +23,7 @@ from orch.core.acl.capabilities import DENY, Levels
 from orch.model.errors import UserError
 from orch.model.lang.hcl import Diagnostics, JsonError, Scope, evaluate, parse_hcl, to_json
 from orch.model.lang.hcl.older import spread
+from orch.model.lang.hcl.suggest import did_you_mean
 from orch.model.lang.hcl.tree import Attribute, Body
 
 NO_NAMES: Final = Scope({}, keeps_unknown=False, allows_calls=False)
@@ -78,12 +79,22 @@ SINGLE: Final[Mapping[str, _Kind]] = {
 
 
 class _Part(NamedTuple):
-    """A block of a policy, from either HCL or JSON."""
+    """A block of a policy, or the whole policy, from either HCL or JSON."""
 
     key: str
     labels: tuple[str, ...]
     content: Mapping[str, Any]
     inner: tuple[_Part, ...] = ()
+
+
+_VALUES: Final = ("policy", "capabilities")
+_KEYS: Final[Mapping[str, tuple[str, ...]]] = {
+    **dict.fromkeys((*NAMED, *SINGLE), _VALUES),
+    "namespace": (*_VALUES, "variables"),
+    "variables": ("path",),
+    "path": ("capabilities",),
+}
+"""The keys that have an effect, by the type of their block."""
 
 
 @lru_cache(maxsize=1024)
@@ -92,28 +103,61 @@ def read_policy(text: str, *, is_strict: bool = True) -> Rules:
 
     Raises: BadPolicy.
     """
-    parts = tuple(_parts(text))
+    document = _document(text, is_strict=is_strict)
+    if is_strict:
+        _check_keys(document)
     named: dict[str, list[Rule]] = {key: [] for key in NAMED}
     single: dict[str, Rule] = {}
-    strange: list[str] = []
-    for part in parts:
+    for part in document.inner:
         key = part.key.lower()
         if key in NAMED:
             named[key].append(_rule(part, NAMED[key]))
+        elif key in single and is_strict:
+            raise BadPolicy(f'"{part.key}" is set twice: keep one rule')
         elif key in SINGLE:
-            strange += [part.key] if key in single else []
             single[key] = _rule(part, SINGLE[key])
-        else:
-            strange += [part.key, *part.labels]
     if text and not (single or any(named.values())):
         raise BadPolicy(
             'the policy grants and denies nothing: add a rule such as namespace "default" { policy = "read" }'
         )
-    if strange and is_strict:
-        raise BadPolicy(f"these keys are unknown or repeated: {', '.join(strange)}")
     if is_strict:
         _check_paths(named["namespace"])
     return Rules({key: tuple(rules) for key, rules in named.items()}, single)
+
+
+def _check_keys(document: _Part) -> None:
+    """Raises: BadPolicy for a key or label that nothing reads, since a misspelled `deny` would deny nothing."""
+    for key in _keys_of(document):
+        _check_key(key.lower(), (*NAMED, *SINGLE), "at the top level")
+    for part in document.inner:
+        _check_block(part)
+
+
+def _check_block(part: _Part, outer: str = "") -> None:
+    kind = part.key.lower()
+    place = outer + " ".join((part.key, *(f'"{label}"' for label in part.labels)))
+    if kind in _VALUES:
+        raise BadPolicy(f"{place} is not a block: write {kind} = ...")
+    if kind in NAMED or kind == "path":
+        if len(part.labels) > 1:
+            raise BadPolicy(f"{place} takes only one name: write a block for each name")
+    elif part.labels:
+        raise BadPolicy(f"{place} takes no name: write {kind} {{ ... }}")
+    for key in _keys_of(part):
+        _check_key(key, _KEYS[kind], f"in {place}")
+    for inner in part.inner:
+        _check_block(inner, f"{place} > ")
+
+
+def _keys_of(part: _Part) -> tuple[str, ...]:
+    return (*part.content, *(inner.key for inner in part.inner))
+
+
+def _check_key(key: str, known: Collection[str], where: str) -> None:
+    if key not in known:
+        shown = key[:128]
+        advice = did_you_mean(shown.lower(), known) or f" Use {', '.join(known)}"
+        raise BadPolicy(f'the key "{shown}" is unknown {where}.{advice}')
 
 
 def _check_paths(namespaces: list[Rule]) -> None:
@@ -175,20 +219,29 @@ def _paths(part: _Part, namespace: str) -> Iterator[Rule]:
 # --- parsing ---------------------------------------------------------------------------------------------------------
 
 
-def _parts(text: str) -> Iterator[_Part]:
+def _document(text: str, *, is_strict: bool) -> _Part:
     if text.lstrip().startswith("{"):
         try:
-            yield from _json_parts(json.loads(text))
+            data = json.loads(text, object_pairs_hook=_without_repeats if is_strict else None)
         except ValueError as error:
             raise BadPolicy(f"the policy is not valid JSON: {error}") from None
-        return
+        return _Part("", (), data, tuple(_json_parts(data)))
     body, problems = parse_hcl(text.encode(), "policy")
     errors = [problem for problem in problems if problem.severity == "error"]
     if errors:
         body, again = parse_hcl(spread(text).encode(), "policy")
         if any(problem.severity == "error" for problem in again):
             raise BadPolicy(f"the policy is not valid HCL: {errors[0]}")
-    yield from _body_parts(body)
+    return _Part("", (), dict.fromkeys(attribute.name for attribute in body.attributes), tuple(_body_parts(body)))
+
+
+def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for key, value in pairs:
+        if key in found:
+            raise BadPolicy(f'"{key}" is set twice in one object, so the first value would have no effect')
+        found[key] = value
+    return found
 
 
 def _body_parts(body: Body) -> Iterator[_Part]:
@@ -200,7 +253,7 @@ def _body_parts(body: Body) -> Iterator[_Part]:
         value = _value(attribute)
         if isinstance(value, dict):
             yield _Part(attribute.name, (), value)
-        elif attribute.name not in ("policy", "capabilities"):
+        elif attribute.name not in _VALUES:
             yield _Part(attribute.name, (), {})
 
 

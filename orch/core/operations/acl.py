@@ -29,6 +29,7 @@ from orch.model.command import (
 )
 from orch.model.encoding.codec import pack
 from orch.model.errors import BadRequest, Forbidden, UserError
+from orch.model.lang.hcl.suggest import did_you_mean
 from orch.model.record import Record
 from orch.model.responses.write_responses import WriteResponse
 from orch.model.spec.faults import describe
@@ -53,6 +54,15 @@ def reject(what: str, problems: Iterable[str]) -> None:
     found = tuple(problems)
     if found:
         raise BadRequest(f"the {what} is invalid: {describe(found)}")
+
+
+def require_policies(names: Iterable[str], snapshot: Snapshot) -> None:
+    """Raises: BadRequest for a policy that does not exist, since its denials would not apply."""
+    for name in names:
+        if snapshot.acl_policy(name) is None:
+            near = did_you_mean(name[:128], [policy.name for policy in snapshot.acl_policies()])
+            advice = f".{near}" if near else ": see `orch acl policy list`"
+            raise BadRequest(f"ACL policy {name} does not exist{advice}")
 
 
 def with_hash(record: R) -> R:
@@ -119,6 +129,7 @@ class UpsertToken(RecordOperation[ACLToken]):
             kept = ("secret_id", "create_time", "expiration_time", "expiration_ttl", "is_global")
             token = replace(token, **{name: getattr(existing, name) for name in kept})
         reject("token", _token_problems(token, context, is_new=existing is None))
+        require_policies(token.policies, snapshot)
         if existing is None:
             token = new_token(token, context)
         if is_upload:

@@ -8,7 +8,15 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.core.acl.grants import USUAL_NAME
-from orch.core.operations.acl import MAX_DESCRIPTION, NAME, delete_expired, new_token, reject, with_hash
+from orch.core.operations.acl import (
+    MAX_DESCRIPTION,
+    NAME,
+    delete_expired,
+    new_token,
+    reject,
+    require_policies,
+    with_hash,
+)
 from orch.core.operations.base import Decision, Operation, operation, write
 from orch.core.operations.context import Context
 from orch.core.operations.stored import RecordOperation, Stored, stored
@@ -42,9 +50,7 @@ class UpsertRole(RecordOperation[ACLRole]):
         if role.id and snapshot.acl_role(role.id) is None:
             raise BadRequest(f"ACL role {role.id} does not exist: see `orch acl role list`")
         reject("role", _role_problems(role))
-        for link in role.policies:
-            if snapshot.acl_policy(link.get("Name", "")) is None:
-                raise BadRequest(f"ACL policy {link.get('Name', '')} does not exist: see `orch acl policy list`")
+        require_policies((link.get("Name", "") for link in role.policies), snapshot)
         namesake = snapshot.acl_role_by_name(role.name)
         if namesake is not None and namesake.id != role.id:
             raise BadRequest(f"another ACL role is named {role.name}: choose another name")
@@ -110,9 +116,18 @@ def _method_problems(method: ACLAuthMethod, context: Context) -> Iterator[str]:
     keys = ("OIDCDiscoveryURL", "JWKSURL", "JWTValidationPubKeys")
     if method.type == "JWT" and not any(config.get(name) for name in keys):
         yield ("a JWT auth method needs a source of keys: set OIDCDiscoveryURL, JWKSURL or JWTValidationPubKeys")
+    if method.type == "JWT" and not _is_list_of_names(config.get("BoundAudiences")):
+        yield (
+            "a JWT auth method needs an audience, or it would accept tokens that are meant for other services: "
+            'set BoundAudiences in Config to a list such as ["orch"]'
+        )
     missing = [name for name in ("OIDCDiscoveryURL", "OIDCClientID") if not config.get(name)]
     if method.type == "OIDC" and missing:
         yield f"set {' and '.join(missing)} in Config"
+
+
+def _is_list_of_names(value: object) -> bool:
+    return isinstance(value, list | tuple) and bool(value) and all(isinstance(name, str) and name for name in value)
 
 
 @operation("acl.method.delete", lock="acl.method")

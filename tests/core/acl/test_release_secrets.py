@@ -2,9 +2,10 @@
 
 import pytest
 
+from orch.core.acl.acl import ACL
+from orch.core.acl.policy import read_policy
 from orch.core.acl.principals import principal_of_claims
 from orch.model.run_data.names import variable_path
-from tests.core.acl.policies import acl
 from tests.support import run_blocks
 from tests.support.given_state import state_of
 from tests.support.state_commands import make_alloc, make_job
@@ -20,5 +21,6 @@ def test_a_task_reads_only_the_variable_that_was_written_for_its_release(owns_se
 
 
 def test_an_unknown_block_hides_no_rule_for_variables():
-    held = acl('namespace "a" {\nother {}\nvariables {\npath "x" { capabilities = ["read"] }\n}\n}')
+    stored = 'namespace "a" {\nother {}\nvariables {\npath "x" { capabilities = ["read"] }\n}\n}'
+    held = ACL([read_policy(stored, is_strict=False)])
     assert held.allows_variable("a", "x", "read")

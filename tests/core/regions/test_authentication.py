@@ -94,6 +94,8 @@ async def test_every_service_needs_the_key_of_a_member(world: World) -> None:
 
 async def test_a_join_needs_a_management_token_and_is_audited(world: World) -> None:
     server, root = world["eu"].server, await bootstrap(world)
+    policy = {"Name": "p", "Rules": 'operator { policy = "write" }'}
+    await ok(world, "eu", "PUT", "/v1/acl/policy/p", policy, root["SecretID"])
     client = await ok(world, "eu", "PUT", "/v1/acl/token", {"Type": "client", "Policies": ["p"]}, root["SecretID"])
     for token in ("", "unknown", client["SecretID"]):
         with pytest.raises(Forbidden, match="needs a management token"):

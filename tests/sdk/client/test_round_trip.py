@@ -59,7 +59,8 @@ async def test_other_objects_are_written_back_unchanged(tmp_path: Path) -> None:
         "Borrow": True,
         "RegionLimit": {"CPU": 100, "Devices": [{"Name": "gpu", "Count": 0.5}]},
     }
-    method = {"Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h", "Config": {"JWKSURL": "http://127.0.0.1:1"}}
+    config = {"JWKSURL": "http://127.0.0.1:1", "BoundAudiences": ["orch"]}
+    method = {"Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h", "Config": config}
     async with secured(tmp_path) as api, orch.AsyncClient(api.cluster.address, api.root) as client:
         for kind, path, body in (
             ("QuotaSpec", "quota/a", {"Limits": [limit]}),

@@ -12,6 +12,7 @@ WRITER = 'namespace "default" { policy = "write" }'
 
 async def test_immutable_fields_of_a_token_cannot_be_changed(tmp_path: Path) -> None:
     async with secured(tmp_path) as api:
+        await api.ok("PUT", "/v1/acl/policy/p", {"Name": "p", "Rules": WRITER})
         token = await api.ok("PUT", "/v1/acl/token", {"Type": "client", "Policies": ["p"], "ExpirationTTL": "1h"})
         path = f"/v1/acl/token/{token['AccessorID']}"
         assert (await api.ok("PUT", path, {**token, "Name": "new"}))["ExpirationTime"] == token["ExpirationTime"]
@@ -27,6 +28,7 @@ async def test_immutable_fields_of_a_token_cannot_be_changed(tmp_path: Path) -> 
 
 async def test_a_client_token_can_be_uploaded(tmp_path: Path) -> None:
     async with secured(tmp_path) as api:
+        await api.ok("PUT", "/v1/acl/policy/p", {"Name": "p", "Rules": WRITER})
         token = {"AccessorID": str(uuid.uuid4()), "SecretID": str(uuid.uuid4()), "Type": "client", "Policies": ["p"]}
         path = f"/v1/acl/token/{token['AccessorID']}"
         for change in ({"Type": "management", "Policies": []}, {"SecretID": "short"}, {"SecretID": api.root},
@@ -72,7 +74,7 @@ async def test_responses_that_nomad_clients_depend_on(tmp_path: Path) -> None:
         assert await api.raw("GET", "/v1/node/pool/a%2Fb") == (404, "node pool not found: see `orch node pool list`")
         assert "not found" in (await api.raw("DELETE", "/v1/node/pool/a%2Fb"))[1]
         assert await api.raw("GET", "/v1/job/a%0Ab") == (404, "job not found")
-        config = {"JWKSURL": "http://127.0.0.1:1"}
+        config = {"JWKSURL": "http://127.0.0.1:1", "BoundAudiences": ["orch"]}
         method = {"Name": "m", "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h", "Config": config}
         created = await api.ok("PUT", "/v1/acl/auth-method", method)
         assert created["TokenNameFormat"] == "${auth_method_type}-${auth_method_name}"

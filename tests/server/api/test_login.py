@@ -92,7 +92,8 @@ def _command(owner: Client, text: str, *flags: str, **environment: str) -> str:
 
 def test_a_cluster_accepts_identities_verified_by_a_clusters_jwks(owner: Client) -> None:
     """The cluster acts as its own issuer: its published keys verify the identities that it signs."""
-    _method(owner, "peers", {"JWKSURL": f"{owner.address}/.well-known/jwks.json", "ClaimMappings": {"sub": "sub"}})
+    keys = f"{owner.address}/.well-known/jwks.json"
+    _method(owner, "peers", {"JWKSURL": keys, "BoundAudiences": ["nomadproject.io"], "ClaimMappings": {"sub": "sub"}})
     _bind(owner, "peers", 'value.sub matches "^node-introduction:.*:n7:"', "management")
     introduce = "/v1/acl/identity/client-introduction-token"
     assert _login(owner, "peers", owner.post(introduce, {"NodeName": "n7"}).data["JWT"])["Name"] == "JWT-peers"

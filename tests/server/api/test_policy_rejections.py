@@ -1,13 +1,9 @@
-"""What a client is told when a namespace's policy rejects a job version, or a token names an unknown ACL policy."""
+"""What a client is told when a namespace's policy rejects a job version, or an ACL object would guard too little."""
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
-import pytest
-
-from orch.cli.main import main
 from tests.support.secured import job_of, secured, shell_task
 
 
@@ -35,19 +31,24 @@ async def test_every_request_that_a_policy_rejects_has_status_400(tmp_path: Path
         assert (await api.raw("PUT", "/v1/jobs", job("b", 60, NodePool="absent")))[0] == 500  # as in Nomad
 
 
-async def test_a_token_with_an_unknown_policy_is_stored_with_a_warning(
-    tmp_path: Path, capfd: pytest.CaptureFixture[str]
-) -> None:
+async def test_a_token_or_role_with_an_unknown_policy_is_rejected(tmp_path: Path) -> None:
     async with secured(tmp_path) as api:
-        accessor = (await api.token("reader", 'namespace "default" { policy = "read" }'))["AccessorID"]
+        token = await api.token("reader", 'namespace "default" { policy = "read" }')
+        names, own_path = ["reader", "raeder"], f"acl/token/{token['AccessorID']}"
+        for path, body in (
+            ("acl/token", {"Type": "client", "Policies": names}),
+            (own_path, {**token, "Policies": names}),
+            ("acl/role", {"Name": "staff", "Policies": [{"Name": name} for name in names]}),
+        ):
+            status, text = await api.raw("PUT", f"/v1/{path}", body)
+            assert (status, "raeder does not exist" in text, 'Did you mean "reader"?' in text) == (400, True, True)
+        assert (await api.ok("GET", f"/v1/{own_path}"))["Policies"] == ["reader"]
 
-        async def errors(verb: str, *words: str) -> str:
-            line = ["acl", "token", verb, f"-address={api.cluster.address}", f"-token={api.root}", *words]
-            assert await asyncio.to_thread(main, line) == 0
-            return capfd.readouterr().err
 
-        assert await errors("create", "-policy=reader") == ""
-        for verb, *rest in (("create", "-json"), ("update", accessor)):
-            warning = await errors(verb, "-policy=reader", "-policy=raeder", *rest)
-            assert 'policy "raeder" does not exist' in warning and '"reader"' not in warning
-        assert (await api.ok("GET", f"/v1/acl/token/{accessor}"))["Policies"] == ["reader", "raeder"]
+async def test_a_jwt_method_without_an_audience_is_rejected(tmp_path: Path) -> None:
+    async with secured(tmp_path) as api:
+        method = {"Name": "ci", "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h"}
+        for audiences, expected in ((None, 400), ([], 400), ([""], 400), ("orch", 400), (["orch"], 200), ([], 400)):
+            config = {"JWKSURL": "http://127.0.0.1:1", "BoundAudiences": audiences}
+            status, text = await api.raw("PUT", "/v1/acl/auth-method", {**method, "Config": config})
+            assert (status, "BoundAudiences" in text) == (expected, True), audiences

@@ -35,6 +35,8 @@ DIFFERS: Final = (
     Differs("acl_rights_*", "$.headers.X-Nomad-Index", "a refusal says nothing of the state"),
     Differs("acl_rights_submit_job_only", "$.body.Diff*", "a diff shows the stored job only with read-job", step=9),
 )
+MISSING_POLICIES: Final = {("acl_tokens", 12): "nope"}
+"""Steps whose token names a missing policy, which orch rejects because the policy's denials would not apply."""
 WATCHING: Final = "/v1/agent/monitor?log_level=loud"
 """Who may not watch the log is told so, whatever else is wrong with his request."""
 FILTERED: Final = (
@@ -66,9 +68,21 @@ def test_the_first_token_is_made_as_recorded() -> None:
             assert list(_problems(player, player.Player(player.Agent(address), {}), scenario)) == []
 
 
+def _play_with_policy(actor: Any, step: Mapping[str, Any], name: str) -> Any:
+    """Expect the rejection, and repeat the step while the policy exists, so that later steps find its token."""
+    rejection = actor.play({key: step[key] for key in ("method", "path", "body")})
+    assert (rejection["status"], f"policy {name} does not exist" in rejection["text"]) == (400, True)
+    path = f"/v1/acl/policy/{name}"
+    actor.play({"method": "POST", "path": path, "body": {"Name": name, "Rules": 'node { policy = "deny" }'}})
+    response = actor.play(step)
+    actor.play({"method": "DELETE", "path": path})
+    return response
+
+
 def _problems(player: Any, actor: Any, scenario: Mapping[str, Any]) -> Iterator[str]:
     for number, step in enumerate(scenario["steps"]):
-        response = actor.play(step)
+        missing = MISSING_POLICIES.get((scenario["id"], number))
+        response = _play_with_policy(actor, step, missing) if missing else actor.play(step)
         if response is None or "expect" not in step or step.get("path") == WATCHING:
             continue
         for problem in player.judge(step, response):

@@ -10,6 +10,7 @@ from orch.core.acl.policy import BadPolicy, Rule, Rules, read_policy
 from tests.support.vectors import Case, cases, check_cases
 
 DENIED: Final = "one `deny` takes all other capabilities away, whichever policy it is in"
+UNKNOWN_KEY: Final = "an unknown key in a rule is rejected, because a misspelled `deny` would deny nothing"
 STRICTER: Final[Mapping[str, str]] = {"allow-merge-coarse-023": DENIED, "allow-variables-037": DENIED}
 
 
@@ -96,7 +97,7 @@ def _check_rights(case: Case) -> str | None:
 def test_policies_mean_what_they_say() -> None:
     """Texts give the recorded rules, or are refused."""
     found = [case for case in cases("cores", "acl*.json") if case["id"].startswith("parse-")]
-    check_cases(found, _check_policy, {})
+    check_cases(found, _check_policy, {"parse-text-042": UNKNOWN_KEY})
 
 
 def test_rights_are_answered_as_recorded() -> None:

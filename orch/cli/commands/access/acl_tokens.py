@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import time
-from contextlib import suppress
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.display.render import moment, nanoseconds, pairs, table
 from orch.cli.failure import Failure
 from orch.model import responses
-from orch.model.errors import OrchError
 from orch.sdk.client import api
 
 
@@ -89,20 +87,6 @@ def _roles(call: Call) -> list[dict[str, str]]:
     return [{"Name": name} for name in call.texts("role-name")] + [{"ID": id} for id in call.texts("role-id")]
 
 
-def _warn_of_unknown_policies(call: Call) -> None:
-    """A token may name a policy that is created later, but a typo is more likely."""
-    if not (names := call.texts("policy")):
-        return
-    with suppress(OrchError):  # the token is stored, so the command has succeeded
-        known = {policy["Name"] for policy in call.send(api.get_acl_policies()) or ()}
-        for name in dict.fromkeys(names):
-            if name not in known:
-                call.warn(
-                    f'Warning: the ACL policy "{name}" does not exist, and grants nothing until `orch acl policy '
-                    "apply` creates it. `orch acl policy list` shows the policies."
-                )
-
-
 @command("[options] <token_accessor_id>", *_HOLDS, takes=(1, 1))
 def update(call: Call) -> None:
     """Change an ACL token's name, type, policies or roles.
@@ -119,7 +103,6 @@ def update(call: Call) -> None:
     with call.trying("Error: cannot update the token"):
         stored = call.send(api.put_acl_token_by_accessor_id(call.args[0], token))
     call.say(token_text(stored))
-    _warn_of_unknown_policies(call)
 
 
 @command(
@@ -145,4 +128,3 @@ def create(call: Call) -> None:
         token = call.send(api.put_acl_token(request))
     if not call.prints_data(token):
         call.say(token_text(token))
-    _warn_of_unknown_policies(call)
