@@ -93,13 +93,11 @@ def test_an_error_of_publishing_is_not_retried(team, script):
     assert (list(job.logs()), len(job.allocations())) == (["ran"], 1)
 
 
-def test_a_deletion_names_its_tags_and_what_keeps_the_bytes(team, caplog):
+def test_a_deletion_names_what_keeps_the_bytes(team, caplog):
     job = team.submit("train", "mkdir out; seq 9999 > out/w", {"Publish": ["model:local/out"]}).wait("complete", 60)
     team.data.put("copy", team.data.get("model", team.directory / "got")[0])
-    team.data.tag("model", "production")
     team.data.delete("model@1")
-    assert caplog.messages[-3:] == [
-        'Removed the tag "production" (model@1)',
+    assert caplog.messages[-2:] == [
         "Bytes stay stored for other versions: copy@1",
         f"Bytes stay stored for these jobs, until `orch job stop -purge JOB`: {job.id}",
     ]

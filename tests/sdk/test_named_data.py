@@ -145,10 +145,13 @@ def test_a_download_removes_the_earlier_files_only_of_its_own_name(data, tmp_pat
     assert caplog.messages[-1].endswith("also has files that are not in model: deep")
 
 
-def test_a_deletion_takes_one_version_or_all_and_names_the_removed_tags(data, caplog):
+def test_a_deletion_takes_one_version_or_all_but_none_with_a_tag(data):
     data.tag("corpus@1", "best")
+    with pytest.raises(orch.Conflict, match='has the tag "best"'):
+        data.delete("corpus@1")
+    data.tag("corpus", "best", delete=True)
     data.delete("corpus@1")
-    assert [version.number for version in data.show("corpus").versions] == [2] and "best" in caplog.text
+    assert [version.number for version in data.show("corpus").versions] == [2]
     data.delete("corpus", all=True)
     assert data.list() == []
 

@@ -242,7 +242,7 @@ def share(call: Call) -> None:
 
 @command("[options] <name>@<version or tag> | -all <name>", switch("all", "Delete all versions."), takes=(1, 1))
 def delete(call: Call) -> None:
-    """Delete a version with its tags, unless an unfinished job reads it. Its number is never used again."""
+    """Delete a version, unless it has a tag or an unfinished job reads it. Its number is never used again."""
     with call.trying("Error: cannot delete the data"):
         _data(call).delete(call.args[0], all=call.on("all"))
     call.say(f"Deleted all versions of {call.args[0]}" if call.on("all") else f"Deleted {call.args[0]}")

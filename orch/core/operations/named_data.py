@@ -12,7 +12,7 @@ from orch.core.operations.jobs import owner_of
 from orch.core.operations.stored import ResultResponse
 from orch.core.state.run_data import input_pins, named_data
 from orch.core.state.snapshot import Snapshot
-from orch.model.errors import BadRequest
+from orch.model.errors import BadRequest, Conflict, short_list
 from orch.model.responses.write_responses import WriteResponse
 from orch.model.run_data.data_refs import DataRef, check_name, check_tag
 from orch.model.run_data.named_data import (
@@ -98,9 +98,9 @@ class NoteData(Operation[WriteResponse]):
         )
 
 
-@operation("data.delete")
+@operation("data.delete", lock="data tags")
 class DeleteData(Operation[WriteResponse]):
-    """Delete the version that `ref` names, or with `all_versions` those that exist now."""
+    """Delete the version that `ref` names, or with `all_versions` those that exist now. A tag protects its version."""
 
     namespace: str
     ref: str
@@ -108,13 +108,20 @@ class DeleteData(Operation[WriteResponse]):
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
         ref = _own(self.namespace, self.ref)
-        numbers = named_data.find_name(snapshot, self.namespace, ref).numbers
+        name = named_data.find_name(snapshot, self.namespace, ref)
+        numbers = name.numbers
         if bool(ref.number or ref.tag) == self.all_versions:
             raise BadRequest(
                 f"name either one version, such as {ref.name}@{numbers[-1]}, or all versions with `-all {ref.name}`"
             )
         if not self.all_versions:
             numbers = (named_data.find_version(snapshot, self.namespace, ref).number,)
+        if tagged := [(tag, number) for tag, number in name.tags if number in numbers]:
+            found = short_list([f'{ref.name}@{number} has the tag "{tag}"' for tag, number in tagged])
+            raise Conflict(
+                f"{found}, and a tagged version cannot be deleted: move each tag, or remove it as in "
+                f"`orch data tag -delete {ref.name} {tagged[0][0]}`"
+            )
         return write(DataVersionsDelete(namespace=self.namespace, name=ref.name, numbers=numbers))
 
 

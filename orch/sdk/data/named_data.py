@@ -181,9 +181,9 @@ class NamedData:
         self._send(partial(request, reader=namespace), name)
 
     def delete(self, ref: str, *, all: bool = False) -> None:
-        """Delete one version, or `all` versions of a name. Raises: Conflict, with the jobs that use a version.
+        """Delete one version, or `all` versions of a name. Raises: Conflict if a version has a tag, or a job uses it.
 
-        Logs the tags that are removed, the services that can no longer revert, and what still holds the bytes.
+        Logs the services that can no longer revert, and what still holds the bytes.
         """
         notes = []
         with suppress(OrchError):  # the deletion reports an unknown name, and needs no permission to read

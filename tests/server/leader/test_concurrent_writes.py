@@ -42,6 +42,7 @@ async def test_concurrent_tags_stay_within_the_limit(named, monkeypatch):
 @cases(
     "names",
     tokens=["acl.token.upsert", "acl.token.delete", "federation.revoke"],
+    data_tags=["data.tag", "data.delete"],
     one_time_tokens=["acl.onetime.make", "acl.onetime.exchange"],
     roles=["acl.role.upsert", "acl.role.delete"],
     methods=["acl.method.upsert", "acl.method.delete"],

@@ -86,14 +86,8 @@ def _change(given: Input, earlier: Sequence[Source], present: Collection[Source]
 
 
 def deletion_notes(state: Snapshot, name: DataName, versions: Sequence[DataVersion]) -> Iterator[str]:
-    """Tell which tags, and which reverts of the namespace's services, end with the deletion of these versions."""
-    numbers = {version.number for version in versions}
-    tags = [f'"{tag}" ({name.name}@{number})' for tag, number in name.tags if number in numbers]
-    if tags:
-        noun = "tags" if len(tags) > 1 else "tag"
-        yield f"Removed the {noun} {', '.join(tags)}"
-
-    deleted = {DataRef(name.name, number) for number in numbers}
+    """Tell which reverts of the namespace's services end with the deletion of these versions."""
+    deleted = {DataRef(name.name, version.number) for version in versions}
     for namespace, job_id in state.rows(READING_JOBS):
         if namespace != name.namespace:
             continue

@@ -84,7 +84,7 @@ def test_a_deletion_names_no_service_of_another_namespace():
         for namespace in ("default", "team")
     }
     assert notes == {
-        "default": ['Removed the tag "best" (model@1)'],
+        "default": [],
         "team": ["Job j can no longer be reverted to its version 0"],
     }
 

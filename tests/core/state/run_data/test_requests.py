@@ -12,7 +12,7 @@ from orch.core.operations.named_data import (
     TagData,
 )
 from orch.core.state.run_data import named_data
-from orch.model.errors import BadRequest, NotFound
+from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.run_data.stored import INPUT_NAME
 from tests.core.state.run_data.name_world import World
 from tests.support import run_blocks
@@ -31,8 +31,6 @@ def decide(world, *requests):
 @cases(
     "change, numbers, tags",
     deletion_by_number=(DeleteData(OWN, "model@2"), (1, 3), {"best": 1}),
-    deletion_by_tag=(DeleteData(OWN, "default/model@best"), (2, 3), {}),
-    deletion_of_all=(DeleteData(OWN, "model", all_versions=True), (), {}),
     tag_of_the_newest=(TagData(OWN, "model", "last"), (1, 2, 3), {"best": 1, "last": 3}),
     moved_tag=(TagData(OWN, "model@2", "best"), (1, 2, 3), {"best": 2}),
     removed_tag_of_the_name=(TagData(OWN, "model", "best", removes=True), (1, 2, 3), {}),
@@ -41,6 +39,19 @@ def decide(world, *requests):
 def test_name_after_a(change, numbers, tags):
     name = decide(World(), change)
     assert (name.numbers, dict(name.tags)) == (numbers, tags)
+
+
+@cases(
+    "deletion, left",
+    by_number=(DeleteData(OWN, "model@1"), (2, 3)),
+    of_all=(DeleteData(OWN, "model", all_versions=True), ()),
+)
+def test_a_tag_prevents_a_deletion(deletion, left):
+    world = World()
+    for rejected in (deletion, DeleteData(OWN, "default/model@best")):
+        with pytest.raises(Conflict, match=r"model@1 has the tag .*`orch data tag -delete model best`"):
+            decide(world, rejected)
+    assert decide(world, TagData(OWN, "model", "best", removes=True), deletion).numbers == left
 
 
 @cases(

@@ -106,8 +106,6 @@ def test_deletion_of_the_last_version_ends_the_sharing():
 @cases(
     "steps, numbers, notes",
     untagged_version=([], [2], []),
-    tag=([], [1], ['Removed the tag "best" (model@1)']),
-    tags=([("tag", "model", "last", 3)], [1, 3], ['Removed the tags "best" (model@1), "last" (model@3)']),
     batch_job=([reads("model@2"), reads("model@3")], [2], []),
     service_of_another_version=([serves("model@3")], [2], []),
     service=([serves("model@2"), serves("model@3")], [2], ["Job j can no longer be reverted to its version 0"]),
