@@ -212,14 +212,14 @@ def _token_problems(token: ACLToken, context: Context, *, is_new: bool) -> Itera
 
 @operation("acl.token.delete", lock="acl.token")
 class DeleteToken(Operation[WriteResponse]):
-    """Delete a token. A global token leaves a record, so that no other region brings the token back."""
+    """Delete a token. It leaves a record, so that no restore and no other region brings the token back."""
 
     accessor_id: str
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
         if (token := snapshot.acl_token(self.accessor_id)) is None:
             raise BadRequest(f"ACL token {self.accessor_id} does not exist: see `orch acl token list`")
-        records = commands_to_store(snapshot, (record_of(token),) if token.is_global else (), now=context.now)
+        records = commands_to_store(snapshot, (record_of(token),), now=context.now)
         return write(ACLTokenDelete(accessor_ids=(self.accessor_id,)), *records)
 
 

@@ -10,6 +10,7 @@ from orch.core.operations.context import Context
 from orch.core.operations.jobs import owner_of
 from orch.core.operations.scaling import ScaleJob
 from orch.core.state.snapshot import Snapshot
+from orch.core.state.tenants.revocations import commands_to_store, record_of
 from orch.core.watchers.rollout import push
 from orch.model.allocs.alloc import DesiredTransition
 from orch.model.command import AllocUpdateDesiredTransition, DeploymentStatusUpdateRequest
@@ -64,15 +65,17 @@ class CreateEndpointToken(JobOperation[WriteResponse]):
 
 @operation("endpoint.token.revoke")
 class RevokeEndpointToken(JobOperation[WriteResponse]):
-    """Delete a token. The ingresses also end the token's open requests."""
+    """Delete a token, and record that for restores. The ingresses also end the token's open requests."""
 
     name: str
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
         find_endpoint(snapshot, self.namespace, self.job_id)
-        if all(token.name != self.name for token in snapshot.endpoint_tokens(self.namespace, self.job_id)):
+        tokens = snapshot.endpoint_tokens(self.namespace, self.job_id)
+        if not (records := [record_of(token) for token in tokens if token.name == self.name]):
             raise NotFound(f"the endpoint has no token {quoted(self.name)}: see `orch endpoint status {self.job_id}`")
-        return write(EndpointTokenDelete(namespace=self.namespace, job_id=self.job_id, name=self.name))
+        deletion = EndpointTokenDelete(namespace=self.namespace, job_id=self.job_id, name=self.name)
+        return write(deletion, *commands_to_store(snapshot, records, now=context.now))
 
 
 @operation("endpoint.yield")

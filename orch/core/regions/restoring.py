@@ -8,15 +8,17 @@ from orch.core.regions import membership
 from orch.core.regions.replication import KINDS, TOKENS, describe, is_copy, replicated
 from orch.core.state.apply.federation import is_revoked
 from orch.core.state.snapshot import Snapshot
+from orch.core.state.tenants.revocations import stays_revoked
 from orch.model.serving import endpoints
+from orch.model.serving.endpoints import EndpointToken
+from orch.model.tenants.security import ACLToken
 
 
 def restore_effects(
     current: Snapshot, saved: Snapshot, region: str, *, is_authoritative: bool, now: int
 ) -> Iterator[str]:
     """The effects of replacing the `current` state of a region with a `saved` state, a sentence each."""
-    if current.rows("regions"):
-        yield from _revoked(current, saved)
+    yield from _revoked(current, saved)
     if saved.cluster_id == current.cluster_id:
         for token in _revived(current, saved, region, now):
             yield f"Warning: {token} was deleted, and works again after the restore"
@@ -34,28 +36,39 @@ def restore_effects(
             )
 
 
+def _stays_revoked(current: Snapshot, token: ACLToken | EndpointToken) -> bool:
+    return current.rule(stays_revoked)(current, token)
+
+
+def _describe_caller(token: EndpointToken) -> str:
+    return f'token "{token.name}" of endpoint "{token.job_id}" in namespace "{token.namespace}"'
+
+
 def _revoked(current: Snapshot, saved: Snapshot) -> Iterator[str]:
     managers = []
     for _, token in sorted(saved.rows(TOKENS).items()):
-        if is_revoked(current, token):
+        if _stays_revoked(current, token):
             yield f"{describe(TOKENS, token)} is in the snapshot, but stays revoked"
         if token.type == "management":
             managers.append(token)
-    if managers and all(is_revoked(current, token) for token in managers):
+    for _, token in sorted(saved.rows(endpoints.TOKENS).items()):
+        if _stays_revoked(current, token):
+            yield f"The {_describe_caller(token)} is in the snapshot, but stays revoked"
+    if managers and all(_stays_revoked(current, token) for token in managers):
         yield "Warning: all management tokens of the snapshot are revoked, so you will have to reset the ACL bootstrap"
 
 
 def _revived(current: Snapshot, saved: Snapshot, region: str, now: int) -> Iterator[str]:
-    """The deleted tokens that only this region knows, such as those of a team's former member."""
+    """The tokens that are gone without a known revocation, such as those of a purged endpoint."""
     has_peers = bool(membership.peers(current, region))
     for accessor, token in sorted(saved.rows(TOKENS).items()):
-        is_void = 0 < token.expiration_time <= now or (current.rows("regions") and is_revoked(current, token))
+        is_void = 0 < token.expiration_time <= now or _stays_revoked(current, token)
         if not (current.acl_token(accessor) or is_void or (token.is_global and has_peers)):
             yield describe(TOKENS, token)
     digests = {token.digest for token in current.rows(endpoints.TOKENS).values()}
     for _, token in sorted(saved.rows(endpoints.TOKENS).items()):
-        if token.digest not in digests:
-            yield f'token "{token.name}" of endpoint "{token.job_id}" in namespace "{token.namespace}"'
+        if token.digest not in digests and not _stays_revoked(current, token):
+            yield _describe_caller(token)
 
 
 def _changes(current: Snapshot, saved: Snapshot) -> Iterator[str]:

@@ -68,7 +68,7 @@ class FederationState(Record):
 
 
 class RevokedToken(Record):
-    """The record of a deleted global token. An upload of the same IDs is another token, with its own `create_time`."""
+    """The record of a revoked token. An upload of the same IDs is another token, with its own `create_time`."""
 
     accessor_id: str
     create_time: int = 0

@@ -17,7 +17,6 @@ from orch.core.state.rows.tables import Tables
 from orch.core.state.run_data import named_data
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.tenants.revocations import commands_to_store, revocations
-from orch.model.command import RestorePartUpload, StateRestore
 from orch.model.serving.endpoints import EndpointToken
 from orch.model.values import DAY
 from orch.sdk.client.sync_client import Client
@@ -29,7 +28,6 @@ from tests.core.regions.stores import cluster, token, write
 from tests.core.regions.support import eventually, ok
 from tests.support.cluster import until
 from tests.support.regions import local_regions
-from tests.support.snapshots import saved
 
 OPTIONS = {"acl_enabled": "1", "authoritative_region": "eu"}
 GLOBAL = {"Type": "management", "Global": True}
@@ -39,9 +37,10 @@ def revoke(store, accessor, now=0):
     return write(store, *DeleteToken(accessor_id=accessor).decide(store.snapshot(), Context(now=now, ids=str)).commands)
 
 
-def test_only_a_global_token_leaves_a_record():
-    assert not revocations(revoke(cluster("eu", token("a", is_global=False)), "a").snapshot())
-    assert [one.accessor_id for one in revocations(revoke(cluster("eu", token("a")), "a").snapshot())] == ["a"]
+@pytest.mark.parametrize("is_global", [False, True])
+def test_a_deleted_token_leaves_a_record(is_global):
+    state = revoke(cluster("eu", token("a", is_global=is_global)), "a").snapshot()
+    assert [record.accessor_id for record in revocations(state)] == ["a"]
 
 
 def test_a_record_spares_a_later_upload_and_ends_after_the_expiry():
@@ -51,13 +50,6 @@ def test_a_record_spares_a_later_upload_and_ends_after_the_expiry():
     assert write(other, *commands_to_store(other.snapshot(), records, now=0)).snapshot().acl_token("a")
     assert [one.accessor_id for one in revocations(revoke(store, "b", now=3 * DAY).snapshot())] == ["b"]
     assert not commands_to_store(store.snapshot(), records, now=3 * DAY)
-
-
-def test_a_cluster_that_never_federated_gets_the_tokens_of_its_snapshot():
-    store = cluster("eu", token("a"))
-    upload = RestorePartUpload(upload_id="u", number=0, data=saved(store))
-    write(revoke(store, "a"), upload)
-    assert store.after_restore(store.index + 1, StateRestore(upload_id="u", parts=1)).snapshot().acl_token("a")
 
 
 def test_a_restore_names_the_deleted_tokens_that_have_no_record():

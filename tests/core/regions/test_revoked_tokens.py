@@ -2,17 +2,22 @@
 
 from msgspec.structs import replace
 
+from orch.core.operations import Context
+from orch.core.operations.acl import DeleteToken
+from orch.core.operations.endpoints import RevokeEndpointToken
 from orch.core.regions import joining, replication
 from orch.core.regions.restoring import restore_effects
 from orch.core.state.tenants.revocations import KEPT_AFTER_EXPIRY, commands_to_store, record_of, revocations
 from orch.model.command import StateRestore
 from orch.model.encoding.codec import pack
+from orch.model.levels import FORMAT_VERSION
 from orch.model.regions.federation import ObjectsReplicate, Region, TableChange
 from orch.model.serving.endpoints import EndpointToken
 from orch.model.tenants.security import ACLPolicy, ACLToken, Namespace
 from tests.support.cases import cases
 from tests.support.given_state import after, state_of, store_of
 from tests.support.snapshots import saved, upload
+from tests.support.state_commands import make_job
 
 EU, US = Region(name="eu", cluster_id="c"), Region(name="us", cluster_id="u")
 GLOBAL = ACLToken(accessor_id="g", secret_id="1", type="client", is_global=True)
@@ -29,7 +34,8 @@ REVIVED, CHANGES = "works again after the restore", 'also changes its followers 
     nothing_changes=([EU, US, GLOBAL, LOCAL, CALLER], [GLOBAL, LOCAL, CALLER], {}, []),
     revoked_token=([EU, US, record_of(GLOBAL)], [GLOBAL], {}, ['"g" is in the snapshot, but stays revoked']),
     revoked_token_after_all_peers_have_left=([EU, record_of(GLOBAL)], [GLOBAL], {}, ["stays revoked"]),
-    revoked_token_without_federation=([record_of(GLOBAL)], [GLOBAL], {}, [REVIVED]),
+    revoked_token_without_federation=([record_of(GLOBAL)], [GLOBAL], {}, ["stays revoked"]),
+    revoked_endpoint_token=([record_of(CALLER)], [CALLER], {}, ['"default" is in the snapshot, but stays revoked']),
     only_manager_is_revoked=(
         [EU, US, record_of(MANAGER), GLOBAL],
         *([MANAGER, GLOBAL], {}, ["stays revoked", "reset the ACL bootstrap"]),
@@ -61,6 +67,30 @@ def test_a_restore_keeps_the_revocations_of_both_states():
     state = after(store, StateRestore(upload_id="u", parts=upload(snapshot, into=store, size=1 << 20)))
     assert list(state.rows("acl_token")) == ["l"]
     assert set(revocations(state)) == {record_of(GLOBAL), record_of(MANAGER)}
+
+
+@cases(
+    "level, regions, revived",
+    newest_level=(FORMAT_VERSION, [], []),
+    level_6=(6, [], ["l", "laptop"]),
+    level_6_with_federation=(6, [EU], ["laptop"]),
+)
+def test_the_revoked_tokens_that_a_restore_revives_at(level, regions, revived):
+    endpoint = make_job("web", Orch={"Endpoint": {}})
+    store = store_of(endpoint, LOCAL, CALLER, replace(CALLER, name="app", digest="other"), *regions, level=level)
+    snapshot, earlier = saved(store), store.copy().snapshot()
+    for request in (
+        DeleteToken(accessor_id="l"),
+        RevokeEndpointToken(namespace="default", job_id="web", name="laptop"),
+    ):
+        after(store, *request.decide(store.snapshot(), Context(now=1, ids=str)).commands)
+    effects = list(restore_effects(store.snapshot(), earlier, "eu", is_authoritative=False, now=1))
+    assert (len(effects), sum(REVIVED in effect for effect in effects)) == (2, len(revived))
+    for _ in range(2):  # the records outlast the first restore
+        state = after(store, StateRestore(upload_id="u", parts=upload(snapshot, into=store, size=1 << 20)))
+        callers = [token.name for token in state.endpoint_tokens("default", "web")]
+        assert sorted([*state.rows("acl_token"), *callers]) == ["app", *revived]
+    assert bool(revocations(state)) == (len(revived) < 2)
 
 
 def test_replication_neither_plans_nor_applies_the_copy_of_a_revoked_token():

@@ -18,13 +18,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from orch.core.state.apply.federation import is_revoked
 from orch.core.state.apply.named_data import keep_numbers
 from orch.core.state.apply.run_data import carry_over
 from orch.core.state.rows.tables import IDEMPOTENCY_SLOTS, Tables
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.snapshots.backup import unpack_snapshot
 from orch.core.state.snapshots.pieces import read_pieces
+from orch.core.state.tenants.revocations import lasting_revocations, stays_revoked
 from orch.formats import run_meta
 from orch.model.command import RestorePartUpload, StateRestore
 from orch.model.command_base import IdempotencyRecord
@@ -88,8 +88,7 @@ def read_state(command: StateRestore, view: Snapshot, index: int) -> Restored:
     rows["receipts"] = _idempotency_records(command, view, index)
     for name in ("regions", "federation"):  # a cluster restored from another's snapshot must not pose as that region
         rows[name] = list(view.rows(name).values())
-    if view.rows("regions"):  # a cluster that has never federated goes back to the tokens of its snapshot
-        _keep_revocations(view, into=rows)
+    _keep_revocations(view, into=rows)
     rows["cluster_meta"] = [replace(row, level=view.level) for row in rows.get("cluster_meta", ())]
     if head.format < run_meta.BLOCK_LEVEL <= view.level:
         _migrate_runs(into=rows)
@@ -108,9 +107,11 @@ def _migrate_runs(*, into: dict[str, list[Any]]) -> None:
 
 
 def _keep_revocations(view: Snapshot, *, into: dict[str, list[Any]]) -> None:
-    into["acl_token"] = [token for token in into.get("acl_token", ()) if not is_revoked(view, token)]
-    saved = {record.key: record for record in into.get("revoked_tokens", ())}
-    into["revoked_tokens"] = list({**saved, **view.rows("revoked_tokens")}.values())
+    is_revoked = view.rule(stays_revoked)
+    for name in ("acl_token", "endpoint_tokens"):
+        into[name] = [token for token in into.get(name, ()) if not is_revoked(view, token)]
+    records = (*into.get("revoked_tokens", ()), *view.rule(lasting_revocations)(view))
+    into["revoked_tokens"] = list({record.key: record for record in records}.values())
 
 
 def _check_level(parts: tuple[bytes, ...], level: int) -> None:

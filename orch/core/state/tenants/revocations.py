@@ -7,6 +7,7 @@ from typing import Final
 
 from orch.core.state.snapshot import Snapshot
 from orch.model.regions.federation import RevokedToken, TokensRevoke
+from orch.model.serving.endpoints import EndpointToken
 from orch.model.tenants.security import ACLToken
 from orch.model.values import DAY
 
@@ -16,11 +17,24 @@ KEPT_AFTER_EXPIRY: Final = DAY
 BATCH: Final = 1000
 
 
-def record_of(token: ACLToken) -> RevokedToken:
-    """The record has no secret."""
+def record_of(token: ACLToken | EndpointToken) -> RevokedToken:
+    """The record has no secret. An endpoint's token has no accessor ID, and so is recorded by its full name."""
+    if isinstance(token, EndpointToken):
+        name = f"endpoint/{token.namespace}/{token.job_id}/{token.name}"
+        return RevokedToken(accessor_id=name, create_time=token.create_time)
     return RevokedToken(
         accessor_id=token.accessor_id, create_time=token.create_time, expiration_time=token.expiration_time
     )
+
+
+def stays_revoked(view: Snapshot, token: ACLToken | EndpointToken) -> bool:
+    """Whether a restore leaves out this token of its snapshot."""
+    return record_of(token).key in view.rows(TABLE)
+
+
+def lasting_revocations(view: Snapshot) -> tuple[RevokedToken, ...]:
+    """The revocations that a restore adds to those of its snapshot."""
+    return revocations(view)
 
 
 def revocations(view: Snapshot) -> tuple[RevokedToken, ...]:
