@@ -225,7 +225,7 @@ def test_jobs_show_their_owner(
     submit_waiting(Client(root.address, root.token, "owned"), "operators")
     child = second.put("/v1/job/template/dispatch", {}).data["DispatchedJobID"]
     second.put("/v1/job/j/scale", {"Count": 2, "Target": {"Group": "g"}})
-    team("revoke", "owned", "a")
+    team("revoke", "owned", "a", "-keep-jobs")
     owners = {job["ID"]: job.get("Owner") for job in second.get("/v1/jobs").data}
     assert owners == {"j": "owned/a", "template": "owned/a", child: "owned/b", "operators": None}
     assert second.get("/v1/ui/job", job="j").data["Owner"] == "owned/a"
@@ -259,26 +259,36 @@ def test_a_revocation_lists_and_stops_the_members_jobs(team: Run, root: Client) 
         return {job["ID"] for job in stayer.get("/v1/jobs").data if not job["Stop"]}
 
     before = live()
-    assert team("revoke", "leaving", "A", "-stop-jobs").code == 1
-    assert team("revoke", "leaving", "a", "-stop-jobs", "-dry-run").out.count("Would stop job") == 3
-    listed = team("revoke", "leaving", "a")
+    assert team("revoke", "leaving", "A").code == 1
+    assert team("revoke", "leaving", "a", "-dry-run").out.count("Would stop job") == 3
+    listed = team("revoke", "-keep-jobs", "leaving", "a")
     assert {line.split()[0] for line in listed.out.partition("Submit Date\n")[2].splitlines()} == before - {"other"}
-    assert "`orch team revoke -stop-jobs leaving a`" in listed.err
     assert (listed.code, live()) == (0, before)
-    assert team("revoke", "-stop-jobs", "leaving", "a").out.startswith('Stopped job "yearly"\n')
+    assert team("revoke", "leaving", "a").out.startswith('Stopped job "yearly"\n')
     assert live() == {"other"}
     assert [team("revoke", "leaving", name).code for name in ("a", "A")] == [0, 1]
 
 
-def test_a_revocation_names_the_members_endpoint_tokens(team: Run, run: Run, root: Client) -> None:
-    actions(team, "serving")
+@pytest.mark.parametrize("flag", ["-keep-jobs", "-keep-jobs=false"])
+def test_a_revocation_includes_the_members_endpoint_tokens(team: Run, root: Client, flag: str) -> None:
+    space = f"serving-{len(flag)}"
+    actions(team, space)
     for name in "ab":
-        member = Client(root.address, invited(team, "serving", name).token, "serving")
-        submit_waiting(member, "chat", Type="service", Orch={"Endpoint": {}})
-        member.put(f"/v1/endpoint/chat/token/of-{name}", {"Digest": name * 64})
-    (advice,) = re.findall(r"`orch (endpoint .*)`", team("revoke", "serving", "a").err)
-    assert run(*advice.split(), "-address", root.address, "-token", root.token).code == 0
-    assert [token["Owner"] for token in member.get("/v1/endpoint/chat/tokens").data] == ["serving/b"]
+        member = Client(root.address, invited(team, space, name).token, space)
+        for endpoint in ("chat", "stopped"):
+            submit_waiting(member, endpoint, Type="service", Orch={"Endpoint": {}})
+            member.put(f"/v1/endpoint/{endpoint}/token/of-{name}", {"Digest": name * 64})
+    member.delete("/v1/job/stopped")
+
+    def owners() -> list[str]:
+        return [
+            token["Owner"] for name in ("chat", "stopped") for token in member.get(f"/v1/endpoint/{name}/tokens").data
+        ]
+
+    assert team("revoke", flag, "-dry-run", space, "a").out.count('Would delete token "of-a"') == 2
+    assert len(owners()) == 4
+    assert 'Deleted token "of-a" of endpoint "chat"' in team("revoke", flag, space, "a").out
+    assert owners() == [f"{space}/b"] * 2
 
 
 def test_a_job_without_an_owner_is_found_by_its_token(team: Run, root: Client, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -286,7 +296,7 @@ def test_a_job_without_an_owner_is_found_by_its_token(team: Run, root: Client, m
     monkeypatch.setattr("orch.core.operations.jobs.owner_of", lambda *_: "")
     for name in "ab":
         submit_waiting(Client(root.address, invited(team, "upgraded", name).token, "upgraded"), f"of-{name}")
-    assert "`orch job stop -namespace upgraded of-a`" in team("revoke", "upgraded", "a").err
+    assert team("revoke", "upgraded", "a").out.splitlines()[1:] == ['Stopped job "of-a"']
 
 
 @pytest.mark.slow

@@ -72,4 +72,4 @@ def test_a_member_gets_what_a_guide_shows(hosts: Hosts, page: str) -> None:
     try:
         reader.follow(page)
     finally:
-        hosts.run("a", f"orch team revoke -stop-jobs {team} reader")
+        hosts.run("a", f"orch team revoke {team} reader")

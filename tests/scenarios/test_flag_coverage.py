@@ -92,7 +92,7 @@ NAMED: Final = {
     "cli/test_teams.py::test_an_invitation_is_repeated_replaced_and_revoked": (
         "team invite -ttl -api-address -dry-run, team revoke -dry-run"
     ),
-    "cli/test_teams.py::test_a_revocation_lists_and_stops_the_members_jobs": "team revoke -stop-jobs",
+    "cli/test_teams.py::test_a_revocation_lists_and_stops_the_members_jobs": "team revoke -keep-jobs",
     "cli/test_ui_proxy.py::test_earlier_uses_get_the_servers_address": "ui -proxy",
     "cli/test_contexts.py::test_contexts_are_added_chosen_and_removed": (
         "context add -name -dry-run, context use -dry-run, context remove -force -dry-run"

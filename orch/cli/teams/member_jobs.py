@@ -1,13 +1,12 @@
-"""The jobs that a member leaves behind. Their tasks keep their workload identities, and so some access."""
+"""The jobs and endpoint tokens that a member leaves behind. Both have access without the member's ACL token."""
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from contextlib import suppress
 
 from orch.cli.command import Call
-from orch.cli.display.tables import job_list
+from orch.cli.teams.plan import Step
 from orch.core.acl.members import token_name
 from orch.model import responses
 from orch.model.errors import NotFound
@@ -34,28 +33,14 @@ def live_jobs(call: Call, team: str, member: str, accessors: Collection[str]) ->
     return sorted(found, key=lambda job: not (job["Periodic"] or job["ParameterizedJob"]))
 
 
-def report(call: Call, team: str, member: str, jobs: Sequence[responses.JobListStub]) -> None:
-    """List the jobs, with the command that stops them."""
-    if all(job.get("Owner") for job in jobs):
-        words = ["team", "revoke", "-stop-jobs", team, member]
-    else:  # without the tokens, a second command would not find these jobs
-        words = ["job", "stop", "-namespace", team, *(job["ID"] for job in jobs)]
-    call.title("Live jobs of the member")
-    call.say(job_list(jobs))
-    call.warn(
-        "\nWarning: these jobs keep running or launching, and their tasks keep access to the team's secrets and "
-        f"volumes. To stop the jobs, run `{call.program} {shlex.join(words)}`."
-    )
-
-
-def report_endpoint_tokens(call: Call, team: str, member: str) -> None:
-    """The team's applications may depend on these tokens, so the operator decides."""
-    with call.trying("Error: cannot list the member's endpoint tokens"), suppress(NotFound):  # deleted meanwhile
-        for endpoint in call.send(api.get_endpoints(namespace=team)):
-            for token in call.send(api.get_endpoint_tokens(endpoint["Name"], namespace=team)):
-                if token["Owner"] == token_name(team, member):
-                    words = ["endpoint", "revoke", "-namespace", team, endpoint["Name"], token["Name"]]
-                    call.warn(
-                        f'Warning: a token that the member has made can still call endpoint "{endpoint["Name"]}". '
-                        f"To revoke the token, run `{call.program} {shlex.join(words)}`."
-                    )
+def endpoint_revocations(call: Call, team: str, member: str) -> list[Step]:
+    """The steps that revoke the endpoint tokens that the member has made, also those of stopped endpoints."""
+    steps = []
+    with call.trying("Error: cannot list the member's endpoint tokens"):
+        for name in (endpoint["Name"] for endpoint in call.send(api.get_endpoints(namespace=team))):
+            with suppress(NotFound):  # purged meanwhile, with its tokens
+                for token in call.send(api.get_endpoint_tokens(name, namespace=team)):
+                    if token["Owner"] == token_name(team, member):
+                        request = api.delete_endpoint_token(name, token["Name"], namespace=team)
+                        steps.append(Step("delete", f'token "{token["Name"]}" of endpoint "{name}"', request))
+    return steps

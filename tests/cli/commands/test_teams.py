@@ -74,7 +74,7 @@ def test_a_job_that_is_launched_during_the_revocation_is_stopped_too(member, tea
         return [job for job in jobs if job["ID"] != late]
 
     respond(monkeypatch, "/v1/jobs", at_first_without_the_child)
-    stopped = team("revoke", "-stop-jobs member").out.splitlines()[1:]
+    stopped = team("revoke", "member").out.splitlines()[1:]
     assert stopped == ['Stopped job "parent"', 'Stopped job "child"']
 
 
@@ -82,7 +82,7 @@ def test_a_job_without_an_owner_that_is_purged_meanwhile_is_left_out(member, tea
     member.submit("purged", Type="batch", NodePool="empty")
     respond(monkeypatch, "/v1/jobs", with_fields(Owner=""))
     respond(monkeypatch, "/v1/job/purged", orch.NotFound("job not found"))
-    respond(monkeypatch, "/v1/endpoints", orch.NotFound("no such route"))
+    respond(monkeypatch, "/v1/endpoints", [{"Name": "gone"}])
     assert "purged" not in team("revoke", "member").out
 
 

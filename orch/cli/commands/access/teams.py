@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from orch.cli.command import DRY_RUN, Call, command, option, switch
+from orch.cli.display.tables import job_list
 from orch.cli.failure import Failure
 from orch.cli.teams import former_members, member_jobs, plan
 from orch.cli.teams.invitation import write_invitation
@@ -140,15 +141,15 @@ def invite(call: Call) -> None:
 
 @command(
     "[options] <team> <member>",
-    switch("stop-jobs", "Also stop the member's live, periodic and parameterized jobs."),
+    switch("keep-jobs", "Only list the member's jobs. They keep their access to the team's secrets and volumes."),
     DRY_RUN,
     takes=(2, 2),
 )
 def revoke(call: Call) -> None:
-    """Delete a member's token, which ends the invitation and every context made from it.
+    """Delete a member's token and endpoint tokens, and stop the member's jobs.
 
-    The member's jobs are listed, and keep running unless -stop-jobs is set. A repeated command succeeds, but the
-    command fails for a name that was never a member.
+    That ends the invitation and every context made from it. The jobs are the live, periodic and parameterized jobs
+    that the member owns. A repeated command succeeds, but the command fails for a name that was never a member.
     """
     team = _checked_name(call.args[0], "team")
     member = _member(call)
@@ -160,16 +161,18 @@ def revoke(call: Call) -> None:
     _apply(call, plan.revocations(own), call.say)
     accessors = {token["AccessorID"] for token in own}
     jobs = member_jobs.live_jobs(call, team, member, accessors)  # after the revocation, so that none can follow
-    member_jobs.report_endpoint_tokens(call, team, member)
-    if own or jobs:
+    endpoint_revocations = member_jobs.endpoint_revocations(call, team, member)
+    _apply(call, endpoint_revocations, call.say)
+    if own or jobs or endpoint_revocations:
         former_members.record(call, team, member)
     elif former_members.includes(call, team, member):
         call.warn(f'Nothing was revoked: "{member}" is no longer a member of team "{team}"')
     else:
         members = ", ".join(sorted(token["Name"].partition("/")[2] for token in tokens)) or "none"
         raise Failure(f'Nothing was revoked: team "{team}" has no member "{member}". Its members: {members}')
-    if jobs and not call.on("stop-jobs"):
-        member_jobs.report(call, team, member, jobs)
+    if jobs and call.on("keep-jobs"):
+        call.title("Live jobs of the member")
+        call.say(job_list(jobs))
     elif jobs:
         _apply(call, plan.stops(jobs), call.say)
         known = {job["ID"] for job in jobs}
