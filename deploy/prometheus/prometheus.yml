@@ -9,6 +9,9 @@ rule_files:
 scrape_configs:
   - job_name: orch # alerts.yml selects `up` by this name
     metrics_path: /v1/metrics
+    # A file beside this one, with the secret of a token that has policy.hcl. Without ACLs, remove this block.
+    authorization:
+      credentials_file: orch.token
     params:
       format: [prometheus]
       # Every server reports every node, so a dead server hides none. The rules and the dashboard count a node once.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import shutil
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
@@ -45,8 +46,10 @@ def test_rules_and_panels_use_only_exported_metrics() -> None:
 
 
 @pytest.mark.slow
-def test_promtool_accepts_the_files_as_shipped() -> None:
-    command = [program("promtool"), "check", "config", DEPLOY / "prometheus/prometheus.yml"]
+def test_promtool_accepts_the_files_as_shipped(tmp_path: Path) -> None:
+    shutil.copytree(DEPLOY / "prometheus", tmp_path, dirs_exist_ok=True)
+    (tmp_path / "orch.token").write_text("secret\n")
+    command = [program("promtool"), "check", "config", tmp_path / "prometheus.yml"]
     checked = subprocess.run(command, capture_output=True, text=True, check=False)
     assert checked.returncode == 0 and f"{len(ALERTS)} rules found" in checked.stdout, checked
 
@@ -58,6 +61,7 @@ async def prometheus(directory: Path, targets: list[str]) -> AsyncIterator[Calla
     config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
     config["scrape_configs"][0]["static_configs"] = [{"targets": targets}]
     directory.mkdir()
+    (directory / "orch.token").write_text("secret\n")
     (directory / "prometheus.yml").write_text(yaml.safe_dump(config))
     rules = (DEPLOY / "prometheus/alerts.yml").read_text()
     (directory / "alerts.yml").write_text(re.sub(r"for: \d+m", "for: 1s", rules))

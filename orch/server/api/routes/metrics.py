@@ -29,13 +29,14 @@ from orch.server.api.encoding.responses import encoded_response, make_response
 from orch.server.api.http import callers
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.node_proxy import HOSTNAME, ask_host, local_node
-from orch.server.api.http.permissions import PUBLIC
+from orch.server.api.http.permissions import OPEN
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import raw
+from orch.server.api.metrics.access import Access
 from orch.server.api.metrics.catalog import CATALOG
 from orch.server.api.metrics.endpoints import ingress_measures, replica_measures
 from orch.server.api.metrics.formats import Series, metrics_json, names_of, prometheus_text
-from orch.server.api.metrics.jobs import shown_jobs
+from orch.server.api.metrics.jobs import Shown, shown_jobs
 from orch.server.api.metrics.nodes import node_measures
 from orch.server.api.metrics.values import autopilot_measures, cluster_measures, federation_measures, server_measures
 from orch.server.server import Server
@@ -51,35 +52,39 @@ STEP_SECONDS: Final = 0.000_5
 @raw(
     "GET",
     "/v1/metrics",
-    needs=PUBLIC,
+    needs=OPEN,
     gives=responses.MetricsSummary,
     params={"format": str, "node_id": str, "leader": bool, "max_jobs": int},
 )
 async def metrics(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """The metrics of this server and of the node on its host."""
+    """The metrics of this server and of the node on its host, as far as the token may list what they describe."""
     connections = len(request.protocol.server.connections) if isinstance(request.protocol, Passing) else 0
-    with_leader, of_nodes = query.flag("leader"), await _of_nodes(server, query.text("node_id"))
-
-    max_jobs = query.count("max_jobs")
+    access = Access(query.principal.acl, server.state())
+    with_leader, max_jobs = query.flag("leader"), query.count("max_jobs")
+    of_nodes = await _of_nodes(server, query.text("node_id")) if access.needs_nodes else []
     common = {"host": str(server.settings.get("name") or socket.gethostname())}
 
     async def respond() -> web.StreamResponse:
-        found = await server_metrics(server, connections=connections, with_leader=with_leader, max_jobs=max_jobs)
+        shown = shown_jobs((job for job in server.state().jobs() if access.lists_jobs(job.namespace)), max_jobs)
+        found = await server_metrics(server, connections=connections, with_leader=with_leader, shown=shown)
         found += of_nodes
+
+        def exported() -> list[Series]:
+            return _catalogued(found if query.principal.acl.is_management else list(filter(access.shows, found)))
+
         if query.text("format") == "prometheus":
-            text = await asyncio.to_thread(lambda: prometheus_text(_catalogued(found), common))
+            text = await asyncio.to_thread(lambda: prometheus_text(exported(), common))
             return make_response(request, text, PROMETHEUS, {}, 200)
-        body = await asyncio.to_thread(lambda: metrics_json(_catalogued(found), common))
+        body = await asyncio.to_thread(lambda: metrics_json(exported(), common))
         return encoded_response(request, body, {})
 
     return await callers.current.get().expensive(respond)
 
 
 async def server_metrics(
-    server: Server, *, connections: int = 0, with_leader: bool = False, max_jobs: int | None = None
+    server: Server, *, connections: int = 0, with_leader: bool = False, shown: Shown = None
 ) -> list[Series]:
     """The server's own series, and on the leader or `with_leader` those of the cluster, without the `host` label."""
-    shown = shown_jobs(server.state().jobs(), max_jobs)
     found = await in_time_slices(_collected(server_measures(server.replica, connections=connections, shown=shown)))
     totals, loads = server.endpoints.own_totals, server.endpoints.own_loads()
     found += await in_time_slices(_collected(ingress_measures(server.replica.store.lasting(), totals, loads, shown)))

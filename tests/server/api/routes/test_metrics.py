@@ -19,6 +19,7 @@ from tests.support.secured import job_of, secured, shell_task
 from tests.support.state_stores import founded
 from tests.support.wait import TIMEOUT
 
+SCRAPER = Path(__file__).parents[4] / "deploy/prometheus/policy.hcl"
 FOUND = [
     Measure("nomad.client.allocs.memory.rss", 5, {"job": 'a "b"\\', "task": "x\ny"}),
     Measure("nomad.client.allocs.memory.rss", 6, {"job": "c", "task": "z"}),
@@ -101,3 +102,38 @@ def test_a_job_that_is_purged_during_a_scrape_gets_no_series() -> None:
             jobs.append(one.labels["job"])
             store.apply(store.index + 1, JobDeregister(namespace="default", job_id="b", purge=True))
     assert jobs == ["a"]
+
+
+async def test_a_token_gets_the_series_of_what_it_may_list(tmp_path: Path) -> None:
+    async with secured(tmp_path, nodes=1) as api:
+        for name in ("red", "blue"):
+            await api.ok("PUT", "/v1/quota", {"Name": name, "Limits": [{"RegionLimit": {"CPU": 1000}}]})
+            await api.ok("PUT", "/v1/namespace", {"Name": name, "Quota": name})
+            job = job_of(f"job-{name}", shell_task("true"), Namespace=name, Datacenters=["none"])
+            await api.ok("PUT", "/v1/jobs", {"Job": job})
+
+        async def scrape(token: str, more: str = "") -> str:
+            status, text = await api.raw("GET", f"/v1/metrics?node_id=*{more}", None, token)
+            assert status == 200 and "leader_known" in text
+            return text
+
+        words = ("job-red", "job-blue", '"red"', '"blue"', "quota_name", "node_id", "node_pool", "failure_tolerance")
+        for number, (rules, expected) in enumerate((
+            ('agent { policy = "read" }', set()),
+            ('namespace "blue" { capabilities = ["list-jobs"] }', {"job-blue", '"blue"', "quota_name"}),
+            ('namespace "*" { policy = "read" }\nnamespace "blue" { policy = "deny" }',
+             {"job-red", '"red"', "quota_name"}),
+            ('quota { policy = "read" }', {'"red"', '"blue"', "quota_name"}),
+            ('node { policy = "read" }', {"node_id", "node_pool"}),
+            ('operator { policy = "read" }', {"failure_tolerance"}),
+            (SCRAPER.read_text(), set(words)),
+        )):  # fmt: skip
+            token = await api.secret(f"p{number}", rules)
+            limit = "" if "job-red" in expected else "&max_jobs=1"  # hidden jobs use up no part of the limit
+            for more in (limit, "&format=prometheus"):
+                text = await scrape(token, more)
+                assert {word for word in words if word in text} == expected, rules
+        async with api.session.get("/v1/metrics", headers={"Authorization": f"Bearer {token}"}) as response:
+            assert "job-red" in await response.text()  # as Prometheus sends a token
+        anonymous = await scrape("")
+        assert not [word for word in words if word in anonymous]
