@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cached_property
 from typing import final
 
+from msgspec.structs import replace
+
+from orch.core.ledger.layout import DEFAULT_CORE_MHZ
 from orch.core.scheduling.ask import Ask
 from orch.core.scheduling.assignment.shares import ShareRequest
+from orch.core.scheduling.settings import settings_for
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.tenants.quotas import namespace_quota
 from orch.model.jobs.job import Job
-from orch.model.jobs.resources import RequestedDevice
+from orch.model.jobs.resources import AllocatedResources, CPUShare, RequestedDevice
+from orch.model.nodes.fit import core_speeds
 from orch.model.tenants.quota import CORES, DEVICE, WHOLE, QuotaStatus, amount_in, charge_of
 
 
@@ -32,9 +38,10 @@ class Allowance:
             return dict(queued)
         unused = {name: max(most - quota.used[name], 0) for name, most in quota.limit.items()}
         left = dict(self._left.get(quota.name, unused))
+        settings = settings_for(job, self._snapshot.scheduler_config(), self._snapshot.node_pool(job.node_pool))
         admitted = {}
         for group in job.task_groups:
-            cost = _least_cost(Ask(job, group), quota)
+            cost = self._least_cost(Ask(job, group, settings.oversubscribe), quota)
             affordable = [left[name] // amount for name, amount in cost.items()]
             count = min([queued.get(group.name, 0), *affordable])
             left |= {name: left[name] - count * amount for name, amount in cost.items()}
@@ -46,16 +53,31 @@ class Allowance:
         self._left[quota.name] = left
         return admitted
 
+    def _least_cost(self, ask: Ask, quota: QuotaStatus) -> dict[str, int]:
+        """What one allocation counts for at least, on a host that does not exist yet."""
+        resources = _with_core_shares(ask, self._core_mhz) if ask.cores else ask.plain
+        cost = charge_of(quota, resources, None)
+        for name in quota.limit:
+            if name == CORES:
+                cost[name] = ask.cores
+            elif name.startswith(DEVICE):
+                cost[name] = sum(_device_cost(request, name) for request in ask.devices)
+        return {name: amount for name, amount in cost.items() if amount > 0}
 
-def _least_cost(ask: Ask, quota: QuotaStatus) -> dict[str, int]:
-    """What one allocation counts for at least, on a host that does not exist yet."""
-    cost = charge_of(quota, ask.plain, None)
-    for name in quota.limit:
-        if name == CORES:
-            cost[name] = ask.cores
-        elif name.startswith(DEVICE):
-            cost[name] = sum(_device_cost(request, name) for request in ask.devices)
-    return {name: amount for name, amount in cost.items() if amount > 0}
+    @cached_property
+    def _core_mhz(self) -> int:
+        """The speed of a future core: that of the slowest known core, so that no usable host is withheld."""
+        speeds = (speed for node in self._snapshot.nodes() for speed in core_speeds(node).values() if speed)
+        return min(speeds, default=DEFAULT_CORE_MHZ)
+
+
+def _with_core_shares(ask: Ask, core_mhz: int) -> AllocatedResources:
+    """The group's resources on a host with such cores. A reserved core counts with all its MHz."""
+    tasks = dict(ask.plain.tasks)
+    for task in ask.group.tasks:
+        if task.resources and task.resources.cores:
+            tasks[task.name] = replace(tasks[task.name], cpu=CPUShare(cpu_shares=task.resources.cores * core_mhz))
+    return replace(ask.plain, tasks=tasks)
 
 
 def _device_cost(request: RequestedDevice, dimension: str) -> int:

@@ -17,7 +17,7 @@ from math import ceil, inf
 from typing import Final, NamedTuple, final
 
 from orch.core.ledger.allowance import Allowance
-from orch.core.ledger.layout import ACCELERATORS, CPU, MEMORY, MIB, core_speed
+from orch.core.ledger.layout import ACCELERATORS, CPU, DEFAULT_CORE_MHZ, MEMORY, MIB, core_speed
 from orch.core.scheduling.ask import Ask
 from orch.core.scheduling.assignment.shares import ShareRequest
 from orch.core.scheduling.feasibility.distinct import wants_distinct_hosts
@@ -30,7 +30,6 @@ MAX_PER_GROUP: Final = 100
 MAX_TOTAL: Final = 1000
 FIRST_BACKOFF: Final = 30.0
 MAX_BACKOFF: Final = 3600.0
-DEFAULT_CORE_MHZ: Final = 2500
 STALLED_SECONDS: Final = 900.0
 """Demand stalls when it has asked for this long without progress. In that time even a GPU host would have started."""
 STALLED_RETRIES: Final = 2

@@ -15,6 +15,8 @@ MEMORY: Final = "memory"
 ANCHOR: Final = "anchor"
 """A nearly empty group that keeps the autoscaler from removing a host whose tasks run without an agent."""
 MIB: Final = 1024 * 1024
+DEFAULT_CORE_MHZ: Final = 2500
+"""The speed of a core while the cluster has no node."""
 MAX_BLOCKS: Final = 16
 ACCELERATORS: Final = {"GPU": (("nvidia", "gpu"), ("amd", "gpu"), ("intel", "gpu")), "TPU": (("google", "tpu"),)}
 """The device types that a Ray resource can mean. Ray uses one vendor for each resource."""

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import aiohttp
 import pytest
+from msgspec.structs import replace
 
 from orch.core.ledger.demand import Demand, Need, blocked_needs
 from orch.core.ledger.layout import MIB
@@ -224,3 +225,59 @@ def test_only_a_group_that_lacks_capacity_is_a_need() -> None:
     world.submit("default", "first", job={"Type": "batch", "TaskGroups": groups})
     world.ask("job.register", Job={"ID": "unscheduled", "Type": "batch", "TaskGroups": groups}, JobID="unscheduled")
     assert [need.queued for need in blocked_needs(world.state).values()] == [1]
+
+
+@cases(
+    ("mhz", "is_gang", "demand"),
+    not_one_core=(100, True, []),
+    nearly_the_gang=(14_999, True, []),
+    the_whole_gang=(15_000, True, [3]),
+    two_of_three=(14_999, False, [2]),
+)
+def test_whole_cores_count_against_a_quota_in_mhz(mhz, is_gang, demand) -> None:
+    world = QuotaWorld(gpu_node(1))
+    world.limit("ml", cpu=mhz)
+    world.submit("ml", "train", 3, job={"Type": "batch", "Orch": {"Gang": is_gang}}, Cores=5, CPU=0)
+    assert demand_of(world) == demand
+
+
+@cases(("mhz", "demand"), too_little=(100, []), enough=(7500, [3]))
+def test_cores_count_against_a_quota_before_the_first_node_exists(mhz, demand, monkeypatch) -> None:
+    world = QuotaWorld(gpu_node(1))
+    world.limit("ml", cpu=mhz)
+    job = {"Type": "batch", "Orch": {"Gang": True}}
+    world.submit("ml", "train", 3, job=job, Cores=1, CPU=0, MemoryMB=100_000)
+    monkeypatch.setattr(type(world.state), "nodes", lambda _: [])
+    assert demand_of(world) == demand
+
+
+def test_a_future_core_is_as_slow_as_the_slowest_known_core() -> None:
+    fast = gpu_node(1)
+    cpu = replace(fast.node_resources.cpu, cpu_shares=12_000)
+    resources = replace(fast.node_resources, cpu=cpu, processors=type(fast.node_resources.processors)())
+    world = QuotaWorld(replace(fast, node_resources=resources), gpu_node(2))
+    world.limit("ml", cpu=10_000)
+    world.submit("ml", "train", 3, job={"Type": "batch"}, Cores=5, CPU=0)
+    assert demand_of(world) == [2]
+
+
+@cases(("lifecycle", "demand"), side_by_side=(None, [2]), in_turn=({"Hook": "prestart"}, [3]))
+def test_cores_and_shares_add_up_while_their_tasks_run_together(lifecycle, demand) -> None:
+    world, task = QuotaWorld(gpu_node(1)), {"Driver": "raw_exec", "Config": {"command": "x"}}
+    world.limit("ml", cpu=15_000)
+    tasks = [
+        {**task, "Name": "main", "Resources": {"Cores": 5}},
+        {**task, "Name": "helper", "Resources": {"CPU": 2000}, "Lifecycle": lifecycle},
+    ]
+    world.submit("ml", "train", job={"Type": "batch", "TaskGroups": [{"Name": "g", "Count": 5, "Tasks": tasks}]})
+    assert demand_of(world) == demand
+
+
+@cases(("is_oversubscribed", "demand"), in_force=(True, [2]), ignored=(False, [5]))
+def test_a_hard_limit_of_memory_counts_where_the_scheduler_grants_it(is_oversubscribed, demand) -> None:
+    world = QuotaWorld(gpu_node(1))
+    pool = {"Name": "large", "SchedulerConfiguration": {"MemoryOversubscriptionEnabled": is_oversubscribed}}
+    world.act("node_pool.upsert", NodePools=[pool])
+    world.limit("ml", memory_max=2000)
+    world.submit("ml", "train", 5, job={"Type": "batch", "NodePool": "large"}, MemoryMB=100, MemoryMaxMB=1000)
+    assert demand_of(world) == demand
