@@ -22,7 +22,6 @@ from orch.model.spec.files.durations import format_duration
 from orch.model.spec.intake.endpoints import port_of, program_port
 from orch.model.values import MILLISECOND, SECOND
 from orch.node.alloc_hooks.base import AllocHook
-from orch.node.networking import firewall
 from orch.node.networking.dial import LOOPBACK
 from orch.node.networking.network import in_namespace
 from orch.node.networking.ports import prove_free
@@ -78,14 +77,11 @@ class EndpointHook(AllocHook):
         return wire.ask(self._address, self._key, order, ASK_SECONDS)
 
     def prerun(self) -> None:
-        """Close the replica's network and start the relay, unless an earlier agent has done so."""
+        """Start the relay, unless an earlier agent has done so."""
         with self._lock:
             if not self.state.running_tasks():  # or else the first poll finds the relay
-                network = self.context.network
-                if network.namespace:
-                    declared = [inside for _, _, inside in network.ports.values()]
-                    in_namespace(network.namespace, lambda: firewall.close_namespace(declared))
-                elif port := port_of(self.context.alloc, PROGRAM_PORT):  # the relay must find no other program there
+                port = port_of(self.context.alloc, PROGRAM_PORT)
+                if port and not self.context.network.namespace:  # the relay must find no other program there
                     prove_free([replace(port, host_ip=LOOPBACK[0])], self.context.cancellation.wait)
                 try:
                     self._ask(Order.PAUSE)

@@ -15,12 +15,13 @@ from orch.model.errors import DriverError
 from orch.model.jobs.job import BATCH, SYSBATCH
 from orch.model.jobs.resources import PortMapping
 from orch.model.serving.endpoints import RELAY_PORT
+from orch.model.spec.intake.networks import BRIDGE
 from orch.model.spec.tasks.env_ports import ports_of
 from orch.model.spec.tasks.interpolate import fill_network
 from orch.node.alloc_hooks.base import AllocHook
 from orch.node.networking import cni
 from orch.node.networking.host_networks import local_addresses, reachable_addresses
-from orch.node.networking.network import HOST_MODES, maker_of, port_map, wanted_network
+from orch.node.networking.network import HOST_MODES, close, maker_of, port_map, wanted_network
 from orch.node.networking.ports import prove_free
 from orch.node.networking.resolv import Resolver
 from orch.node.tasks.task_paths import RETRY_SECONDS
@@ -67,12 +68,24 @@ class NetworkHook(AllocHook):
             self._await_cni()
         made = shared.networks.create(context.alloc, group, self._maker, self._host_ip())
         context.network, context.network_status = made
+        if self._is_closed and not self.state.running_tasks():
+            close(context.network)
         if not self._is_replaceable:
             self._move_ports()
         self._has_network = True
         network = context.network
         if network.namespace and network.mode != "none" and not (context.has_run or self._has_name_server()):
             self.add_event(NO_NAME_SERVER)
+
+    @property
+    def _is_closed(self) -> bool:
+        """Whether only declared ports are admitted.
+
+        Other jobs keep Nomad's open bridge, and the members of a gang choose their own ports.
+        """
+        job = self.context.job
+        is_single_run = job.run is not None and not job.is_gang
+        return self.context.network.mode == BRIDGE and (is_single_run or job.endpoint is not None)
 
     def _await_cni(self) -> None:
         """A hung directory is the host's fault, and must not cost the job an attempt."""

@@ -10,11 +10,12 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from orch.node.networking.cni import INTERFACE, PortMap
 
 RULE_TIMEOUT: Final = 30
+PROTOCOLS: Final = ("tcp", "udp")
 OWNER: Final = re.compile(r"^-A .*--comment .*([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})", re.MULTILINE)
 
 Rule = tuple[str, tuple[str, ...]]
@@ -34,15 +35,23 @@ def append(rules: Sequence[Rule]) -> None:
 
 
 def close_namespace(open_ports: Sequence[int]) -> None:
-    """Let only these ports of this thread's network namespace take TCP connections from outside. Raises: OSError.
+    """Let this thread's network namespace admit only these ports, responses and ICMP. Raises: OSError.
 
-    The rules belong to the namespace, so they survive a reload of the host's firewall.
+    The rules belong to the namespace, so they survive a reload of the host's firewall. They replace its filter table
+    in one step.
     """
     with suppress(FileNotFoundError):  # neighbours on the bridge would reach a link-local address
         Path(f"/proc/sys/net/ipv6/conf/{INTERFACE}/disable_ipv6").write_text("1")
-    incoming = ("INPUT", "!", "-i", "lo", "-p", "tcp")
-    append([("filter", (*incoming, "--dport", str(port), "-j", "ACCEPT")) for port in open_ports])
-    append([("filter", (*incoming, "--syn", "-j", "REJECT"))])
+    rules = [
+        "-i lo -j ACCEPT",
+        "-m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT",
+        "-p icmp -j ACCEPT",
+        *(f"-p {protocol} --dport {port} -j ACCEPT" for port in open_ports for protocol in PROTOCOLS),
+        "-m conntrack --ctstate NEW -j REJECT",
+        "-j DROP",  # a rejection of a stray packet could end a working connection
+    ]
+    lines = ["*filter", *(f"-A INPUT {rule}" for rule in rules), "COMMIT", ""]
+    _run(["iptables-restore", "-w"], stdin="\n".join(lines))
 
 
 def listing() -> str:
@@ -82,7 +91,7 @@ def bridge_rules(alloc_id: str, address: str, ports: PortMap, subnet: ipaddress.
     yield "filter", ("FORWARD", "-s", f"{address}/32", *mark, "-j", "ACCEPT")
     for host_ip, port, inside in ports.values():
         where = () if host_ip in ("", "0.0.0.0") else ("-d", f"{host_ip}/32")
-        for protocol in ("tcp", "udp"):
+        for protocol in PROTOCOLS:
             target = (
                 "-p",
                 protocol,
@@ -110,13 +119,16 @@ def _rules_of(alloc_id: str) -> list[Rule]:
 
 
 def _iptables(table: str, *arguments: str, check: bool = True) -> str:
-    command = ["iptables", "-w", "-t", table, *arguments]
+    return _run(["iptables", "-w", "-t", table, *arguments], check=check)
+
+
+def _run(command: Sequence[str], *, stdin: str = "", check: bool = True) -> str:
     try:
-        done: Any = subprocess.run(command, capture_output=True, text=True, timeout=RULE_TIMEOUT, check=False)
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=RULE_TIMEOUT, check=False)
     except subprocess.TimeoutExpired:
         raise OSError(
             f"{' '.join(command)} did not finish within {RULE_TIMEOUT} s; another process may hold the xtables lock"
         ) from None
     if check and done.returncode != 0:
         raise OSError(f"{' '.join(command)}: {done.stderr.strip()}")
-    return str(done.stdout)
+    return done.stdout

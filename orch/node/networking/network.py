@@ -3,6 +3,9 @@
 With `mode = "bridge"` an allocation gets a network namespace, a veth pair into the bridge, and iptables rules for its
 ports. Its address is a lease: a symlink that only one allocation can create. Everything is named after the allocation,
 so what a crash leaves behind is found and removed.
+
+Each MAC address follows from its IP address, so that no ARP entry goes stale. Left to the kernel, the bridge would take
+the lowest address of its current ports, and a reused IP address would get a new MAC address.
 """
 
 from __future__ import annotations
@@ -46,6 +49,8 @@ NAMESPACES: Final = Path("/run/netns")
 FORWARDING: Final = Path("/proc/sys/net/ipv4/ip_forward")
 HOST_MODES: Final = ("", "host")
 """Modes in which an allocation has no network of its own."""
+MAC_PREFIX: Final = b"\x02\x6f"
+"""Unicast and locally administered. The IPv4 address supplies the other four bytes."""
 CLONE_NEWNET: Final = 0x40000000
 _NAMING: Final = threading.Lock()
 """The first name on a host mounts `NAMESPACES`. Two threads would each mount the directory, and hide a name."""
@@ -223,6 +228,7 @@ class Networks:
         """Create the veth pair and the rules, unless an earlier agent did. Returns the allocation's address."""
         address = self._leased(alloc_id)
         if address and _is_plugged(alloc_id):
+            self._adopt(alloc_id, namespace, address)
             return address
         for label, (host_ip, _, _) in ports.items():
             if ":" in host_ip:
@@ -239,6 +245,16 @@ class Networks:
         _plug_in(namespace, alloc_id, address, self._bridge, self._subnet)
         firewall.insert(list(firewall.bridge_rules(alloc_id, address, ports, self._subnet)))
         return address
+
+    def _adopt(self, alloc_id: str, namespace: str, address: str) -> None:
+        """Set the MAC addresses in an earlier agent's network. Its tasks run, so a failure removes nothing."""
+        try:
+            with self._lock, _routes() as routes:
+                if routes.link_lookup(ifname=self._bridge):  # the option may name another bridge by now
+                    _ensure_mac(self._bridge, str(self._subnet[1]), routes)
+            _within(namespace, lambda routes: _ensure_mac(INTERFACE, address, routes))
+        except OSError as error:
+            log.warning("cannot set the MAC addresses in the network of allocation %s: %s", alloc_id, error)
 
     def _disconnect(self, alloc_id: str) -> bool:
         """Remove the rules and the veth pair. Returns whether the address can be reused safely."""
@@ -326,6 +342,15 @@ def _enter_new_namespace(name: str) -> None:
         _namespaces().attach(name, "thread-self")
 
 
+def close(network: NetworkSpec) -> None:
+    """Let an allocation's own network admit only its declared ports. Idempotent. Raises: DriverError."""
+    declared = [inside for _, _, inside in network.ports.values()]
+    try:
+        in_namespace(network.namespace, lambda: firewall.close_namespace(declared))
+    except OSError as error:
+        raise DriverError(f"cannot close the allocation's undeclared ports: {error}", recoverable=True) from error
+
+
 def network_facts(cni: CniNetworks) -> tuple[dict[str, str], tuple[AllocatedNetwork, ...]]:
     """Attributes and networks of a host that supports network namespaces for allocations; empty on other hosts.
 
@@ -367,12 +392,30 @@ def _namespaces() -> Any:
 def _ensure_bridge(name: str, subnet: ipaddress.IPv4Network) -> None:
     with _routes() as routes:
         if not routes.link_lookup(ifname=name):
-            routes.link("add", ifname=name, kind="bridge")
+            routes.link("add", ifname=name, kind="bridge", address=_mac_of(str(subnet[1])))
+        _ensure_mac(name, str(subnet[1]), routes)
         number = _number_of(name, routes)
         routes.addr("replace", index=number, address=str(subnet[1]), prefixlen=subnet.prefixlen)
         routes.link("set", index=number, state="up")
     Path(f"/proc/sys/net/ipv4/conf/{name}/route_localnet").write_text("1")
     _enable_forwarding()
+
+
+def _mac_of(address: str) -> str:
+    return (MAC_PREFIX + ipaddress.IPv4Address(address).packed).hex(":")
+
+
+def _ensure_mac(interface: str, address: str, routes: Any) -> None:
+    """Setting even the same MAC address would empty the interface's ARP table."""
+    (link,) = routes.get_links(_number_of(interface, routes))
+    if link.get_attr("IFLA_ADDRESS") != _mac_of(address):
+        _announce_mac(interface, address, routes)
+
+
+def _announce_mac(interface: str, address: str, routes: Any) -> None:
+    """Set the MAC address. The kernel then sends a gratuitous ARP request, which corrects the neighbours' entries."""
+    Path(f"/proc/sys/net/ipv4/conf/{interface}/arp_notify").write_text("1")
+    routes.link("set", index=_number_of(interface, routes), address=_mac_of(address))
 
 
 def _enable_forwarding() -> None:
@@ -439,7 +482,7 @@ def _plug_in(namespace: str, alloc_id: str, address: str, name: str, subnet: ipa
     _unplug(alloc_id)
     with _routes() as routes:
         size = _host_mtu()  # the bridge takes the smallest MTU of its ports
-        peer = {"ifname": INTERFACE, "net_ns_fd": namespace, "mtu": size}
+        peer = {"ifname": INTERFACE, "net_ns_fd": namespace, "mtu": size, "address": _mac_of(address)}
         routes.link("add", ifname=_cable(alloc_id), kind="veth", mtu=size, peer=peer)
         number = _number_of(_cable(alloc_id), routes)
         bridge = _number_of(name, routes)
@@ -452,5 +495,6 @@ def _plug_in(namespace: str, alloc_id: str, address: str, name: str, subnet: ipa
         routes.link("set", index=inside, state="up")
         routes.addr("add", index=inside, address=address, prefixlen=subnet.prefixlen)
         routes.route("add", dst="default", gateway=str(subnet[1]))
+        _announce_mac(INTERFACE, address, routes)  # the address's last holder may have had another MAC address
 
     _within(namespace, configure)

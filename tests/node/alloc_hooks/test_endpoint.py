@@ -15,6 +15,7 @@ from orch.model.serving.endpoints import PROGRAM_PORT, RELAY_PORT, relay_key
 from orch.model.spec.intake.endpoints import port_of
 from orch.model.values import HOUR, MILLISECOND, MINUTE
 from orch.node.alloc_hooks import endpoint, network
+from orch.node.networking.network import Made, Networks
 from orch.node.serving.relay import wire
 from orch.node.serving.relay.wire import Order, State
 from tests.node.mock_node import exit_task, messages, mock_job, outcome
@@ -243,12 +244,12 @@ def test_the_programs_port_must_be_free_but_an_earlier_agents_relay_may_hold_its
 def test_a_replicas_own_network_is_closed_before_its_relay_starts_there(relay, node, monkeypatch):
     steps, ports = [], {"metrics": ("127.0.0.1", 20_000, 9090)}
     bridged = NetworkSpec(mode="bridge", namespace="own", address="172.26.64.2", ports=ports)
-    monkeypatch.setattr(network.NetworkHook, "prerun", lambda hook: setattr(hook.context, "network", bridged))
+    monkeypatch.setattr(Networks, "create", lambda *_: Made(bridged, None))
     monkeypatch.setattr(endpoint, "in_namespace", lambda namespace, work: (steps.append(namespace), work()))
-    monkeypatch.setattr(endpoint.firewall, "close_namespace", steps.append)
+    monkeypatch.setattr(network, "close", steps.append)
     relay.response = ConnectionRefusedError
     replica = Replica(node)
     (settings,) = wait_until(lambda: relay.starts, "the relay")
-    assert steps == ["own", [9090], "own"]
+    assert steps == [bridged, "own"]
     assert settings["addresses"] == ["127.0.0.1", "::1", "172.26.64.2"]
     assert settings["directory"] == str(replica.runner.folders.root)

@@ -1,11 +1,12 @@
-"""An allocation waits for a hung directory of CNI, and loses no attempt."""
+"""Which networks are closed, and how an allocation waits for a hung directory of CNI without losing an attempt."""
 
 import pytest
 
+from orch.common.interfaces import NetworkSpec
 from orch.model.errors import DriverError
 from orch.node.alloc_hooks import network
 from orch.node.networking.cni import CniNetworks
-from orch.node.networking.network import Networks
+from orch.node.networking.network import Made, Networks
 from tests.node.mock_node import messages, mock_job, outcome
 from tests.node.mock_node import node as node
 from tests.support.cases import cases
@@ -46,3 +47,22 @@ def test_a_stop_ends_the_wait(node, monkeypatch):
     node.stop(runner.alloc)
     assert outcome(runner) == "complete"
     wait_until(lambda: created, "the end of the wait")
+
+
+RUN = {"Run": {"Script": {}, "FetchesUpload": True}}
+
+
+@cases(
+    "mode, block, is_closed",
+    a_run=("bridge", RUN, True),
+    a_job_file=("bridge", None, False),
+    a_gang=("bridge", {**RUN, "Gang": True}, False),
+    a_run_in_the_hosts_network=("host", RUN, False),
+)
+def test_only_a_single_runs_bridge_is_closed(node, monkeypatch, mode, block, is_closed):
+    spec, closed = NetworkSpec(mode=mode), []
+    monkeypatch.setattr(Networks, "create", lambda *_: Made(spec, None))
+    monkeypatch.setattr(network, "close", closed.append)
+    runner = node.client.runner(node.submit(mock_job(orch=block, Networks=[{"Mode": mode}])).id)
+    wait_until(lambda: runner._hooks.network._has_network, "the network")
+    assert closed == ([spec] if is_closed else [])

@@ -21,13 +21,17 @@ def test_a_relays_port_is_not_mapped_into_the_replicas_network():
 
 
 def test_a_closed_namespace_accepts_its_declared_ports_and_then_rejects_other_connections(tmp_path, monkeypatch):
-    rules = []
-    monkeypatch.setattr(firewall, "append", rules.extend)
+    tables = []
+    monkeypatch.setattr(firewall, "_run", lambda _, stdin: tables.append(stdin))
     monkeypatch.setattr(firewall, "Path", lambda path: tmp_path / path.rpartition("/")[2])
     firewall.close_namespace([9090])
-    assert [(table, " ".join(rule)) for table, rule in rules] == [
-        ("filter", "INPUT ! -i lo -p tcp --dport 9090 -j ACCEPT"),
-        ("filter", "INPUT ! -i lo -p tcp --syn -j REJECT"),
+    (table,) = tables
+    assert table.splitlines()[-5:] == [
+        "-A INPUT -p tcp --dport 9090 -j ACCEPT",
+        "-A INPUT -p udp --dport 9090 -j ACCEPT",
+        "-A INPUT -m conntrack --ctstate NEW -j REJECT",
+        "-A INPUT -j DROP",
+        "COMMIT",
     ]
     assert (tmp_path / "disable_ipv6").read_text() == "1"
 
@@ -59,7 +63,7 @@ def test_only_a_thread_of_its_own_enters_a_namespace(monkeypatch, namespace, ste
     assert set(done.values()) == {done["work"]} != {threading.get_ident()}
 
 
-def test_both_ends_of_an_allocations_cable_get_the_hosts_mtu(monkeypatch):
+def test_an_allocations_cable_gets_the_hosts_mtu_and_the_mac_of_its_address(monkeypatch):
     routes = Mock(link_lookup=lambda ifname: [1])
     monkeypatch.setattr(network, "_routes", lambda: nullcontext(routes))
     monkeypatch.setattr(network, "_namespaces", Mock)
@@ -68,6 +72,18 @@ def test_both_ends_of_an_allocations_cable_get_the_hosts_mtu(monkeypatch):
     network._plug_in("own", "0123456789abcdef", "172.26.64.2", "bridge", ipaddress.IPv4Network("172.26.64.0/20"))
     (cable,) = (call.kwargs for call in routes.link.call_args_list if call.args == ("add",))
     assert (cable["mtu"], cable["peer"]["mtu"]) == (1420, 1420)
+    assert cable["peer"]["address"] == "02:6f:ac:1a:40:02"
+
+
+@cases("mac, is_set", the_kernels=("3a:00:00:00:00:01", True), derived=("02:6f:ac:1a:40:01", False))
+def test_a_bridge_gets_the_mac_of_its_address_once(monkeypatch, mac, is_set):
+    routes = Mock(link_lookup=lambda ifname: [1], get_links=lambda _: [Mock(get_attr=lambda _: mac)])
+    monkeypatch.setattr(network, "_routes", lambda: nullcontext(routes))
+    monkeypatch.setattr(network, "Path", Mock())
+    monkeypatch.setattr(network, "FORWARDING", Mock())
+    network._ensure_bridge("bridge", ipaddress.IPv4Network("172.26.64.0/20"))
+    given = [call.kwargs["address"] for call in routes.link.call_args_list if "address" in call.kwargs]
+    assert given == (["02:6f:ac:1a:40:01"] if is_set else [])
 
 
 def test_the_first_directory_of_plugins_counts_and_a_hung_directory_keeps_its_versions(tmp_path, monkeypatch):

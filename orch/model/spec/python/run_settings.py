@@ -243,7 +243,7 @@ class OwnSettings(TypedDict, total=False):
     network: Annotated[
         str,
         Setting(
-            "host, or bridge for a network of the run's own, in which any port is free.",
+            "host, or bridge for a network of the run's own: any port is free, and only declared ports are open.",
             "network mode",
             help_for={"endpoint": "bridge, the default, for a closed network of each replica's own, or host."},
         ),
