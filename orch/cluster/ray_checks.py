@@ -20,7 +20,7 @@ RECONNECT_SECONDS: Final = 600
 """The shortest time for which orch should outlive Ray's head."""
 MAX_LEDGER_HOSTS: Final = 300
 MAX_SHARED_HOSTS: Final = 2000
-"""The sizes up to which a Ray with ordinary raylets works: with the ledger on, and with the ledger off."""
+"""The sizes above which a shared Ray gets a warning, with the ledger and without. Neither is a confirmed capacity."""
 _DEFAULT_RECONNECT: Final = "60"
 _SHOWN_HOSTS: Final = 5
 
@@ -146,7 +146,7 @@ def check_health_limits(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:
 
 
 def check_size(reports: Mapping[Host, Report], hosts: int) -> Iterator[RayCheck]:
-    """Whether a Ray of this many hosts has outgrown its mode. Every raylet hears of each change of any ledger."""
+    """Whether a Ray of this many hosts may have outgrown its mode. Every raylet hears of each change of any ledger."""
     if any(map(is_dedicated, reports)):
         yield RayCheck(f"{hosts} dedicated host(s)")
         return
@@ -156,7 +156,7 @@ def check_size(reports: Mapping[Host, Report], hosts: int) -> Iterator[RayCheck]
     dedicate = "run `orch agent` with ray { dedicated = true } on all hosts, as docs/deployment.md describes"
     if hosts > MAX_SHARED_HOSTS:
         yield RayCheck(
-            f"Ray has {hosts} hosts, but its head serves about {MAX_SHARED_HOSTS} that are not dedicated",
+            f"Ray has {hosts} hosts, and over {MAX_SHARED_HOSTS} that are not dedicated may overload its head",
             f"{dedicate}; or split the hosts into regions",
         )
     elif hosts > MAX_LEDGER_HOSTS and ledgers:
@@ -164,7 +164,7 @@ def check_size(reports: Mapping[Host, Report], hosts: int) -> Iterator[RayCheck]
         own = sorted({report.layer[key].source for report in reports.values() if flag(report.layer, key)})
         first = f"remove {RAY_LEDGER.name} from the hosts' files, such as {own[0]}, and " if own else ""
         yield RayCheck(
-            f"Ray has {hosts} hosts, but with the ledger its head serves about {MAX_LEDGER_HOSTS}",
+            f"Ray has {hosts} hosts, and with the ledger over {MAX_LEDGER_HOSTS} may overload its head",
             f"if Ray runs no work of yours on orch's nodes, {first}run `orch up -option {RAY_LEDGER.name}=false`; "
             f"or {dedicate}",
         )

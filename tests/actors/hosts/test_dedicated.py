@@ -143,11 +143,11 @@ def findings(hosts, stored=None, own=None, **labels):
 def test_the_doctor_says_when_a_cluster_has_outgrown_its_mode():
     assert findings(300) == findings(2000, stored="false") == findings(2000, own="0") == []
     (ledger,) = findings(301)
-    assert "about 300" in ledger.text and "`orch up -option ray.ledger=false`" in ledger.fix
+    assert "over 300" in ledger.text and "`orch up -option ray.ledger=false`" in ledger.fix
     (own,) = findings(301, stored="false", own="1")
     assert "remove ray.ledger from the hosts' files, such as /etc/orch/a.hcl:2" in own.fix
     for stored in (None, "false"):
         (shared,) = findings(2001, stored=stored)
-        assert "about 2000" in shared.text and "dedicated = true" in shared.fix and "ray.ledger" not in shared.fix
+        assert "over 2000" in shared.text and "dedicated = true" in shared.fix and "ray.ledger" not in shared.fix
     (passed,) = findings(10_000, dedicated="true")
     assert not passed.fix
